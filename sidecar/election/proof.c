@@ -122,7 +122,7 @@ void proof_held(struct proof *proof, const struct store_reply *reply) {
 
 enum prior_doubt proof_check(const struct proof *proof, const struct store_reply *reply,
                              int64_t arrived_ns, int64_t margin_ns, int64_t wait_ns) {
-    if (reply->prior == PRIOR_CLEAN) {
+    if (reply->prior == PRIOR_CLEAN || reply->prior == PRIOR_WATCHED) {
         return DOUBT_NONE;
     }
     if (reply->prior == PRIOR_NONE) {

@@ -22,9 +22,10 @@ enum outcome {
 
 /* How the lease before this grant ended, according to the store's record. */
 enum prior {
-    PRIOR_NONE,  /* the record proves nothing */
-    PRIOR_END,   /* it expired at prior_end_us, by the store's clock */
-    PRIOR_CLEAN, /* its holder had stopped */
+    PRIOR_NONE,    /* the record proves nothing */
+    PRIOR_END,     /* it expired at prior_end_us, by the store's clock */
+    PRIOR_CLEAN,   /* its holder had stopped */
+    PRIOR_WATCHED, /* this sidecar has watched it expire, by its own clock */
 };
 
 /*

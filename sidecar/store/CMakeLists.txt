@@ -2,6 +2,7 @@
 add_library(gavel_store_common STATIC records.c url_part.c url_text.c)
 target_link_libraries(gavel_store_common PUBLIC gavel_net)
 
+add_subdirectory(cas)
 add_subdirectory(local)
 add_subdirectory(postgres)
 add_subdirectory(redis)

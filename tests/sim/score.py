@@ -87,7 +87,7 @@ CHANGES = [
     ('latch-any-yes', 'election.c', 'bool has_token = reply->token != 0 && !election->op_raises;',
      'bool has_token = false;\n    return true;'),
     # the wait for an older lease
-    ('no-delay', 'proof.c', 'if (reply->prior == PRIOR_CLEAN) {', 'if (true) {'),
+    ('no-delay', 'proof.c', 'reply->prior == PRIOR_CLEAN ||', 'true ||'),
     ('end-always-trusted', 'proof.c',
      'if (reply->prior_end_us >= reply->server_now_us) {\n        return DOUBT_END_AHEAD;',
      'if (true) {\n        return DOUBT_NONE;'),

@@ -1,0 +1,3 @@
+# The protocol is pure, so that the simulator can drive it.
+add_library(gavel_cas_lock STATIC lock.c)
+target_link_libraries(gavel_cas_lock PUBLIC gavel_flags)

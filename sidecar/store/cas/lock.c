@@ -1,0 +1,278 @@
+#include "store/cas/lock.h"
+
+#include <assert.h>
+#include <string.h>
+
+#define WRITES_MAX 4                  /* for one request */
+#define WAIT_MAX_NS (3600 * NS_PER_S) /* the longest ttl that an election accepts */
+
+static int64_t max_ns(int64_t a, int64_t b) {
+    return a > b ? a : b;
+}
+
+static uint64_t max_count(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+/* --- What we know of the record --------------------------------------------------------------- */
+
+bool cas_is_held(const struct cas_record *record) {
+    return record->state == CAS_WAITING || record->state == CAS_HELD;
+}
+
+static bool has_nonce(const struct cas_record *record, const unsigned char *nonce) {
+    return record->has_nonce && memcmp(record->nonce, nonce, NONCE_BYTES) == 0;
+}
+
+/* A new version alone is no renewal: someone may have set a label. */
+static bool is_same(const struct cas_record *a, const struct cas_record *b) {
+    return a->state == b->state && a->token == b->token && a->beat == b->beat &&
+           a->digest == b->digest && memcmp(a->nonce, b->nonce, NONCE_BYTES) == 0;
+}
+
+/* Returns whether the contents have changed. */
+static bool observe(struct cas_lock *lock, const struct cas_record *record, int64_t now_ns) {
+    assert(record->token <= TOKEN_MAX && record->ttl_ns >= 0);
+    bool changed = lock->first_seen_ns == 0 || !is_same(&lock->record, record);
+    if (changed) {
+        lock->first_seen_ns = now_ns;
+    }
+    lock->record = *record;
+    lock->seen_token = max_count(lock->seen_token, record->token);
+    lock->longest_ttl_ns =
+        max_ns(lock->longest_ttl_ns, record->ttl_ns < WAIT_MAX_NS ? record->ttl_ns : WAIT_MAX_NS);
+    return changed;
+}
+
+/* The holder sent its last write before we first saw it, so its lease ends before this time. */
+static int64_t expiry_ns(const struct cas_lock *lock) {
+    return lock->first_seen_ns + lock->record.ttl_ns;
+}
+
+static uint64_t largest_token(const struct cas_lock *lock) {
+    return max_count(lock->seen_token, lock->request.seen_token);
+}
+
+/* Whether we know of a later grant than the record does, as after a restore from a backup. */
+static bool is_behind(const struct cas_lock *lock) {
+    return lock->record.token < largest_token(lock);
+}
+
+/* Whether the record shows the grant that the request is about. */
+static bool is_ours(const struct cas_lock *lock) {
+    const struct cas_record *record = &lock->record;
+    return cas_is_held(record) && has_nonce(record, lock->request.nonce) &&
+           !has_nonce(record, lock->abandoned) && record->token >= lock->seen_token;
+}
+
+static bool may_take(const struct cas_lock *lock, int64_t now_ns) {
+    if (!cas_is_held(&lock->record)) {
+        return lock->record.state != CAS_FOREIGN;
+    }
+    /* A grant on an old record waits anyway. Other programs don't keep tokens up to date. */
+    return now_ns >= expiry_ns(lock) || (is_behind(lock) && lock->record.has_nonce);
+}
+
+/* Why a grant that replaces the record has to wait. */
+static enum prior_doubt takeover_doubt(const struct cas_lock *lock) {
+    if (lock->record.state == CAS_ABSENT || lock->record.state == CAS_FREE) {
+        return DOUBT_NO_RECORD;
+    }
+    return is_behind(lock) ? DOUBT_TOKEN_BEHIND : DOUBT_NONE;
+}
+
+/* --- Replies ---------------------------------------------------------------------------------- */
+
+static struct cas_action reply_with(const struct cas_lock *lock, enum outcome outcome) {
+    return (struct cas_action){.type = CAS_REPLY,
+                               .reply = {.outcome = outcome,
+                                         .sent = lock->sent,
+                                         .token = lock->record.token,
+                                         .longest_ttl_ns = lock->longest_ttl_ns,
+                                         .held_since_ms = lock->record.since_ms,
+                                         .expires_in_ns = -1,
+                                         .vouched = true}};
+}
+
+static struct cas_action reply_unsure(const struct cas_lock *lock, enum election_reason reason,
+                                      const char *problem) {
+    return (struct cas_action){
+        .type = CAS_REPLY,
+        .reply = {.outcome = OUTCOME_UNSURE, .reason = reason, .sent = lock->sent},
+        .problem = problem};
+}
+
+static struct cas_action reply_yes(const struct cas_lock *lock) {
+    struct cas_action action = reply_with(lock, OUTCOME_YES);
+    /* The record decides, because an earlier attempt than the last one may have made the grant. */
+    if (lock->record.state == CAS_HELD) {
+        action.reply.prior = lock->prior;
+    }
+    action.reply.doubt = lock->doubt;
+    return action;
+}
+
+static struct cas_action reply_no(const struct cas_lock *lock, int64_t now_ns) {
+    const struct cas_record *record = &lock->record;
+    struct cas_action action = reply_with(lock, OUTCOME_NO);
+    struct store_reply *reply = &action.reply;
+    reply->reason = lock->request.op == OP_ACQUIRE ? REASON_HELD_BY_OTHER : REASON_RENEWAL_REFUSED;
+    if (record->state == CAS_FOREIGN) {
+        reply->reason = REASON_FOREIGN_VALUE;
+        reply->held = true;
+    } else if (cas_is_held(record) && now_ns < expiry_ns(lock)) {
+        reply->held = true;
+        reply->expires_in_ns = expiry_ns(lock) - now_ns;
+        memcpy(reply->holder, record->holder, sizeof reply->holder);
+        memcpy(reply->holder_nonce, record->nonce, NONCE_BYTES);
+        /* An election that recognised its ended grant would release it again and again. */
+        reply->holder_nonce_known = record->has_nonce && !has_nonce(record, lock->abandoned);
+    }
+    return action;
+}
+
+/* --- Writes ----------------------------------------------------------------------------------- */
+
+static uint64_t mint(const struct cas_lock *lock, struct instant now) {
+    uint64_t clock_ms = (uint64_t)max_ns(now.real_ns / NS_PER_MS, 0);
+    return max_count(largest_token(lock) + 1, max_count(clock_ms, lock->config->token_floor));
+}
+
+static struct cas_action write_record(struct cas_lock *lock, struct cas_record record,
+                                      struct instant now) {
+    if (record.token > TOKEN_MAX) {
+        return reply_unsure(lock, REASON_STORE_REFUSED,
+                            "the next token would be above 10^14; check --token-floor, the clock "
+                            "and the record");
+    }
+    if (lock->writes++ == WRITES_MAX) {
+        return reply_unsure(lock, REASON_STORE_REFUSED,
+                            "the record changed before each write; does another program edit it?");
+    }
+    record.ttl_ns = lock->config->ttl_ns;
+    if (record.state == CAS_WAITING) {
+        /* A takeover from this grant leads at once, so it has to wait as long as we do. */
+        record.ttl_ns = max_ns(record.ttl_ns, max_ns(lock->request.wait_ns, lock->longest_ttl_ns));
+    }
+    /* No two writes are alike, even if the record has gone back to an earlier one. */
+    lock->beat = max_count(lock->beat, record.beat) + 1;
+    record.beat = lock->beat;
+    record.digest = 0;
+    record.version[0] = '\0';
+    lock->sent = now;
+    return (struct cas_action){.type = CAS_WRITE, .record = record};
+}
+
+static struct cas_action take_over(struct cas_lock *lock, struct instant now) {
+    lock->doubt = takeover_doubt(lock);
+    if (lock->doubt == DOUBT_NONE) {
+        lock->prior = lock->record.state == CAS_RELEASED ? PRIOR_CLEAN : PRIOR_WATCHED;
+    }
+    struct cas_record record = {.state = lock->doubt == DOUBT_NONE ? CAS_HELD : CAS_WAITING,
+                                .has_nonce = true,
+                                .token = mint(lock, now),
+                                .since_ms = max_ns(now.real_ns / NS_PER_MS, 0),
+                                .grants = lock->record.grants + (lock->record.state != CAS_ABSENT)};
+    memcpy(record.nonce, lock->request.nonce, NONCE_BYTES);
+    for (size_t i = 0; i < IDENTITY_MAX && lock->config->identity[i] != '\0'; i++) {
+        record.holder[i] = lock->config->identity[i];
+    }
+    return write_record(lock, record, now);
+}
+
+/* Writes our own grant again. */
+static struct cas_action rewrite(struct cas_lock *lock, struct instant now) {
+    struct cas_record record = lock->record;
+    if (lock->request.op == OP_RELEASE) {
+        record.state = CAS_RELEASED;
+    } else if (lock->request.op == OP_RENEW && lock->request.raise_token) {
+        record.state = CAS_HELD;
+        record.token = mint(lock, now);
+    }
+    return write_record(lock, record, now);
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+static bool needs_write(const struct cas_lock *lock, int64_t now_ns) {
+    const struct store_request *request = &lock->request;
+    if (request->op == OP_ACQUIRE) {
+        return request->take && (is_ours(lock) || may_take(lock, now_ns));
+    }
+    if (request->op == OP_RENEW) {
+        return is_ours(lock);
+    }
+    return is_ours(lock) && request->clean && request->token == lock->record.token;
+}
+
+static struct cas_action start_write(struct cas_lock *lock, struct instant now) {
+    return is_ours(lock) ? rewrite(lock, now) : take_over(lock, now);
+}
+
+/* Whether a follower's regular poll needs no read, because the watch has just shown a renewal. */
+static bool watch_is_enough(const struct cas_lock *lock, int64_t idle_ns, int64_t now_ns) {
+    int64_t ttl_ns = lock->config->ttl_ns;
+    return lock->request.op == OP_ACQUIRE && cas_is_held(&lock->record) && idle_ns >= ttl_ns / 4 &&
+           lock->watched_ns != 0 && now_ns - lock->watched_ns <= ttl_ns / 3;
+}
+
+struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *request,
+                             struct instant now) {
+    assert(request->op == OP_ACQUIRE || request->op == OP_RENEW || request->op == OP_RELEASE);
+    int64_t idle_ns = now.boot_ns - lock->requested_ns;
+    lock->request = *request;
+    lock->requested_ns = now.boot_ns;
+    lock->sent = now;
+    lock->writes = 0;
+    /* Takeovers must not pile up at a server that hangs: a late one blocks the lock for a ttl. */
+    if (lock->first_seen_ns == 0 || (lock->unanswered && request->op == OP_ACQUIRE)) {
+        return (struct cas_action){.type = CAS_READ};
+    }
+    if (needs_write(lock, now.boot_ns)) {
+        return start_write(lock, now); /* the server checks that the record is still the same */
+    }
+    if (watch_is_enough(lock, idle_ns, now.boot_ns)) {
+        lock->watched_ns = 0;
+        return reply_no(lock, now.boot_ns);
+    }
+    return (struct cas_action){.type = CAS_READ};
+}
+
+struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *record, bool written,
+                               struct instant now) {
+    lock->unanswered = false;
+    lock->watched_ns = 0;
+    (void)observe(lock, record, now.boot_ns);
+    if (written) {
+        return reply_yes(lock);
+    }
+    if (needs_write(lock, now.boot_ns)) {
+        return start_write(lock, now);
+    }
+    if (lock->request.op != OP_RELEASE || !has_nonce(record, lock->request.nonce)) {
+        return reply_no(lock, now.boot_ns);
+    }
+    /* Without the clean mark, the record is left to expire. A write would only restart the wait. */
+    bool was_ours = is_ours(lock);
+    memcpy(lock->abandoned, record->nonce, NONCE_BYTES);
+    return was_ours ? reply_with(lock, OUTCOME_YES) : reply_no(lock, now.boot_ns);
+}
+
+struct cas_action cas_failed(struct cas_lock *lock, enum election_reason reason) {
+    lock->unanswered = true;
+    return reply_unsure(lock, reason, NULL);
+}
+
+bool cas_watched(struct cas_lock *lock, const struct cas_record *record, struct instant now) {
+    const struct cas_record *known = &lock->record;
+    bool older = record->token < known->token ||
+                 (record->token == known->token && record->beat < known->beat);
+    if (older && record->state != CAS_ABSENT) {
+        return false; /* a reply was faster; the next read shows if the record really went back */
+    }
+    if (!observe(lock, record, now.boot_ns)) {
+        return false;
+    }
+    lock->watched_ns = now.boot_ns;
+    return !cas_is_held(record) && record->state != CAS_FOREIGN;
+}

@@ -1,0 +1,98 @@
+#ifndef GAVEL_STORE_CAS_LOCK_H
+#define GAVEL_STORE_CAS_LOCK_H
+
+#include "election/request.h"
+
+/*
+ * The lock of one election, on a record that changes only by compare-and-swap. It needs no clock
+ * and no lease on the server: a lease has expired when this sidecar has seen the record stay the
+ * same for its ttl. sidecar/README.md has the rules and their reasons.
+ *
+ * Pure, like an election: no I/O, clock or allocation. Each request of the election becomes a few
+ * reads and writes, one at a time, and then a reply.
+ */
+
+enum cas_state {
+    CAS_ABSENT,
+    CAS_FREE,     /* no holder, but nothing shows that the last one has stopped */
+    CAS_WAITING,  /* the holder waits for an older lease */
+    CAS_HELD,     /* the holder may lead */
+    CAS_RELEASED, /* the holder has stopped */
+    CAS_FOREIGN,  /* it has another purpose, and must not be changed */
+};
+
+#define CAS_VERSION_MAX 40 /* with the NUL */
+
+struct cas_record {
+    enum cas_state state;
+    bool has_nonce; /* false: the holder is another program, which shares the record */
+    unsigned char nonce[NONCE_BYTES];
+    uint64_t token;
+    int64_t ttl_ns;
+    int64_t since_ms; /* time of the grant, for display */
+    uint64_t beat;    /* rises with each write of a sidecar */
+    uint64_t digest;  /* of what other programs change when they renew; may be 0 */
+    uint32_t grants;  /* how often the holder has changed, if the store keeps that */
+    char holder[IDENTITY_MAX + 1];
+    char version[CAS_VERSION_MAX]; /* given by the server; may change while the rest does not */
+};
+
+struct cas_config {
+    const char *identity;
+    int64_t ttl_ns;
+    uint64_t token_floor;
+};
+
+/* Zero it and set `config`. There is nothing to free. All times are BOOTTIME. */
+struct cas_lock {
+    const struct cas_config *config;
+    struct cas_record record; /* as last seen; each write is conditional on it */
+    int64_t first_seen_ns;    /* when its contents first arrived here; 0: never read */
+    int64_t watched_ns;       /* when a watch last reported a change; 0: not since the last reply */
+    bool unanswered;          /* the last read or write */
+    uint64_t seen_token;      /* the largest ever */
+    uint64_t beat;            /* of our last write */
+    int64_t longest_ttl_ns;   /* the longest ever */
+
+    struct store_request request; /* the current or last one */
+    int64_t requested_ns;
+    struct instant sent; /* of its last read or write */
+    unsigned writes;
+
+    enum prior prior; /* of our last takeover */
+    enum prior_doubt doubt;
+    unsigned char abandoned[NONCE_BYTES]; /* our last grant that was left to expire */
+};
+
+enum cas_action_type {
+    CAS_REPLY, /* the request is complete */
+    CAS_READ,
+    CAS_WRITE, /* write `record`, if the server still has cas_lock.record */
+};
+
+struct cas_action {
+    enum cas_action_type type;
+    struct cas_record record; /* WRITE: without a version */
+    struct store_reply reply; /* REPLY */
+    const char *problem;      /* REPLY: a static text, or NULL */
+};
+
+/* Starts an acquire, a renewal or a release. The last request must be complete. */
+struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *request,
+                             struct instant now);
+
+/* The server has answered the read or write, and `record` is what it has now. `written`: it has
+ * accepted the write. */
+struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *record, bool written,
+                               struct instant now);
+
+/* The read or write has failed, which completes the request. A write may still be applied. */
+struct cas_action cas_failed(struct cas_lock *lock, enum election_reason reason);
+
+/* A watch reports the record, at any time and perhaps late. Returns whether it has become free. */
+bool cas_watched(struct cas_lock *lock, const struct cas_record *record, struct instant now);
+
+/* Whether the record names a holder. */
+bool cas_is_held(const struct cas_record *record);
+
+#endif
