@@ -1,0 +1,90 @@
+/** This replica does not lead, or cannot be sure that it does. */
+export class NotLeader extends Error {
+  constructor (message?: string)
+}
+
+/** Nobody can tell whether a job is due, so it did not run here. */
+export class Undecided extends Error {
+  constructor (name: string, why: string)
+}
+
+export interface Options {
+  /** The sidecar's socket. Default: $GAVEL_SOCKET, or the one in /run/gavel. */
+  path?: string | undefined
+  /** Optional if the sidecar has only one election. */
+  election?: string | undefined
+  /** How long to wait for a reply. Default: 1000. */
+  timeoutMs?: number | undefined
+  /** Subtracted from the validity of each answer. Default: 20. */
+  marginMs?: number | undefined
+}
+
+export interface JobOptions {
+  /** Run the job whatever the last run was, but never beside it. */
+  now?: boolean | undefined
+  /** Default: the client's election. */
+  election?: string | undefined
+  /** How long to wait for the decision. Default: two minutes. */
+  timeoutMs?: number | undefined
+}
+
+export interface Problem {
+  readonly code: 'no-socket' | 'no-permission' | 'several-sockets' | 'no-reply' | 'unknown-election'
+    | 'name-needed' | 'busy' | 'shutting-down' | 'not-ready'
+  /** Names the socket and the remedy. */
+  readonly text: string
+}
+
+export interface Leadership {
+  readonly token: number
+  /** Aborted shortly before the lease ends. The work must stop then. */
+  readonly signal: AbortSignal
+  /** Call it before each effect. Returns the token, or throws NotLeader once the work is cancelled. */
+  readonly require: () => number
+}
+
+export class Gavel {
+  constructor (options?: Options)
+
+  /** Why the client cannot tell who leads, or null if the sidecar's last answer was clear. */
+  get problem (): Problem | null
+
+  /** Ask before each effect. Any doubt is false. */
+  isLeader (): Promise<boolean>
+
+  /** The fencing token. Rejects with NotLeader unless this replica leads. */
+  requireLeader (): Promise<number>
+
+  /** The fencing token while this replica leads, else null. */
+  token (): Promise<number | null>
+
+  /** Calls back now, and at each change. */
+  onChange (callback: (leader: boolean, token: number | null) => void): void
+
+  /**
+   * Call this on every replica when a job is due. Resolves to true on the one that ran the work, and to false
+   * on the others. Rejects with the work's error, or with Undecided.
+   *
+   * @param oncePerMs the shortest time between two due times
+   */
+  job (name: string, oncePerMs: number, work: (run: { token: number }) => unknown, options?: JobOptions): Promise<boolean>
+
+  /**
+   * Makes the sidecar lead only while this process lives.
+   *
+   * @param onRevoke must stop all work. The sidecar is notified when its promise is fulfilled.
+   */
+  attach (onRevoke?: ((token: number) => unknown) | null): void
+
+  /** Ends the attachment and releases leadership, so all work must have stopped. */
+  detach (): Promise<void>
+
+  /** Ends everything, and cancels the work of run(). */
+  close (): Promise<void>
+
+  /**
+   * Attaches, and calls work each time this replica becomes leader. Resolves to the result of work that
+   * returns on its own, or to undefined after detach() or close().
+   */
+  run<T> (work: (leadership: Leadership) => T | PromiseLike<T>): Promise<T | undefined>
+}
