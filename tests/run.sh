@@ -51,19 +51,28 @@ has_pytest() {
     return 1
 }
 
-# Extracts promtool from Debian's prometheus package. Installing that would start a server.
-fetch_promtool() {
-    command -v promtool >/dev/null 2>&1 && return 0
-    echo "Downloading promtool (19 MB, into build/tools)"
+# fetch_program PROGRAM PACKAGE: extracts a program from a Debian package whose installation would
+# start a server.
+fetch_program() {
+    command -v "$1" >/dev/null 2>&1 && return 0
+    echo "Downloading $1 (into build/tools)"
     mkdir -p "$tools/fetch"
     (
         cd "$tools/fetch" &&
-            { apt-get -qq download prometheus 2>/dev/null ||
-                { as_root apt-get -qq update && apt-get -qq download prometheus; }; } &&
-            dpkg-deb --fsys-tarfile prometheus_*.deb | tar -xf - ./usr/bin/promtool &&
-            mv usr/bin/promtool "$tools/promtool"
+            { apt-get -qq download "$2" 2>/dev/null ||
+                { as_root apt-get -qq update && apt-get -qq download "$2"; }; } &&
+            dpkg-deb --fsys-tarfile "$2"_*.deb | tar -xf - "./usr/bin/$1" &&
+            mv "usr/bin/$1" "$tools/$1"
     ) || return 1
     rm -rf "$tools/fetch"
+}
+
+# Debian has no Kubernetes servers. kube-scheduler serves as a candidate that uses client-go.
+fetch_kubernetes() {
+    command -v kube-apiserver >/dev/null 2>&1 && return 0
+    command -v micromamba >/dev/null 2>&1 &&
+        micromamba create -qy -p "$tools/kubernetes" -c conda-forge kubernetes-server=1.34 &&
+        ln -sf kubernetes/bin/kube-apiserver kubernetes/bin/kube-scheduler "$tools"
 }
 
 # libFuzzer has its own package, with clang's version in the name.
@@ -156,8 +165,11 @@ install_all() {
     # redis-check-rdb, from redis-tools, is the server's program under another name.
     command -v redis-server >/dev/null 2>&1 ||
         ln -sf "$(command -v redis-check-rdb)" "$tools/redis-server"
-    [ "$what" != all ] || fetch_promtool || return 1
     if [ "$what" = all ]; then
+        fetch_program promtool prometheus && fetch_program etcd etcd-server &&
+            fetch_program etcdctl etcd-client || return 1
+        [ -z "${GAVEL_LONG:-}" ] || fetch_kubernetes ||
+            echo "SKIPPED: tests on a real Kubernetes need kube-apiserver in PATH, or micromamba"
         need_containers
         install_without_services || { missing=; echo "SKIPPED: image: cannot install its tools"; }
     fi
