@@ -17,6 +17,7 @@
 #include "publish/socket.h"
 #include "store/records.h"
 #include "store/store.h"
+#include "unit_status.h"
 
 #include <assert.h>
 #include <malloc.h>
@@ -63,6 +64,7 @@ struct sidecar {
     struct timer heartbeat;
     uv_timer_t shutdown_timer; /* limits the wait for a blocked thread; unreferenced */
     struct notify notify;
+    struct unit_status unit_status;
     int64_t max_lag_ns;       /* since the last heartbeat */
     int64_t stalled_until_ns; /* BOOTTIME at which the last stall ended */
     int64_t clock_gap_ns;     /* REALTIME minus BOOTTIME at the last heartbeat */
@@ -190,6 +192,7 @@ static void drain(struct sidecar *sidecar, const char *signal_name) {
     sidecar->draining = true;
     log_event(LOG_INFO, "draining", LOG_TEXT("signal", signal_name),
               LOG_NUMBER("drain_ms", settings->drain_none ? 0 : settings->drain_ns / NS_PER_MS));
+    unit_status_stop(&sidecar->unit_status);
     notify_send(&sidecar->notify, "STOPPING=1\nSTATUS=draining");
     if (sidecar->health != NULL) {
         health_set_ready(sidecar->health, false);
@@ -523,7 +526,9 @@ static bool start(struct sidecar *sidecar) {
     if (sidecar->health != NULL) {
         health_set_ready(sidecar->health, true);
     }
-    notify_send(&sidecar->notify, "READY=1\nSTATUS=running");
+    unit_status_start(&sidecar->unit_status, &sidecar->loop, &sidecar->notify, &sidecar->board,
+                      config);
+    notify_send(&sidecar->notify, "READY=1");
     log_event(LOG_INFO, "started", LOG_TEXT("identity", config->identity),
               LOG_TEXT("store", sidecar->store_ops->kind), LOG_TEXT("mode", sidecar->board.mode),
               LOG_NUMBER("ttl_ms", config->ttl_ns / NS_PER_MS),

@@ -132,6 +132,26 @@ def test_systemd_notifications(folder, closing, start):
     assert a.wait() == 0
 
 
+def test_systemd_status_follows_the_role(folder, closing, start, redis):
+    a = start("pod-a", "--mode", "efficiency", "--valid-for", "100ms")
+    a.wait_leader()
+    manager = closing(NotifySocket(folder))
+    b = start("pod-b", "--mode", "efficiency", env={"NOTIFY_SOCKET": manager.path})
+    manager.wait_for(f"STATUS=a: follower of pod-a; store {redis.url}/0")
+    a.stop()
+    manager.wait_for(f"STATUS=a: leader, token {b.wait_leader().token}; store {redis.url}/0")
+
+
+def test_systemd_status_is_short_and_has_no_password(folder, closing, start, redis):
+    redis.kill()
+    manager = closing(NotifySocket(folder))
+    start("pod-a", elections="abcde", store=redis.url.replace("//", "//app:hunter2@"),
+          env={"NOTIFY_SOCKET": manager.path})
+    manager.wait_for("READY=1")
+    assert re.fullmatch(r"STATUS=([abc]: \w+ \(\S+\); ){3}leads 0 of 5 elections; store redis://\S+", manager.lines[0])
+    assert "hunter2" not in manager.lines[0]
+
+
 def test_ready_does_not_wait_for_the_store(folder, closing, start, redis):
     redis.kill()
     manager = closing(NotifySocket(folder))

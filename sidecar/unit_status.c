@@ -1,0 +1,105 @@
+#include "unit_status.h"
+
+#include "base/clock.h"
+#include "store/store.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+#define ELECTIONS_SHOWN 3
+#define DELAY_NS (50 * NS_PER_MS)  /* a burst of changes makes one message */
+#define REFRESH_NS (10 * NS_PER_S) /* a message may be dropped, and the store's URL may change */
+
+struct message {
+    char text[2048]; /* systemd ignores messages of more than 4096 bytes */
+};
+
+/* Truncates what does not fit. */
+__attribute__((format(printf, 2, 3))) static void append(struct message *message,
+                                                         const char *format, ...) {
+    size_t length = strlen(message->text);
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(message->text + length, sizeof message->text - length, format, arguments);
+    va_end(arguments);
+}
+
+static void append_election(struct message *message, const struct board *board,
+                            const struct board_entry *entry, const struct answer *answer) {
+    const char *holder = board_holder(board, entry, answer);
+    append(message, "%s: %s", entry->name, election_state_name(answer->state));
+    if (answer->leader) {
+        append(message, ", token %" PRIu64 "; ", answer->token);
+    } else if (holder[0] != '\0') {
+        append(message, " of %s; ", holder);
+    } else {
+        append(message, " (%s); ", election_reason_name(answer->reason));
+    }
+}
+
+static void append_elections(struct message *message, const struct board *board) {
+    struct instant now = clock_now();
+    size_t leading = 0;
+    for (size_t i = 0; i < board->count; i++) {
+        const struct board_entry *entry = &board->entries[i];
+        struct handouts discarded = entry->handouts;
+        struct answer answer = view_answer(&entry->view, now, &discarded);
+        leading += answer.leader;
+        if (i < ELECTIONS_SHOWN) {
+            append_election(message, board, entry, &answer);
+        }
+    }
+    if (board->count > ELECTIONS_SHOWN) {
+        append(message, "leads %zu of %zu elections; ", leading, board->count);
+    }
+}
+
+static void send_status(struct timer *timer) {
+    const struct unit_status *status = timer->context;
+    struct message message = {"STATUS="};
+    struct store_url url;
+    append_elections(&message, status->board);
+    append(&message, "store %s", store_show_url(status->config->store_url, &url));
+    /* A newline would start another assignment, and systemd rejects invalid UTF-8. */
+    for (char *at = message.text; *at != '\0'; at++) {
+        if (*at < ' ' || *at > '~') {
+            *at = '?';
+        }
+    }
+    notify_send(status->notify, message.text);
+    timer_start_after(timer, REFRESH_NS);
+}
+
+static void on_changed(struct board_observer *observer, struct board_entry *entry) {
+    (void)entry;
+    struct unit_status *status =
+        (struct unit_status *)((char *)observer - offsetof(struct unit_status, observer));
+    int64_t due_ns = clock_now().boot_ns + DELAY_NS;
+    if (due_ns < status->timer.due_ns) {
+        timer_start(&status->timer, due_ns);
+    }
+}
+
+void unit_status_start(struct unit_status *status, uv_loop_t *loop, struct notify *notify,
+                       struct board *board, const struct config *config) {
+    assert(status->notify == NULL);
+    if (notify->fd < 0) {
+        return;
+    }
+    *status = (struct unit_status){
+        .observer.changed = on_changed, .notify = notify, .board = board, .config = config};
+    timer_init(&status->timer, loop, NULL, send_status, status);
+    board_observe(board, &status->observer);
+    send_status(&status->timer);
+}
+
+void unit_status_stop(struct unit_status *status) {
+    if (status->notify != NULL) {
+        board_unobserve(&status->observer);
+        timer_close(&status->timer);
+        status->notify = NULL;
+    }
+}
