@@ -150,6 +150,8 @@ install_all() {
     need_to_build
     need_library cmocka libcmocka-dev
     need_command openssl openssl
+    need_command flake8 flake8
+    need_command shellcheck shellcheck
     has_pytest || missing="$missing python3-pytest"
     /usr/bin/python3 -c 'import yaml' 2>/dev/null || missing="$missing python3-yaml"
     command -v redis-server >/dev/null 2>&1 || need_command redis-check-rdb redis-tools

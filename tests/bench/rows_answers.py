@@ -7,6 +7,7 @@ import subprocess
 from bench.figures import at_least, at_most, median, number, p99, ratios, split, spread, without_goal
 from bench.testbed import need, output_lines, program
 
+
 def leader(testbed, **kwargs):
     sidecar = testbed.sidecar("--mode", "efficiency", store=f"local:{testbed.folder}/locks", **kwargs)
     sidecar.wait_leader()

@@ -71,9 +71,9 @@ class Rounds:
         self.stopping = threading.Event()
         self.failures = history.failures
         self.healed_s = []
-        self.undecided = 0      # rounds without a leader because the host was too slow
-        self.skipped = 0        # faults skipped because another one affected the same target
-        self.without_effect = 0 # faults that found nothing to affect
+        self.undecided = 0       # rounds without a leader because the host was too slow
+        self.skipped = 0         # faults skipped because another one affected the same target
+        self.without_effect = 0  # faults that found nothing to affect
         self._busy = set()
         self._lock = threading.Lock()
         self._behind_until = 0  # until then a server's clock may be behind its tokens

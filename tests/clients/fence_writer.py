@@ -52,4 +52,4 @@ with ThreadPoolExecutor(CONNECTIONS) as pool:
             os.kill(os.getpid(), signal.SIGSTOP)
         accepted = sum(pool.map(write, range(WRITES), tokens, prepared))
         os.write(1, b"wrote %d %d %d %d\n" % (accepted, WRITES - accepted, min(tokens),
-                                             max(tokens)))
+                                              max(tokens)))

@@ -203,7 +203,7 @@ def test_a_revocation_needs_no_new_thread(attached, no_thread, folder):
     """attach() starts all threads in advance. Go and Node need none."""
     switch = folder + "/no-thread"
     clients = attached(languages=("c", "python", "java"),
-                        env={"LD_PRELOAD": no_thread, "NO_THREAD": switch})
+                       env={"LD_PRELOAD": no_thread, "NO_THREAD": switch})
     for client in clients:
         assert client.program.ask("is_leader") == "false"  # it is running
     open(switch, "w").close()

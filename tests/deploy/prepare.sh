@@ -9,7 +9,7 @@
 # timeout. Downloads are kept in GAVEL_CACHE, by default /var/tmp/gavel-test-cache (with -UID appended unless
 # root), and shared by all working copies.
 set -u
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../.." || exit 1
 . deploy/packages.sh
 
 cache=/var/tmp/gavel-test-cache

@@ -127,7 +127,8 @@ def test_links_between_installed_pages_work(destination):
 def test_an_installed_client_finds_the_leader(destination, folder, closing):
     a = closing(Sidecar(folder, f"local:{folder}/state", options=("--mode", "efficiency")))
     a.wait_leader()
-    done = subprocess.run(["sh", "-c", '. "$1" && gavel_is_leader', "sh", destination + "/share/gavel/clients/sh/gavel.sh"],
+    done = subprocess.run(["sh", "-c", '. "$1" && gavel_is_leader', "sh",
+                           destination + "/share/gavel/clients/sh/gavel.sh"],
                           env={"PATH": destination + "/bin:" + os.environ["PATH"], "GAVEL_SOCKET": a.socket_path},
                           capture_output=True, text=True, timeout=30)
     assert done.returncode == 0, done.stdout + done.stderr

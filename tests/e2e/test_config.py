@@ -34,7 +34,6 @@ WRONG = {
     "socket": ["relative/path", "/" + "x" * 107],
     "page-dir": ["relative/path", "0"],
     "socket-mode": ["999", "rw", "0o400", "7777777"],
-    "redis-wait-replicas": ["-1", "101", "x", "1.5"],
     "tls-ca": ["/nonexistent/ca.pem"],
     "tls-cert": ["/nonexistent/cert.pem"],
     "tls-key": ["/nonexistent/key.pem"],

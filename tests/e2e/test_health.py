@@ -135,6 +135,7 @@ process_open_fds process_max_fds process_start_time_seconds leader_election_mast
 
 def test_metric_names_and_values(start, redis):
     a = start_with_all_metrics(start, redis)
+
     # On a slow machine the short lease may be lost between two requests.
     def unchanged():
         token, found = a.check("one").token, a.metrics()

@@ -42,6 +42,7 @@ def unharmed(leader):
 def steady_open_files(sidecar):
     """The number of open files once it is steady, because connections are closed late."""
     counts = []
+
     def steady():
         counts.append(sidecar.open_files())
         return len(counts) > 50 and len(set(counts[-50:])) == 1

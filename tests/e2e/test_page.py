@@ -334,9 +334,9 @@ def test_check_makes_no_system_call(start, read, folder):
     assert reader.spin(count) == count
     with open(trace) as f:
         lines = f.read().splitlines()
-    begun = next(i for i, l in enumerate(lines) if "spin " in l)
-    ended = next(i for i, l in enumerate(lines) if "spun " in l)
-    between = [re.sub(r"^\d+ +", "", l) for l in lines[begun + 1:ended]]
+    begun = next(i for i, line in enumerate(lines) if "spin " in line)
+    ended = next(i for i, line in enumerate(lines) if "spun " in line)
+    between = [re.sub(r"^\d+ +", "", line) for line in lines[begun + 1:ended]]
     assert between == [], between[:5]
 
 

@@ -198,7 +198,7 @@ def test_unescaped_at_sign_in_a_password(folder):
 
 def test_passwords_are_not_shown(start, postgres, folder):
     secret = "hunter2-Zq"
-    postgres.sql(f"ALTER ROLE app PASSWORD 'other'")
+    postgres.sql("ALTER ROLE app PASSWORD 'other'")
     with open(postgres.data + "/pg_hba.conf", "w", encoding="ascii") as f:
         f.write("host all super all trust\nhost all all all scram-sha-256\n")
     postgres.sql("SELECT pg_reload_conf()")

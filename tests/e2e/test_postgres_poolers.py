@@ -116,12 +116,13 @@ def test_lock_in_a_transaction(start, sample, postgres, pooler):
                   store=url, fixed_port=True) for i in "abc"]
     sampler = sample(pods)
     leader = wait_one_leader(pods)
+
     def lock_holder():
         out = postgres.sql("SELECT a.pid FROM pg_stat_activity a JOIN pg_locks l USING (pid) WHERE "
                            "l.locktype = 'advisory' AND state = 'idle in transaction' AND "
                            "backend_xmin IS NULL AND backend_xid IS NULL")
         return int(out) if out else None
-    pid = wait_until(lock_holder, 20)
+    wait_until(lock_holder, 20)
     postgres.sql("CREATE TABLE t (x int)")
     postgres.sql("CREATE INDEX CONCURRENTLY i ON t (x)", timeout=10)
     token = leader.check().token

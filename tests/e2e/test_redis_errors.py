@@ -23,8 +23,8 @@ CODES = {
     "NOPERM": "this user has no permissions to access one of the keys used as arguments",
 }
 HIDDEN = [(code, WRAPPED + f"-{code} {text}") for code, text in CODES.items()] \
-    + [("OOM", f"OOM {CODES['OOM']}{WHERE}"), ("can't run this command",
-        "ERR The user executing the script can't run this command or subcommand" + WHERE)]
+    + [("OOM", f"OOM {CODES['OOM']}{WHERE}"),
+       ("can't run this command", "ERR The user executing the script can't run this command or subcommand" + WHERE)]
 
 
 def test_script_errors_never_end_a_lease(closing, start, sample, timely):
@@ -249,7 +249,7 @@ def test_replies_that_no_script_sends(closing, start):
     a.wait_leader()
     since = boottime_ns()
     for reply in (b"+OK\r\n", b":1\r\n", b"$2\r\nOK\r\n", b"*0\r\n", b"*-1\r\n", b"$-1\r\n",
-                   b"*2\r\n:1\r\n$-1\r\n", array("yes"), array("free"), array("held", "1", "2")):
+                  b"*2\r\n:1\r\n$-1\r\n", array("yes"), array("free"), array("held", "1", "2")):
         fake.set_reply("renew", reply)
         fake.set_reply("acquire", reply)
         sent = fake.count("renew", "acquire", "release")

@@ -40,7 +40,7 @@ def cluster(folder, closing):
     for name in ("one", "two"):
         # By default, the cluster bus uses the port number plus 10000, which may be too high.
         nodes.append(closing(Redis(f"{folder}/{name}", ["--cluster-enabled", "yes",
-                                                         "--cluster-port", str(free_port())])))
+                                                        "--cluster-port", str(free_port())])))
     one, two = nodes
     two.cli("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
     bus = two.options[two.options.index("--cluster-port") + 1]

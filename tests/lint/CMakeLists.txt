@@ -8,6 +8,10 @@ add_test(NAME unit.lint.format COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/format.sh)
 set_tests_properties(unit.lint.rules unit.lint.states unit.lint.rules_find unit.lint.format
     PROPERTIES LABELS unit TIMEOUT 60)
 set_tests_properties(unit.lint.format PROPERTIES SKIP_RETURN_CODE 77)
+foreach(program flake8 shellcheck)
+    add_test(NAME unit.lint.${program} COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/scripts.sh ${program})
+    set_tests_properties(unit.lint.${program} PROPERTIES LABELS unit TIMEOUT 120 SKIP_RETURN_CODE 77)
+endforeach()
 
 # Only in release builds.
 if(GAVEL_HARDENING AND NOT GAVEL_SANITIZE)
