@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# Sourced by deploy/try.sh and tests/run.sh. Finds missing packages and installs them on Debian and its
+# Sourced by the scripts that build gavel. Finds missing packages and installs them on Debian and its
 # derivatives. None of them starts a service.
 
 missing=
@@ -27,6 +27,10 @@ need_to_build() {
     need_library libmicrohttpd libmicrohttpd-dev
     need_library libcurl libcurl4-openssl-dev
     need_library jansson libjansson-dev
+}
+
+project_version() {
+    sed -n 's/^project(gavel VERSION \([^ ]*\).*/\1/p' CMakeLists.txt
 }
 
 as_root() {

@@ -1,32 +1,47 @@
 #!/bin/sh
-# sh deploy/debian/package.sh: builds build/gavel_VERSION_ARCHITECTURE.deb for the Debian that it runs on. Installs
-# what the build needs. DEBFULLNAME and DEBEMAIL name the maintainer; the default is the author of the last commit.
+# sh deploy/debian/package.sh: builds build/gavel_VERSION_ARCHITECTURE.deb and prints its path. A package built on
+# Debian 12 installs on 13 too. Installs what the build needs. DEBFULLNAME and DEBEMAIL name the maintainer; the default
+# is the author of the last commit.
 set -eu
 umask 022
 cd "$(dirname "$0")/../.."
 . deploy/packages.sh
+
+# last_commit FORMAT VARIABLE: a fact about the last commit. Without git, the user has to set the variable.
+last_commit() {
+    git log -1 --format="$1" 2>/dev/null || { echo "$0: not in a git checkout; set $2" >&2; return 1; }
+}
+
+name=${DEBFULLNAME:-$(last_commit %an 'DEBFULLNAME and DEBEMAIL to name the maintainer')}
+mail=${DEBEMAIL:-$(last_commit %ae DEBEMAIL)}
+seconds=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || stat -c %Y CMakeLists.txt)}
+
 need_to_build
 need_command dpkg-shlibdeps dpkg-dev
-install_missing
+install_missing >&2
 
 build=$PWD/build/debian
 root=$build/root
 doc=$root/usr/share/doc/gavel
 rm -rf "$root"
-cmake -B "$build" -DCMAKE_INSTALL_PREFIX=/usr -DGAVEL_ZSH_DIR=share/zsh/vendor-completions >/dev/null
+cmake -B "$build" -DCMAKE_INSTALL_PREFIX=/usr -DGAVEL_ZSH_DIR=share/zsh/vendor-completions \
+    -DGAVEL_STATIC_HIREDIS=ON >/dev/null
 cmake --build "$build" -j "$(nproc)" >/dev/null
 DESTDIR=$root cmake --install "$build" --strip >/dev/null
 
-version=$(sed -n 's/^project(gavel VERSION \([^ ]*\).*/\1/p' CMakeLists.txt)
+version=$(project_version)
 architecture=$(dpkg --print-architecture)
-name=${DEBFULLNAME:-$(git log -1 --format=%an)}
-mail=${DEBEMAIL:-$(git log -1 --format=%ae)}
-seconds=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct)}
+# Packages whose code is linked statically: hiredis into gavel, the others into gavelctl.
+set -- "libc6-dev:$architecture" "libhiredis-dev:$architecture" "libjansson-dev:$architecture"
+built_using=$(dpkg-query -W -f '${source:Package} (= ${source:Version}), ' "$@")
 
 find "$root/usr/lib" -name '*.a' -exec strip --strip-debug {} +
 gzip -9n "$root"/usr/share/man/man1/*
 mv "$doc/LICENSE" "$doc/copyright"
 ln -s copyright "$doc/LICENSE" # the manual links to it
+for package; do
+    cp "/usr/share/doc/${package%:*}/copyright" "$doc/copyright.${package%-dev:*}"
+done
 gzip -9n >"$doc/changelog.gz" <<END
 gavel ($version) stable; urgency=medium
 
@@ -42,21 +57,23 @@ touch "$build/debian/control" # dpkg-shlibdeps looks for it
 libraries=$(cd "$build" && dpkg-shlibdeps -O "$root/usr/bin/gavel" | sed -n 's/^shlibs:Depends=//p')
 install -m 0755 deploy/debian/postinst deploy/debian/prerm deploy/debian/postrm "$root/DEBIAN"
 echo /etc/gavel/example.env >"$root/DEBIAN/conffiles"
-(cd "$root" && find usr -type f -exec md5sum {} +) >"$root/DEBIAN/md5sums"
+(cd "$root" && find usr -type f -exec md5sum {} + | LC_ALL=C sort -k 2) >"$root/DEBIAN/md5sums"
 cat >"$root/DEBIAN/control" <<END
 Package: gavel
 Version: $version
 Architecture: $architecture
 Maintainer: $name <$mail>
 Installed-Size: $(du -sk --exclude=DEBIAN "$root" | cut -f 1)
-Depends: $libraries, procps, systemd | systemd-standalone-sysusers | systemd-sysusers
+Depends: $libraries, procps, systemd-standalone-sysusers | systemd | systemd-sysusers
 Recommends: ca-certificates
+Built-Using: ${built_using%, }
 Section: admin
 Priority: optional
 Description: leader-election sidecar
  gavel elects a leader among the replicas of an application, with a lease in
- Redis, PostgreSQL or a lock file. It tells each replica whether it leads right
- now, and with which fencing token. Scheduled jobs run on one replica only.
+ Redis, PostgreSQL, etcd, Kubernetes or a lock file. It tells each replica
+ whether it leads right now, and with which fencing token. Scheduled jobs run
+ on one replica only.
 END
 # Entries get the time of the last commit, so that the same source gives the same package.
 SOURCE_DATE_EPOCH=$seconds dpkg-deb --root-owner-group --build "$root" build >/dev/null

@@ -38,9 +38,10 @@ def test_files_and_their_owners(package):
 
 def test_control_files(package, tmp_path):
     depends = output("dpkg-deb", "--field", package, "Depends")
-    for name in ("libc6", "libuv1", "libhiredis", "libpq5", "libmicrohttpd", "libcurl", "libssl", "libjansson",
+    for name in ("libc6", "libuv1", "libpq5", "libmicrohttpd", "libcurl", "libssl", "libjansson",
                  "systemd-standalone-sysusers"):
         assert name in depends, name
+    assert "hiredis" not in depends  # it has another name in each release of Debian
     output("dpkg-deb", "--control", package, str(tmp_path))
     assert (tmp_path / "conffiles").read_text() == "/etc/gavel/example.env\n"
     scripts = "".join((tmp_path / name).read_text() for name in ("postinst", "prerm", "postrm"))

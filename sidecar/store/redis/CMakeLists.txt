@@ -1,4 +1,10 @@
 pkg_check_modules(HIREDIS REQUIRED IMPORTED_TARGET GLOBAL hiredis>=0.14)
+# The name of the shared library changes with most releases, which would tie a package to one distribution.
+option(GAVEL_STATIC_HIREDIS "Link hiredis statically" OFF)
+if(GAVEL_STATIC_HIREDIS)
+    find_library(HIREDIS_ARCHIVE libhiredis.a HINTS ${HIREDIS_LIBRARY_DIRS} REQUIRED)
+    set_target_properties(PkgConfig::HIREDIS PROPERTIES INTERFACE_LINK_LIBRARIES ${HIREDIS_ARCHIVE})
+endif()
 if(NOT TARGET PkgConfig::LIBUV)
     pkg_check_modules(LIBUV REQUIRED IMPORTED_TARGET GLOBAL libuv>=1.44)
 endif()
