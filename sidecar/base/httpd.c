@@ -48,6 +48,7 @@ struct cached_reply {
     struct MHD_Response *response; /* NULL: none; owns the body */
     struct httpd_reply reply;      /* its source */
     bool closes;                   /* with "Connection: close" */
+    bool fresh;                    /* from the handler's last call, in this run of the library */
 };
 
 struct httpd {
@@ -369,6 +370,10 @@ static void clear_cache(struct httpd *httpd) {
 static struct MHD_Response *response_for(struct httpd *httpd, struct httpd_reply *reply) {
     struct cached_reply *cache = &httpd->cache;
     bool closes = httpd->setup.idle_ms == 0 || httpd->closing;
+    if (reply->repeat) {
+        assert(cache->response != NULL && reply->body == NULL);
+        return cache->response;
+    }
     if (cache->response != NULL && cache->closes == closes && same_reply(&cache->reply, reply)) {
         free(reply->body);
         return cache->response;
@@ -388,7 +393,10 @@ static enum MHD_Result answer(struct httpd *httpd, struct MHD_Connection *connec
     request->host = NULL;
     request->host_count = 0;
     MHD_get_connection_values(connection, MHD_HEADER_KIND, on_header, request);
+    request->may_repeat = httpd->cache.fresh && httpd->cache.response != NULL && !httpd->closing;
+    httpd->cache.fresh = false;
     httpd->setup.handle(httpd->setup.context, request, &reply);
+    assert(request->may_repeat || !reply.repeat);
     if (reply.hold != NULL) {
         hold_request(httpd, connection_of(connection), reply.hold);
         return MHD_YES;
@@ -397,6 +405,7 @@ static enum MHD_Result answer(struct httpd *httpd, struct MHD_Connection *connec
     if (response == NULL) {
         return MHD_NO;
     }
+    httpd->cache.fresh = true;
     enum MHD_Result result = MHD_queue_response(connection, reply.status, response);
     if (reply.length > CACHED_BODY_MAX) {
         clear_cache(httpd);
@@ -587,6 +596,7 @@ static void run_library(struct httpd *httpd) {
     }
     httpd->run_again = false;
     MHD_run(httpd->daemon);
+    httpd->cache.fresh = false;
     httpd->running = false;
     uint64_t next_ms = enforce_limits(httpd);
     if (httpd->closing) {

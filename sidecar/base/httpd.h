@@ -47,11 +47,14 @@ struct httpd_request {
     bool needs_host;         /* HTTP/1.1 or later */
     bool too_long;           /* over HTTPD_TARGET_MAX: path and query are truncated */
     struct httpd_hold *hold; /* not NULL: was held, must be answered now */
+    /* The handler's previous reply is still at hand, and nothing else has run on the loop since. */
+    bool may_repeat;
 };
 
 /* Zeroed before the call. Answer HEAD like GET: the library omits the body. */
 struct httpd_reply {
     struct httpd_hold *hold; /* not NULL: hold the request, see httpd_can_hold() */
+    bool repeat;             /* send the previous headers and body again; requires `may_repeat` */
     unsigned status;
     const char *content_type; /* static; NULL: none */
     char *body;               /* heap, freed by the server; NULL: empty */

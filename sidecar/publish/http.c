@@ -144,11 +144,20 @@ bool http_query_parse(struct http_query *parsed, const char *query, const char *
     return true;
 }
 
+/* The latest reply to a check for the leader. */
+struct last_check {
+    uint64_t request; /* its number */
+    const struct board_entry *entry;
+    struct answer answer;
+};
+
 struct http_api {
     struct board *board;
     struct counters *counters;
     struct httpd *httpd;
     bool loopback;
+    uint64_t request; /* the number of the current one */
+    struct last_check last_check;
     struct board_observer observer;
     struct waiter *first, *last; /* oldest first */
     struct timer timer;          /* wakes up waiters */
@@ -294,17 +303,44 @@ static void reply_problem(struct httpd_reply *reply, unsigned status, const char
     set_body(reply, "application/problem+json", &json);
 }
 
-/* `by_role`: the status is 503 unless this replica leads. */
-static void reply_election(struct httpd_reply *reply, struct board *board,
-                           struct board_entry *entry, bool by_role) {
-    struct answer answer = board_answer(board, entry);
+static void set_election(struct httpd_reply *reply, const struct board *board,
+                         const struct board_entry *entry, const struct answer *answer) {
     struct json_writer json = {.length = 0};
-    board_json(board, entry, &answer, &json);
-    reply->status = answer.leader || !by_role ? 200 : 503;
+    board_json(board, entry, answer, &json);
     set_body(reply, "application/json", &json);
-    if (answer.leader) {
-        httpd_reply_header(reply, "Fencing-Token", "%" PRIu64, answer.token);
-        httpd_reply_header(reply, "Lease-Valid-Ms", "%" PRId64, answer.valid_ns / NS_PER_MS);
+    if (answer->leader) {
+        httpd_reply_header(reply, "Fencing-Token", "%" PRIu64, answer->token);
+        httpd_reply_header(reply, "Lease-Valid-Ms", "%" PRId64, answer->valid_ns / NS_PER_MS);
+    }
+}
+
+static void reply_election(struct httpd_reply *reply, struct board *board,
+                           struct board_entry *entry) {
+    struct answer answer = board_answer(board, entry);
+    reply->status = 200;
+    set_election(reply, board, entry, &answer);
+}
+
+/* Compares what a reply shows of them. */
+static bool same_answer(const struct answer *a, const struct answer *b) {
+    return a->leader == b->leader && a->token == b->token && a->valid_ns == b->valid_ns &&
+           a->state == b->state && a->reason == b->reason;
+}
+
+/* Every check reads the clocks and records its validity. Checks that arrive together and get the
+ * same answer share only the formatting. */
+static void reply_check(struct http_api *api, const struct httpd_request *request,
+                        struct board_entry *entry, struct httpd_reply *reply) {
+    struct last_check *last = &api->last_check;
+    struct answer answer = board_answer(api->board, entry);
+    reply->status = answer.leader ? 200 : 503;
+    if (request->method != HTTPD_OPTIONS) { /* which has one more header */
+        reply->repeat = request->may_repeat && last->request + 1 == api->request &&
+                        last->entry == entry && same_answer(&last->answer, &answer);
+        *last = (struct last_check){.request = api->request, .entry = entry, .answer = answer};
+    }
+    if (!reply->repeat) {
+        set_election(reply, api->board, entry, &answer);
     }
 }
 
@@ -404,7 +440,7 @@ static void answer_election(struct http_api *api, const struct httpd_request *re
     if (wait && wait_for_change(api, entry, query->wait_ns, reply)) {
         return;
     }
-    reply_election(reply, api->board, entry, false);
+    reply_election(reply, api->board, entry);
     if (wait) {
         httpd_reply_header(reply, "Retry-After", "1"); /* too many requests are waiting */
     }
@@ -422,7 +458,7 @@ static void answer_one(struct http_api *api, const struct httpd_request *request
     } else if (path->route == ROUTE_ROOT) {
         reply_name(reply, api->board, entry);
     } else if (path->route == ROUTE_LEADER) {
-        reply_election(reply, api->board, entry, true);
+        reply_check(api, request, entry, reply);
     } else if (path->route == ROUTE_JOBS) {
         reply_jobs(reply, api->board, entry);
     } else {
@@ -458,7 +494,8 @@ static void answer(struct http_api *api, const struct httpd_request *request,
 
 static void handle(void *context, const struct httpd_request *request, struct httpd_reply *reply) {
     struct http_api *api = context;
-    httpd_reply_header(reply, "Cache-Control", "no-store");
+    api->request++;
+    reply->headers[reply->header_count++] = (struct httpd_header){"Cache-Control", "no-store"};
     answer(api, request, reply);
     if (reply->hold != NULL) {
         return; /* counted when answered */

@@ -66,6 +66,71 @@ static void test_leader(void **state) {
                     after_ns + 2 * NS_PER_S);
 }
 
+#define CHECK_BILLING "GET /v1/elections/billing/leader HTTP/1.1\r\n" HOST
+#define AT_ONCE 3
+
+/* Sends the requests on open connections, so that the server reads them in one loop iteration. */
+static void ask_at_once(struct http_fixture *fixture, const char *const requests[AT_ONCE],
+                        struct reply replies[AT_ONCE]) {
+    int fds[AT_ONCE];
+    for (size_t i = 0; i < AT_ONCE; i++) {
+        fds[i] = client_connect("127.0.0.1", http_port(fixture->api));
+        client_turn(&fixture->loop, -1);
+    }
+    for (size_t i = 0; i < AT_ONCE; i++) {
+        assert_int_equal(write(fds[i], requests[i], strlen(requests[i])), strlen(requests[i]));
+    }
+    for (size_t i = 0; i < AT_ONCE; i++) {
+        client_receive(&fixture->loop, fds[i], false, &replies[i]);
+        close(fds[i]);
+    }
+}
+
+/* Equal checks share a reply. Each request must still get what it would get alone. */
+static void test_requests_at_once(void **state) {
+    static const char *const others[] = {
+        CHECK_BILLING, "GET /v1/elections/mail/leader HTTP/1.1\r\n" HOST,
+        "OPTIONS /v1/elections/billing/leader HTTP/1.1\r\n" HOST, "GET /nothing HTTP/1.1\r\n" HOST};
+    struct http_fixture *fixture = *state;
+    fixture->board.count = 2;
+    for (size_t other = 0; other < sizeof others / sizeof others[0]; other++) {
+        const char *const requests[] = {CHECK_BILLING, others[other], CHECK_BILLING};
+        struct reply replies[AT_ONCE], alone;
+        fixture->entries[0].view.index++;
+        ask_at_once(fixture, requests, replies);
+        for (size_t i = 0; i < AT_ONCE; i++) {
+            http_request(fixture, requests[i], &alone);
+            assert_string_equal(replies[i].body, alone.body);
+            assert_int_equal(strlen(replies[i].head), strlen(alone.head));
+            reply_free(&replies[i]);
+            reply_free(&alone);
+        }
+    }
+}
+
+/* board.lock_space, which is called while a reply is formatted. */
+static void expire_lease(void *context, size_t election, char *text, size_t size) {
+    struct http_fixture *fixture = context;
+    snprintf(text, size, "here");
+    fixture->entries[election].view.lease.boot_deadline_ns = clock_now().boot_ns;
+}
+
+static void test_lease_expires_between_requests_at_once(void **state) {
+    struct http_fixture *fixture = *state;
+    const char *const requests[] = {CHECK_BILLING, CHECK_BILLING, CHECK_BILLING};
+    struct reply replies[AT_ONCE];
+    int leading = 0;
+    http_set_leader(&fixture->entries[0], 10 * NS_PER_S);
+    fixture->board.lock_space = expire_lease;
+    fixture->board.context = fixture;
+    ask_at_once(fixture, requests, replies);
+    for (size_t i = 0; i < AT_ONCE; i++) {
+        leading += strstr(replies[i].body, "\"leader\":true") != NULL;
+        reply_free(&replies[i]);
+    }
+    assert_int_equal(leading, 1);
+}
+
 /* The view still says leader, but its lease has expired. */
 static void test_expired_lease(void **state) {
     struct http_fixture *fixture = *state;
@@ -283,6 +348,8 @@ int main(void) {
         TEST(test_follower),
         TEST(test_leader),
         TEST(test_expired_lease),
+        TEST(test_requests_at_once),
+        TEST(test_lease_expires_between_requests_at_once),
         TEST(test_leader_routes),
         TEST(test_head_has_no_body),
         TEST(test_options),
