@@ -12,7 +12,7 @@
 #define REVOKE_STEP_NS (10 * NS_PER_MS) /* repeat a revoke if its deadline moves by more */
 #define EXPIRY_SLACK_NS                                                                            \
     (1 * NS_PER_MS) /* Redis deletes a key after the millisecond it expires in */
-#define EXPIRY_JITTER_NS (4 * NS_PER_MS)
+#define EXPIRY_JITTER_MS 8
 #define LOST_JITTER_NS (10 * NS_PER_MS)
 #define SINCE_MAX_MS INT64_C(253402300799999) /* end of the year 9999, the last with 4 digits */
 
@@ -705,6 +705,18 @@ static int64_t poll_sleep_ns(const struct step *step, int64_t max_ns) {
     return step_paced_ns(step, election->op_started_ns) - step->now_ns;
 }
 
+/* Each millisecond of this jitter is twice as likely as the one before. So a few followers ask
+ * ahead of the rest, whether there are 5 or 500, and the winner's reply does not queue behind a
+ * crowd. */
+static int64_t expiry_jitter_ns(const struct step *step) {
+    int64_t jitter_ns = step_jitter_ns(step, ((1 << EXPIRY_JITTER_MS) - 1) * NS_PER_MS);
+    int64_t whole_ns = 0;
+    for (; jitter_ns >= NS_PER_MS; whole_ns += NS_PER_MS) {
+        jitter_ns = (jitter_ns - NS_PER_MS) / 2;
+    }
+    return whole_ns + jitter_ns;
+}
+
 /* How long a follower sleeps: until the lock expires, or until the next poll. */
 static int64_t follower_sleep_ns(const struct step *step) {
     const struct election *election = step->election;
@@ -714,8 +726,7 @@ static int64_t follower_sleep_ns(const struct step *step) {
     if (!reply->held || reply->expires_in_ns < 0) {
         return poll_ns;
     }
-    int64_t expiry_ns =
-        reply->expires_in_ns + EXPIRY_SLACK_NS + step_jitter_ns(step, EXPIRY_JITTER_NS);
+    int64_t expiry_ns = reply->expires_in_ns + EXPIRY_SLACK_NS + expiry_jitter_ns(step);
     if (!election->config->efficiency && !vouches(step)) {
         expiry_ns +=
             election->config->margin_ns / 2; /* let candidates that can lead at once pass */

@@ -8,9 +8,8 @@ static int64_t slept_ns(const struct driver *driver) {
 
 static void sleeps_until_the_expiry_if_it_can_vouch(void **state) {
     (void)state;
-    int64_t max_ns = 0;
-    int64_t min_ns = NEVER_NS;
-    for (uint64_t seed = 1; seed <= 50; seed++) {
+    int early = 0;
+    for (uint64_t seed = 1; seed <= 500; seed++) {
         struct driver driver;
         driver_config(&driver);
         driver.seed = seed;
@@ -20,11 +19,10 @@ static void sleeps_until_the_expiry_if_it_can_vouch(void **state) {
         struct store_reply reply = reply_held(&driver, "pod-b");
         reply.expires_in_ns = 1200 * MS;
         driver_answer(&driver, reply);
-        assert_in_range(slept_ns(&driver), 1201 * MS, 1205 * MS);
-        min_ns = slept_ns(&driver) < min_ns ? slept_ns(&driver) : min_ns;
-        max_ns = slept_ns(&driver) > max_ns ? slept_ns(&driver) : max_ns;
+        assert_in_range(slept_ns(&driver), 1201 * MS, 1209 * MS);
+        early += slept_ns(&driver) < 1204 * MS;
     }
-    assert_true(max_ns - min_ns > 1 * MS); /* replicas do not all come at once */
+    assert_in_range(early, 3, 30); /* a few replicas come well ahead of the crowd */
 }
 
 static void tries_half_a_margin_later_if_it_cannot_vouch(void **state) {
@@ -32,11 +30,11 @@ static void tries_half_a_margin_later_if_it_cannot_vouch(void **state) {
     struct driver driver;
     driver_config(&driver);
     driver_follow(&driver, 1200 * MS);
-    assert_in_range(slept_ns(&driver), 2201 * MS, 2205 * MS);
+    assert_in_range(slept_ns(&driver), 2201 * MS, 2209 * MS);
     driver_config(&driver);
     driver.config.efficiency = true; /* always leads at once */
     driver_follow(&driver, 1200 * MS);
-    assert_in_range(slept_ns(&driver), 1201 * MS, 1205 * MS);
+    assert_in_range(slept_ns(&driver), 1201 * MS, 1209 * MS);
 }
 
 static void sleeps_at_most_a_third_of_the_ttl(void **state) {
