@@ -3,6 +3,7 @@
 #include "access.h"
 #include "application.h"
 #include "base/clock.h"
+#include "base/clock_watch.h"
 #include "base/counters.h"
 #include "base/log.h"
 #include "base/memory.h"
@@ -33,8 +34,9 @@
  * the end of this file. */
 
 #define HEARTBEAT_NS NS_PER_S
-#define STEP_TOLERANCE_NS (50 * NS_PER_MS) /* more than NTP slews in one heartbeat */
-#define OPEN_FILES 8192                    /* 1000 lock files, and all listeners full */
+#define HEARTBEAT_GRACE_NS (200 * NS_PER_MS) /* more than the kernel's slack of a timer */
+#define STEP_TOLERANCE_NS (50 * NS_PER_MS)   /* smaller steps are not reported */
+#define OPEN_FILES 8192                      /* 1000 lock files, and all listeners full */
 #define SHUTDOWN_TIMEOUT_MS 1000
 
 static const int signal_numbers[] = {SIGTERM, SIGINT, SIGHUP};
@@ -62,9 +64,11 @@ struct sidecar {
     uv_signal_t signals[SIGNALS];
     size_t signals_ready;
     struct timer heartbeat;
+    struct clock_watch clock_watch;
     uv_timer_t shutdown_timer; /* limits the wait for a blocked thread; unreferenced */
     struct notify notify;
     struct unit_status unit_status;
+    int64_t heartbeat_ns;     /* BOOTTIME of the last one */
     int64_t max_lag_ns;       /* since the last heartbeat */
     int64_t stalled_until_ns; /* BOOTTIME at which the last stall ended */
     int64_t clock_gap_ns;     /* REALTIME minus BOOTTIME at the last heartbeat */
@@ -76,9 +80,8 @@ struct sidecar {
 
 /* --- Heartbeat: loop lag, clock steps, systemd's watchdog ------------------------------------- */
 
-/* candidates_setup.timer_fired, and for the heartbeat itself. Counts each stall once. */
-static void record_lag(void *context, int64_t due_ns, int64_t now_ns) {
-    struct sidecar *sidecar = context;
+/* Counts each stall once. */
+static void record_lag(struct sidecar *sidecar, int64_t due_ns, int64_t now_ns) {
     int64_t lag_ns = now_ns - due_ns;
     if (lag_ns > sidecar->max_lag_ns) {
         sidecar->max_lag_ns = lag_ns;
@@ -105,20 +108,24 @@ static void check_clock_step(struct sidecar *sidecar, struct instant now) {
     }
 }
 
-static void arm_heartbeat(struct sidecar *sidecar) {
+/* A candidate wakes the process every ttl/3 anyway, and the heartbeat runs then. Its own timer is
+ * set just after that, so it fires only if the candidates' timers do not, or for the watchdog. */
+static void arm_heartbeat(struct sidecar *sidecar, int64_t now_ns) {
+    const struct notify *notify = &sidecar->notify;
     assert(!sidecar->closing);
-    int64_t interval_ns = HEARTBEAT_NS;
-    if (sidecar->notify.watchdog_ns > 0 && sidecar->notify.watchdog_ns < interval_ns) {
-        interval_ns = sidecar->notify.watchdog_ns;
+    int64_t due_ns =
+        now_ns + (sidecar->clock_watch.active ? sidecar->settings.ttl_ns / 3 + HEARTBEAT_GRACE_NS
+                                              : HEARTBEAT_NS);
+    if (notify->watchdog_ns > 0 && notify->watchdog_due_ns < due_ns) {
+        due_ns = notify->watchdog_due_ns > now_ns ? notify->watchdog_due_ns : now_ns;
     }
-    timer_start_after(&sidecar->heartbeat, interval_ns);
+    timer_start(&sidecar->heartbeat, due_ns);
 }
 
-static void on_heartbeat(struct timer *timer) {
-    struct sidecar *sidecar = timer->context;
+static void heartbeat(struct sidecar *sidecar) {
     struct notify *notify = &sidecar->notify;
     struct instant now = clock_now();
-    record_lag(sidecar, now.boot_ns - timer->late_ns, now.boot_ns);
+    sidecar->heartbeat_ns = now.boot_ns;
     sidecar->counters.loop_lag_s = (double)sidecar->max_lag_ns / (double)NS_PER_S;
     sidecar->max_lag_ns = 0;
     check_clock_step(sidecar, now);
@@ -126,7 +133,31 @@ static void on_heartbeat(struct timer *timer) {
         notify->watchdog_due_ns = now.boot_ns + notify->watchdog_ns;
         notify_send(notify, "WATCHDOG=1");
     }
-    arm_heartbeat(sidecar);
+    arm_heartbeat(sidecar, now.boot_ns);
+}
+
+static void on_heartbeat(struct timer *timer) {
+    int64_t now_ns = clock_now().boot_ns;
+    record_lag(timer->context, now_ns - timer->late_ns, now_ns);
+    heartbeat(timer->context);
+}
+
+/* candidates_setup.timer_fired */
+static void on_candidate_timer(void *context, int64_t due_ns, int64_t now_ns) {
+    struct sidecar *sidecar = context;
+    record_lag(sidecar, due_ns, now_ns);
+    if (now_ns - sidecar->heartbeat_ns >= HEARTBEAT_NS) {
+        heartbeat(sidecar);
+    } else {
+        arm_heartbeat(sidecar, now_ns);
+    }
+}
+
+/* The wall clock was set, or the host has resumed. Either may have ended a lease. */
+static void on_clock_changed(void *context) {
+    struct sidecar *sidecar = context;
+    heartbeat(sidecar);
+    candidates_wake_all(sidecar->candidates);
 }
 
 /* --- Shutdown --------------------------------------------------------------------------------- */
@@ -177,6 +208,7 @@ static void close_parts(struct sidecar *sidecar) {
         uv_close((uv_handle_t *)&sidecar->signals[i], NULL);
     }
     timer_close(&sidecar->heartbeat);
+    clock_watch_close(&sidecar->clock_watch);
 }
 
 /* candidates_setup.drained */
@@ -440,7 +472,7 @@ static void create_candidates(struct sidecar *sidecar) {
                                      .settings = &sidecar->settings,
                                      .board = &sidecar->board,
                                      .counters = &sidecar->counters,
-                                     .timer_fired = record_lag,
+                                     .timer_fired = on_candidate_timer,
                                      .drained = on_drained,
                                      .context = sidecar};
     sidecar->candidates = candidates_create(&setup);
@@ -517,7 +549,8 @@ static bool start(struct sidecar *sidecar) {
     }
     struct instant now = clock_now();
     sidecar->clock_gap_ns = now.real_ns - now.boot_ns;
-    arm_heartbeat(sidecar);
+    clock_watch_start(&sidecar->clock_watch, &sidecar->loop, on_clock_changed, sidecar);
+    arm_heartbeat(sidecar, now.boot_ns);
     create_application(sidecar);
     candidates_start(sidecar->candidates, sidecar->store, sidecar->socket);
     if (sidecar->jobs != NULL) {

@@ -224,6 +224,7 @@ static void redis_submit(struct store *base, const struct store_request *request
     if (store->subscriber.state == REDIS_SUBSCRIBER_IDLE) {
         redis_subscriber_kick(&store->subscriber, request->timeout_ns);
     }
+    redis_subscriber_check_early(&store->subscriber);
     /* Subscribe before trying: a release in between would be missed. */
     bool hold = request->op == OP_ACQUIRE && !redis_subscriber_is_settled(&store->subscriber);
     redis_pipeline_submit(&store->pipeline, slot, request->timeout_ns,

@@ -1,5 +1,6 @@
 #include "store/redis/subscriber.h"
 
+#include "base/clock.h"
 #include "base/memory.h"
 #include "store/redis/protocol.h"
 #include "store/redis/requests.h"
@@ -13,6 +14,7 @@
 #define DENIED_PAUSE_NS (60 * NS_PER_S)
 #define AUTH_PAUSE_NS (2 * NS_PER_S)
 #define CHECK_EVERY_NS (10 * NS_PER_S)
+#define CHECK_EARLY_NS (3300 * NS_PER_MS) /* just under the default time between requests */
 #define LOG_EVERY_MS 60000
 
 bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber) {
@@ -203,6 +205,13 @@ void redis_subscriber_kick(struct redis_subscriber *subscriber, int64_t timeout_
     if (subscriber->state == REDIS_SUBSCRIBER_IDLE ||
         subscriber->state == REDIS_SUBSCRIBER_PAUSING) {
         connect_now(subscriber);
+    }
+}
+
+void redis_subscriber_check_early(struct redis_subscriber *subscriber) {
+    if (subscriber->state == REDIS_SUBSCRIBER_LISTENING && !subscriber->checking &&
+        subscriber->timer.due_ns - clock_now().boot_ns < CHECK_EARLY_NS) {
+        timer_start_after(&subscriber->timer, 0);
     }
 }
 

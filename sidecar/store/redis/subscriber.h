@@ -50,6 +50,9 @@ void redis_subscriber_init(struct redis_subscriber *subscriber,
                            const struct redis_subscriber_setup *setup);
 /* Starts, or ends a pause early. A timeout of 0 keeps the last one. */
 void redis_subscriber_kick(struct redis_subscriber *subscriber, int64_t timeout_ns);
+/* Tests the connection now if that is due soon. Beside a request, it needs no wake-up of its own.
+ */
+void redis_subscriber_check_early(struct redis_subscriber *subscriber);
 /* The master has moved: reconnects, unless idle or denied. */
 void redis_subscriber_move(struct redis_subscriber *subscriber);
 /* Connects at once, if there is no connection: the way to the server or the login have changed. */

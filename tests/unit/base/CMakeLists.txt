@@ -1,3 +1,4 @@
+gavel_unit_test(test_clock_watch test_clock_watch.c gavel_base)
 gavel_unit_test(test_conceal test_conceal.c gavel_base)
 gavel_unit_test(test_duration test_duration.c gavel_plain)
 gavel_unit_test(test_parse test_parse.c gavel_plain)
