@@ -17,6 +17,10 @@ install(CODE "set(program \"${CMAKE_INSTALL_BINDIR}/gavel\")" COMPONENT service)
 install(CODE [[
     get_filename_component(program "${program}" ABSOLUTE BASE_DIR "${CMAKE_INSTALL_PREFIX}")
     get_filename_component(program "${program}" ABSOLUTE) # --prefix may be relative
+    string(REPLACE % %% program "${program}")
+    if(program MATCHES " ")
+        set(program "\"${program}\"")
+    endif()
     set(file "$ENV{DESTDIR}${CMAKE_INSTALL_PREFIX}/lib/systemd/system/gavel@.service")
     file(READ "${file}" unit)
     string(REPLACE /usr/bin/gavel "${program}" unit "${unit}")
@@ -40,13 +44,14 @@ endforeach()
 install(FILES ${CMAKE_CURRENT_LIST_DIR}/completion/_gavel DESTINATION ${GAVEL_ZSH_DIR} COMPONENT operations)
 
 # The image is built without the files below.
-foreach(part sql monitoring kubernetes)
+foreach(part sql monitoring kubernetes helm)
     install(DIRECTORY ${CMAKE_CURRENT_LIST_DIR}/${part}
         DESTINATION ${gavel_share} COMPONENT operations OPTIONAL)
 endforeach()
 # The manual keeps its folders, so that the links between its pages work.
 foreach(page README.md deploy/install.md deploy/jobs.md deploy/migrate-leader-elector.md deploy/operations.md
-        deploy/stores.md sidecar/README.md sidecar/api.md sidecar/clients/README.md tests/README.md)
+        deploy/stores.md sidecar/README.md sidecar/api.md sidecar/clients/README.md tests/README.md
+        deploy/helm/README.md)
     get_filename_component(folder ${page} DIRECTORY)
     install(FILES ${CMAKE_SOURCE_DIR}/${page}
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT operations OPTIONAL)

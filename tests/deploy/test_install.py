@@ -35,7 +35,7 @@ def test_installed_files(destination):
                  "lib/systemd/system/gavel@.service", "lib/sysusers.d/gavel.conf",
                  "share/gavel/sql/gavel_election.sql", "share/gavel/sql/gavel_job.sql", "share/gavel/sql/grants.sql",
                  "share/gavel/monitoring/alerts.yaml", "share/gavel/monitoring/dashboard.json",
-                 "share/gavel/kubernetes/base/deployment.yaml",
+                 "share/gavel/kubernetes/base/deployment.yaml", "share/gavel/helm/gavel/Chart.yaml",
                  "share/man/man1/gavel.1", "share/man/man1/gavelctl.1",
                  "share/bash-completion/completions/gavel", "share/bash-completion/completions/gavelctl",
                  "share/zsh/site-functions/_gavel",
@@ -111,6 +111,17 @@ def test_bash_completes_commands_options_and_values(destination, words, some):
                           env={"PATH": destination + "/bin:" + os.environ["PATH"]},
                           capture_output=True, text=True, timeout=30)
     assert not done.stderr and sorted(set(done.stdout.split())) == sorted(some), done
+
+
+@pytest.mark.skipif(not shutil.which("zsh"), reason="no zsh")
+def test_zsh_completes_commands_options_and_values(destination):
+    """Types into an interactive zsh, where Ctrl-X prints the line and exits."""
+    setup = (f"fpath+={destination}/share/zsh/site-functions; autoload compinit; compinit -uD; "
+             "show() { print -r \"<$BUFFER>\"; exit }; zle -N show; bindkey '^X' show")
+    script = 'zmodload zsh/zpty; zpty shell zsh -fi; zpty -w shell "$1"; zpty -w shell "$2"; zpty -r shell'
+    done = run("zsh", "-fc", script, "zsh", setup, "gavel ru\t--log-l\tw\t\x18",
+               env={"PATH": destination + "/bin:" + os.environ["PATH"]})
+    assert "<gavel run --log-level warn >" in done.stdout, done
 
 
 def test_links_between_installed_pages_work(destination):
@@ -191,6 +202,14 @@ def test_the_unit_is_valid(unit_file):
     done = subprocess.run(["systemd-analyze", "verify", "--man=no",
                            str(unit_file).replace("@.", "@billing.")],
                           capture_output=True, text=True, timeout=60)
+    assert done.returncode == 0 and not done.stderr.strip(), done.stderr
+
+
+@needs_systemd
+def test_systemd_finds_the_program_under_an_unusual_prefix(tmp_path):
+    prefix = tmp_path / "my %n programs"
+    subprocess.run(["cmake", "--install", BIN, "--prefix", prefix], check=True, capture_output=True, timeout=60)
+    done = run("systemd-analyze", "verify", "--man=no", f"{prefix}/lib/systemd/system/gavel@billing.service")
     assert done.returncode == 0 and not done.stderr.strip(), done.stderr
 
 

@@ -1,0 +1,34 @@
+{{- /* Rules for values that the schema cannot express or explain. store.url is never shown: it may hold a password. */}}
+{{- $store := .Values.store }}
+{{- if regexMatch `//[^/@,]*:[^,]*@|password=` $store.url }}
+  {{- fail "store.url contains a password; put it into a Secret, and set store.passwordSecret or store.urlSecret" }}
+{{- end }}
+{{- if not (regexMatch `^(kubernetes$|(rediss?(\+sentinel)?|redlock|postgres(ql)?|etcd):)` $store.url) }}
+  {{- fail "store.url is not a store that pods can share; use kubernetes, redis://, redlock:, postgres:// or etcd:" }}
+{{- end }}
+{{- if and $store.urlSecret (or $store.passwordSecret (ne $store.url "kubernetes")) }}
+  {{- fail (printf "store.urlSecret %q replaces store.url and store.passwordSecret; remove those" $store.urlSecret) }}
+{{- end }}
+{{- if and $store.urlSecret .Values.networkPolicy.enabled (not .Values.networkPolicy.storePorts) }}
+  {{- fail (printf "store.urlSecret %q hides the store's port; set networkPolicy.storePorts" $store.urlSecret) }}
+{{- end }}
+{{- if include "gavel.usesLease" . }}
+  {{- if $store.passwordSecret }}
+    {{- fail (printf "store.passwordSecret %q has no effect on a Lease; set store.url too" $store.passwordSecret) }}
+  {{- end }}
+  {{- if not (regexMatch `^[a-z0-9]+((-+|[.,])[a-z0-9]+)*$` (include "gavel.elections" .)) }}
+    {{- fail (printf "election %q cannot name a Lease; use a-z and 0-9, with - or . between" .Values.election) }}
+  {{- end }}
+{{- end }}
+{{- if not (regexMatch `^([\w./-]+=[\w.-]+)?$` .Values.leaderLabel) }}
+  {{- fail (printf "leaderLabel %q is not a label; use KEY=VALUE, such as role=leader" .Values.leaderLabel) }}
+{{- end }}
+{{- if and .Values.leaderLabel (contains "," .Values.election) }}
+  {{- fail (printf "leaderLabel needs a single election, but election is %q; name only one" .Values.election) }}
+{{- end }}
+{{- if hasPrefix "app.kubernetes.io/name=" .Values.leaderLabel }}
+  {{- fail (printf "leaderLabel %q would remove pods from their Deployment; use another key" .Values.leaderLabel) }}
+{{- end }}
+{{- if regexMatch `--drain[ =]none` (join " " .Values.gavel.args) }}
+  {{- fail "gavel.args has --drain none, which allows two leaders when the kubelet restarts a sidecar; remove it" }}
+{{- end }}

@@ -1,0 +1,61 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ quote .Release.Name }}
+  {{- include "gavel.metadata" . | nindent 2 }}
+spec:
+  replicas: {{ .Values.replicas }}
+  selector:
+    matchLabels: {{- include "gavel.selector" . | nindent 6 }}
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxSurge: 1, maxUnavailable: 0}
+  template:
+    metadata:
+      labels: {{- include "gavel.selector" . | nindent 8 }}
+      {{- with .Values.podAnnotations }}
+      annotations: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    spec:
+      {{- if include "gavel.usesApi" . }}
+      serviceAccountName: {{ quote .Release.Name }}
+      {{- end }}
+      automountServiceAccountToken: {{ include "gavel.usesApi" . | default "false" }}
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- if $value }}
+      {{ $key }}: {{- toYaml $value | nindent 8 }}
+      {{- end }}
+      {{- end }}
+      securityContext:
+        runAsNonRoot: true
+        fsGroup: 65532
+        seccompProfile: {type: RuntimeDefault}
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{- include "gavel.selector" . | nindent 14 }}
+      {{- $sidecar := include "gavel.sidecar" . | indent 10 | trim }}
+      {{- if .Values.gavel.nativeSidecar }}
+      initContainers:
+        - {{ $sidecar }}
+      containers:
+      {{- else }}
+      containers:
+        - {{ $sidecar }}
+      {{- end }}
+        - {{ include "gavel.application" . | indent 10 | trim }}
+      volumes:
+        - name: gavel
+          emptyDir: {medium: Memory, sizeLimit: 4Mi}
+        {{- with or .Values.store.urlSecret .Values.store.passwordSecret }}
+        - name: store
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 0440
+            optional: false
+        {{- end }}
+        {{- with .Values.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
