@@ -67,12 +67,16 @@ fetch_program() {
     rm -rf "$tools/fetch"
 }
 
-# Debian has no Kubernetes servers. kube-scheduler serves as a candidate that uses client-go.
-fetch_kubernetes() {
-    command -v kube-apiserver >/dev/null 2>&1 && return 0
-    command -v micromamba >/dev/null 2>&1 &&
-        micromamba create -qy -p "$tools/kubernetes" -c conda-forge kubernetes-server=1.34 &&
-        ln -sf kubernetes/bin/kube-apiserver kubernetes/bin/kube-scheduler "$tools"
+# fetch_conda PACKAGE PROGRAM...: programs that Debian does not have.
+fetch_conda() {
+    command -v "$2" >/dev/null 2>&1 && return 0
+    prefix=$tools/conda/$2
+    if command -v micromamba >/dev/null 2>&1 && micromamba create -qy -p "$prefix" -c conda-forge "$1"; then
+        shift
+        for program; do ln -sf "$prefix/bin/$program" "$tools"; done
+    else
+        echo "SKIPPED: some tests need $2 in PATH, or micromamba"
+    fi
 }
 
 # libFuzzer has its own package, with clang's version in the name.
@@ -103,6 +107,7 @@ need_containers() {
     for program in buildah podman runc debootstrap catatonit; do
         need_command $program $program
     done
+    [ -z "${GAVEL_LONG:-}" ] || need_command systemd-nspawn systemd-container
     # Not every release of Debian has gVisor.
     if apt-cache show runsc >/dev/null 2>&1; then need_command runsc runsc; fi
     [ -d /usr/lib/cni ] || missing="$missing containernetworking-plugins"
@@ -159,6 +164,7 @@ install_all() {
     [ "$what" = lint ] || need_command spin spin
     [ "$what" != all ] || { need_command clang clang; need_languages; }
     [ -z "${GAVEL_LONG:-}" ] || need_command valgrind valgrind
+    [ -z "${GAVEL_LONG:-}" ] || need_command zsh zsh
     install_without_services || return 1
     if [ "$what" = all ]; then
         need_fuzzer
@@ -170,8 +176,10 @@ install_all() {
     if [ "$what" = all ]; then
         fetch_program promtool prometheus && fetch_program etcd etcd-server &&
             fetch_program etcdctl etcd-client || return 1
-        [ -z "${GAVEL_LONG:-}" ] || fetch_kubernetes ||
-            echo "SKIPPED: tests on a real Kubernetes need kube-apiserver in PATH, or micromamba"
+        # kube-scheduler serves as a candidate that uses client-go.
+        [ -z "${GAVEL_LONG:-}" ] || fetch_conda kubernetes-server=1.34 kube-apiserver kube-scheduler
+        [ -z "${GAVEL_LONG:-}" ] || fetch_conda actionlint actionlint
+        fetch_conda kubernetes-helm helm
         need_containers
         install_without_services || { missing=; echo "SKIPPED: image: cannot install its tools"; }
     fi

@@ -1,0 +1,24 @@
+name: release
+on:
+  push:
+    tags: ["v*"]
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  release:
+    runs-on: ubuntu-latest
+    container:
+      image: debian:12
+      # buildah mounts file systems, and cannot keep its layers on the container's own overlay.
+      options: --privileged --volume /var/lib/containers
+    steps:
+      - run: |
+          apt-get -qq update && apt-get -qq install ca-certificates git
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - run: sh deploy/release.sh
+      - uses: actions/upload-artifact@v4
+        with:
+          name: gavel
+          path: build/dist
