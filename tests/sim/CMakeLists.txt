@@ -1,10 +1,11 @@
 # The seeded simulator of the election core. To run it by hand:
 #   build/release/tests/sim/sim --hours 1
 add_library(gavel_sim STATIC
-    apps.c checks.c clocks.c faults.c host.c legal.c model_store.c network.c past.c plan.c queue.c
+    apps.c cas_client.c cas_faults.c cas_rival.c cas_server.c
+    checks.c clocks.c faults.c host.c legal.c model_store.c network.c past.c plan.c queue.c
     readers.c resource.c scenarios.c scenarios_late.c scenarios_loss.c scenarios_pause.c schedule.c
     session_client.c session_server.c stats.c store_faults.c tokens.c trap.c world.c)
-target_link_libraries(gavel_sim PUBLIC gavel_redlock_round)
+target_link_libraries(gavel_sim PUBLIC gavel_cas_lock gavel_redlock_round)
 target_include_directories(gavel_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 if(GAVEL_SANITIZE MATCHES "fuzzer")
     # Schedules are a fuzz target too, so speed matters.
@@ -84,7 +85,7 @@ endif()
 add_test(NAME unit.core_symbols
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/core_symbols.sh ${CMAKE_C_COMPILER}
         ${CMAKE_SOURCE_DIR}/sidecar $<TARGET_PROPERTY:gavel_election,SOURCES>
-        $<TARGET_PROPERTY:gavel_redlock_round,SOURCES>
+        $<TARGET_PROPERTY:gavel_redlock_round,SOURCES> ${CMAKE_SOURCE_DIR}/sidecar/store/cas/lock.c
     COMMAND_EXPAND_LISTS)
 set_tests_properties(unit.core_symbols PROPERTIES LABELS unit TIMEOUT 60)
 

@@ -145,6 +145,18 @@ static void check_alone(struct world *world, const struct host *host) {
     }
 }
 
+void checks_rival(struct world *world) {
+    if (world->cas.rival.leads_until_ns <= world->now_ns || world->plan.efficiency) {
+        return;
+    }
+    for (int i = 0; i < world->validity_count; i++) {
+        if (world->validities[i].end_ns > world->now_ns) {
+            world_violation(world, "P3: host %d and the rival lead at the same time",
+                            world->validities[i].host);
+        }
+    }
+}
+
 static void keep_validity(struct world *world, const struct host *host, int64_t end_ns, bool app) {
     int kept = 0;
     for (int i = 0; i < world->validity_count; i++) {
@@ -197,13 +209,16 @@ void checks_app_answer(struct world *world, struct host *host, struct instant no
     }
     int64_t end_ns = sim_clock_reach(&host->boot, answer->deadline_ns);
     check_lease(world, host, now, answer);
-    check_key(world, host, end_ns);
+    if (world->plan.kind != KIND_CAS) {
+        check_key(world, host, end_ns);
+    }
     checks_token_answered(world, host, answer->token);
     if (!world->plan.efficiency) {
         check_alone(world, host);
     }
     apps_check_answer(world, host);
     keep_validity(world, host, end_ns, app);
+    checks_rival(world);
     if (world->last_leader != host->index) {
         world->stats->counts[STAT_TAKEOVERS] += world->last_leader >= 0 ? 1 : 0;
         world->last_leader = host->index;
@@ -259,7 +274,8 @@ static void count_lead(struct world *world, const struct host *host) {
     if (!host->waited) {
         const struct lock_record *record = &world->store.record;
         bool ours = record->present && same_nonce(record->nonce, host->book.nonce);
-        stat = ours && record->kept == PRIOR_CLEAN ? STAT_LEADS_CLEAN : STAT_LEADS_END;
+        enum prior prior = ours ? record->kept : host->cas.lock.prior;
+        stat = prior == PRIOR_CLEAN ? STAT_LEADS_CLEAN : STAT_LEADS_END;
         stat = world->plan.efficiency ? STAT_LEADS_EFFICIENCY : stat;
     }
     world_count(world, stat);
@@ -315,6 +331,9 @@ void checks_end(struct world *world) {
         if (world->hosts[i].draining) {
             world_violation(world, "liveness: host %d never finishes its drain", i);
         }
+    }
+    if (world->plan.kind == KIND_CAS && !world->settled) {
+        world_violation(world, "liveness: no leader lasts after the last fault");
     }
     if (world->plan.calm && world->led_samples * 100 < world->samples * 99) {
         world_violation(world,

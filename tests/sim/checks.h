@@ -40,6 +40,9 @@ void checks_app_validity(struct world *world, const struct host *host, int64_t e
 /* Call when the host's applications are known to have stopped. */
 void checks_forget_validities(struct world *world, const struct host *host);
 
+/* Checks P3 against the other program on a compare-and-swap record. */
+void checks_rival(struct world *world);
+
 /* Samples whether anybody leads. */
 void checks_sample(struct world *world);
 
@@ -49,6 +52,9 @@ void checks_end(struct world *world);
 /* P2 (tokens.c) */
 void checks_token_issued(struct world *world, const struct lock_request *request,
                          const struct lock_result *result);
+/* `recorded`: the token on record before. */
+void checks_token_minted(struct world *world, const unsigned char *nonce, uint64_t token,
+                         uint64_t recorded, uint64_t clock_ms);
 void checks_token_answered(struct world *world, const struct host *host, uint64_t token);
 /* Whether the token issued as number `order` may be lower than an older one. */
 bool checks_token_excused(const struct world *world, unsigned order);

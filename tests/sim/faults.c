@@ -1,5 +1,6 @@
 #include "faults.h"
 
+#include "cas.h"
 #include "host.h"
 #include "past.h"
 #include "store_faults.h"
@@ -101,6 +102,9 @@ static bool step_beyond_key(struct world *world) {
 }
 
 bool faults_lose_key(struct world *world, int kind) {
+    if (world->plan.kind == KIND_CAS) {
+        return cas_faults_lose(world, kind);
+    }
     struct store_copy copy = past_before(world, random_ttl_share(world, 0, 300));
     switch (kind) {
     case 0:
@@ -198,6 +202,8 @@ void faults_random(struct world *world) {
         fail_host(world, &world->hosts[rng_index(rng, world->plan.hosts)], rng_index(rng, 9));
     } else if (kind < 16) {
         faults_lose_key(world, rng_index(rng, LOSSES));
+    } else if (world->plan.kind == KIND_CAS) {
+        cas_faults_random(world);
     } else {
         fail_server(world, rng_index(rng, 8));
     }

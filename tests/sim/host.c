@@ -1,6 +1,7 @@
 #include "host.h"
 
 #include "apps.h"
+#include "cas.h"
 #include "checks.h"
 #include "network.h"
 #include "readers.h"
@@ -43,6 +44,7 @@ void host_start(struct world *world, struct host *host) {
     host->measured_ns = 0;
     host->cut_until_ns = host->deaf_until_ns = 0;
     host->repeat_release_ns = host->repeat_acquire_ns = host->slow_acquire_ns = 0;
+    cas_client_start(host);
     election_init(&host->election, &host->config, rng_next(&world->rng) >> 16,
                   host_now(world, host));
     host->published = host->election.view;
@@ -161,6 +163,10 @@ void host_message(struct world *world, struct host *host, const struct message *
         }
         break;
     case MESSAGE_WAKE:
+        if (world->plan.kind == KIND_CAS) {
+            cas_client_message(world, host, message);
+            break;
+        }
         event.type = EVENT_WAKE;
         event.clean = message->flag;
         host_event(world, host, &event);

@@ -1,5 +1,6 @@
 #include "network.h"
 
+#include "cas.h"
 #include "checks.h"
 #include "host.h"
 #include "past.h"
@@ -7,11 +8,10 @@
 
 #include <string.h>
 
-/* The delay of one message. Slow ones take about as long as the timeout, late ones much longer. */
-static int64_t travel_ns(struct world *world, const struct host *host, bool request) {
+int64_t network_travel_ns(struct world *world, const struct host *host, bool may_be_late) {
     struct rng *rng = &world->rng;
     const struct network *network = &world->network;
-    if (request && rng_chance(rng, network->late)) {
+    if (may_be_late && rng_chance(rng, network->late)) {
         world_count(world, STAT_REQUESTS_LATE);
         return rng_between(rng, host->config.ttl_ns / 6, 4 * world->plan.ttl_max_ns);
     }
@@ -36,6 +36,10 @@ void network_begin(struct world *world, struct host *host, const struct election
                                              .clean = actions->request.clean};
     memcpy(host->op_request.nonce, actions->request.nonce, NONCE_BYTES);
     memcpy(host->op_request.server, actions->request.server, SERVER_ID_MAX);
+    if (world->plan.kind == KIND_CAS) {
+        cas_client_submit(world, host, &actions->request);
+        return;
+    }
     int64_t connect_ns =
         rng_chance(&world->rng, 20) ? rng_between(&world->rng, 0, host->config.ttl_ns / 8) : 1000;
     struct message message = {.type = MESSAGE_SEND,
@@ -68,42 +72,41 @@ static int64_t *repeat_of(struct host *host, enum store_op op) {
 }
 
 /* Repeats a request much later, when nobody waits for the reply. */
-static void repeat(struct world *world, struct host *host, struct message message) {
-    int64_t *wanted_ns = repeat_of(host, message.body.request.op);
-    bool directed = message.body.request.op != OP_RENEW && *wanted_ns > 0;
+static void repeat(struct world *world, struct host *host, const struct message *request) {
+    int64_t *wanted_ns = repeat_of(host, host->op_request.op);
+    bool directed = host->op_request.op != OP_RENEW && *wanted_ns > 0;
     if (!directed && !rng_chance(&world->rng, world->network.repeat)) {
         return;
     }
     world_count(world, STAT_REQUESTS_TWICE);
+    struct message message = *request;
     message.flag = true;
     message.at_ns = world->now_ns + rng_between(&world->rng, 0, 4 * world->plan.ttl_max_ns);
     if (directed) {
         message.at_ns = world->now_ns + *wanted_ns;
         *wanted_ns = 0;
+    } else if (world->plan.kind == KIND_CAS && rng_chance(&world->rng, 500)) {
+        /* An HTTP client or proxy retries at once, and either reply may be the one that counts. */
+        message.at_ns = world->now_ns + network_travel_ns(world, host, false);
     }
     world_push(world, &message);
 }
 
-void network_send(struct world *world, struct host *host) {
-    struct message message = {.type = MESSAGE_REQUEST,
-                              .at_ns = world->now_ns + travel_ns(world, host, true),
-                              .host = host->index,
-                              .epoch = host->epoch,
-                              .number = host->op_number};
-    message.body.request = host->op_request;
-    if (message.body.request.op == OP_ACQUIRE && host->slow_acquire_ns > 0 &&
+void network_transmit(struct world *world, struct host *host, struct message *message) {
+    message->at_ns = world->now_ns + network_travel_ns(world, host, true);
+    if (host->op_request.op == OP_ACQUIRE && host->slow_acquire_ns > 0 &&
         world->now_ns < world->plan.chaos_until_ns) {
-        message.at_ns = world->now_ns + host->slow_acquire_ns;
+        message->at_ns = world->now_ns + host->slow_acquire_ns;
     }
-    if (world->plan.kind != KIND_LEASE) {
-        message.at_ns =
-            session_in_order(message.body.request.stage, &host->seat.arrives_ns, message.at_ns);
+    if (world_has_sessions(world)) {
+        message->at_ns =
+            session_in_order(message->body.request.stage, &host->seat.arrives_ns, message->at_ns);
     }
     if (world->plan.kind == KIND_KERNEL) { /* a slow disk instead of a network */
-        world_push(world, &message);
+        world_push(world, message);
         return;
     }
-    if (world->plan.kind == KIND_LEASE) {
+    if (!world_has_sessions(world)) {
         repeat(world, host, message);
     }
     if (host->cut_until_ns > world->now_ns ||
@@ -111,7 +114,16 @@ void network_send(struct world *world, struct host *host) {
         world_count(world, STAT_REQUESTS_LOST);
         return;
     }
-    world_push(world, &message);
+    world_push(world, message);
+}
+
+void network_send(struct world *world, struct host *host) {
+    struct message message = {.type = MESSAGE_REQUEST,
+                              .host = host->index,
+                              .epoch = host->epoch,
+                              .number = host->op_number,
+                              .body.request = host->op_request};
+    network_transmit(world, host, &message);
 }
 
 static void send(struct world *world, struct host *host) {
@@ -127,7 +139,7 @@ static void send(struct world *world, struct host *host) {
 }
 
 static void reply(struct world *world, struct host *host, struct message message) {
-    if (world->plan.kind != KIND_LEASE && !session_reply(world, host, &message)) {
+    if (world_has_sessions(world) && !session_reply(world, host, &message)) {
         return;
     }
     if (message.body.reply.outcome != OUTCOME_UNSURE &&
@@ -138,8 +150,12 @@ static void reply(struct world *world, struct host *host, struct message message
 }
 
 void network_host_message(struct world *world, struct host *host, const struct message *message) {
+    if (world->plan.kind == KIND_CAS) {
+        cas_client_message(world, host, message);
+        return;
+    }
     if (host->op == OP_NONE || message->number != host->op_number) {
-        if (message->type == MESSAGE_REPLY && world->plan.kind != KIND_LEASE) {
+        if (message->type == MESSAGE_REPLY && world_has_sessions(world)) {
             session_learn(host, message);
         }
         return; /* from an operation that timed out, whose connection is closed */
@@ -150,7 +166,7 @@ void network_host_message(struct world *world, struct host *host, const struct m
         break;
     case MESSAGE_TIMEOUT:
         world_count(world, STAT_TIMEOUTS);
-        if (world->plan.kind != KIND_LEASE) {
+        if (world_has_sessions(world)) {
             session_timeout(world, host);
         }
         answer_unsure(world, host, REASON_STORE_UNREACHABLE);
@@ -186,7 +202,7 @@ void network_publish(struct world *world, bool clean) {
             continue;
         }
         struct message message = {.type = MESSAGE_WAKE,
-                                  .at_ns = world->now_ns + travel_ns(world, host, false),
+                                  .at_ns = world->now_ns + network_travel_ns(world, host, false),
                                   .host = i,
                                   .epoch = host->epoch,
                                   .flag = clean};
@@ -219,8 +235,8 @@ void network_reply(struct world *world, struct message *message) {
         return;
     }
     struct host *host = &world->hosts[message->host];
-    message->at_ns = world->now_ns + travel_ns(world, host, false);
-    if (world->plan.kind != KIND_LEASE) {
+    message->at_ns = world->now_ns + network_travel_ns(world, host, false);
+    if (world_has_sessions(world)) {
         message->at_ns = session_in_order(message->code, &host->seat.answered_ns, message->at_ns);
     }
     world_push(world, message);
@@ -231,8 +247,12 @@ void network_request(struct world *world, const struct message *message) {
     if (world->store_down_until_ns > world->now_ns) {
         return;
     }
-    if (world->plan.kind != KIND_LEASE) {
+    if (world_has_sessions(world)) {
         session_request(world, message);
+        return;
+    }
+    if (world->plan.kind == KIND_CAS) {
+        cas_server_request(world, message);
         return;
     }
     struct message back = {.type = MESSAGE_REPLY,

@@ -14,6 +14,12 @@ void network_host_message(struct world *world, struct host *host, const struct m
 /* Handles REQUEST: the store executes it. */
 void network_request(struct world *world, const struct message *message);
 
+/* The delay of one message. Slow ones take about as long as the timeout, late ones much longer. */
+int64_t network_travel_ns(struct world *world, const struct host *host, bool may_be_late);
+
+/* Sends a message of the current operation, which may be delayed, lost or repeated. */
+void network_transmit(struct world *world, struct host *host, struct message *message);
+
 /* Shared by the models of stores: send a request, send a reply, and publish a release. */
 void network_send(struct world *world, struct host *host);
 void network_reply(struct world *world, struct message *message);

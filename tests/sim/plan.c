@@ -59,7 +59,7 @@ static void plan_settings(struct world *world) {
         config->valid_for_ns = rng_chance(rng, 400)
                                    ? 2 * config->ttl_ns
                                    : rng_between(rng, config->ttl_ns / 20, config->ttl_ns);
-        config->poll_ns = plan->kind == KIND_LEASE ? 0 : 250 * NS_PER_MS;
+        config->poll_ns = world_has_sessions(world) ? 250 * NS_PER_MS : 0;
         world->hosts[i].read_every_ns = config->ttl_ns / (rng_chance(rng, 500) ? 3 : 8);
         track_bounds(plan, config);
     }
@@ -124,6 +124,23 @@ static void plan_network(struct world *world) {
     network->repeat = rng_index(rng, 40);
 }
 
+static void plan_faults(struct world *world) {
+    struct rng *rng = &world->rng;
+    struct plan *plan = &world->plan;
+    plan->chaos_until_ns = plan->ttl_max_ns * rng_between(rng, 12, 30);
+    plan->scenario_permille = rng_chance(rng, 800) ? 700 : 100;
+    plan->fault_every_ns = plan->ttl_max_ns * rng_between(rng, 1, 5);
+    if (plan->kind == KIND_CAS) { /* nobody needs quiet time to vouch for a clock */
+        plan->chaos_until_ns /= 2;
+        plan->scenario_permille /= 2;
+        plan->fault_every_ns /= 4;
+    }
+    plan->end_ns = plan->chaos_until_ns + 4 * plan->wait_ns + 10 * plan->ttl_max_ns;
+    if (plan->calm) {
+        plan->fault_every_ns = 0;
+    }
+}
+
 /* Applies what the schedule leaves out, after all random numbers have been drawn. */
 static void leave_out(struct world *world) {
     struct plan *plan = &world->plan;
@@ -147,7 +164,7 @@ void plan_make(struct world *world) {
     plan->favourite = rng_chance(rng, 700) ? rng_index(rng, SCENARIOS) : -1;
     static const enum store_kind kinds[] = {KIND_LEASE, KIND_LEASE,   KIND_LEASE,   KIND_LEASE,
                                             KIND_LEASE, KIND_SESSION, KIND_SESSION, KIND_KERNEL};
-    plan->kind = kinds[rng_index(rng, 8)];
+    plan->kind = world->schedule->cas ? KIND_CAS : kinds[rng_index(rng, 8)];
     plan->hosts = 2 + rng_index(rng, HOSTS_MAX - 1);
     if (plan->favourite == SCENARIO_SHORT_GRANT && plan->hosts < 3) {
         plan->hosts = 3;
@@ -157,13 +174,7 @@ void plan_make(struct world *world) {
     plan_settings(world);
     plan_clocks(world);
     plan_network(world);
-    plan->chaos_until_ns = plan->ttl_max_ns * rng_between(rng, 12, 30);
-    plan->end_ns = plan->chaos_until_ns + 4 * plan->wait_ns + 10 * plan->ttl_max_ns;
-    plan->scenario_permille = rng_chance(rng, 800) ? 700 : 100;
-    plan->fault_every_ns = plan->ttl_max_ns * rng_between(rng, 1, 5);
-    if (plan->calm) {
-        plan->fault_every_ns = 0;
-    }
+    plan_faults(world);
     world->servers = 1;
     if (!rng_chance(rng, 50) || plan->kind != KIND_LEASE) {
         world->store.server = (struct server_id){1, 1};

@@ -2,6 +2,7 @@
 #define GAVEL_SIM_QUEUE_H
 
 #include "model_store.h"
+#include "store/cas/lock.h"
 
 struct world;
 struct message;
@@ -23,6 +24,20 @@ enum message_type {
     MESSAGE_CALL,    /* the next step of a fault or a scenario */
 };
 
+/* What a write expects of a compare-and-swap record. */
+struct cas_condition {
+    uint64_t revision; /* 0: absent */
+    uint64_t contents; /* a hash */
+};
+
+/* A read or write of such a record, its reply, or an event of a watch. */
+struct cas_message {
+    bool write, written;
+    struct cas_condition condition;
+    uint64_t min_token; /* for a new token, by the writer's clock and the tokens it has seen */
+    struct cas_record record;
+};
+
 struct message {
     enum message_type type;
     int64_t at_ns; /* true time */
@@ -30,12 +45,13 @@ struct message {
     unsigned epoch;  /* of the process it is for */
     uint64_t number; /* of the operation or timer */
     bool flag;       /* WAKE: clean. REQUEST: drop the reply. LEAVE: drain */
-    int code;        /* APP: enum app_event or app_action. Replies: stage */
+    int code;        /* APP: enum app_event or app_action. Replies: stage or exchange */
     unsigned life;   /* APP: of the application */
     void (*call)(struct world *world, const struct message *message);
     union {
         struct lock_request request;
         struct store_reply reply;
+        struct cas_message cas;
     } body;
 };
 

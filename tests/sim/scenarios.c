@@ -1,5 +1,6 @@
 #include "scenarios.h"
 
+#include "cas.h"
 #include "faults.h"
 #include "readers.h"
 #include "scenario.h"
@@ -18,7 +19,8 @@ void scenario_done(struct world *world) {
 }
 
 void scenario_again(struct world *world, const struct message *message, int64_t delay_ns) {
-    if (++world->scenario.tries > TRIES_MAX) {
+    bool too_late = world->plan.kind == KIND_CAS && world->now_ns >= world->plan.chaos_until_ns;
+    if (++world->scenario.tries > TRIES_MAX || too_late) {
         scenario_done(world);
         return;
     }
@@ -61,6 +63,13 @@ void scenarios_start(struct world *world, int kind) {
     }
     memset(&world->scenario, 0, sizeof world->scenario);
     world->scenario.busy = true;
+    bool needs_key = starts[kind] == scenario_fall_back || starts[kind] == scenario_slow_grant ||
+                     starts[kind] == scenario_revival;
+    if (world->plan.kind == KIND_CAS && needs_key) {
+        world_count(world, STAT_SCENARIO_FALL_BACK);
+        world_call(world, 0, cas_scenario_restore, 0, 0);
+        return;
+    }
     world_count(world, (enum stat)(STAT_SCENARIO_LOSE + kind));
     world_trace(world, "scenario %d", kind);
     world_call(world, 0, starts[kind], 0, 0);

@@ -141,7 +141,8 @@ static void short_grant_ends(struct world *world, const struct message *message)
         struct host *host = &world->hosts[i];
         if (host->published.state == STATE_PENDING &&
             host->config.ttl_ns < world->plan.ttl_max_ns) {
-            if (message->number == 0 && rng_chance(&world->rng, 300)) {
+            if (message->number == 0 && world->plan.kind != KIND_CAS &&
+                rng_chance(&world->rng, 300)) {
                 store_delete_record(world); /* its next renewal writes a new one */
                 world_call(world, host->config.ttl_ns / 2, message->call, 0, 1);
                 return;

@@ -8,8 +8,9 @@
  *       [--least N]                     ... but at least N
  *   sim --beside FROM COUNT             several elections in one process, which must behave as if
  *                                       each ran alone
- *   sim ... --off PARTS --without LIST  leave out parts and faults, to replay a shrunk schedule
- *   sim ... --whole                     do not shrink a failing schedule
+ *   sim ... --cas                       on a compare-and-swap record, with the protocol of
+ * store/cas sim ... --off PARTS --without LIST  leave out parts and faults, to replay a shrunk
+ * schedule sim ... --whole                     do not shrink a failing schedule
  *
  * A failing schedule is shrunk and printed as a trace.
  * Exit status: 0 success, 1 violation (printed with its seed), 64 usage.
@@ -94,6 +95,12 @@ static bool read_trace(char **words) {
     return true;
 }
 
+static bool read_cas(char **words) {
+    (void)words;
+    options.schedule.cas = true;
+    return true;
+}
+
 static bool read_whole(char **words) {
     (void)words;
     options.whole = true;
@@ -108,7 +115,7 @@ static const struct {
     {"--seed", 1, read_seed},   {"--seeds", 2, read_seeds},     {"--seconds", 1, read_seconds},
     {"--hours", 1, read_hours}, {"--least", 1, read_least},     {"--beside", 2, read_beside},
     {"--off", 1, read_off},     {"--without", 1, read_without}, {"--trace", 0, read_trace},
-    {"--whole", 0, read_whole},
+    {"--whole", 0, read_whole}, {"--cas", 0, read_cas},
 };
 
 /* False: invalid. */
@@ -129,7 +136,7 @@ static bool read_options(int count, char **words) {
 
 static int usage(void) {
     fputs("usage: sim (--seed N | --seeds FROM COUNT | --seconds S | --hours H | "
-          "--beside FROM COUNT)\n           [--least N] [--trace] [--whole] "
+          "--beside FROM COUNT)\n           [--cas] [--least N] [--trace] [--whole] "
           "[--off PARTS] [--without LIST]\n",
           stderr);
     return EXIT_USAGE;
@@ -172,8 +179,8 @@ static bool play(struct stats *stats) {
     uint64_t first = options.schedule.seed;
     bool violated = false;
     if (options.seconds > 0) { /* print it first, in case the process is killed */
-        printf("from seed %llu; replay: sim --seeds %llu COUNT\n", (unsigned long long)first,
-               (unsigned long long)first);
+        printf("from seed %llu; replay: sim %s--seeds %llu COUNT\n", (unsigned long long)first,
+               options.schedule.cas ? "--cas " : "", (unsigned long long)first);
     }
     for (uint64_t i = 0; i < options.count && !violated; i++) {
         options.schedule.seed = first + i;

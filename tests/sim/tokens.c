@@ -10,6 +10,7 @@
  * token at the end of the wait.
  *
  * The promise allows an exception if the record was lost and the server's clock is behind the lost
+ * token. On a compare-and-swap record that is the sidecar's clock, and it must not have seen the
  * token.
  */
 
@@ -29,18 +30,22 @@ void checks_token_issued(struct world *world, const struct lock_request *request
     if (result->granted) {
         world_count(world, STAT_GRANTS);
     }
-    if (!result->minted) {
-        return;
+    if (result->minted) {
+        checks_token_minted(world, request->nonce, result->reply.token, result->recorded_token,
+                            (uint64_t)(model_store_now_us(&world->store, world->now_ns) / 1000));
     }
+}
+
+void checks_token_minted(struct world *world, const unsigned char *nonce, uint64_t token,
+                         uint64_t recorded, uint64_t clock_ms) {
     unsigned order = world->minted_count++;
     struct minted *minted = &world->minted[order % TOKENS_MAX];
-    *minted = (struct minted){
-        .token = result->reply.token,
-        .order = order,
-        .clock_ms = (uint64_t)(model_store_now_us(&world->store, world->now_ns) / 1000),
-        .recorded = result->recorded_token,
-        .at_ns = world->now_ns};
-    memcpy(minted->nonce, request->nonce, NONCE_BYTES);
+    *minted = (struct minted){.token = token,
+                              .order = order,
+                              .clock_ms = clock_ms,
+                              .recorded = recorded,
+                              .at_ns = world->now_ns};
+    memcpy(minted->nonce, nonce, NONCE_BYTES);
     if (minted->token > world->greatest_token) {
         world->greatest_token = minted->token;
     }
@@ -51,7 +56,8 @@ void checks_token_issued(struct world *world, const struct lock_request *request
 static bool excused(const struct world *world, bool waited, const struct minted *minted,
                     uint64_t older) {
     uint64_t clock_ms = minted->clock_ms;
-    if (waited && world->now_ns - minted->at_ns > world->plan.ttl_max_ns * 9 / 10) {
+    if (waited && world->plan.kind != KIND_CAS &&
+        world->now_ns - minted->at_ns > world->plan.ttl_max_ns * 9 / 10) {
         clock_ms = (uint64_t)(model_store_now_us(&world->store, world->now_ns) / 1000);
     }
     return minted->recorded < older && clock_ms <= older;

@@ -1,12 +1,14 @@
 #include "world.h"
 
 #include "apps.h"
+#include "cas.h"
 #include "checks.h"
 #include "faults.h"
 #include "host.h"
 #include "network.h"
 #include "past.h"
 #include "plan.h"
+#include "readers.h"
 #include "scenarios.h"
 
 #include <stdarg.h>
@@ -110,6 +112,19 @@ static void sample(struct world *world, const struct message *message) {
     world_call(world, world->plan.ttl_max_ns / 20, message->call, 0, 0);
 }
 
+/* Ends the schedule once all hosts are back, and one grant has led for longer than any lease. */
+static void settle(struct world *world, const struct message *message) {
+    int leader = readers_leader(world);
+    uint64_t token = leader < 0 ? 0 : world->hosts[leader].published.token;
+    for (int i = 0; i < world->plan.hosts; i++) {
+        if (!host_is_awake(world, &world->hosts[i]) || world->hosts[i].draining) {
+            token = 0;
+        }
+    }
+    world->settled = token != 0 && token == message->number;
+    world_call(world, world->plan.ttl_max_ns / (token != 0 ? 1 : 4), message->call, 0, token);
+}
+
 /* Ends all faults. */
 static void calm_down(struct world *world, const struct message *message) {
     (void)message;
@@ -189,6 +204,10 @@ static void dispatch(struct world *world, const struct message *message) {
 static void begin(struct world *world) {
     plan_make(world);
     apps_plan(world);
+    if (world->plan.kind == KIND_CAS) {
+        cas_faults_plan(world);
+        world_call(world, world->plan.chaos_until_ns, settle, 0, 0);
+    }
     world->tape = world->rng; /* the rest of the tape */
     world->rng.tape_left = 0;
     world->last_leader = -1;
@@ -207,7 +226,9 @@ static void begin(struct world *world) {
                    0);
     }
     world_call(world, world->plan.chaos_until_ns, calm_down, 0, 0);
-    world_call(world, NS_PER_MS, sample, 0, 0);
+    if (world->plan.calm) {
+        world_call(world, NS_PER_MS, sample, 0, 0);
+    }
 }
 
 void world_begin(struct world *world, const struct schedule *schedule, struct stats *stats) {
@@ -238,7 +259,7 @@ bool world_step(struct world *world) {
         return false;
     }
     world->now_ns = message.at_ns;
-    if (world->now_ns > world->plan.end_ns) {
+    if (world->now_ns > world->plan.end_ns || world->settled) {
         checks_end(world);
         return false;
     }

@@ -14,6 +14,7 @@
 #define HOSTS_MAX 4
 #define PAST_MAX 64 /* saved copies of the store's data, for replicas and snapshots */
 #define VALIDITIES_MAX 32
+#define BACKUPS_MAX 32
 #define TOKENS_MAX 256
 #define SESSIONS_MAX 64 /* connections that the server knows */
 
@@ -22,6 +23,7 @@ enum store_kind {
     KIND_LEASE,   /* a key that expires, as in Redis */
     KIND_SESSION, /* a lock that belongs to a connection, and a row, as in PostgreSQL */
     KIND_KERNEL,  /* a lock that belongs to a process, as in the local store */
+    KIND_CAS,     /* a record that changes by compare-and-swap, as in etcd and Kubernetes */
 };
 
 /* A connection, as seen by the server. */
@@ -72,6 +74,35 @@ struct sim_seat {
     int64_t silent_since_ns; /* BOOTTIME of the oldest unanswered message; 0: none */
 };
 
+/* The store of a process on a compare-and-swap record. */
+struct cas_client {
+    struct cas_config config;
+    struct cas_lock lock;
+    int exchange;        /* number of the last read or write */
+    struct instant sent; /* ... and its time */
+    uint64_t seen_token; /* the largest that has reached the process */
+    int64_t requests_since_ns;
+    int requests;
+};
+
+/* Another program that competes for the record. Its clock is true time. */
+struct cas_rival {
+    int64_t ttl_ns; /* 0: there is no rival */
+    struct cas_condition seen;
+    int64_t changed_ns, sent_ns, leads_until_ns;
+};
+
+struct cas_server {
+    bool kubernetes; /* otherwise etcd */
+    bool durable;    /* the record is never lost, so nobody needs --wait */
+    struct cas_record record;
+    uint64_t revision;
+    int64_t lease_until_ns; /* no sidecar's lease lasts longer */
+    struct cas_record backups[BACKUPS_MAX];
+    unsigned backup_count;
+    struct cas_rival rival;
+};
+
 /* What the process knows about the application. */
 struct app_known {
     bool required, attached, silent, unhealthy;
@@ -101,6 +132,7 @@ struct host {
     struct sim_app app;
     struct app_known app_known;
     struct sim_seat seat;
+    struct cas_client cas;
 
     /* pending operation */
     enum store_op op;
@@ -116,6 +148,7 @@ struct host {
     int64_t real_back_ns;    /* the last backward step of REALTIME */
     int64_t cut_until_ns;
     int64_t deaf_until_ns;
+    int64_t watch_silent_until_ns;
     int64_t repeat_release_ns; /* the next release is repeated after this time; 0: no */
     int64_t repeat_acquire_ns;
     int64_t slow_acquire_ns; /* how long acquires take to arrive; 0: as usual */
@@ -136,7 +169,7 @@ struct minted {
     uint64_t token;
     unsigned order; /* counts issued tokens */
     unsigned char nonce[NONCE_BYTES];
-    uint64_t clock_ms; /* the server's clock at that time */
+    uint64_t clock_ms; /* the issuer's clock at that time */
     uint64_t recorded; /* the token on record before */
     int64_t at_ns;
     bool excused; /* it may be lower than an older one */
@@ -210,6 +243,7 @@ struct world {
     uint64_t operations;
 
     struct model_store store;
+    struct cas_server cas;
     int64_t store_down_until_ns;
     int64_t store_replica_until_ns;
     unsigned servers; /* number of server identities so far */
@@ -234,6 +268,7 @@ struct world {
     int last_leader;
     int64_t first_lead_ns;
     int64_t last_lead_ns;
+    bool settled; /* the schedule may end early */
     uint64_t samples, led_samples;
     unsigned faults, app_faults; /* including those left out */
     uint64_t digest;             /* of all answers */
@@ -263,6 +298,10 @@ __attribute__((format(printf, 2, 3))) void world_violation(struct world *world, 
 
 __attribute__((format(printf, 2, 3))) void world_trace(const struct world *world,
                                                        const char *format, ...);
+
+static inline bool world_has_sessions(const struct world *world) {
+    return world->plan.kind == KIND_SESSION || world->plan.kind == KIND_KERNEL;
+}
 
 static inline void world_count(struct world *world, enum stat stat) {
     world->stats->counts[stat]++;
