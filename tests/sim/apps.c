@@ -157,7 +157,7 @@ static void update_known(struct host *host, int code) {
         known->attached = known->silent = false;
         break;
     case APP_HUNG:
-        known->silent = true;
+        known->silent = known->attached; /* a pause may have put this after the detach */
         break;
     case APP_BEATS:
         known->silent = false;

@@ -11,7 +11,8 @@ static struct world lone;
 static struct world *next(const bool *over) {
     struct world *first = NULL;
     for (int i = 0; i < ELECTIONS; i++) {
-        if (!over[i] && (!first || worlds[i].queue.heap[0].at_ns < first->queue.heap[0].at_ns)) {
+        if (!over[i] &&
+            (!first || queue_next_ns(&worlds[i].queue) < queue_next_ns(&first->queue))) {
             first = &worlds[i];
         }
     }

@@ -50,7 +50,10 @@ static void book_reply(struct world *world, struct host *host, const struct stor
     } else if (yes && !book->dead && same_nonce(book->nonce, host->op_request.nonce)) {
         world_count(world, STAT_RENEWALS);
         book_extend(book, host, reply);
-        book->token = host->op_request.raise_token ? reply->token : book->token;
+        if (host->op_request.raise_token) {
+            book->token = reply->token;
+            book->raised_real_ns = reply->sent.real_ns;
+        }
     }
 }
 

@@ -2,24 +2,10 @@
 
 void queue_init(struct queue *queue) {
     queue->count = 0;
-    queue->order = 0;
     queue->spare_count = QUEUE_MAX;
     for (int i = 0; i < QUEUE_MAX; i++) {
         queue->spare[i] = QUEUE_MAX - 1 - i;
     }
-}
-
-static bool before(const struct queue *queue, int a, int b) {
-    if (queue->heap[a].at_ns != queue->heap[b].at_ns) {
-        return queue->heap[a].at_ns < queue->heap[b].at_ns;
-    }
-    return queue->heap[a].order < queue->heap[b].order;
-}
-
-static void swap(struct queue *queue, int a, int b) {
-    __typeof__(queue->heap[0]) held = queue->heap[a];
-    queue->heap[a] = queue->heap[b];
-    queue->heap[b] = held;
 }
 
 void queue_push(struct queue *queue, const struct message *message) {
@@ -29,39 +15,30 @@ void queue_push(struct queue *queue, const struct message *message) {
     int slot = queue->spare[--queue->spare_count];
     queue->slots[slot] = *message;
     int at = queue->count++;
-    queue->heap[at].at_ns = message->at_ns;
-    queue->heap[at].order = queue->order++;
-    queue->heap[at].slot = slot;
-    while (at > 0 && before(queue, at, (at - 1) / 2)) {
-        swap(queue, at, (at - 1) / 2);
-        at = (at - 1) / 2;
+    for (; at > 0 && queue->sorted[at - 1].at_ns <= message->at_ns; at--) {
+        queue->sorted[at] = queue->sorted[at - 1];
     }
+    queue->sorted[at].at_ns = message->at_ns;
+    queue->sorted[at].slot = slot;
+}
+
+int64_t queue_next_ns(const struct queue *queue) {
+    return queue->count > 0 ? queue->sorted[queue->count - 1].at_ns : NEVER_NS;
 }
 
 bool queue_pop(struct queue *queue, struct message *message) {
     if (queue->count == 0) {
         return false;
     }
-    int slot = queue->heap[0].slot;
+    int slot = queue->sorted[--queue->count].slot;
     *message = queue->slots[slot];
     queue->spare[queue->spare_count++] = slot;
-    queue->heap[0] = queue->heap[--queue->count];
-    for (int at = 0;;) {
-        int least = at;
-        for (int child = 2 * at + 1; child <= 2 * at + 2 && child < queue->count; child++) {
-            least = before(queue, child, least) ? child : least;
-        }
-        if (least == at) {
-            return true;
-        }
-        swap(queue, at, least);
-        at = least;
-    }
+    return true;
 }
 
 void queue_drop(struct queue *queue, enum message_type type) {
     for (int i = 0; i < queue->count; i++) {
-        struct message *message = &queue->slots[queue->heap[i].slot];
+        struct message *message = &queue->slots[queue->sorted[i].slot];
         if (message->type == type) {
             message->type = MESSAGE_CALL;
             message->call = NULL;

@@ -64,17 +64,18 @@ struct queue {
     int spare_count;
     struct {
         int64_t at_ns;
-        uint64_t order;
         int slot;
-    } heap[QUEUE_MAX];
+    } sorted[QUEUE_MAX]; /* the next one is last; for a few dozen, this beats a heap */
     int count;
-    uint64_t order;
 };
 
 void queue_init(struct queue *queue);
 
 /* Copies the message. A full queue drops it, as a network may. */
 void queue_push(struct queue *queue, const struct message *message);
+
+/* The time of the next message. */
+int64_t queue_next_ns(const struct queue *queue);
 
 /* False if the queue is empty. */
 bool queue_pop(struct queue *queue, struct message *message);

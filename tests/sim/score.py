@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
-"""Mutation score of the simulators. Plants mistakes in the core, in Redlock's rounds, in scheduled jobs
-and in the simulators' own models, and checks that each one is found.
+"""Mutation score of the simulators. Plants mistakes in the core, in Redlock's rounds, in the lock on a
+compare-and-swap record, in scheduled jobs and in the simulators' own models, and checks that each one is found.
 
     tests/sim/score.py [--jobs N] [--seeds N] [--keep FOLDER] [NAME...]
     tests/sim/score.py --promises [--keep FOLDER]
@@ -35,19 +35,20 @@ FLAGS = ['-std=c11', '-O1', '-D_GNU_SOURCE', f'-I{SIDECAR}', f'-I{ROOT}', f'-I{S
 TIME_FACTOR = 10  # how much more CPU time a program may use than without a mistake
 TIME_MIN_S = 30
 
-CORE = [*(SIDECAR / 'election').glob('*.c'),
+CORE = [*(SIDECAR / 'election').glob('*.c'), SIDECAR / 'store' / 'cas' / 'lock.c',
         *(SIDECAR / 'store' / 'redlock' / f'{name}.c' for name in ('quorum', 'round'))]
 MODELS = list(SIM.glob('*.c'))
 JOBS = [*(SIDECAR / 'jobs').glob('*.c'), SIDECAR / 'base' / 'memory.c', SIDECAR / 'base' / 'parse.c',
         SIDECAR / 'store' / 'records.c', *(SIM / 'jobs').glob('*.c')]
 SOURCES = {path.name: path for path in CORE + MODELS + JOBS}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
-              *(UNIT / 'store' / f'test_{name}.c' for name in ('quorum', 'round'))]
+              *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lock', 'quorum', 'round'))]
 VOTES = {path.name for path in SIM.glob('votes*.c')}
 SHARED = {f'{name}.c' for name in ('clocks', 'legal', 'model_store', 'schedule', 'shrink', 'trap')}
 ELECTION = {path.name for path in CORE}
 PARTS = {'sim': {path.name for path in MODELS} - VOTES | ELECTION, 'votes': VOTES | SHARED | ELECTION,
          'jobs': {path.name for path in JOBS}}
+CAS = {'lock.c', *(path.name for path in SIM.glob('cas_*.c'))}  # only `sim --cas` runs these
 
 # Each promise, as in the text of a violation, and a mistake that breaks it.
 PROMISES = {
@@ -177,6 +178,43 @@ CHANGES = [
     ('session-mark-stays', 'session_server.c', '.complete = true,\n',
      '.complete = true,\n.clean = record->present && record->clean,\n'),
     ('session-mark-any', 'session_server.c', 'if (match) {', 'if (true) {'),
+    # the lock on a compare-and-swap record
+    ('cas-half-ttl', 'lock.c', 'first_seen_ns + lock->record.ttl_ns;', 'first_seen_ns + lock->record.ttl_ns / 2;'),
+    ('cas-own-ttl', 'lock.c', 'first_seen_ns + lock->record.ttl_ns;', 'first_seen_ns + lock->config->ttl_ns;'),
+    ('cas-lease-from-reply', 'lock.c', 'if (written) {', 'if (written) {\n        lock->sent = now;'),
+    ('cas-expiry-from-request', 'lock.c', '(void)observe(lock, record, now.boot_ns);',
+     '(void)observe(lock, record, lock->sent.boot_ns);'),
+    ('cas-read-renews', 'lock.c', 'if (written) {', 'if (written || is_ours(lock)) {'),
+    ('cas-no-comparison', 'cas_server.c', ' && cas_server_matches(world, &body->condition);',
+     ' && world->cas.record.state != CAS_FOREIGN;'),
+    ('cas-only-revision-compared', 'cas_server.c', 'current.contents == condition->contents', 'true'),
+    ('cas-absent-leads', 'lock.c', 'lock->record.state == CAS_ABSENT || ', ''),
+    ('cas-emptied-leads', 'lock.c', ' || lock->record.state == CAS_FREE', ''),
+    ('cas-restored-leads', 'lock.c', 'is_behind(lock) ? DOUBT_TOKEN_BEHIND : DOUBT_NONE;', 'DOUBT_NONE;',
+     'lock.c', ' || (is_behind(lock) && lock->record.has_nonce)', ''),
+    ('cas-restored-is-ours', 'lock.c', ' && record->token >= lock->seen_token', ''),
+    ('cas-watched-token-forgotten', 'lock.c', 'max_count(lock->seen_token, record->token);', 'record->token;'),
+    ('cas-release-while-waiting', 'lock.c', '&& request->clean &&',
+     '&& (request->clean || lock->record.state == CAS_WAITING) &&'),
+    ('cas-waiting-without-w', 'lock.c', 'if (record.state == CAS_WAITING) {', 'if (false) {'),
+    ('cas-waiting-leads', 'lock.c', 'if (lock->record.state == CAS_HELD) {', 'if (true) {'),
+    ('cas-no-token-after-wait', 'lock.c', 'record.token = mint(lock, now);', '',
+     'election.c', 'election->op_raises && !raised', 'false'),
+    ('cas-token-without-clock', 'lock.c', 'max_count(clock_ms, lock->config->token_floor)', '0'),
+    ('cas-token-without-seen', 'lock.c', 'largest_token(lock) + 1', 'lock->record.token + 1'),
+    ('cas-version-is-renewal', 'lock.c', 'return a->state == b->state &&',
+     'return memcmp(a->version, b->version, CAS_VERSION_MAX) == 0 && a->state == b->state &&'),
+    ('cas-no-beat', 'lock.c', 'record.beat = lock->beat;', ''),
+    ('cas-rival-unseen', 'lock.c', 'a->digest == b->digest && ', ''),
+    ('cas-any-nonce', 'lock.c', 'cas_is_held(record) && has_nonce(record, lock->request.nonce)', 'cas_is_held(record)'),
+    ('cas-foreign-taken', 'lock.c', 'return lock->record.state != CAS_FOREIGN;', 'return true;'),
+    ('cas-releases-forever', 'lock.c', 'record->has_nonce && !has_nonce(record, lock->abandoned)', 'record->has_nonce'),
+    ('cas-watch-saves-nothing', 'lock.c', 'lock->watched_ns = now.boot_ns;', ''),
+    ('cas-late-event-counts', 'lock.c', 'if (older && record->state != CAS_ABSENT) {', 'if (false) {'),
+    ('cas-takeovers-pile-up', 'lock.c', 'lock->unanswered = true;', ''),
+    ('cas-writes-forever', 'lock.c', 'lock->writes++ == WRITES_MAX', 'false'),
+    ('cas-no-token-limit', 'lock.c', 'record.token > TOKEN_MAX', 'false'),
+    ('cas-rival-deposed', 'lock.c', '(is_behind(lock) && lock->record.has_nonce)', 'is_behind(lock)'),
     # the external resource
     ('resource-open', 'resource.c', 'if (token < resource->token) {', 'if (false) {'),
     # margins
@@ -366,12 +404,13 @@ class Score:
 
     def play(self, program, name, changed):
         """The first violation, or None. Does nothing if the change is in another program."""
-        if changed and not PARTS[program] & changed.keys():
+        cas = bool(CAS & changed.keys())
+        if changed and not PARTS[program] & changed.keys() or cas and program != 'sim':
             return None
         path = self.folder / f'{program}-{name}'
         parts = [changed.get(part, self.objects[part]) for part in PARTS[program]]
         subprocess.run(['cc', *parts, '-o', path], check=True)
-        done = run([path, '--seeds', '1', str(self.seeds[program]), '--whole'],
+        done = run([path, '--seeds', '1', str(self.seeds[program]), '--whole', *(['--cas'] if cas else [])],
                    self.max_s[program])
         found = [line for line in done.stdout.splitlines() if line.startswith('VIOLATION in seed ')]
         if done.returncode == 1 and found:
@@ -423,8 +462,10 @@ class Score:
     def run_all(self, changes, with_unit):
         """{name: violation or failed test, or None}"""
         files = {file for change in changes for file in change[1::3]}
+        if CAS & files:
+            self.healthy('sim', lambda: self.play('sim', 'whole', {'lock.c': self.objects['lock.c']}))
         for program in PARTS:
-            if PARTS[program] & files:
+            if PARTS[program] & (files - CAS):
                 self.healthy(program, lambda program=program: self.play(program, 'whole', {}))
         found = self.all_planted(changes, lambda name, changed: self.play('sim', name, changed) or
                                  self.play('votes', name, changed) or self.play('jobs', name, changed))

@@ -52,13 +52,16 @@ void checks_token_minted(struct world *world, const unsigned char *nonce, uint64
 }
 
 /* Whether the record had lost the older token, and the clock was behind it when this one was
- * issued. After a wait the token is issued again, so there the current clock counts. */
-static bool excused(const struct world *world, bool waited, const struct minted *minted,
-                    uint64_t older) {
+ * issued. After a wait the token is issued again, so there the current clock counts. `waited` is
+ * the host in that case, otherwise NULL. */
+static bool excused(const struct world *world, const struct host *waited,
+                    const struct minted *minted, uint64_t older) {
     uint64_t clock_ms = minted->clock_ms;
-    if (waited && world->plan.kind != KIND_CAS &&
-        world->now_ns - minted->at_ns > world->plan.ttl_max_ns * 9 / 10) {
+    if (waited && world->now_ns - minted->at_ns > world->plan.ttl_max_ns * 9 / 10) {
         clock_ms = (uint64_t)(model_store_now_us(&world->store, world->now_ns) / 1000);
+        if (world->plan.kind == KIND_CAS) {
+            clock_ms = (uint64_t)(waited->book.raised_real_ns / NS_PER_MS);
+        }
     }
     return minted->recorded < older && clock_ms <= older;
 }
@@ -73,8 +76,8 @@ static bool follows(struct world *world, const struct host *host, struct minted 
         return true;
     }
     struct minted *younger = later ? minted : find(world, other->token, other->nonce);
-    if (younger &&
-        excused(world, later && host->waited, younger, later ? other->token : minted->token)) {
+    if (younger && excused(world, later && host->waited ? host : NULL, younger,
+                           later ? other->token : minted->token)) {
         world_count(world, STAT_TOKENS_EXCUSED);
         younger->excused = true;
         return true;

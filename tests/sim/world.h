@@ -41,9 +41,10 @@ struct grant_book {
     uint64_t token;
     int64_t boot_deadline_ns;
     int64_t real_deadline_ns;
-    int64_t doubted_ns; /* BOOTTIME at which the REALTIME deadline was found passed; 0: not */
-    int64_t sent_ns;    /* BOOTTIME at which the newest confirmed request was sent */
-    int64_t sent_at_ns; /* the same in true time */
+    int64_t doubted_ns;     /* BOOTTIME at which the REALTIME deadline was found passed; 0: not */
+    int64_t sent_ns;        /* BOOTTIME at which the newest confirmed request was sent */
+    int64_t sent_at_ns;     /* the same in true time */
+    int64_t raised_real_ns; /* REALTIME at which it asked for a new token after the wait */
 };
 
 /* The application of a host. */

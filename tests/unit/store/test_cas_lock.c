@@ -1,0 +1,124 @@
+/* What the simulator can't see or rarely reaches: the number of requests, limits, odd records.
+ */
+#include "store/cas/lock.h"
+
+#include "driver.h"
+
+static const struct cas_config settings = {.identity = "a", .ttl_ns = 9 * S};
+static const struct store_request acquire = {.op = OP_ACQUIRE, .nonce = {1}, .take = true};
+
+static struct instant second(int64_t number) {
+    return (struct instant){.boot_ns = number * S, .real_ns = number * S};
+}
+
+static struct cas_record other(enum cas_state state, uint64_t beat) {
+    return (struct cas_record){.state = state,
+                               .has_nonce = true,
+                               .nonce = {2},
+                               .token = 50,
+                               .ttl_ns = 9 * S,
+                               .beat = beat};
+}
+
+/* An acquire that has to read, and finds `record`. */
+static struct cas_action find(struct cas_lock *lock, struct cas_record record, struct instant now) {
+    assert_int_equal(cas_submit(lock, &acquire, now).type, CAS_READ);
+    return cas_answered(lock, &record, false, now);
+}
+
+static bool watch(struct cas_lock *lock, struct cas_record record, struct instant now) {
+    return cas_watched(lock, &record, now);
+}
+
+static struct cas_lock following(void) {
+    struct cas_lock lock = {.config = &settings};
+    assert_int_equal(find(&lock, other(CAS_HELD, 1), second(1)).reply.outcome, OUTCOME_NO);
+    return lock;
+}
+
+static void a_watched_renewal_saves_one_poll(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    assert_false(watch(&lock, other(CAS_HELD, 2), second(3)));
+    struct cas_action action = cas_submit(&lock, &acquire, second(4));
+    assert_int_equal(action.type, CAS_REPLY);
+    assert_int_equal(action.reply.expires_in_ns, 8 * S);
+    assert_int_equal(cas_submit(&lock, &acquire, second(7)).type, CAS_READ);
+}
+
+static void a_watched_release_is_taken_without_a_read(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    assert_true(watch(&lock, other(CAS_RELEASED, 3), second(2)));
+    assert_false(watch(&lock, other(CAS_HELD, 2), second(2))); /* a late event */
+    struct cas_action write = cas_submit(&lock, &acquire, second(2));
+    assert_int_equal(write.type, CAS_WRITE);
+    assert_int_equal(cas_answered(&lock, &write.record, true, second(2)).reply.prior, PRIOR_CLEAN);
+}
+
+static void an_unanswered_takeover_is_followed_by_a_read(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    assert_int_equal(cas_submit(&lock, &acquire, second(10)).type, CAS_WRITE);
+    assert_int_equal(cas_failed(&lock, REASON_STORE_UNREACHABLE).reply.outcome, OUTCOME_UNSURE);
+    assert_int_equal(find(&lock, other(CAS_HELD, 1), second(11)).type, CAS_WRITE);
+}
+
+static void a_request_gives_up_after_four_conflicts(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_record released = other(CAS_RELEASED, 2);
+    struct cas_action action = find(&lock, released, second(2));
+    for (int i = 0; i < 4; i++) {
+        assert_int_equal(action.type, CAS_WRITE);
+        action = cas_answered(&lock, &released, false, second(2));
+    }
+    assert_int_equal(action.reply.reason, REASON_STORE_REFUSED);
+    assert_non_null(action.problem);
+}
+
+static void tokens_stay_between_floor_and_limit(void **state) {
+    (void)state;
+    struct cas_config high = settings;
+    high.token_floor = TOKEN_MAX;
+    struct cas_lock lock = {.config = &high};
+    struct cas_record released = other(CAS_RELEASED, 1);
+    assert_int_equal(find(&lock, released, second(1)).record.token, TOKEN_MAX);
+    released.token = TOKEN_MAX;
+    struct cas_action action = cas_answered(&lock, &released, false, second(1));
+    assert_int_equal(action.reply.reason, REASON_STORE_REFUSED);
+    assert_non_null(action.problem);
+}
+
+static void another_program_keeps_a_record_without_a_token(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_record record = {.state = CAS_HELD, .ttl_ns = 15 * S};
+    assert_int_equal(find(&lock, record, second(2)).reply.expires_in_ns, 15 * S);
+}
+
+static void a_restored_grant_is_not_renewed_after_a_later_one(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_record ours = find(&lock, other(CAS_RELEASED, 2), second(2)).record;
+    assert_int_equal(cas_answered(&lock, &ours, true, second(2)).reply.outcome, OUTCOME_YES);
+    struct cas_record later = other(CAS_HELD, 1);
+    later.token = ours.token + 1;
+    assert_false(watch(&lock, later, second(3)));
+    struct store_request renew = {.op = OP_RENEW, .nonce = {1}};
+    assert_int_equal(cas_submit(&lock, &renew, second(4)).type, CAS_READ);
+    assert_int_equal(cas_answered(&lock, &ours, false, second(4)).reply.outcome, OUTCOME_NO);
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(a_watched_renewal_saves_one_poll),
+        cmocka_unit_test(a_watched_release_is_taken_without_a_read),
+        cmocka_unit_test(an_unanswered_takeover_is_followed_by_a_read),
+        cmocka_unit_test(a_request_gives_up_after_four_conflicts),
+        cmocka_unit_test(tokens_stay_between_floor_and_limit),
+        cmocka_unit_test(another_program_keeps_a_record_without_a_token),
+        cmocka_unit_test(a_restored_grant_is_not_renewed_after_a_later_one),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
