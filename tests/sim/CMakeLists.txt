@@ -62,6 +62,17 @@ if(NOT GAVEL_SANITIZE)
     set_tests_properties(sim.long PROPERTIES LABELS sim TIMEOUT 7200 SKIP_RETURN_CODE 77)
 endif()
 
+# The same on a compare-and-swap record: a few seconds, or a million schedules with GAVEL_LONG.
+math(EXPR cas_seeds "2 * ${sim_seeds}")
+add_test(NAME sim.cas COMMAND sim --cas --seeds 1 ${cas_seeds})
+set_tests_properties(sim.cas PROPERTIES LABELS sim TIMEOUT 300)
+if(NOT GAVEL_SANITIZE)
+    add_test(NAME sim.cas.long
+        COMMAND sh -c "[ -n \"$GAVEL_LONG\" ] || exit 77; exec \"$1\" --cas --seeds 1 1000000" sh
+            $<TARGET_FILE:sim>)
+    set_tests_properties(sim.cas.long PROPERTIES LABELS sim TIMEOUT 7200 SKIP_RETURN_CODE 77)
+endif()
+
 # The simulator of a quorum. To run it by hand: build/release/tests/sim/votes --hours 1
 add_executable(votes votes.c votes_checks.c votes_faults.c votes_network.c votes_plan.c
     votes_world.c shrink.c)

@@ -39,7 +39,7 @@ void cas_faults_random(struct world *world);
 /* Loses the record in one of LOSSES ways. False: not possible now. */
 bool cas_faults_lose(struct world *world, int kind);
 
-/* A scenario: after a takeover, the new leader is cut off and a backup is restored. */
+/* A scenario: a backup is restored soon after a takeover. */
 void cas_scenario_restore(struct world *world, const struct message *message);
 
 /* --- Another program that competes for the record, as client-go does -------------------------- */

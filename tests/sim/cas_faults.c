@@ -111,6 +111,12 @@ bool cas_faults_lose(struct world *world, int kind) {
     return true;
 }
 
+static void go_down(struct world *world, int64_t time_ns) {
+    world_count(world, STAT_FAULT_STORE_DOWN);
+    world_trace(world, "  store: down for %lld ms", (long long)(time_ns / NS_PER_MS));
+    world->store_down_until_ns = world->now_ns + time_ns;
+}
+
 static void restore_while_down(struct world *world, const struct message *message) {
     (void)restore(world, (unsigned)message->number);
 }
@@ -126,9 +132,7 @@ void cas_faults_random(struct world *world) {
         world_trace(world, "host %d: its watch falls silent", host);
         world->hosts[host].watch_silent_until_ns = world->now_ns + 2 * time_ns;
     } else {
-        world_count(world, STAT_FAULT_STORE_DOWN);
-        world_trace(world, "  store: down for %lld ms", (long long)(time_ns / NS_PER_MS));
-        world->store_down_until_ns = world->now_ns + time_ns;
+        go_down(world, time_ns);
         if (kind > 2) {
             world_call(world, time_ns, restore_while_down, 0, (uint64_t)rng_between(rng, 1, 12));
         }
@@ -146,6 +150,29 @@ static void restore_under_leader(struct world *world, const struct message *mess
     scenario_done(world);
 }
 
+static void stop_and_restore(struct world *world, const struct message *message) {
+    (void)message;
+    int64_t time_ns = scenario_ttl_share(world, 100, 120);
+    go_down(world, time_ns);
+    world_call(world, time_ns, restore_while_down, 0, (uint64_t)rng_between(&world->rng, 1, 4));
+    scenario_done(world);
+}
+
+/* A host does not learn of its grant. Another one leads, and then a backup brings the grant back.
+ */
+static void hide_grant(struct world *world, const struct message *message) {
+    for (int i = 0; i < world->plan.hosts; i++) {
+        struct host *host = &world->hosts[i];
+        if (host->op == OP_ACQUIRE && host->cas.lock.writes > 0) {
+            int64_t time_ns = host->config.ttl_ns + scenario_ttl_share(world, 10, 60);
+            faults_deafen(world, host, time_ns + world->plan.ttl_max_ns / 2);
+            world_call(world, time_ns, stop_and_restore, 0, 0);
+            return;
+        }
+    }
+    scenario_again(world, message, 2 * NS_PER_MS);
+}
+
 void cas_scenario_restore(struct world *world, const struct message *message) {
     struct host *leader = scenario_find_leader(world);
     if (!leader) {
@@ -157,5 +184,9 @@ void cas_scenario_restore(struct world *world, const struct message *message) {
     } else {
         faults_cut(world, leader, scenario_ttl_share(world, 100, 200));
     }
-    world_call(world, scenario_ttl_share(world, 80, 150), restore_under_leader, 0, 0);
+    if (rng_chance(&world->rng, 400)) {
+        world_call(world, 0, hide_grant, 0, 0);
+    } else {
+        world_call(world, scenario_ttl_share(world, 80, 150), restore_under_leader, 0, 0);
+    }
 }

@@ -72,6 +72,9 @@ static bool follows(struct world *world, const struct host *host, struct minted 
         return other->token == minted->token; /* a grant has one token */
     }
     bool later = minted->order > other->order;
+    if (!later && world->plan.kind == KIND_CAS && !world->plan.efficiency) {
+        return false; /* a grant from a backup must not start to lead after a later one */
+    }
     if (minted->token != other->token && later == (minted->token > other->token)) {
         return true;
     }

@@ -180,6 +180,13 @@ static struct cas_action take_over(struct cas_lock *lock, struct instant now) {
     return write_record(lock, record, now);
 }
 
+/* Whether others may have led since we first asked for this grant. If we only find it now, it may
+ * come from a backup, with a token below theirs. */
+static bool grant_is_old(const struct cas_lock *lock, struct instant now) {
+    return max_ns(now.boot_ns - lock->nonce_since.boot_ns,
+                  now.real_ns - lock->nonce_since.real_ns) >= lock->config->ttl_ns;
+}
+
 /* Writes our own grant again. */
 static struct cas_action rewrite(struct cas_lock *lock, struct instant now) {
     struct cas_record record = lock->record;
@@ -187,6 +194,8 @@ static struct cas_action rewrite(struct cas_lock *lock, struct instant now) {
         record.state = CAS_RELEASED;
     } else if (lock->request.op == OP_RENEW && lock->request.raise_token) {
         record.state = CAS_HELD;
+        record.token = mint(lock, now);
+    } else if (lock->request.op == OP_ACQUIRE && grant_is_old(lock, now)) {
         record.token = mint(lock, now);
     }
     return write_record(lock, record, now);
@@ -220,6 +229,9 @@ struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *
                              struct instant now) {
     assert(request->op == OP_ACQUIRE || request->op == OP_RENEW || request->op == OP_RELEASE);
     int64_t idle_ns = now.boot_ns - lock->requested_ns;
+    if (memcmp(lock->request.nonce, request->nonce, NONCE_BYTES) != 0) {
+        lock->nonce_since = now;
+    }
     lock->request = *request;
     lock->requested_ns = now.boot_ns;
     lock->sent = now;

@@ -56,7 +56,8 @@ struct cas_lock {
 
     struct store_request request; /* the current or last one */
     int64_t requested_ns;
-    struct instant sent; /* of its last read or write */
+    struct instant nonce_since; /* the first request with its nonce */
+    struct instant sent;        /* of its last read or write */
     unsigned writes;
 
     enum prior prior; /* of our last takeover */
