@@ -1,6 +1,6 @@
 """gavel client for Python: does this replica lead right now, and with which fencing token?
 
-Copy this one file into your application. It needs Linux and Python 3.9 or later, no other packages.
+Install gavel-sidecar-client, or copy this one file. It needs Linux and Python 3.9 or later, no other packages.
 
     gavel = Gavel()
     if gavel.is_leader(): ...           # ask before each effect; any doubt is False
@@ -12,10 +12,17 @@ Copy this one file into your application. It needs Linux and Python 3.9 or later
 A yes is good for VALID_MS, counted from before the request was sent, less a margin. The clock
 that leaves less time decides: CLOCK_BOOTTIME (never behind the monotonic clock) or CLOCK_REALTIME.
 
-All methods are thread-safe. A child made by fork() is not attached; it asks the sidecar.
+`with Gavel() as gavel` closes the client at the end. AsyncGavel has the same methods for asyncio.
+
+All methods of Gavel are thread-safe. A child made by fork() is not attached; it asks the sidecar.
 """
 
+from __future__ import annotations
+
+import asyncio
+import contextlib
 import glob
+import inspect
 import logging
 import os
 import re
@@ -24,9 +31,13 @@ import socket
 import threading
 import time
 import weakref
+from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from datetime import timedelta
-from typing import Callable, List, NamedTuple, Optional, Tuple, Union
+from typing import NamedTuple, TypeVar
+
+__all__ = ["AsyncGavel", "Gavel", "Leadership", "NotLeader", "Problem", "Undecided"]
+__version__ = "0.2.0"
 
 _RETRY_S = 0.1      # between attempts to reach the sidecar
 _BUSY_RETRY_S = 1.0  # while another process is attached
@@ -38,7 +49,10 @@ _REVOKE = re.compile(rb"revoke ([0-9]{1,15}) [0-9]{1,10}")
 _RUN = re.compile(rb"run ([0-9]{1,15})")
 _BEAT = re.compile(rb"beat ([0-9]{1,9})")
 _NS_PER_MS = 1_000_000
-_clients = weakref.WeakSet()
+_T = TypeVar("_T")
+_Gavel = TypeVar("_Gavel", bound="Gavel")
+_AsyncGavel = TypeVar("_AsyncGavel", bound="AsyncGavel")
+_clients: weakref.WeakSet[Gavel] = weakref.WeakSet()
 _log = logging.getLogger("gavel")
 _PROBLEMS = {
     "no-socket": "there is no socket {path}; start the sidecar, or set GAVEL_SOCKET to its socket",
@@ -74,7 +88,7 @@ class _SeveralSockets(ConnectionError):
     pass
 
 
-def _read_error(error: Exception) -> Tuple[str, str]:
+def _read_error(error: Exception) -> tuple[str, str]:
     """The code of a problem and the details."""
     for kind, code in ((FileNotFoundError, "no-socket"), (PermissionError, "no-permission"),
                        (_SeveralSockets, "several-sockets")):
@@ -83,7 +97,7 @@ def _read_error(error: Exception) -> Tuple[str, str]:
     return "no-reply", str(error)
 
 
-def _read_reply(line: bytes) -> Tuple[Optional[str], str]:
+def _read_reply(line: bytes) -> tuple[str | None, str]:
     """The same for a reply. The code is None if there is no problem."""
     if line == b"follower -":
         return "not-ready", ""
@@ -95,7 +109,7 @@ def _read_reply(line: bytes) -> Tuple[Optional[str], str]:
     return "no-reply", "unexpected reply"
 
 
-def _find_sockets(path):
+def _find_sockets(path: str | None) -> list[str]:
     """The sockets that may be meant: the one given, that in $GAVEL_SOCKET, the default, or those of
     the systemd unit, gavel@NAME."""
     path = path or os.environ.get("GAVEL_SOCKET", "").strip(" \t\r\n\"'")
@@ -105,18 +119,18 @@ def _find_sockets(path):
     return sorted(glob.glob("/run/gavel/*/gavel.sock")) or [default]
 
 
-def _now():
+def _now() -> tuple[int, int]:
     return time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.time_ns()
 
 
 class _Validity:
     """A token, and a deadline on each clock until which it may be trusted."""
 
-    def __init__(self, token, since, valid_ns):
+    def __init__(self, token: int, since: tuple[int, int], valid_ns: int) -> None:
         self.token, self._deadlines = token, [clock + valid_ns for clock in since]
         self._expired = False
 
-    def left_ns(self):
+    def left_ns(self) -> int:
         """Once expired, it stays expired, even if the wall clock is set back."""
         left = 0 if self._expired else min(end - now for end, now in zip(self._deadlines, _now()))
         if left <= 0:
@@ -124,7 +138,7 @@ class _Validity:
         return left
 
 
-def _parse_pushed(token, valid_ms, deadline_ns):
+def _parse_pushed(token: int, valid_ms: int, deadline_ns: int) -> _Validity | None:
     """The validity in a line that the sidecar pushed. Only the deadline counts. If it is further
     away than VALID_MS, it was not read from our clock, and the result is None."""
     now = _now()
@@ -135,7 +149,7 @@ def _parse_pushed(token, valid_ms, deadline_ns):
 class _Connection:
     """A connection to the sidecar that sends and reads lines."""
 
-    def __init__(self, path, timeout):
+    def __init__(self, path: str | None, timeout: float) -> None:
         sockets = _find_sockets(path)
         if len(sockets) > 1:
             raise _SeveralSockets
@@ -154,13 +168,13 @@ class _Connection:
             self._socket.close()
             raise
 
-    def __enter__(self):
+    def __enter__(self) -> _Connection:
         return self
 
-    def __exit__(self, *_):
+    def __exit__(self, *_: object) -> None:
         self._socket.close()
 
-    def send(self, text):
+    def send(self, text: str) -> None:
         """Does not block. When the buffer is full, the line is dropped: the sidecar has hundreds of
         lines left to read, and closing an attached connection would report that all work has
         stopped."""
@@ -173,7 +187,7 @@ class _Connection:
             self.closed_by_peer = True
             raise
 
-    def read(self, timeout):
+    def read(self, timeout: float | None) -> bytes:
         """Returns the next line. Raises TimeoutError if none arrives in time, and another OSError if
         the connection is closed."""
         end = None if timeout is None else time.monotonic() + timeout
@@ -199,14 +213,14 @@ class _Connection:
         self.answered = True
         return line
 
-    def is_open(self):
+    def is_open(self) -> bool:
         return self._socket.fileno() >= 0
 
-    def close(self):
+    def close(self) -> None:
         """Only for the reading thread, or for a forked child: the parent's connection stays open."""
         self._socket.close()
 
-    def shut_down(self):
+    def shut_down(self) -> None:
         """For any thread. Wakes the one that reads."""
         self._shut_down = True
         try:
@@ -218,15 +232,15 @@ class _Connection:
 class _JobCall:
     """One call of job(). Its thread talks to the sidecar, also while the work runs."""
 
-    def __init__(self, gavel: "Gavel", line: str, timeout: float) -> None:
-        self.decision: "Future[Optional[int]]" = Future()  # the token; None: not needed here
-        self.connection: Optional[_Connection] = None
+    def __init__(self, gavel: Gavel, line: str, timeout: float) -> None:
+        self.decision: Future[int | None] = Future()  # the token; None: not needed here
+        self.connection: _Connection | None = None
         self._gavel, self._line = gavel, line
         self._end = time.monotonic() + timeout
         self._why = "the sidecar does not answer"
         self._lock = threading.Lock()
-        self._wants_end = False             # the sidecar waits for the end of the run
-        self._status: Optional[int] = None  # of the run, once it has ended
+        self._wants_end = False          # the sidecar waits for the end of the run
+        self._status: int | None = None  # of the run, once it has ended
         self._over = False
         self._thread = threading.Thread(target=self._talk, daemon=True)
         self._thread.start()
@@ -297,7 +311,7 @@ class _JobCall:
             self._why = text or "unexpected reply"
             raise ConnectionError(self._why)
 
-    def _decide(self, error: Optional[str] = None) -> None:
+    def _decide(self, error: str | None = None) -> None:
         self._over = True
         if error is not None:
             name = self._line.split(" ")[1]
@@ -306,7 +320,7 @@ class _JobCall:
             self.decision.set_result(None)
 
 
-def _report_error(error):
+def _report_error(error: BaseException) -> None:
     """Reports the error as uncaught, but keeps the thread running."""
     try:
         threading.excepthook(threading.ExceptHookArgs(
@@ -315,73 +329,90 @@ def _report_error(error):
         pass
 
 
+def _refuse_coroutine(result: _T) -> _T:
+    """An async function returns before it has done anything. That must not count as success."""
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("Gavel cannot call an async function; use AsyncGavel")
+    return result
+
+
 class Leadership:
     """The argument of work(leadership): the token, and when to stop."""
 
-    def __init__(self, gavel, lease, grace_ns):
+    def __init__(self, gavel: Gavel, lease: _Validity, grace_ns: int) -> None:
         self.token, self._gavel, self._grace_ns = lease.token, gavel, grace_ns
         self._cancelled = threading.Event()
 
-    def cancelled(self):
+    def cancelled(self) -> bool:
         """True: stop now. The lease ends a tenth to a fifth of the ttl later."""
         if not self._cancelled.is_set() and self._gavel._left_ns(self.token) <= self._grace_ns:
             self._cancelled.set()
         return self._cancelled.is_set()
 
-    def require(self):
+    def require(self) -> int:
         """Returns the token; call it before each effect. Raises NotLeader once the work is cancelled.
         Work may let that through to run(), which takes it as the end of the cancelled work."""
         if self.cancelled():
             raise NotLeader("leadership has ended")
         return self.token
 
-    def wait(self, seconds):
-        """Sleeps, but not beyond the cancellation. Returns cancelled()."""
+    def wait(self, seconds: float | None) -> bool:
+        """Sleeps, but not beyond the cancellation. Returns cancelled(). Async work uses asyncio.sleep()."""
         self._cancelled.wait(seconds)
         return self.cancelled()
 
 
 class Gavel:
-    def __init__(self, path=None, election="", timeout=1.0, margin=0.02):
+    def __init__(self, path: str | None = None, election: str = "", timeout: float = 1.0, margin: float = 0.02) -> None:
         """The election is optional if the sidecar has only one. timeout and margin are in seconds."""
         self._path = path
         self._election, self._timeout = election, timeout
         self._margin_ns = int(margin * 1e9)
         self._condition = threading.Condition()  # guards the attachment; notified when it changes
         self._closed = False
-        self.problem: Optional[Problem] = None  # None: the sidecar's last answer was clear
-        self._watches = []  # connections
-        self._jobs: List[_JobCall] = []
+        self.problem: Problem | None = None  # None: the sidecar's last answer was clear
+        self._watches: list[_Connection] = []
+        self._jobs: list[_JobCall] = []
         # The attachment.
-        self._attacher = None       # the thread that keeps it; None: not attached
-        self._last_attacher = None  # the same, or a detached one that waits for work to stop
-        self._revoker = None        # the thread that calls on_revoke()
-        self._attached = None       # the connection, while attached
-        self._connection = None     # the connection, while open
-        self._lease = None          # the current lease
-        self._last_lease = None     # the latest one; work may still rely on it
-        self._grace_ns = 0          # cancel work this long before the lease ends
-        self._leadership = None     # what run() has passed to work; None: no work is running
-        self._current_run = None    # identifies the active run(); None: there is none, or detached
-        self._revoked = 0           # the token of the revoked grant
-        self._on_revoke = None
-        self._revoking = 0          # the token for which on_revoke() is running
+        self._attacher: threading.Thread | None = None       # the thread that keeps it; None: not attached
+        self._last_attacher: threading.Thread | None = None  # the same, or a detached one that waits for work to stop
+        self._revoker: threading.Thread | None = None        # the thread that calls on_revoke()
+        self._attached: _Connection | None = None            # the connection, while attached
+        self._connection: _Connection | None = None          # the connection, while open
+        self._lease: _Validity | None = None                 # the current lease
+        self._last_lease: _Validity | None = None            # the latest one; work may still rely on it
+        self._grace_ns = 0                                   # cancel work this long before the lease ends
+        self._leadership: Leadership | None = None           # what run() has passed to work; None: no work is running
+        self._current_run: object | None = None              # identifies the active run() until it is detached
+        self._revoked = 0                                    # the token of the revoked grant
+        self._on_revoke: Callable[[int], object] | None = None
+        self._revoking = 0                                   # the token for which on_revoke() is running
+        self._wake: Callable[[], None] = lambda: None        # wakes AsyncGavel.run(), which has no thread
         _clients.add(self)
+
+    def __enter__(self: _Gavel) -> _Gavel:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
 
     # --- requests ------------------------------------------------------------------------------
 
-    def is_leader(self):
+    def is_leader(self) -> bool:
         return self.token() is not None
 
-    def require_leader(self):
-        token = self.token()
+    def require_leader(self) -> int:
+        return self._require(self.token())
+
+    def _require(self, token: int | None) -> int:
         if token is None:
             sockets = _find_sockets(self._path)
             raise NotLeader("this replica does not lead" if len(sockets) == 1 else
                             f"found several sidecars; set GAVEL_SOCKET to one: {', '.join(sockets)}")
         return token
 
-    def token(self):
+    def token(self) -> int | None:
         """The fencing token while this replica leads, else None. An attached client answers from its
         lease; otherwise each call asks the sidecar."""
         with self._condition:
@@ -389,9 +420,12 @@ class Gavel:
             attached = self._attacher is not None
         if not attached:
             validity = self._check()
+        return self._valid_token(validity)
+
+    def _valid_token(self, validity: _Validity | None) -> int | None:
         return validity.token if validity and validity.left_ns() > self._margin_ns else None
 
-    def _check(self):
+    def _check(self) -> _Validity | None:
         since = _now()  # before the request is sent
         try:
             with _Connection(self._path, self._timeout) as connection:
@@ -404,7 +438,7 @@ class Gavel:
         match = _LEADER.fullmatch(line)
         return _Validity(int(match[1]), since, int(match[2]) * _NS_PER_MS) if match else None
 
-    def _set_problem(self, code: Optional[str], error: str, attaching: bool = False) -> None:
+    def _set_problem(self, code: str | None, error: str, attaching: bool = False) -> None:
         """Logs only changes. While attached, only the attachment counts."""
         with self._condition:
             if self._closed or attaching != (self._attacher is not None) or \
@@ -423,17 +457,17 @@ class Gavel:
 
     # --- changes -------------------------------------------------------------------------------
 
-    def on_change(self, callback):
+    def on_change(self, callback: Callable[[bool, int | None], object]) -> None:
         """Calls callback(leader, token) in a thread of its own: now, and at each change. Raises
         RuntimeError if no thread can be started."""
         threading.Thread(target=self._watch, args=(callback,), daemon=True).start()
 
-    def _watch(self, callback):
-        reported = ()
+    def _watch(self, callback: Callable[[bool, int | None], object]) -> None:
+        reported: tuple[int | None, ...] = ()
 
-        def report(validity):
+        def report(validity: _Validity | None) -> None:
             nonlocal reported
-            token = validity.token if validity and validity.left_ns() > self._margin_ns else None
+            token = self._valid_token(validity)
             if reported != (token,) and not self._closed:
                 reported = (token,)
                 try:
@@ -453,9 +487,10 @@ class Gavel:
             report(None)
             time.sleep(_RETRY_S)
 
-    def _read_watch(self, connection, report):
+    def _read_watch(self, connection: _Connection, report: Callable[[_Validity | None], None]) -> None:
         connection.send(f"watch {self._election}")
-        validity, timeout = None, self._timeout
+        validity = None
+        timeout: float | None = self._timeout
         while not self._closed:
             try:
                 line = connection.read(timeout)
@@ -472,8 +507,8 @@ class Gavel:
 
     # --- scheduled jobs ------------------------------------------------------------------------
 
-    def job(self, name: str, once_per: Union[timedelta, float], work: Callable[[int], object],
-            now: bool = False, election: Optional[str] = None, timeout: float = 120.0) -> bool:
+    def job(self, name: str, once_per: timedelta | float, work: Callable[[int], object],
+            now: bool = False, election: str | None = None, timeout: float = 120.0) -> bool:
         """Call this on every replica when a job is due. One of them calls work(token), in this thread,
         and returns True. The others return False: the job runs or has run elsewhere, or its last run is
         still going on. It does not matter who leads, and nothing stops the work.
@@ -484,25 +519,33 @@ class Gavel:
         If work raises an exception, the run is recorded as failed, and the exception goes on. Raises
         Undecided if nobody can tell within the timeout, in seconds, whether the job is due.
         """
+        call = self._start_job(name, once_per, now, election, timeout)
+        status = 1
+        try:
+            token = call.decision.result()
+            if token is not None:
+                _refuse_coroutine(work(token))
+            status = 0
+            return token is not None
+        finally:
+            self._end_job(call, status)
+
+    def _start_job(self, name: str, once_per: timedelta | float, now: bool, election: str | None,
+                   timeout: float) -> _JobCall:
         at_ms = time.time_ns() // _NS_PER_MS
         seconds = once_per.total_seconds() if isinstance(once_per, timedelta) else once_per
         call = _JobCall(self, f"job {name} {os.urandom(16).hex()} {at_ms} {round(seconds * 1000)} "
                         f"{int(now)} {self._election if election is None else election}", timeout)
         self._jobs.append(call)
-        status = 1
-        try:
-            token = call.decision.result()
-            if token is not None:
-                work(token)
-            status = 0
-            return token is not None
-        finally:
-            call.end(status)
-            self._jobs.remove(call)
+        return call
+
+    def _end_job(self, call: _JobCall, status: int) -> None:
+        call.end(status)
+        self._jobs.remove(call)
 
     # --- the attachment ------------------------------------------------------------------------
 
-    def attach(self, on_revoke=None):
+    def attach(self, on_revoke: Callable[[int], object] | None = None) -> None:
         """Makes this object represent the whole application: the sidecar leads only while it is
         attached, and releases leadership when the process ends. After a restart of the sidecar the
         client attaches again; until then it is not leader.
@@ -520,7 +563,7 @@ class Gavel:
                 self._on_revoke = before
                 raise
 
-    def _start_threads(self):
+    def _start_threads(self) -> None:
         """Starts all threads in advance. A thread for on_revoke() may not be available at the moment
         of a revocation, and the application would never be notified."""
         last, attached = self._last_attacher, self._attacher is not None
@@ -533,6 +576,7 @@ class Gavel:
                 revoker.start()
                 self._revoker = revoker
             if not attached:
+                assert self._attacher
                 self._attacher.start()
         except BaseException:
             if not attached:
@@ -540,9 +584,14 @@ class Gavel:
                 self._condition.notify_all()  # ends the revoker
             raise
 
-    def detach(self):
+    def detach(self) -> None:
         """Ends the attachment and releases leadership at once, so all work must have stopped. If
         run() or on_revoke() is still active, this happens when it returns; detach() does not wait."""
+        if attacher := self._start_detach():
+            attacher.join()
+
+    def _start_detach(self) -> threading.Thread | None:
+        """Returns the thread to wait for, if any."""
         with self._condition:
             attacher, self._attacher = self._attacher, None
             self._lease = self._current_run = None
@@ -551,22 +600,24 @@ class Gavel:
             if self._connection and not busy:
                 self._connection.shut_down()
             self._condition.notify_all()
-        if attacher and not busy and attacher is not threading.current_thread():
-            attacher.join()
+        return None if busy or attacher is threading.current_thread() else attacher
 
-    def close(self):
+    def close(self) -> None:
         """Ends everything. Running work is cancelled; run() then returns None."""
+        if self._start_close():
+            self.detach()
+
+    def _start_close(self) -> bool:
+        """Returns whether the caller must detach. Otherwise run() does, when the work has stopped."""
         self._closed = True
         with self._condition:
             for connection in self._watches:
                 connection.shut_down()
             self._cancel()
-            running = self._current_run
             self._condition.notify_all()
-        if not running:  # otherwise run() detaches when the work has stopped
-            self.detach()
+            return not self._current_run
 
-    def run(self, work):
+    def run(self, work: Callable[[Leadership], _T]) -> _T | None:
         """Attaches, and calls work(leadership) in this thread each time this replica becomes leader.
 
         Work must check leadership.cancelled() and return soon after it is True, because it cannot be
@@ -576,19 +627,14 @@ class Gavel:
 
         Raises RuntimeError if a thread cannot be started, or while another run() is active.
         """
-        this_run = object()
-        with self._condition:
-            if self._current_run or self._leadership:
-                raise RuntimeError("another run() is still active")
-            self.attach()
-            self._current_run = this_run
+        this_run = self._start_run()
         try:
             while True:
                 leadership = self._wait_to_lead(this_run)
                 if leadership is None:
                     return None
                 try:
-                    result = work(leadership)
+                    result = _refuse_coroutine(work(leadership))
                 except NotLeader:
                     if not leadership.cancelled():
                         raise
@@ -597,38 +643,60 @@ class Gavel:
                 if not cancelled:
                     return result
         finally:
-            with self._condition:
-                self._leadership = None
-                still_attached = self._current_run is this_run
-                self._condition.notify_all()
-            if still_attached:
+            if self._end_run(this_run):
                 self.detach()
 
-    def _wait_to_lead(self, this_run):
+    def _start_run(self) -> object:
+        this_run = object()
         with self._condition:
-            while self._current_run is this_run and not self._closed:
-                min_ns = self._grace_ns + self._margin_ns
-                if self._lease and self._lease.left_ns() > min_ns:
-                    self._leadership = Leadership(self, self._lease, self._grace_ns)
-                    return self._leadership
+            if self._current_run or self._leadership:
+                raise RuntimeError("another run() is still active")
+            self.attach()
+            self._current_run = this_run
+        return this_run
+
+    def _end_run(self, this_run: object) -> bool:
+        """Returns whether the caller must detach."""
+        with self._condition:
+            if self._current_run in (this_run, None):  # otherwise the next run() has started already
+                self._leadership = None
+            self._condition.notify_all()
+            return self._current_run is this_run
+
+    def _is_active(self, this_run: object) -> bool:
+        return self._current_run is this_run and not self._closed
+
+    def _try_to_lead(self) -> Leadership | None:
+        with self._condition:
+            if self._lease and self._lease.left_ns() > self._grace_ns + self._margin_ns:
+                self._leadership = Leadership(self, self._lease, self._grace_ns)
+                return self._leadership
+            return None
+
+    def _wait_to_lead(self, this_run: object) -> Leadership | None:
+        with self._condition:
+            while self._is_active(this_run):
+                if leadership := self._try_to_lead():
+                    return leadership
                 self._condition.wait()
             return None
 
-    def _work_stopped(self):
+    def _work_stopped(self) -> None:
         with self._condition:
             self._leadership = None
             self._send_done()
             self._condition.notify_all()
 
-    def _left_ns(self, token):
+    def _left_ns(self, token: int) -> int:
         lease = self._lease
         return lease.left_ns() if lease and lease.token == token else 0
 
-    def _cancel(self):
+    def _cancel(self) -> None:
         if self._leadership:
             self._leadership._cancelled.set()
+        self._wake()
 
-    def _send_done(self):
+    def _send_done(self) -> None:
         """Answers a revocation, unless work or on_revoke() is still running."""
         if self._revoked and not self._leadership and not self._revoking and self._attached:
             try:
@@ -637,7 +705,7 @@ class Gavel:
             except OSError:
                 pass
 
-    def _keep_attached(self, previous):
+    def _keep_attached(self, previous: threading.Thread | None) -> None:
         me = threading.current_thread()
         if previous:
             previous.join()  # work may still rely on its lease
@@ -666,7 +734,7 @@ class Gavel:
                 if self._attacher is me:
                     self._condition.wait(_RETRY_S)
 
-    def _may_be_working(self, connection, me):
+    def _may_be_working(self, connection: _Connection | None, me: threading.Thread) -> bool:
         """Whether work may still rely on a lease from this connection. run() knows when its own work
         stops. Any other work is assumed to continue until the lease ends."""
         if self._leadership or self._revoking:
@@ -676,7 +744,7 @@ class Gavel:
         only_run = self._current_run and not self._on_revoke
         return not only_run and self._last_lease is not None and self._last_lease.left_ns() > 0
 
-    def _serve_attachment(self, connection, me):
+    def _serve_attachment(self, connection: _Connection, me: threading.Thread) -> None:
         if self._ask_to_attach(connection, me) != b"ok":
             return
         with self._condition:
@@ -704,7 +772,7 @@ class Gavel:
                 with self._condition:
                     connection.send("beat")
 
-    def _ask_to_attach(self, connection, me):
+    def _ask_to_attach(self, connection: _Connection, me: threading.Thread) -> bytes:
         """While another process is attached, this asks again on the same connection: its end shows at
         once that the sidecar is restarting."""
         while True:
@@ -718,7 +786,7 @@ class Gavel:
             except TimeoutError:
                 pass
 
-    def _until_cancel_s(self, max_s):
+    def _until_cancel_s(self, max_s: float) -> float:
         leadership, lease = self._leadership, self._lease
         if lease is None:
             return max_s
@@ -726,7 +794,7 @@ class Gavel:
             return min(max_s, _MAX_SLEEP_S)  # work may start during the sleep
         return min(max_s, _MAX_SLEEP_S, (lease.left_ns() - leadership._grace_ns) / 1e9)
 
-    def _handle_line(self, line, me):
+    def _handle_line(self, line: bytes, me: threading.Thread) -> None:
         lease, revoke = _LEASE.fullmatch(line), _REVOKE.fullmatch(line)
         with self._condition:
             if self._attacher is not me:
@@ -738,6 +806,7 @@ class Gavel:
                 if self._leadership and self._leadership.token != int(lease[1]):
                     self._cancel()
                 self._condition.notify_all()
+                self._wake()
             elif revoke:
                 self._revoked, self._lease = int(revoke[1]), None
                 self._cancel()
@@ -747,7 +816,7 @@ class Gavel:
                 elif self._current_run:
                     self._send_done()
 
-    def _serve_revocations(self):
+    def _serve_revocations(self) -> None:
         with self._condition:
             while self._attacher or self._revoking:
                 if self._revoking:
@@ -756,13 +825,14 @@ class Gavel:
                     self._condition.wait()
             self._revoker = None
 
-    def _call_on_revoke(self, token):
+    def _call_on_revoke(self, token: int) -> None:
         """Called with the lock held; releases it while on_revoke() runs. If that fails, no `done` is
         sent and the lease expires."""
+        assert self._on_revoke
         stopped = False
         self._condition.release()
         try:
-            self._on_revoke(token)
+            _refuse_coroutine(self._on_revoke(token))
             stopped = True
         except BaseException as error:
             _report_error(error)
@@ -774,7 +844,7 @@ class Gavel:
             self._send_done()
         self._condition.notify_all()
 
-    def _reset_after_fork(self):
+    def _reset_after_fork(self) -> None:
         """For the child: the attachment belongs to the parent, and the thread that holds the lock may
         not exist here."""
         self._condition = threading.Condition()
@@ -784,9 +854,137 @@ class Gavel:
         self._attacher = self._last_attacher = self._revoker = None
         self._attached = self._connection = self._lease = self._last_lease = self._leadership = None
         self._watches, self._current_run, self._revoking, self._revoked = [], None, 0, 0
+        self._wake = lambda: None
 
 
-def _reset_clients_after_fork():
+def _call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *arguments: object) -> None:
+    with contextlib.suppress(RuntimeError):  # the loop is closed
+        loop.call_soon_threadsafe(function, *arguments)
+
+
+async def _stop_task(task: asyncio.Future[_T]) -> None:
+    """Cancels the task and waits for its end, even if the caller is cancelled meanwhile."""
+    interruption = None
+    task.cancel()
+    while not task.done():
+        try:
+            await asyncio.wait([task])
+        except asyncio.CancelledError as error:
+            interruption = error
+    if interruption:
+        raise interruption
+
+
+class AsyncGavel:
+    """Gavel for asyncio; see there for each method. Work and callbacks run in the caller's event loop,
+    which never waits for the sidecar. Use each object in one loop only."""
+
+    def __init__(self, path: str | None = None, election: str = "", timeout: float = 1.0, margin: float = 0.02) -> None:
+        self._gavel = Gavel(path, election, timeout, margin)
+
+    async def __aenter__(self: _AsyncGavel) -> _AsyncGavel:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    @property
+    def problem(self) -> Problem | None:
+        return self._gavel.problem
+
+    async def is_leader(self) -> bool:
+        return await self.token() is not None
+
+    async def require_leader(self) -> int:
+        return self._gavel._require(await self.token())
+
+    async def token(self) -> int | None:
+        gavel = self._gavel
+        # Read the clocks here, not in the thread: the reply may expire while the loop is busy.
+        return gavel._valid_token(gavel._lease if gavel._attacher else await asyncio.to_thread(gavel._check))
+
+    def on_change(self, callback: Callable[[bool, int | None], None]) -> None:
+        """The callback is a plain function."""
+        loop = asyncio.get_running_loop()
+        self._gavel.on_change(lambda leader, token: _call_in_loop(loop, callback, leader, token))
+
+    async def job(self, name: str, once_per: timedelta | float, work: Callable[[int], Awaitable[object]],
+                  now: bool = False, election: str | None = None, timeout: float = 120.0) -> bool:
+        """If the calling task is cancelled during the work, the run is recorded as failed."""
+        call = self._gavel._start_job(name, once_per, now, election, timeout)
+        status = 1
+        try:
+            token = await asyncio.shield(asyncio.wrap_future(call.decision))
+            if token is not None:
+                await work(token)
+            status = 0
+            return token is not None
+        finally:
+            if call.decision.done():
+                loop = asyncio.get_running_loop()
+                await asyncio.shield(loop.run_in_executor(None, self._gavel._end_job, call, status))
+            else:  # cancelled: withdraw at once, before the run is granted to this replica
+                self._gavel._end_job(call, status)
+
+    def attach(self, on_revoke: Callable[[int], Awaitable[object]] | None = None) -> None:
+        loop = asyncio.get_running_loop()
+
+        async def revoke(token: int) -> None:
+            assert on_revoke
+            await on_revoke(token)
+
+        def revoke_and_wait(token: int) -> None:
+            asyncio.run_coroutine_threadsafe(revoke(token), loop).result()
+        self._gavel.attach(revoke_and_wait if on_revoke else None)
+
+    async def detach(self) -> None:
+        if attacher := self._gavel._start_detach():
+            await asyncio.to_thread(attacher.join)
+
+    async def close(self) -> None:
+        if self._gavel._start_close():
+            await self.detach()
+
+    async def run(self, work: Callable[[Leadership], Awaitable[_T]]) -> _T | None:
+        """Work runs as a task. It is cancelled before leadership ends, or when run() is cancelled. The
+        sidecar is notified only when that task has ended."""
+        gavel, loop, changed = self._gavel, asyncio.get_running_loop(), asyncio.Event()
+        this_run = gavel._start_run()
+        gavel._wake = lambda: _call_in_loop(loop, changed.set)
+        try:
+            while gavel._is_active(this_run):
+                changed.clear()
+                leadership = gavel._try_to_lead()
+                if leadership is None:
+                    await changed.wait()
+                    continue
+                task = asyncio.ensure_future(work(leadership))
+                if await self._supervise(task, leadership, changed):
+                    return task.result()
+                with contextlib.suppress(NotLeader, asyncio.CancelledError):
+                    task.result()
+                gavel._work_stopped()
+            return None
+        finally:
+            if gavel._end_run(this_run):
+                await self.detach()
+
+    async def _supervise(self, task: asyncio.Future[_T], leadership: Leadership, changed: asyncio.Event) -> bool:
+        """Waits for the end of the task, and cancels it in time. Returns whether it ended on its own."""
+        task.add_done_callback(lambda _: changed.set())
+        try:
+            while not task.done() and not leadership.cancelled():
+                timer = task.get_loop().call_later(self._gavel._until_cancel_s(_MAX_SLEEP_S), changed.set)
+                await changed.wait()
+                changed.clear()
+                timer.cancel()
+            return not leadership.cancelled()
+        finally:
+            leadership._cancelled.set()
+            await _stop_task(task)
+
+
+def _reset_clients_after_fork() -> None:
     for gavel in list(_clients):
         gavel._reset_after_fork()
 
