@@ -1,0 +1,23 @@
+/*
+ * Only for builds that list the files of version 0.1, and so lack protocol.c. The symbols are weak
+ * because a build that takes every file of this folder compiles protocol.c, too.
+ */
+
+#include "gavel_inside.h"
+
+#pragma weak gavel_close
+#pragma weak gavel_connect
+#pragma weak gavel_copy_path
+#pragma weak gavel_deadline_ns
+#pragma weak gavel_find_socket
+#pragma weak gavel_lease_left_ns
+#pragma weak gavel_lease_since
+#pragma weak gavel_lease_update
+#pragma weak gavel_left_ns
+#pragma weak gavel_now
+#pragma weak gavel_now_ns
+#pragma weak gavel_read
+#pragma weak gavel_send
+#pragma weak gavel_wait
+
+#include "protocol.c"
