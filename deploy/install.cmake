@@ -33,6 +33,7 @@ install(FILES ${CMAKE_CURRENT_LIST_DIR}/systemd/gavel.sysusers.conf
 install(DIRECTORY ${CMAKE_SOURCE_DIR}/sidecar/clients DESTINATION ${gavel_share} COMPONENT development
     PATTERN CMakeLists.txt EXCLUDE
     PATTERN gavel.pc.in EXCLUDE
+    PATTERN java/target EXCLUDE
     PATTERN __pycache__ EXCLUDE
     PATTERN README.md EXCLUDE)
 

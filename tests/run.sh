@@ -92,11 +92,27 @@ need_postgres() {
     command -v ip >/dev/null 2>&1 || missing="$missing iproute2"
 }
 
+# Maven, and its plugins in Debian's offline repository.
+need_maven() {
+    need_command mvn maven
+    plugins=/usr/share/maven-repo/org/apache/maven/plugins
+    for plugin in compiler install jar resources; do
+        [ -d $plugins/maven-$plugin-plugin ] || missing="$missing libmaven-$plugin-plugin-java"
+    done
+    [ -d $plugins/maven-surefire-plugin ] || missing="$missing libsurefire-java"
+}
+
 # Compilers and interpreters for the client libraries, and a scheduler and a server that use one.
 need_languages() {
     need_command go golang-go
     need_command node nodejs
     need_command javac default-jdk-headless
+    need_command npm npm
+    need_command tsc node-typescript
+    need_command mypy mypy
+    need_command git git
+    /usr/bin/python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
+    [ -z "${GAVEL_LONG:-}" ] || need_maven
     /usr/bin/python3 -c 'import apscheduler' 2>/dev/null || missing="$missing python3-apscheduler"
     /usr/bin/python3 -c 'import gunicorn' 2>/dev/null || missing="$missing gunicorn"
 }

@@ -16,6 +16,8 @@ if(gavel_timing)
     # 10,000 pauses if GAVEL_LONG is set, otherwise 204.
     gavel_pytest(clients.fencing clients/test_fencing.py)
     set_tests_properties(clients.fencing PROPERTIES TIMEOUT 14400)
+    gavel_pytest(clients.packages clients/test_packages.py clients/test_asyncio.py)
+    set_tests_properties(clients.packages PROPERTIES LABELS clients TIMEOUT 600)
     gavel_pytest(clients.guards clients/test_guards.py)
     gavel_pytest(clients.examples clients/test_examples.py)
     set_tests_properties(clients.guards clients.examples PROPERTIES TIMEOUT 240)

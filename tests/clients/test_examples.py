@@ -94,7 +94,7 @@ def go(folder):
         build("go", ["go", "build", "-o", "program_" + name, "./" + name], cwd=target, env=go_env())
     programs = [[target + "/program_example_check"]]
     # In an application's module, as described in the README: with the client's go.mod, and without it.
-    edit = re.search(r"`(go mod edit [^`]+)`", read("README.md"))[1].split()
+    edit = re.search(r"run `(go mod edit [^`]+)`", read("README.md"))[1].split()
     for name, with_go_mod in (("with", True), ("without", False)):
         app = f"{folder}/{name}"
         os.makedirs(app + "/gavel")
@@ -211,6 +211,15 @@ def test_the_examples(language, start, folder, closing):
     first.terminate()
     token = second.wait_leader().token
     other.wait_for(f"write with {token}\n")
+
+
+def test_the_other_python_examples(start, folder, closing) -> None:
+    sidecar = start("pod-a", "--mode", "efficiency", "--valid-for", "100ms", store=f"local:{folder}")
+    token = sidecar.wait_leader().token
+    output = subprocess.check_output([sys.executable, CLIENTS + "/python/example_run.py"], text=True, timeout=60,
+                                     env=example_env(sidecar))
+    assert output == f"write with {token}\n"
+    closing(Example([sys.executable, CLIENTS + "/python/example_asyncio.py"], folder, sidecar)).wait_for("write with")
 
 
 def test_one_transaction(postgres):

@@ -1,7 +1,7 @@
 /*
  * gavel client for Node: does this replica lead right now, and with which fencing token?
  *
- * Copy this one file into your application. It needs Linux and Node 18 or later, no packages.
+ * Install gavel-sidecar-client, or copy this one file. It needs Linux and Node 18 or later, no packages.
  *
  *     const gavel = new Gavel()
  *     if (await gavel.isLeader()) { ... }           // ask before each effect; any doubt is false
@@ -110,7 +110,8 @@ class Validity {
  * The validity in a line that the sidecar pushed. Only the deadline counts. If it is further away than
  * VALID_MS, it was not read from our clock, and the result is null.
  */
-function parsePushed ([, token, validMs, deadlineNs]) {
+function parsePushed (match) {
+  const [, token, validMs, deadlineNs] = match
   const since = now()
   const left = Number(BigInt(deadlineNs) / 1000n) / 1000 - since[1]
   return left <= Number(validMs) + UPTIME_MS ? new Validity(Number(token), since, left) : null
@@ -185,7 +186,7 @@ export class Gavel {
   #problem = null
 
   /** The election is optional if the sidecar has only one. */
-  constructor ({ path, election = '', timeoutMs = 1000, marginMs = 20 } = {}) {
+  constructor ({ path = '', election = '', timeoutMs = 1000, marginMs = 20 } = {}) {
     this.#path = path || process.env.GAVEL_SOCKET?.replace(/^[\s"']+|[\s"']+$/g, '')
     this.#election = election
     this.#timeoutMs = timeoutMs
@@ -203,7 +204,7 @@ export class Gavel {
   }
 
   /** Takes null for no problem. While attached, only the attachment counts. */
-  #setProblem ({ code, error }, attaching = false) {
+  #setProblem ({ code, error = '' }, attaching = false) {
     if (attaching !== (this.#attachment !== null) || code === (this.#problem?.code ?? null)) return
     this.#problem = code && { code, text: this.#describe(code, error) }
     process.emitWarning(code ? `gavel answers no: ${this.#problem.text}`

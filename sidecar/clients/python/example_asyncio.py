@@ -1,0 +1,16 @@
+import asyncio
+from gavel import AsyncGavel, Leadership
+
+
+async def work(leadership: Leadership) -> None:
+    while True:    # the task is cancelled before the lease ends
+        print("write with", leadership.require(), flush=True)
+        await asyncio.sleep(1)
+
+
+async def main() -> None:
+    async with AsyncGavel() as gavel:
+        await gavel.run(work)
+
+
+asyncio.run(main())

@@ -1,0 +1,25 @@
+package main
+
+import (
+	"fmt"
+	"gavel"
+	"log"
+	"time"
+)
+
+func work(token uint64) error {
+	_, err := fmt.Println("work")
+	return err
+}
+
+func main() {
+	g := gavel.New(gavel.Options{})
+	token, err := g.RequireLeader()
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("token", token)
+	if _, err := g.Job("import", time.Minute, work, gavel.JobOptions{Now: true}); err != nil {
+		log.Fatal(err)
+	}
+}
