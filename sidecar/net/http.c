@@ -17,6 +17,8 @@
 #include <string.h>
 
 #define HEAD_SIZE_MAX 65536 /* status line and headers of a reply */
+#define RETRY_AFTER_MAX_S 3600
+#define CONNECTIONS_KEPT 96L
 
 /* A host name and port that requests were sent to, with its addresses. */
 struct server {
@@ -51,6 +53,7 @@ struct http_transfer {
     bool finished;
     bool at_status_line; /* the next line of the head is a status line */
     int status;
+    CURLcode result;
     size_t head_size;
     char *body; /* of a stream: not yet delivered */
     size_t size, capacity;
@@ -64,6 +67,7 @@ struct http_client {
     CURLM *multi;          /* NULL until the first request */
     uv_timer_t wake;       /* libcurl's timer */
     struct timer deadline; /* the next one of a request */
+    int64_t timed_out_ns;  /* BOOTTIME at which a request last timed out; 0: never */
     struct http_transfer *transfers;
     struct server *servers;
     struct watch *watches;
@@ -322,12 +326,24 @@ static void deliver_chunk(struct http_transfer *transfer) {
     free(bytes); /* the transfer may no longer exist */
 }
 
+static int retry_after_s(const struct http_transfer *transfer) {
+    curl_off_t seconds = 0;
+    (void)curl_easy_getinfo(transfer->easy, CURLINFO_RETRY_AFTER, &seconds);
+    if (seconds < 0) {
+        return 0;
+    }
+    return seconds < RETRY_AFTER_MAX_S ? (int)seconds : RETRY_AFTER_MAX_S;
+}
+
 static void deliver_reply(struct http_transfer *transfer) {
     struct http_reply reply = {.status = transfer->status,
                                .error =
                                    transfer->error.text[0] != '\0' ? transfer->error.text : NULL,
                                .body = transfer->body != NULL ? transfer->body : "",
-                               .size = transfer->size};
+                               .size = transfer->size,
+                               .retry_after_s = retry_after_s(transfer),
+                               .untrusted = transfer->result == CURLE_PEER_FAILED_VERIFICATION,
+                               .dropped = transfer->result == CURLE_GOT_NOTHING};
     detach(transfer);
     transfer->request.done(transfer->request.context, &reply);
     free(transfer->body);
@@ -361,6 +377,9 @@ static void on_deadline(struct timer *timer) {
         if (transfer->deadline_ns <= now_ns) {
             fail(transfer, transfer->waiting ? "timeout of the name lookup" : "timeout");
             transfer->finished = true;
+            if (transfer->request.chunk == NULL) {
+                client->timed_out_ns = now_ns;
+            }
             suspect(transfer->server);
         }
     }
@@ -376,6 +395,7 @@ static void advance(struct http_client *client, curl_socket_t fd, int events) {
         struct http_transfer *transfer = NULL;
         assert(message->msg == CURLMSG_DONE);
         (void)curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, &transfer);
+        transfer->result = message->data.result;
         bool enough = transfer->request.status_only && transfer->status > 0;
         if (message->data.result != CURLE_OK && !enough) {
             explain(transfer, message->data.result);
@@ -491,6 +511,7 @@ static void initialise(struct http_client *client) {
     check_multi(curl_multi_setopt(client->multi, CURLMOPT_SOCKETDATA, client));
     check_multi(curl_multi_setopt(client->multi, CURLMOPT_TIMERFUNCTION, on_timer));
     check_multi(curl_multi_setopt(client->multi, CURLMOPT_TIMERDATA, client));
+    check_multi(curl_multi_setopt(client->multi, CURLMOPT_MAXCONNECTS, CONNECTIONS_KEPT));
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -616,7 +637,18 @@ static bool set_request(struct http_transfer *transfer, const struct http_reques
     return set_url(transfer, request->url) && set_headers(transfer, request->headers);
 }
 
+/* When a host dies, nothing resets its connections, and each would cost another timeout. So none
+ * is reused that was opened before the last timeout. For libcurl, 0 seconds mean no limit. */
+static void avoid_old_connections(const struct http_transfer *transfer) {
+    int64_t timed_out_ns = transfer->client->timed_out_ns;
+    if (timed_out_ns != 0) {
+        long age_s = (long)((clock_now().boot_ns - timed_out_ns) / NS_PER_S);
+        check(curl_easy_setopt(transfer->easy, CURLOPT_MAXLIFETIME_CONN, age_s > 0 ? age_s : 1L));
+    }
+}
+
 static void begin(struct http_transfer *transfer) {
+    avoid_old_connections(transfer);
     if (transfer->server != NULL) {
         char text[RESOLVER_HOST_MAX + 16 + ADDRESSES_MAX * (INET6_ADDRSTRLEN + 3)];
         format_addresses(transfer->server, text, sizeof text);

@@ -20,6 +20,9 @@ struct http_reply {
     const char *error; /* NULL: the reply is complete. For people, without any header or body */
     const char *body;  /* NUL-terminated; "" for a stream */
     size_t size;
+    int retry_after_s; /* from Retry-After, an hour at most; 0: none */
+    bool untrusted;    /* the error is that the server's certificate was not accepted */
+    bool dropped;      /* the error is that the server closed the connection without a reply */
 };
 
 /* http_client_send() copies everything. */
