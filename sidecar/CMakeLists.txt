@@ -1,6 +1,7 @@
 add_subdirectory(election)
 add_subdirectory(base)
 add_subdirectory(net)
+add_subdirectory(kubernetes)
 add_subdirectory(config)
 add_subdirectory(store)
 add_subdirectory(clients/c)

@@ -209,8 +209,26 @@ static void default_socket(struct checker *checker) {
     checker->config->socket_path = memory_text(path);
 }
 
+static void set_store_defaults(struct checker *checker) {
+    struct config *config = checker->config;
+    const struct store_ops *store = checker->store;
+    if (store->default_ttl_ns > 0 && !is_given(checker, OPTION_TTL)) {
+        config->ttl_ns = store->default_ttl_ns;
+    }
+    if (store->default_namespace != NULL && !is_given(checker, OPTION_NAMESPACE)) {
+        char *name = store->default_namespace();
+        if (name != NULL) {
+            free(config->namespace_);
+            config->namespace_ = name;
+        }
+    }
+}
+
 static void set_computed_defaults(struct checker *checker) {
     struct config *config = checker->config;
+    if (checker->store != NULL) {
+        set_store_defaults(checker);
+    }
     if (!is_given(checker, OPTION_MARGIN)) {
         int64_t fifth_ns = config->ttl_ns / 5;
         config->margin_ns = fifth_ns > MARGIN_MIN_NS ? fifth_ns : MARGIN_MIN_NS;
@@ -539,18 +557,40 @@ static void parse_url(struct checker *checker) {
     }
 }
 
+/* Checks the common options for which the store has stricter rules. */
+static void check_store_limits(struct checker *checker) {
+    const struct config *config = checker->config;
+    const struct store_ops *store = checker->store;
+    struct error error;
+    if (!is_bad(checker, OPTION_TTL) && config->ttl_ns < store->min_ttl_ns) {
+        reject_time(checker, OPTION_TTL, "is too short for this store; use at least",
+                    store->min_ttl_ns, "");
+    }
+    if (store->check_namespace != NULL && !is_bad(checker, OPTION_NAMESPACE) &&
+        !store->check_namespace(config->namespace_, &error)) {
+        reject(checker, OPTION_NAMESPACE, error.text);
+    }
+    for (size_t i = 0; store->check_election != NULL && i < config->election_count; i++) {
+        if (!is_bad(checker, OPTION_ELECTION) &&
+            !store->check_election(config->elections[i], &error)) {
+            reject(checker, OPTION_ELECTION, error.text);
+        }
+    }
+}
+
 static void check_store(struct checker *checker) {
     if (!is_bad(checker, OPTION_STORE)) {
         check_tls(checker);
         check_credentials(checker);
+        check_store_limits(checker);
         check_store_options(checker);
     }
 }
 
 void config_check(struct config *config, char *const *environment, struct config_report *report) {
     struct checker checker = {.config = config, .report = report, .environment = environment};
-    set_computed_defaults(&checker);
     parse_url(&checker);
+    set_computed_defaults(&checker);
     check_identity(&checker);
     check_times(&checker);
     check_addresses(&checker);

@@ -96,7 +96,8 @@ const struct option options[OPTION_COUNT] = {
                           .old_name = "election-namespace",
                           .value = "NAME",
                           .default_text = "default",
-                          .help = "separates elections of the same name; part of every key",
+                          .help = "separates elections of the same name; part of every key; a "
+                                  "store may have its own default",
                           .parse = parse_name,
                           .print = option_print_text,
                           .offset = AT(namespace_)},
@@ -114,7 +115,7 @@ const struct option options[OPTION_COUNT] = {
                     .value = "TIME",
                     .default_text = "10s",
                     .help = "how long a lease is good for without renewal; after a crash, a "
-                            "takeover takes about as long",
+                            "takeover takes about as long; a store may have a longer default",
                     .parse = option_parse_time,
                     .print = option_print_time,
                     .offset = AT(ttl_ns),

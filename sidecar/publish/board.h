@@ -8,7 +8,7 @@
 #include <stddef.h>
 
 #define ELECTION_NAME_MAX 100
-#define BOARD_PROBLEM_MAX 159 /* bytes; longer texts are truncated */
+#define BOARD_PROBLEM_MAX 319 /* bytes; longer texts are truncated */
 
 /* Explains `lacks_app`, here and in the log. The manual quotes it. */
 #define BOARD_LACKS_APP_TEXT                                                                       \

@@ -3,6 +3,8 @@ add_library(gavel_store_common STATIC records.c url_part.c url_text.c)
 target_link_libraries(gavel_store_common PUBLIC gavel_net)
 
 add_subdirectory(cas)
+add_subdirectory(etcd)
+add_subdirectory(kubernetes)
 add_subdirectory(local)
 add_subdirectory(postgres)
 add_subdirectory(redis)
@@ -10,4 +12,4 @@ add_subdirectory(redlock)
 
 add_library(gavel_store STATIC store.c)
 target_link_libraries(gavel_store PUBLIC gavel_base gavel_store_local gavel_store_postgres gavel_store_redis
-    gavel_store_redlock)
+    gavel_store_redlock gavel_store_etcd gavel_store_kubernetes)

@@ -1,5 +1,7 @@
 #include "store/store.h"
 
+#include "store/etcd/etcd.h"
+#include "store/kubernetes/kubernetes.h"
 #include "store/local/local.h"
 #include "store/postgres/postgres.h"
 #include "store/redis/redis.h"
@@ -10,7 +12,13 @@
 
 /* To add a store, add it here and its folder to CMakeLists.txt. */
 const struct store_ops *const stores[] = {
-    &local_store_ops, &redis_store_ops, &redlock_store_ops, &postgres_store_ops, NULL,
+    &local_store_ops,
+    &redis_store_ops,
+    &redlock_store_ops,
+    &postgres_store_ops,
+    &kubernetes_store_ops,
+    &etcd_store_ops,
+    NULL,
 };
 
 const char *store_url_forms(char text[STORE_FORMS_MAX]) {

@@ -19,10 +19,12 @@
  *   the latest, counted from the call and including name resolution and connecting. It never
  *   arrives before the call has returned.
  * - Each election has at most one request for its lock in flight. Beside these, the store has at
- *   most one for a small record, whatever election that belongs to.
+ *   most one for a small record, whatever election that belongs to; with batches_records, one for
+ * each record.
  * - Any error, timeout or unexpected reply is OUTCOME_UNSURE, with a reason and a readable text.
  *   Only a definite answer from the store is OUTCOME_NO.
  * - `reply.sent` is read before the first byte of the request can leave.
+ * - A NO to a follower's regular poll may repeat what a watch has reported since the last one.
  * - WAKE and LOST events may arrive at any time between open and close. A WAKE is only a hint.
  * - The server may still execute a request after its timeout, also a change of a record. Requests
  *   for a lock identify the grant by its nonce, and only the nonce is compared.
@@ -40,7 +42,7 @@ struct store_status {
     uint64_t clock_steps; /* steps of the store's clock relative to ours */
     char version[48];     /* of the server, e.g. "redis 7.0.15"; empty if unknown */
     char nodes[2048];     /* with several servers, one line about each; else empty */
-    char problem[200];    /* the last problem, readable, without secrets; empty if none */
+    char problem[320];    /* the last problem, readable, without secrets; empty if none */
 };
 
 #define STORE_URL_SHOWN_MAX 2048
@@ -73,7 +75,8 @@ struct store_event {
     struct store_reply reply;
     bool clean;
     unsigned char nonce[NONCE_BYTES]; /* WAKE: of the released grant; zeros if unknown */
-    char text[160]; /* UNSURE, or an unusual NO: what happened, readable, without secrets */
+    const char *record; /* with batches_records: the request's own pointer to the name */
+    char text[320];     /* UNSURE, or an unusual NO: what happened, readable, without secrets */
 };
 
 /* Arguments of open. Strings and arrays must outlive the store. */
@@ -108,11 +111,18 @@ struct store_ops {
     const char *kind;     /* its name in JSON and messages, e.g. "local" */
     const char *url_form; /* of its URLs, for messages: "SCHEME:PLACE" */
 
-    int64_t poll_ns; /* the longest time between two requests of a follower; 0: ttl/3 */
-    bool batches;    /* requests made together go to the server as one message */
-    bool records;    /* it has small records: OP_READ and OP_REPLACE */
+    int64_t poll_ns;      /* the longest time between two requests of a follower; 0: ttl/3 */
+    bool batches;         /* requests made together go to the server as one message */
+    bool records;         /* it has small records: OP_READ and OP_REPLACE */
+    bool batches_records; /* it takes requests for many of them at once */
     enum store_exit on_exit;
     const char *no_user; /* why --store-user and --store-password do not apply; NULL: they do */
+
+    /* Where the common options differ for this store. 0 or NULL: they don't. */
+    int64_t default_ttl_ns, min_ttl_ns;
+    char *(*default_namespace)(void); /* on the heap; NULL: the common default */
+    bool (*check_namespace)(const char *name, struct error *error);
+    bool (*check_election)(const char *name, struct error *error);
 
     /* Its own options. Their values are stored in a struct of settings_size bytes, which open gets
      * as setup.settings. */

@@ -26,7 +26,10 @@ USES = {
     "sidecar/base": {"base", "election"},
     "sidecar/net": {"net", "base", "election"},
     "sidecar/config": {"config", "net", "base", "election", "store/store.h"},
+    "sidecar/kubernetes": {"kubernetes", "net", "base", "election"},
     "sidecar/store": {"store", "net", "base", "election"},
+    "sidecar/store/kubernetes": {"store", "kubernetes", "net", "base", "election"},
+    "sidecar/store/cas/lock": {"election", "store/cas/lock.h"},
     "sidecar/store/redlock/quorum": {"election", "store/redlock/quorum.h"},
     "sidecar/store/redlock/round": {"election", "store/redlock/quorum.h", "store/redlock/round.h"},
     "sidecar/jobs": {"jobs", "store/store.h", "store/records.h", "publish/board.h", "base",
@@ -41,14 +44,15 @@ LIBRARIES = {
              "sidecar/base", "sidecar/net", "sidecar/config", "sidecar/store", "sidecar/publish", "health"),
     "libpq-fe.h": ("sidecar/store/postgres",),
     "hiredis": ("sidecar/store/redis",),
-    "openssl": ("sidecar/net", "sidecar/store/postgres"),
+    "openssl": ("sidecar/net", "sidecar/store/postgres", "sidecar/store/etcd"),
     "curl": ("sidecar/net",),
     "microhttpd.h": ("sidecar/base",),
-    "jansson.h": ("sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli"),
+    "jansson.h": ("sidecar/net", "sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli"),
 }
 STORE_LIST = "sidecar/store/store.c"
-# Redlock is made of Redis servers.
-BUILT_ON = {"sidecar/store/redis": ("sidecar/store/redlock/",)}
+# Redlock is made of Redis servers, and two stores share a protocol.
+BUILT_ON = {"sidecar/store/redis": ("sidecar/store/redlock/",),
+            "sidecar/store/cas": ("sidecar/store/etcd/", "sidecar/store/kubernetes/")}
 INCLUDE = re.compile(r'^\s*#\s*include\s+(["<])([^">]+)[">]', re.MULTILINE)
 
 

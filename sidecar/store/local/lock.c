@@ -206,7 +206,7 @@ static bool is_ours(const struct lock *lock, const struct lock_job *job) {
 static void refuse(struct lock_job *job, const struct problem *problem) {
     job->event.reply.outcome = OUTCOME_UNSURE;
     job->event.reply.reason = REASON_STORE_REFUSED;
-    memcpy(job->event.text, problem->text, sizeof job->event.text);
+    memcpy(job->event.text, problem->text, sizeof problem->text);
 }
 
 static void grant_yes(const struct lock *lock, struct lock_job *job) {

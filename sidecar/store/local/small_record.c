@@ -181,7 +181,7 @@ void small_record_run(const struct directory *directory, struct small_record_job
         reply->outcome = OUTCOME_UNSURE;
         reply->reason = REASON_STORE_REFUSED;
         reply->record = NULL;
-        memcpy(job->event.text, problem.text, sizeof job->event.text);
+        memcpy(job->event.text, problem.text, sizeof problem.text);
     }
     close_folder(&folder);
 }

@@ -1,0 +1,226 @@
+#include "kubernetes/api.h"
+
+#include "base/clock.h"
+#include "base/conceal.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "kubernetes/pod.h"
+#include "net/tls.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define TOKEN_AGE_MAX_NS (60 * NS_PER_S)
+#define REFUSED_PAUSE_NS (2 * NS_PER_S)
+#define FAILED_LOG_EVERY_MS 60000
+#define PATH_SIZE 600
+
+/* What the thread has read; NULL: not wanted, or `error` says why not. */
+struct reading {
+    bool wants_tls;
+    char *authorization;
+    struct tls *tls;
+    struct error error;
+};
+
+struct kube_api {
+    struct kube_api_setup setup;
+    struct origin server;
+    struct rest *rest;
+    struct rest_target target;
+    char *authorization; /* NULL: no token is sent */
+    struct tls *pod_tls; /* NULL: the server is not the pod's */
+    bool closing;
+
+    uv_work_t work;
+    struct reading *reading; /* NULL: the thread is not running */
+    int64_t read_ns;         /* BOOTTIME at which it last started */
+    struct log_limit failed_limit;
+};
+
+/* --- Reading the token and the CA again ------------------------------------------------------- */
+
+static void on_work(uv_work_t *work) {
+    struct reading *reading = ((struct kube_api *)work->data)->reading;
+    reading->authorization = pod_authorization(&reading->error);
+    if (reading->wants_tls) {
+        reading->tls = pod_tls(&reading->error);
+    }
+}
+
+static void on_read(uv_work_t *work, int status) {
+    struct kube_api *api = work->data;
+    struct reading *reading = api->reading;
+    uint64_t suppressed;
+    (void)status;
+    if (reading->authorization != NULL) {
+        memory_free_secret(api->authorization);
+        api->target.authorization = api->authorization = reading->authorization;
+        api->target.generation++;
+    }
+    if (reading->tls != NULL) {
+        tls_replace(api->pod_tls, reading->tls);
+    }
+    if (reading->error.text[0] != '\0' &&
+        log_allow(&api->failed_limit, FAILED_LOG_EVERY_MS, &suppressed)) {
+        log_event(LOG_ERROR, "reload-failed", LOG_TEXT("error", reading->error.text),
+                  LOG_TEXT("comment", "the old contents stay in use"),
+                  LOG_NUMBER("suppressed", suppressed));
+    }
+    free(reading);
+    api->reading = NULL;
+    if (!api->closing) {
+        rest_hold(api->rest, false);
+    }
+    handles_remove(api->setup.handles);
+}
+
+static void read_files(struct kube_api *api, bool tls) {
+    if (api->reading != NULL) {
+        return;
+    }
+    api->reading = memory_zeroed(1, sizeof *api->reading);
+    api->reading->wants_tls = tls;
+    api->read_ns = clock_now().boot_ns;
+    api->work.data = api;
+    handles_add(api->setup.handles);
+    int status = uv_queue_work(api->setup.loop, &api->work, on_work, on_read);
+    assert(status == 0);
+}
+
+/* --- Errors ----------------------------------------------------------------------------------- */
+
+static const char *advice(const struct kube_api *api, int status, const char *message) {
+    if (status == 401) {
+        return api->authorization != NULL
+                   ? "; the service account's token has expired, or is not valid here"
+                   : "; the server wants a token or a client certificate";
+    }
+    if (status == 403 && strstr(message, " cannot ") != NULL) {
+        return "; check the Role, its RoleBinding and the namespace";
+    }
+    if (status == 429) {
+        return "; the API server throttles this service account";
+    }
+    return status < 500 && message[0] == '\0' ? "; is this a Kubernetes API server?" : "";
+}
+
+static void explain_status(const struct kube_api *api, const struct rest_attempt *attempt,
+                           struct rest_reply *reply) {
+    int status = reply->status;
+    char *message = memory_text(rest_text(reply->json, "message"));
+    if (api->authorization != NULL) {
+        conceal(message, strrchr(api->authorization, ' ') + 1);
+    }
+    error_set(&reply->problem, "HTTP %d: %.400s%s", status,
+              message[0] != '\0' ? message : api->server.text, advice(api, status, message));
+    free(message);
+    reply->refused = status <= 500;
+    bool expected =
+        status == 409 || (status == 404 && strcmp(attempt->request->method, "POST") != 0);
+    if (attempt->http->retry_after_s > 0 && !expected) {
+        reply->pause_ns = attempt->http->retry_after_s * NS_PER_S;
+    } else if (status < 500 && !expected) {
+        reply->pause_ns = REFUSED_PAUSE_NS;
+    }
+}
+
+/* rest_setup.inspect */
+static bool inspect(void *context, const struct rest_attempt *attempt, struct rest_reply *reply) {
+    struct kube_api *api = context;
+    bool complete = reply->json != NULL || attempt->request->message != NULL;
+    if (attempt->http->error != NULL) {
+        error_set(&reply->problem, "API server %s: %s: %s", api->server.text,
+                  attempt->request->method, attempt->http->error);
+    } else if ((reply->status != 200 && reply->status != 201) || !complete) {
+        explain_status(api, attempt, reply);
+    }
+    bool new_token = reply->status == 401 && api->authorization != NULL;
+    bool new_ca = attempt->http->untrusted && api->pod_tls != NULL;
+    if (attempt->number > 1 || !(new_token || new_ca)) {
+        return false;
+    }
+    if (!attempt->outdated) {
+        read_files(api, new_ca);
+        rest_hold(api->rest, true);
+    }
+    return true;
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+struct rest_call *kube_api_send(struct kube_api *api, const struct rest_request *request) {
+    char path[PATH_SIZE];
+    struct rest_request sent = *request;
+    int64_t now_ns = clock_now().boot_ns;
+    if (api->authorization != NULL && now_ns - api->read_ns > TOKEN_AGE_MAX_NS) {
+        read_files(api, false);
+    }
+    if (request->body != NULL) { /* or the server would try for a minute after we have given up */
+        int64_t left_ns = request->deadline_ns - now_ns;
+        int length = snprintf(path, sizeof path, "%s?timeout=%" PRId64 "s", request->path,
+                              left_ns > 0 ? (left_ns + NS_PER_S - 1) / NS_PER_S : 1);
+        assert(length < PATH_SIZE);
+        sent.path = path;
+    }
+    return rest_send(api->rest, &sent);
+}
+
+const char *kube_api_address(const struct kube_api *api) {
+    return api->server.text;
+}
+
+/* --- Create and close ------------------------------------------------------------------------- */
+
+static bool find_server(struct kube_api *api, struct error *error) {
+    if (api->setup.server != NULL) {
+        struct error ignored;
+        api->server = *api->setup.server;
+        api->authorization = api->server.tls ? pod_authorization(&ignored) : NULL;
+        return true;
+    }
+    if (!pod_api_server(&api->server, error)) {
+        return false;
+    }
+    api->authorization = pod_authorization(error);
+    api->pod_tls = api->authorization != NULL ? pod_tls(error) : NULL;
+    return api->pod_tls != NULL;
+}
+
+struct kube_api *kube_api_create(const struct kube_api_setup *setup, struct error *error) {
+    struct kube_api *api = memory_zeroed(1, sizeof *api);
+    api->setup = *setup;
+    if (!find_server(api, error)) {
+        kube_api_free(api);
+        return NULL;
+    }
+    api->read_ns = clock_now().boot_ns;
+    api->target = (struct rest_target){.base = api->server.text,
+                                       .authorization = api->authorization,
+                                       .header = "Accept: application/json"};
+    struct rest_setup rest = {.loop = setup->loop,
+                              .handles = setup->handles,
+                              .tls = api->pod_tls != NULL ? api->pod_tls : setup->tls,
+                              .target = &api->target,
+                              .inspect = inspect,
+                              .context = api};
+    api->rest = rest_create(&rest);
+    return api;
+}
+
+void kube_api_close(struct kube_api *api) {
+    api->closing = true;
+    rest_close(api->rest);
+}
+
+void kube_api_free(struct kube_api *api) {
+    assert(api->reading == NULL);
+    if (api->rest != NULL) {
+        rest_free(api->rest);
+    }
+    memory_free_secret(api->authorization);
+    tls_destroy(api->pod_tls);
+    free(api);
+}

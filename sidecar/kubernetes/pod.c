@@ -1,0 +1,121 @@
+#include "kubernetes/pod.h"
+
+#include "base/file.h"
+#include "net/tls.h"
+
+#include <ctype.h>
+#include <limits.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define ACCOUNT_DIRECTORY "/var/run/secrets/kubernetes.io/serviceaccount"
+#define FILE_MAX 16384
+#define OBJECT_NAME_MAX 253
+#define MOUNT_HINT "set automountServiceAccountToken: true for the pod"
+
+bool kube_is_object_name(const char *name) {
+    for (const char *part = name;; part++) {
+        size_t length = strspn(part, "abcdefghijklmnopqrstuvwxyz0123456789-");
+        if (length == 0 || part[0] == '-' || part[length - 1] == '-') {
+            return false;
+        }
+        part += length;
+        if (*part != '.') {
+            return *part == '\0' && part - name <= OBJECT_NAME_MAX;
+        }
+    }
+}
+
+bool kube_is_namespace(const char *name) {
+    return kube_is_object_name(name) && strchr(name, '.') == NULL &&
+           strlen(name) <= KUBE_NAMESPACE_MAX;
+}
+
+bool pod_api_server(struct origin *origin, struct error *error) {
+    const char *host = getenv("KUBERNETES_SERVICE_HOST");
+    const char *port = getenv("KUBERNETES_SERVICE_PORT");
+    char text[sizeof origin->text];
+    struct error why;
+    if (host == NULL || host[0] == '\0') {
+        error_set(error, "KUBERNETES_SERVICE_HOST is not set, so this is not a pod");
+        return false;
+    }
+    bool ipv6 = host[0] != '[' && strchr(host, ':') != NULL;
+    (void)snprintf(text, sizeof text, ipv6 ? "[%s]:%s" : "%s:%s", host,
+                   port != NULL && port[0] != '\0' ? port : "443");
+    if (!origin_parse(origin, text, strlen(text), true, 443, &why)) {
+        error_set(error, "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT: \"%s\" %s", text,
+                  why.text);
+        return false;
+    }
+    return true;
+}
+
+static const char *account_path(const char *file, char path[PATH_MAX]) {
+    const char *directory = getenv("KUBERNETES_SERVICE_ACCOUNT_DIR");
+    (void)snprintf(path, PATH_MAX, "%s/%s",
+                   directory != NULL && directory[0] != '\0' ? directory : ACCOUNT_DIRECTORY, file);
+    return path;
+}
+
+/* Reads a file that has one word, and cuts off the white space after it. */
+static bool read_word(const char *path, struct file_content *content, struct error *error) {
+    struct error why;
+    if (!file_read(path, FILE_MAX, content, &why)) {
+        error_set(error, "%s %s; " MOUNT_HINT, path, why.text);
+        return false;
+    }
+    char *end = content->bytes;
+    while (isgraph((unsigned char)*end)) {
+        end++;
+    }
+    if (end == content->bytes || end + strspn(end, " \t\r\n") != content->bytes + content->size) {
+        error_set(error, "%s must contain one word of ASCII characters", path);
+        file_content_finish(content);
+        return false;
+    }
+    *end = '\0';
+    return true;
+}
+
+bool pod_namespace(char name[KUBE_NAMESPACE_MAX + 1], struct error *error) {
+    char path[PATH_MAX];
+    struct file_content content;
+    if (!read_word(account_path("namespace", path), &content, error)) {
+        return false;
+    }
+    bool valid = kube_is_namespace(content.bytes);
+    if (valid) {
+        memcpy(name, content.bytes, strlen(content.bytes) + 1);
+    } else {
+        error_set(error, "%s does not contain the name of a namespace", path);
+    }
+    file_content_finish(&content);
+    return valid;
+}
+
+char *pod_authorization(struct error *error) {
+    char path[PATH_MAX];
+    struct file_content content;
+    char *header;
+    if (!read_word(account_path("token", path), &content, error)) {
+        return NULL;
+    }
+    if (asprintf(&header, "Authorization: Bearer %s", content.bytes) < 0) {
+        abort(); /* out of memory */
+    }
+    file_content_finish(&content);
+    return header;
+}
+
+struct tls *pod_tls(struct error *error) {
+    char path[PATH_MAX];
+    struct tls_files files = {.paths = {[TLS_CA] = account_path("ca.crt", path)}};
+    struct tls_finding finding;
+    struct tls *tls = tls_create(&files, &finding);
+    if (tls == NULL) {
+        error_set(error, "%s %s; " MOUNT_HINT, path, finding.error.text);
+    }
+    return tls;
+}

@@ -1,0 +1,24 @@
+#ifndef GAVEL_KUBERNETES_POD_H
+#define GAVEL_KUBERNETES_POD_H
+
+#include "net/origin.h"
+
+/*
+ * What a pod knows about its cluster: two environment variables, and the files of its service
+ * account. KUBERNETES_SERVICE_ACCOUNT_DIR names another folder for those. Functions that read a
+ * file block. Any thread may call them.
+ */
+#define KUBE_NAMESPACE_MAX 63 /* characters */
+
+bool pod_api_server(struct origin *origin, struct error *error);
+bool pod_namespace(char name[KUBE_NAMESPACE_MAX + 1], struct error *error);
+/* The token as a header line, for memory_free_secret(). On NULL, `error` is set. */
+char *pod_authorization(struct error *error);
+/* The cluster's CA, for tls_destroy(). On NULL, `error` is set. */
+struct tls *pod_tls(struct error *error);
+
+/* Whether Kubernetes accepts the name for a namespace; for an object, such as a pod or a Lease. */
+bool kube_is_namespace(const char *name);
+bool kube_is_object_name(const char *name);
+
+#endif

@@ -1,0 +1,35 @@
+#ifndef GAVEL_STORE_ETCD_GATEWAY_H
+#define GAVEL_STORE_ETCD_GATEWAY_H
+
+#include "net/backoff.h"
+#include "store/cas/driver.h"
+#include "store/etcd/url.h"
+
+/* The way to one etcd cluster: it picks an endpoint, logs in when etcd asks for it, and explains
+ * errors. Requests go through `rest`. */
+struct etcd_gateway {
+    struct cas_store *store;
+    struct etcd_url url;
+    struct rest *rest;
+    struct rest_target target;
+    size_t endpoint;         /* in use */
+    int64_t cluster_seen_ns; /* BOOTTIME of the last reply from store->server */
+
+    const char *user, *password; /* "": none */
+    char *authorization;         /* NULL: no token */
+    bool logging_in;
+    struct backoff login_backoff;
+    int64_t next_login_ns;
+    struct rest_reply login_failure; /* no problem: the last login worked */
+};
+
+/* Sets the URL, user and password, at first and on a reload. On false, nothing has changed. */
+bool etcd_gateway_configure(struct etcd_gateway *gateway, const struct store_access *access,
+                            struct error *error);
+void etcd_gateway_start(struct etcd_gateway *gateway, struct cas_store *store);
+/* Whether a reply or a watch's result is from the cluster that this sidecar uses. */
+bool etcd_gateway_trusts(struct etcd_gateway *gateway, const json_t *json);
+/* After rest_close(), once the handles are closed. */
+void etcd_gateway_finish(struct etcd_gateway *gateway);
+
+#endif

@@ -1,0 +1,145 @@
+#include "store/etcd/url.h"
+
+#include "base/parse.h"
+#include "store/url_part.h"
+#include "store/url_text.h"
+
+#include <ctype.h>
+#include <string.h>
+#include <strings.h>
+
+#define SCHEME "etcd:"
+#define DEFAULT_PORT 2379
+#define DEFAULT_PREFIX "gavel/"
+
+bool etcd_url_claims(const char *text) {
+    return strncasecmp(text, SCHEME, strlen(SCHEME)) == 0;
+}
+
+static bool decode(const char *at, const char *end, char *out, const char *what,
+                   struct error *error) {
+    size_t length = 0;
+    while (at < end) {
+        int byte = parse_percent(&at, end);
+        if (byte <= 0 || length == ETCD_TEXT_MAX) {
+            error_set(error, "has an invalid %s; use at most %d bytes, and write %% as %%25", what,
+                      ETCD_TEXT_MAX);
+            return false;
+        }
+        out[length++] = (char)byte;
+    }
+    out[length] = '\0';
+    return true;
+}
+
+/* Parses "USER:PASSWORD@", if it is there, and moves past it. */
+static bool parse_login(const char **at, struct etcd_url *url, struct error *error) {
+    const char *start = *at;
+    const char *end = strrchr(start, '@');
+    if (end == NULL) {
+        return true;
+    }
+    const char *colon = start + strcspn(start, ":@");
+    if (start + strcspn(start, "/?,@") != end || colon == start) {
+        error_set(error, "has a misplaced @; write USER:PASSWORD@ once, before the first host, and "
+                         "percent-encode any @ / ? or , in them");
+        return false;
+    }
+    *at = end + 1;
+    return decode(start, colon, url->user, "user", error) &&
+           decode(colon + 1, end, url->password, "password", error);
+}
+
+static bool parse_endpoints(const char **at, bool tls, struct etcd_url *url, struct error *error) {
+    for (;; (*at)++) {
+        bool own_tls = tls;
+        if (origin_skip_scheme(at, &own_tls) && own_tls != tls) {
+            error_set(error, "mixes plain HTTP and TLS; use etcd://HOST,HOST or "
+                             "etcd:https://HOST,https://HOST");
+            return false;
+        }
+        if (url->count == ETCD_ENDPOINTS_MAX) {
+            error_set(error, "has too many endpoints; use at most %d", ETCD_ENDPOINTS_MAX);
+            return false;
+        }
+        size_t size = strcspn(*at, ",?");
+        if (!origin_parse(&url->endpoints[url->count++], *at, size, tls, DEFAULT_PORT, error)) {
+            return false;
+        }
+        *at += size;
+        if (**at != ',') {
+            return true;
+        }
+    }
+}
+
+static bool parse_query(const char *query, struct etcd_url *url, struct error *error) {
+    struct url_parameter parameter;
+    for (int count = 0; url_parameter_next(&query, &parameter); count++) {
+        if (!url_parameter_is(&parameter, "prefix") || count > 0) {
+            error_set(error, "has an unknown or repeated parameter; the only one is ?prefix=");
+            return false;
+        }
+        if (!decode(parameter.value, parameter.value + parameter.value_size, url->prefix, "prefix",
+                    error)) {
+            return false;
+        }
+    }
+    size_t length = 0;
+    while (isgraph((unsigned char)url->prefix[length])) {
+        length++;
+    }
+    if (length == 0 || url->prefix[length] != '\0') {
+        error_set(error, "has an invalid prefix; use printable ASCII without spaces, as in "
+                         "?prefix=team/gavel/");
+        return false;
+    }
+    if (url->prefix[length - 1] != '/') {
+        memcpy(url->prefix + length, "/", 2);
+    }
+    return true;
+}
+
+bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error) {
+    assert(etcd_url_claims(text));
+    const char *at = text + strlen(SCHEME);
+    bool tls = false;
+    *url = (struct etcd_url){.prefix = DEFAULT_PREFIX};
+    if (strncmp(at, "//", 2) == 0) {
+        at += 2;
+    } else if (!origin_skip_scheme(&at, &tls)) {
+        error_set(error, "names no endpoint; use etcd://HOST:2379, or etcd:https://HOST:2379");
+        return false;
+    }
+    return parse_login(&at, url, error) && parse_endpoints(&at, tls, url, error) &&
+           (*at == '\0' || parse_query(at + 1, url, error));
+}
+
+static void show(const struct etcd_url *url, struct url_text *text) {
+    const char *host = url->endpoints[0].text;
+    bool tls = false;
+    (void)origin_skip_scheme(&host, &tls);
+    url_text_add(text, SCHEME "%s://", tls ? "https" : "http");
+    url_text_add_login(text, url->user, url->password[0] != '\0');
+    url_text_add(text, "%s", host);
+    for (size_t i = 1; i < url->count; i++) {
+        url_text_add(text, ",%s", url->endpoints[i].text);
+    }
+    if (strcmp(url->prefix, DEFAULT_PREFIX) != 0) {
+        url_text_add(text, "?prefix=");
+        url_text_add_encoded(text, url->prefix);
+    }
+}
+
+bool etcd_url_describe(const char *text, struct store_url *parsed, struct error *error) {
+    struct etcd_url url;
+    bool valid = etcd_url_parse(text, &url, error);
+    if (valid) {
+        show(&url, &(struct url_text){.out = parsed->shown, .size = sizeof parsed->shown});
+        parsed->tls = url.endpoints[0].tls;
+        parsed->user = url.user[0] != '\0';
+        parsed->password = url.password[0] != '\0';
+    }
+    explicit_bzero(url.password, sizeof url.password);
+    return valid;
+}

@@ -1,0 +1,28 @@
+#ifndef GAVEL_STORE_ETCD_URL_H
+#define GAVEL_STORE_ETCD_URL_H
+
+#include "net/origin.h"
+#include "store/store.h"
+
+#define ETCD_ENDPOINTS_MAX 9
+#define ETCD_TEXT_MAX 255 /* bytes of a user, a password or a prefix */
+
+/*
+ * etcd://[USER:PASSWORD@]HOST[:PORT],HOST...[?prefix=PREFIX]
+ * etcd:https://[USER:PASSWORD@]HOST[:PORT],https://HOST...[?prefix=PREFIX]
+ */
+struct etcd_url {
+    struct origin endpoints[ETCD_ENDPOINTS_MAX]; /* all with TLS, or none */
+    size_t count;
+    char user[ETCD_TEXT_MAX + 1]; /* "": none */
+    char password[ETCD_TEXT_MAX + 1];
+    char prefix[ETCD_TEXT_MAX + 2]; /* ends in a slash */
+};
+
+bool etcd_url_claims(const char *text);
+/* `text` must be claimed. On failure, `error` quotes none of it. */
+bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error);
+/* store_ops.parse */
+bool etcd_url_describe(const char *text, struct store_url *parsed, struct error *error);
+
+#endif

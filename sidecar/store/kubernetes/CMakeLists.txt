@@ -1,0 +1,2 @@
+add_library(gavel_store_kubernetes STATIC kubernetes.c lease.c small_record.c)
+target_link_libraries(gavel_store_kubernetes PUBLIC gavel_store_cas gavel_kubernetes)

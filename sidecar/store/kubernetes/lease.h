@@ -1,0 +1,38 @@
+#ifndef GAVEL_STORE_KUBERNETES_LEASE_H
+#define GAVEL_STORE_KUBERNETES_LEASE_H
+
+#include "kubernetes/api.h"
+#include "store/cas/lock.h"
+
+/* Lease objects: requests for them, and how one holds the record of an election. */
+
+/* The Leases of one namespace. */
+struct leases {
+    struct kube_api *api;
+    const char *namespace_;
+};
+
+/* These complete and send `request`. */
+void leases_get(const struct leases *leases, const char *name, struct rest_request request);
+/* Merges `changes` into the Lease if it still has `version`, or creates it if that is "". Takes the
+ * reference to `changes`, which must have metadata. */
+void leases_write(const struct leases *leases, const char *name, const char *version,
+                  json_t *changes, struct rest_request request);
+struct rest_call *leases_watch(const struct leases *leases, const char *name, const char *version,
+                               struct rest_request request);
+
+/* Whether the reply says that the Lease does not exist. */
+bool leases_not_found(const struct rest_reply *reply);
+/* Whether a write was refused because the Lease had changed or gone. */
+bool leases_conflict(const struct rest_reply *reply);
+
+/* NULL if this is not a Lease with a usable version. */
+const char *kube_lease_version(const json_t *lease);
+const json_t *kube_lease_annotations(const json_t *lease);
+
+/* Returns false if it is not a Lease. */
+bool kube_lease_parse(const json_t *lease, struct cas_record *record);
+/* The changes that make a Lease hold the record. `now_ns` is REALTIME. */
+json_t *kube_lease_format(const struct cas_record *record, int64_t margin_ns, int64_t now_ns);
+
+#endif
