@@ -58,9 +58,13 @@ struct job {
     char *stored;           /* the record's text; NULL: there is none */
     int64_t due_ns;         /* when to look at it again */
     struct caller *callers; /* the earliest due time first */
+
+    bool asking;   /* a request about its record is in flight ... */
+    char *writing; /* ... with this text; NULL: it reads or deletes */
+    char record[STORE_RECORD_NAME_MAX + 1];
 };
 
-/* Reads an election's list of names, page by page. Adds the job that isn't listed yet. */
+/* Reads an election's list of names, page by page. Adds the jobs that aren't listed yet. */
 struct list {
     int64_t due_ns; /* when to read the next page */
     unsigned page;
@@ -80,11 +84,10 @@ struct jobs {
     struct timer timer;
     bool closing;
 
-    /* The request in flight. The store allows one at a time. */
-    struct job *asking;   /* NULL: none, or a list */
-    struct list *listing; /* NULL: none, or a job */
-    struct job *adding;   /* to the list */
-    bool deleting;        /* the record */
+    size_t in_flight; /* requests; at most one, unless the store batches them */
+
+    /* The request about a page. */
+    struct list *listing; /* NULL: none is in flight */
     char record[STORE_RECORD_NAME_MAX + 1];
     char text[STORE_RECORD_TEXT_MAX + 1];
 };
@@ -188,27 +191,32 @@ static void log_skipped(const struct jobs *jobs, const struct job *job) {
 
 /* --- Requests to the store -------------------------------------------------------------------- */
 
-/* Sends a request about jobs->record. */
-static void submit(const struct jobs *jobs, size_t election, struct store_request *request) {
+static bool may_ask(const struct jobs *jobs) {
+    return jobs->in_flight == 0 || jobs->store->ops->batches_records;
+}
+
+static void submit(struct jobs *jobs, size_t election, const char *record,
+                   struct store_request *request) {
+    assert(may_ask(jobs));
+    jobs->in_flight++;
     request->election = election;
     request->timeout_ns = jobs->setup.timeout_ns;
-    request->record = jobs->record;
+    request->record = record;
     jobs->store->ops->submit(jobs->store, request);
 }
 
 static void submit_job(struct jobs *jobs, struct job *job, struct store_request *request) {
-    assert(jobs->asking == NULL && jobs->listing == NULL);
-    (void)snprintf(jobs->record, sizeof jobs->record, RECORD_PREFIX "%s", job->name);
-    jobs->asking = job;
-    submit(jobs, job->election, request);
+    assert(!job->asking);
+    job->asking = true;
+    submit(jobs, job->election, job->record, request);
 }
 
 static void submit_page(struct jobs *jobs, struct list *list, unsigned page,
                         struct store_request *request) {
-    assert(jobs->asking == NULL && jobs->listing == NULL);
+    assert(jobs->listing == NULL);
     (void)snprintf(jobs->record, sizeof jobs->record, PAGE_PREFIX "%u", page);
     jobs->listing = list;
-    submit(jobs, (size_t)(list - jobs->lists), request);
+    submit(jobs, (size_t)(list - jobs->lists), jobs->record, request);
 }
 
 static void read_record(struct jobs *jobs, struct job *job) {
@@ -216,11 +224,13 @@ static void read_record(struct jobs *jobs, struct job *job) {
 }
 
 static void write_record(struct jobs *jobs, struct job *job, const struct job_record *record) {
-    assert(job->read);
-    job_record_format(record, jobs->text);
+    char text[STORE_RECORD_TEXT_MAX + 1];
+    assert(job->read && job->writing == NULL);
+    job_record_format(record, text);
+    job->writing = memory_text(text);
     submit_job(
         jobs, job,
-        &(struct store_request){.op = OP_REPLACE, .expected = job->stored, .text = jobs->text});
+        &(struct store_request){.op = OP_REPLACE, .expected = job->stored, .text = job->writing});
 }
 
 /* --- A run of this sidecar -------------------------------------------------------------------- */
@@ -416,7 +426,6 @@ static void step(struct jobs *jobs, struct job *job, uint32_t server_mark) {
     }
     if (is_retired(job)) {
         submit_job(jobs, job, &(struct store_request){.op = OP_REPLACE, .expected = job->stored});
-        jobs->deleting = true;
         return;
     }
     struct job_record lost;
@@ -498,12 +507,12 @@ static void plan_beat(const struct job *job, const struct job_record *written, i
     }
 }
 
-static void answered(struct jobs *jobs, struct job *job, const struct store_event *event) {
+/* `text` is what the request was to write. */
+static void answered(struct jobs *jobs, struct job *job, const struct store_event *event,
+                     const char *text) {
     struct job_record record;
     bool written = event->op == OP_REPLACE && event->reply.outcome == OUTCOME_YES;
     uint32_t mark = mark_of(jobs, event);
-    const char *text = jobs->deleting ? NULL : jobs->text;
-    jobs->deleting = false;
     set_stored(job, written ? text : event->reply.record);
     bool valid = job->stored != NULL && job_record_parse(job->stored, &record);
     if (job->stored != NULL && !valid) {
@@ -522,14 +531,20 @@ static void answered(struct jobs *jobs, struct job *job, const struct store_even
 
 static struct job *find_or_add(struct jobs *jobs, size_t election, const char *name);
 
-static struct job *find_unlisted(const struct jobs *jobs, size_t election) {
+/* Writes the page to jobs->text, with as many unlisted jobs as fit. Returns false if that is none.
+ */
+static bool add_unlisted(struct jobs *jobs, size_t election, const char *page) {
+    char longer[STORE_RECORD_TEXT_MAX + 1];
+    bool added = false;
     for (size_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
-        if (job->election == election && !job->listed && job->memory.newest.started_ms != 0) {
-            return jobs->list[i];
+        if (job->election == election && !job->listed && job->memory.newest.started_ms != 0 &&
+            names_add(added ? jobs->text : page, job->name, longer)) {
+            memcpy(jobs->text, longer, sizeof longer);
+            added = true;
         }
     }
-    return NULL;
+    return added;
 }
 
 static bool has_jobs(const struct jobs *jobs, size_t election) {
@@ -549,16 +564,14 @@ static void restart_list(struct list *list, int64_t due_ns) {
     list->due_ns = due_ns;
 }
 
-/* All pages have been read. Adds a job that isn't there. */
+/* All pages have been read. Adds jobs that aren't there; the next pass finds them listed. */
 static void finish_list(struct jobs *jobs, struct list *list) {
     size_t election = (size_t)(list - jobs->lists);
-    struct job *job = find_unlisted(jobs, election);
     int64_t pause_ns = has_jobs(jobs, election) ? IDLE_NS : LIST_NS;
-    if (job == NULL || !list->has_room || !names_add(list->room_text, job->name, jobs->text)) {
+    if (!list->has_room || !add_unlisted(jobs, election, list->room_text)) {
         restart_list(list, clock_now().boot_ns + pause_ns);
         return;
     }
-    jobs->adding = job;
     submit_page(
         jobs, list, list->room,
         &(struct store_request){.op = OP_REPLACE, .expected = list->room_text, .text = jobs->text});
@@ -611,26 +624,32 @@ static void page_answered(struct jobs *jobs, struct list *list, const char *page
 
 static void list_event(struct jobs *jobs, const struct store_event *event) {
     struct list *list = jobs->listing;
-    struct job *adding = jobs->adding;
     jobs->listing = NULL;
-    jobs->adding = NULL;
     if (event->reply.outcome == OUTCOME_UNSURE) {
         bool urgent = has_jobs(jobs, (size_t)(list - jobs->lists));
         restart_list(list, clock_now().boot_ns + (urgent ? poll_ns(jobs) : IDLE_NS));
     } else if (event->op == OP_READ) {
         page_answered(jobs, list, event->reply.record);
     } else {
-        if (adding != NULL && event->reply.outcome == OUTCOME_YES) {
-            adding->listed = true;
-        }
         restart_list(list, 0);
     }
 }
 
+/* The job that a reply is about; NULL: it is about a page. */
+static struct job *find_asking(const struct jobs *jobs, const struct store_event *event) {
+    for (size_t i = 0; i < jobs->count; i++) {
+        struct job *job = jobs->list[i];
+        if (job->asking && (!jobs->store->ops->batches_records || event->record == job->record)) {
+            return job;
+        }
+    }
+    return NULL;
+}
+
 void jobs_store_event(struct jobs *jobs, const struct store_event *event) {
-    struct job *job = jobs->asking;
+    struct job *job = find_asking(jobs, event);
     assert((job != NULL || jobs->listing != NULL) && store_op_is_on_record(event->op));
-    jobs->asking = NULL;
+    jobs->in_flight--;
     if (jobs->closing) {
         return;
     }
@@ -639,12 +658,15 @@ void jobs_store_event(struct jobs *jobs, const struct store_event *event) {
         ask_next(jobs);
         return;
     }
+    char *text = job->writing;
+    job->asking = false;
+    job->writing = NULL;
     if (event->reply.outcome == OUTCOME_UNSURE) {
-        jobs->deleting = false;
         no_answer(jobs, job, event->text);
     } else {
-        answered(jobs, job, event);
+        answered(jobs, job, event, text);
     }
+    free(text);
     ask_next(jobs);
 }
 
@@ -653,7 +675,7 @@ void jobs_store_event(struct jobs *jobs, const struct store_event *event) {
 static struct job *first_job(const struct jobs *jobs) {
     struct job *first = NULL;
     for (size_t i = 0; i < jobs->count; i++) {
-        if (first == NULL || jobs->list[i]->due_ns < first->due_ns) {
+        if (!jobs->list[i]->asking && (first == NULL || jobs->list[i]->due_ns < first->due_ns)) {
             first = jobs->list[i];
         }
     }
@@ -670,20 +692,32 @@ static struct list *first_list(const struct jobs *jobs) {
     return first;
 }
 
+/* A store that batches reads the election's other jobs at no cost. Then their polls are due
+ * together too. */
+static void read_with_others(struct jobs *jobs, struct job *job) {
+    read_record(jobs, job);
+    for (size_t i = 0; i < jobs->count && may_ask(jobs); i++) {
+        if (jobs->list[i]->election == job->election && !jobs->list[i]->asking) {
+            read_record(jobs, jobs->list[i]);
+        }
+    }
+}
+
 /* Asks about the job that is most overdue, then about the lists, or waits for the next one. */
 static void ask_next(struct jobs *jobs) {
-    if (jobs->asking != NULL || jobs->listing != NULL || jobs->store == NULL || jobs->closing) {
-        return;
-    }
-    struct job *job = first_job(jobs);
-    struct list *list = first_list(jobs);
-    int64_t now_ns = clock_now().boot_ns;
-    if (job != NULL && job->due_ns <= now_ns) {
-        read_record(jobs, job);
-    } else if (list->due_ns <= now_ns) {
-        submit_page(jobs, list, list->page, &(struct store_request){.op = OP_READ});
-    } else {
-        timer_start(&jobs->timer, job != NULL ? min(job->due_ns, list->due_ns) : list->due_ns);
+    while (jobs->store != NULL && !jobs->closing && may_ask(jobs)) {
+        struct job *job = first_job(jobs);
+        struct list *list = first_list(jobs);
+        int64_t list_ns = jobs->listing == NULL ? list->due_ns : NEVER_NS;
+        int64_t now_ns = clock_now().boot_ns;
+        if (job != NULL && job->due_ns <= now_ns) {
+            read_with_others(jobs, job);
+        } else if (list_ns <= now_ns) {
+            submit_page(jobs, list, list->page, &(struct store_request){.op = OP_READ});
+        } else {
+            timer_start(&jobs->timer, job != NULL ? min(job->due_ns, list_ns) : list_ns);
+            return;
+        }
     }
 }
 
@@ -729,8 +763,8 @@ static bool forget_oldest(struct jobs *jobs, size_t election) {
     size_t oldest = jobs->count;
     for (size_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
-        bool idle = job->election == election && job->callers == NULL && job != jobs->asking &&
-                    job != jobs->adding && now_ms() - job->memory.newest.started_ms > 86400000;
+        bool idle = job->election == election && job->callers == NULL && !job->asking &&
+                    now_ms() - job->memory.newest.started_ms > 86400000;
         if (idle && (oldest == jobs->count || job->memory.newest.started_ms <
                                                   jobs->list[oldest]->memory.newest.started_ms)) {
             oldest = i;
@@ -759,6 +793,7 @@ static struct job *find_or_add(struct jobs *jobs, size_t election, const char *n
     }
     struct job *job = memory_zeroed(1, sizeof *job);
     (void)snprintf(job->name, sizeof job->name, "%s", name);
+    (void)snprintf(job->record, sizeof job->record, RECORD_PREFIX "%s", name);
     job->election = election;
     jobs->list = memory_grow(jobs->list, jobs->count + 1, sizeof(struct job *));
     size_t at = jobs->count++;
@@ -884,6 +919,7 @@ void jobs_free(struct jobs *jobs) {
             remove_caller(jobs->list[i], jobs->list[i]->callers);
         }
         free(jobs->list[i]->stored);
+        free(jobs->list[i]->writing);
         free(jobs->list[i]);
     }
     for (size_t i = 0; i < jobs->setup.election_count; i++) {
