@@ -36,3 +36,13 @@ gavel_contract(redis_tls subject_redis_tls.c gavel_store_redis net_tls_kit)
 gavel_contract(postgres subject_postgres.c gavel_store_postgres)
 gavel_contract(postgres_records postgres_records.c gavel_store_postgres) # has a main() of its own
 gavel_contract(redlock subject_redlock.c gavel_store_redlock)
+
+include(../kit/pytest.cmake)
+add_library(contract_kit_server OBJECT kit_server.c)
+target_compile_definitions(contract_kit_server PRIVATE
+    PYTHON="${GAVEL_PYTHON}" TESTS_DIRECTORY="${CMAKE_SOURCE_DIR}/tests")
+target_link_libraries(contract_kit_server PUBLIC gavel_base)
+target_link_options(contract_kit_server INTERFACE -Wl,--wrap=clock_now)
+gavel_contract(etcd subject_etcd.c gavel_store_etcd contract_kit_server)
+gavel_contract(kubernetes subject_kubernetes.c gavel_store_kubernetes contract_kit_server)
+gavel_contract(kube_apiserver subject_kube_apiserver.c gavel_store_kubernetes contract_kit_server)

@@ -43,6 +43,9 @@ struct contract_subject {
      * possible. */
     void (*damage)(struct contract_space *space, const char *namespace_, const char *election,
                    const char *record);
+    /* Moves BOOTTIME forward. For stores that measure leases on this clock, and leave a lock to
+     * expire when it is released without the clean mark. NULL: each release frees the lock. */
+    void (*skip_time)(int64_t time_ns);
 
     bool wakes;          /* a clean release sends a WAKE to the others */
     bool expires;        /* a lock that is not renewed expires after its ttl */

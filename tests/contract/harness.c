@@ -111,6 +111,7 @@ static void on_answer(struct client *client, const struct store_event *event) {
 static void on_event(void *context, const struct store_event *event) {
     struct client *client = context;
 
+    uv_stop(&client->harness->loop); /* after an event from a timer, the loop would wait for I/O */
     if (client->in_call) {
         report_violation(client, "called back before the call returned");
     }
@@ -393,8 +394,33 @@ struct store_request client_acquire(struct client *client, size_t election, uint
     return request;
 }
 
+static const struct store_reply *look(struct client *client, size_t election) {
+    struct store_request query = request_new(client->harness, election);
+    query.take = false;
+    return client_expect(client, OP_ACQUIRE, &query, OUTCOME_NO);
+}
+
+static void expect_held_for_all(struct harness *harness, size_t election, bool held) {
+    for (size_t i = 0; i < HARNESS_CLIENTS; i++) {
+        if (harness->clients[i].store != NULL) {
+            assert_int_equal(look(&harness->clients[i], election)->held, held);
+        }
+    }
+}
+
+void client_await_expiry(struct client *client, size_t election) {
+    if (contract_subject.skip_time == NULL || !look(client, election)->held) {
+        return;
+    }
+    int64_t ttl_ns = client->events[election].reply.longest_ttl_ns;
+    expect_held_for_all(client->harness, election, true);
+    contract_subject.skip_time(ttl_ns);
+    expect_held_for_all(client->harness, election, false);
+}
+
 void client_release(struct client *client, const struct store_request *taken, bool clean) {
     struct store_request request = request_again(taken);
     request.clean = clean;
     client_expect(client, OP_RELEASE, &request, OUTCOME_YES);
+    client_await_expiry(client, request.election);
 }

@@ -104,7 +104,9 @@ const struct store_reply *client_expect(struct client *client, enum store_op op,
 
 /* Acquires with a new nonce and expects a YES. Returns the request, with the token of the grant. */
 struct store_request client_acquire(struct client *client, size_t election, uint64_t *token);
-/* Releases a lock of client_acquire() and expects a YES. */
+/* After a release by this client: if the store leaves the lock to expire, lets that happen. */
+void client_await_expiry(struct client *client, size_t election);
+/* Releases a lock of client_acquire() and expects a YES. Afterwards it is free. */
 void client_release(struct client *client, const struct store_request *taken, bool clean);
 
 /* Requests about small records of an election, for client_send_record(). NULL: no record. */

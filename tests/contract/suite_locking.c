@@ -217,7 +217,9 @@ static void lock_is_free_after_it_expires(void **state) {
         return;
     }
     struct client *holder = client_open(harness, 2, short_ttl);
-    struct store_request taken = client_acquire(holder, 0, NULL);
+    struct store_request taken = request_new(harness, 0);
+    taken.wait_ns = holder->setup.ttl_ns;
+    client_expect(holder, OP_ACQUIRE, &taken, OUTCOME_YES);
     int64_t confirmed_ns = holder->events[0].reply.sent.boot_ns;
     const struct store_event *event = NULL;
     do {

@@ -79,7 +79,7 @@ static void retry_gets_the_same_prior(void **state) {
     assert_int_not_equal(harness->clients[0].events[0].reply.prior, PRIOR_CLEAN);
     again = request_again(&taken);
     reply = client_expect(&harness->clients[0], OP_ACQUIRE, &again, OUTCOME_YES);
-    assert_int_equal(reply->prior, PRIOR_NONE);
+    assert_int_equal(reply->prior, contract_subject.skip_time != NULL ? PRIOR_WATCHED : PRIOR_NONE);
 }
 
 static void record_older_than_the_seen_token_proves_nothing(void **state) {
@@ -143,7 +143,8 @@ static void longest_ttl_is_kept_until_a_clean_release(void **state) {
     taken = client_acquire(&harness->clients[0], 0, NULL);
     client_release(&harness->clients[0], &taken, true);
 
-    const struct store_reply *reply = acquire_reply(&harness->clients[1]);
+    client_close(slow);
+    const struct store_reply *reply = acquire_reply(client_open(harness, 2, NULL));
     assert_true(reply->longest_ttl_ns == HARNESS_TTL_NS);
 }
 

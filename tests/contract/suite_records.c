@@ -112,7 +112,7 @@ static void one_client_wins_each_round(void **state) {
 
 static void use_another_namespace(struct store_setup *setup) {
     static char namespace_[40];
-    snprintf(namespace_, sizeof namespace_, "%s.other", setup->namespace_);
+    snprintf(namespace_, sizeof namespace_, "%s-other", setup->namespace_);
     setup->namespace_ = namespace_;
 }
 

@@ -76,6 +76,7 @@ static void abandoned_acquire_can_be_released(void **state) {
     const struct store_reply *reply = NULL;
     for (int i = 0; i < 10 && (reply == NULL || reply->outcome != OUTCOME_YES); i++) {
         retry_until_answered(client, OP_RELEASE, &lost);
+        client_await_expiry(client, 0);
         struct store_request other = request_new(harness, 0);
         reply = retry_until_answered(&harness->clients[1], OP_ACQUIRE, &other);
     }

@@ -1,0 +1,6 @@
+#include "kit_server.h"
+
+#include "store/kubernetes/kubernetes.h"
+
+const struct contract_subject contract_subject =
+    KIT_SUBJECT("kube-apiserver", &kubernetes_store_ops);
