@@ -53,6 +53,8 @@ class Daemon:
 
     def freeze(self) -> None:
         self.process.send_signal(signal.SIGSTOP)
+        if self.process.returncode is None:  # its threads go on until each has been scheduled
+            os.waitid(os.P_PID, self.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
 
     def thaw(self) -> None:
         self.process.send_signal(signal.SIGCONT)
