@@ -78,7 +78,7 @@ void host_start(int index) {
                                .one_server = world.one_server,
                                .reply = caller_reply};
     host->jobs = jobs_create(&setup);
-    host->store.ops = &sim_store_ops;
+    host->store.ops = &sim_store_ops[(host - world.hosts) % 2];
     jobs_start(host->jobs, &host->store);
 }
 

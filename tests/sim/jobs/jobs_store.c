@@ -97,6 +97,7 @@ static void submit(struct store *store, const struct store_request *asked) {
     store_record_copy_strings(&request->asked, strings);
     request->event.type = STORE_REPLY;
     request->event.op = asked->op;
+    request->event.record = asked->record;
     request->event.reply.sent = clock_now();
     bool slow = rng_chance(rng, 10);
     request->next_ns = world.now_ns + (slow ? random_ns(0, 5000) : random_ns(1, 20));
@@ -104,7 +105,10 @@ static void submit(struct store *store, const struct store_request *asked) {
     request->lost = rng_chance(rng, 3);
 }
 
-const struct store_ops sim_store_ops = {.records = true, .submit = submit};
+const struct store_ops sim_store_ops[2] = {
+    {.records = true, .submit = submit},
+    {.records = true, .batches_records = true, .submit = submit},
+};
 
 /* The driver gets one reply, in time or about the timeout. */
 static void report(struct request *request) {
@@ -116,8 +120,10 @@ static void report(struct request *request) {
     }
     world.current = request->host;
     if (!request->executed || world.now_ns >= request->timeout_ns) {
-        struct store_event event = {
-            .type = STORE_REPLY, .op = request->event.op, .text = "no answer in time"};
+        struct store_event event = {.type = STORE_REPLY,
+                                    .op = request->event.op,
+                                    .record = request->event.record,
+                                    .text = "no answer in time"};
         event.reply.sent = request->event.reply.sent;
         host->unsure_ns = world.now_ns;
         jobs_store_event(host->jobs, &event);

@@ -161,7 +161,7 @@ bool host_is_good(const struct host *host);
 void host_check_good(void);
 
 /* jobs_store.c */
-extern const struct store_ops sim_store_ops;
+extern const struct store_ops sim_store_ops[2]; /* one request at a time, or several */
 void store_turn(void);
 int64_t store_next_ns(void);
 void store_fail_over(int64_t lost_ns);
