@@ -17,6 +17,11 @@ KUSTOMIZE = os.path.join(ROOT, "deploy", "kubernetes")
 TYPES = {  # (apiVersion, kind): (module, interface)
     ("apps/v1", "Deployment"): ("kubernetes-models/apps/v1/Deployment", "IDeployment"),
     ("v1", "Pod"): ("kubernetes-models/v1/Pod", "IPod"),
+    ("v1", "Service"): ("kubernetes-models/v1/Service", "IService"),
+    ("v1", "ServiceAccount"): ("kubernetes-models/v1/ServiceAccount", "IServiceAccount"),
+    ("rbac.authorization.k8s.io/v1", "Role"): ("kubernetes-models/rbac.authorization.k8s.io/v1/Role", "IRole"),
+    ("rbac.authorization.k8s.io/v1", "RoleBinding"):
+        ("kubernetes-models/rbac.authorization.k8s.io/v1/RoleBinding", "IRoleBinding"),
     ("networking.k8s.io/v1", "NetworkPolicy"):
         ("kubernetes-models/networking.k8s.io/v1/NetworkPolicy", "INetworkPolicy"),
     ("monitoring.coreos.com/v1", "PodMonitor"):

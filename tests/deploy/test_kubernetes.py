@@ -42,12 +42,13 @@ def environment(objects):
 
 
 def test_overlays():
-    assert OVERLAYS == ["podmonitor", "postgres", "redis", "redlock", "two-containers"]
+    assert OVERLAYS == ["lease", "podmonitor", "postgres", "redis", "redlock", "two-containers"]
 
 
 def test_manifests_match_the_api_types(rendered, tmp_path):
     objects = [o for name in OVERLAYS for o in rendered[name]]
-    assert {o["kind"] for o in objects} == {"Deployment", "NetworkPolicy", "PodMonitor"}
+    assert {o["kind"] for o in objects} == {
+        "Deployment", "NetworkPolicy", "PodMonitor", "ServiceAccount", "Role", "RoleBinding"}
     assert strict.problems(objects, str(tmp_path)) == []
 
 
@@ -78,8 +79,9 @@ def test_pods_meet_the_restricted_security_standard(rendered, name):
     pod = pod_of(rendered[name])
     assert pod["securityContext"]["runAsNonRoot"] is True
     assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
-    assert pod["automountServiceAccountToken"] is False and pod["enableServiceLinks"] is False
-    assert not {"hostNetwork", "hostPID", "hostIPC", "serviceAccountName"} & set(pod)
+    assert pod["automountServiceAccountToken"] == ("serviceAccountName" in pod) == (name == "lease")
+    assert pod["enableServiceLinks"] is False
+    assert not {"hostNetwork", "hostPID", "hostIPC"} & set(pod)
     assert {tuple(set(v) - {"name"})[0] for v in pod["volumes"]} <= {"emptyDir", "secret"}
     for container in containers(pod):
         context = container["securityContext"]
@@ -145,7 +147,7 @@ def test_the_network_policy_allows_the_store_and_metrics(rendered, name):
     (policy,) = [o for o in rendered[name] if o["kind"] == "NetworkPolicy"]
     spec = policy["spec"]
     ports = {p["port"] for rule in spec["egress"] for p in rule["ports"]}
-    assert ports == {53, 5432 if name == "postgres" else 6379}
+    assert ports == {53, *{"postgres": [5432], "lease": [443, 6443]}.get(name, [6379])}
     incoming = [p["port"] for rule in spec["ingress"] for p in rule["ports"]]
     assert incoming == [8080, 4041] and "from" not in spec["ingress"][0]
     assert spec["policyTypes"] == ["Ingress", "Egress"]
@@ -164,7 +166,8 @@ def test_the_pod_monitor_selects_the_pods(rendered):
 def test_manifests_use_the_image_of_this_version(rendered):
     with open(os.path.join(ROOT, "CMakeLists.txt"), encoding="utf-8") as f:
         version = re.search(r"project\(gavel VERSION (\S+)", f.read()).group(1)
-    assert {gavel_of(rendered[name])["image"] for name in OVERLAYS} == {"gavel:" + version}
+    images = {c["image"] for name in OVERLAYS for c in containers(pod_of(rendered[name]))}
+    assert images == {"gavel:" + version, "app:latest"}
 
 
 def test_the_custom_overlay_from_the_readme(tmp_path):

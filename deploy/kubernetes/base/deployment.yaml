@@ -21,7 +21,7 @@ spec:
       labels:
         app.kubernetes.io/name: app
     spec:
-      # gavel does not use the Kubernetes API.
+      # Only the Lease store and the leader label use the Kubernetes API.
       automountServiceAccountToken: false
       # A Service named gavel would set variables like GAVEL_PORT.
       enableServiceLinks: false

@@ -1,0 +1,14 @@
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: app
+rules:
+  # Kubernetes cannot restrict create to a name.
+  - apiGroups: ["coordination.k8s.io"]
+    resources: ["leases"]
+    verbs: ["create"]
+  # The election, and the records of its scheduled jobs. Both names follow GAVEL_ELECTION.
+  - apiGroups: ["coordination.k8s.io"]
+    resources: ["leases"]
+    resourceNames: ["app", "gavel-jobs.app"]
+    verbs: ["get", "patch", "watch"]
