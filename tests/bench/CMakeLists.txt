@@ -16,3 +16,5 @@ gavel_bench_program(ask programs/ask.c programs/ask_many.c programs/ask_target.c
 gavel_bench_program(page programs/page.c)
 target_link_libraries(bench_page PRIVATE gavel_page)
 gavel_bench_program(attached programs/attached.c)
+gavel_bench_program(curl programs/curl.c)
+target_link_libraries(bench_curl PRIVATE PkgConfig::CURL)

@@ -2,17 +2,25 @@
 
 import argparse
 import os
+import resource
 import sys
 import time
 import traceback
 
-from bench import (report, rows_answers, rows_candidates, rows_changes, rows_elections, rows_idle,
-                   rows_jobs, rows_polls, rows_start)
+from bench import (report, rows_answers, rows_candidates, rows_changes, rows_consensus, rows_elections,
+                   rows_idle, rows_jobs, rows_polls, rows_scale, rows_start)
 from bench.figures import Skipped, skipped
 from bench.testbed import Testbed
 
-MODULES = (rows_answers, rows_changes, rows_polls, rows_idle, rows_start, rows_elections,
-           rows_candidates, rows_jobs)
+MODULES = (rows_answers, rows_changes, rows_consensus, rows_polls, rows_idle, rows_start, rows_elections,
+           rows_candidates, rows_jobs, rows_scale)
+
+
+def is_selected(name: str, words: list[str]) -> bool:
+    """The groups "scale/STORE/WHAT" take long, so they run only if a word starts like that."""
+    if name.startswith("scale/"):
+        return any(word.startswith("scale") and name.startswith(word) for word in words)
+    return not words or any(word in name for word in words)
 
 
 def measure(name, group, quick):
@@ -46,10 +54,12 @@ def main():
     parser.add_argument("--out", required=True, help="folder for bench.md and bench.svg")
     parser.add_argument("groups", nargs="*", help="only groups whose name contains one of these")
     options = parser.parse_args()
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # for 500 sidecars
     heading = report.machine() + (" (--quick: figures are not reliable)" if options.quick else "")
     rows, start = [], time.monotonic()
     for name, group in [g for m in MODULES for g in m.GROUPS]:
-        if options.groups and not any(word in name for word in options.groups):
+        if not is_selected(name, options.groups):
             continue
         print(f"{time.monotonic() - start:4.0f} s  {name}", flush=True)
         new_rows = measure(name, group, options.quick)

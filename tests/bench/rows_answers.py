@@ -62,10 +62,10 @@ def http(testbed):
     assert json.loads(body)["leader"] is True
     port = testbed.server("fixed", body)
     request = "GET /v1/leader HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n"
-    for clients in (1, 64):
+    for clients, goal in ((1, 0.85), (64, 0.95)):
         yield throughput(testbed, sidecar, f"HTTP check, keep-alive, {clients} client{'s' * (clients > 1)}",
                          "http", clients, (str(sidecar.http_port), request), (port, request),
-                         "libmicrohttpd, a fixed reply", 0.85)
+                         "libmicrohttpd, a fixed reply", goal)
 
 
 def page(testbed):

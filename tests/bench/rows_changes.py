@@ -1,11 +1,13 @@
 """How fast another replica leads on Redis: after a handover, an application's crash, and kill -9."""
 
+import os
 import subprocess
 
-from bench.figures import at_most, median, number, p99, spread
+from bench.figures import at_most, median, number, p99, spread, without_goal
 from bench.testbed import (RoundTrips, Watch, expiry_ms, first_leader, late_ms, program, stop,
                            wait_follower, wait_settled)
 from kit.clock import boottime_ns
+from kit.sidecar import Sidecar
 
 TRIPS = 3
 TTL_S = 0.3
@@ -55,6 +57,18 @@ def crash(application, follower):
     return elapsed
 
 
+def kernel_ms(follower: Sidecar) -> float:
+    """The time from the kill -9 of such an application until the kernel closes its descriptors. No sidecar can
+    know of a crash before that."""
+    watcher = Watcher(follower, attach=False)
+    start = boottime_ns()
+    watcher.crash()
+    os.read(watcher.process.stdout.fileno(), 1)
+    elapsed = (boottime_ns() - start) / 1e6
+    watcher.close()
+    return elapsed
+
+
 def changes(testbed):
     """In each round a is terminated and b leads, then b's application crashes and a leads."""
     # No shared page, because gavel would wait 5 ms for its readers.
@@ -63,7 +77,7 @@ def changes(testbed):
     a.wait_leader()
     b = testbed.sidecar(*options)
     trips = RoundTrips(testbed.redis)
-    handovers, crashes, pings = [], [], []
+    handovers, crashes, pings, kills = [], [], [], []
     for _ in range(testbed.rounds(500, 15)):
         application = Watcher(b)
         wait_follower(b)
@@ -71,26 +85,31 @@ def changes(testbed):
         handovers.append(handover(a, application))
         a.start()
         wait_follower(a)
+        kills.append(kernel_ms(a))
         crashes.append(crash(application, a))
     trips.close()
     yield from changes_rows(handovers, crashes, pings)
+    rest = median(crashes) - median(kills)
+    yield without_goal("application's crash, p50 without the time that the kernel needs to end it",
+                       f"{number(rest)} ms, after {number(median(kills))} ms in the kernel",
+                       f"{number(median(handovers))} ms, a clean handover", f"{number(rest / median(handovers))} ×")
 
 
 def changes_rows(handovers, crashes, pings):
     against = f"{spread(pings, 'ms')}, {TRIPS} round trips to Redis"
-    for name, of in (("p50", median), ("p99", p99)):
+    for name, of, goal in (("p50", median, 1.2), ("p99", p99, 1.5)):
         yield at_most(f"clean handover on Redis, {name} of {len(handovers)}",
                       f"{number(of(handovers))} ms", against, of(handovers) / of(pings), 10)
         yield at_most(f"application's crash on Redis, {name} of {len(crashes)}",
                       f"{number(of(crashes))} ms", f"{number(of(handovers))} ms, a clean handover",
-                      of(crashes) / of(handovers), 1.5)
+                      of(crashes) / of(handovers), goal)
 
 
 def takeover(testbed):
     """There are three followers, so that some are ready while the killed sidecar restarts."""
     sidecars = [testbed.sidecar("--ttl", "300ms") for _ in range(4)]
     late = []
-    for _ in range(testbed.rounds(200, 15)):
+    for _ in range(testbed.rounds(100, 15)):
         # After two ttls a sidecar has checked the server's clock.
         ms = kill_leader(testbed, sidecars, wait_settled(sidecars, 2 * TTL_S))
         late += [] if ms is None else [ms]

@@ -46,7 +46,7 @@ def measure(testbed, sidecar, seconds):
 
 
 def elections(testbed):
-    seconds = testbed.rounds(12, 3)
+    seconds = testbed.rounds(9, 3)
     costs, sidecars = {}, {}
     for count in COUNTS:
         sidecar = start_sidecar(testbed, count)

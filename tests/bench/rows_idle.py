@@ -1,19 +1,29 @@
-"""The cost of holding a lock while idle, compared with npm's redlock and `etcdctl elect`."""
+"""The cost of holding a lock while idle, compared with npm's redlock and `etcdctl elect`, and between stores."""
 
 import os
 import subprocess
 import time
-
-from bench.figures import at_most, number, skipped, without_goal
-from bench.testbed import cpu_ns, stop
-from e2e.footprint import status_field, wake_ups
-from kit.clock import boottime_ns, wait_until
-from kit.ports import free_port
+from collections.abc import Iterator
 from shutil import which
+
+from bench import stores
+from bench.figures import Row, Skipped, at_most, number, ratios, skipped, without_goal
+from bench.rows_start import build_empty_program
+from bench.testbed import Testbed, cpu_ns, program, stop
+from e2e.footprint import status_field, wake_ups
+from kit.clock import boottime_ns
+from kit.etcd import Etcd
+from kit.sidecar import Sidecar
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 PEERS = os.environ.get("GAVEL_BENCH_PEERS", "")
 TTL_MS = 10_000  # etcdctl's default, used for all
+FIGURES = (("RssAnon", "KiB"), ("wake-ups", "/s"), ("CPU", "ms/s"))
+STORES = {"Redis": stores.redis, "Redis with TLS": stores.redis_with_tls, "etcd": stores.etcd,
+          "etcd with TLS": stores.etcd_with_tls, "Kubernetes": stores.kubernetes}
+COMPARED = {"etcd": "Redis", "etcd with TLS": "Redis with TLS", "Kubernetes": "Redis with TLS"}
+
+Cost = tuple[float, float, float]  # FIGURES
 
 
 def start(testbed, command, **kwargs):
@@ -37,16 +47,9 @@ def redlock(testbed):
 def etcdctl(testbed):
     if which("etcd") is None or which("etcdctl") is None:
         return "etcd is not installed (packages etcd-server, etcd-client)"
-    client, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
-    start(testbed, ["etcd", "--data-dir", testbed.folder + "/etcd", "--listen-client-urls", client,
-                    "--advertise-client-urls", client, "--listen-peer-urls", peer,
-                    "--initial-advertise-peer-urls", peer, "--initial-cluster", f"default={peer}"])
-    environment = {**os.environ, "ETCDCTL_API": "3"}
-    wait_until(lambda: subprocess.run(["etcdctl", "--endpoints", client, "endpoint", "health"],
-                                      env=environment, capture_output=True).returncode == 0,
-               20, "etcd answers", poll=0.1)
-    process = start(testbed, ["etcdctl", "--endpoints", client, "elect", "bench", "value"],
-                    env=environment)
+    server = testbed.closing(Etcd(testbed.folder + "/etcdctl"))
+    process = start(testbed, ["etcdctl", "--endpoints", server.endpoints[0], "elect", "bench", "value"],
+                    env={**os.environ, "ETCDCTL_API": "3"})
     return process if process.stdout.readline() else "etcdctl ended"
 
 
@@ -59,27 +62,75 @@ def measure(pids, seconds):
                 (cpu_ns(p) - before[p][1]) / 1e6 / elapsed) for p in pids}
 
 
-def idle(testbed):
-    sidecar = testbed.sidecar("--ttl", f"{TTL_MS}ms", http="localhost:0", health=":0")
+def start_pair(store: stores.Store) -> list[Sidecar]:
+    """A leader and a follower."""
+    pair = []
+    for state in ("pending", "follower"):  # on a new server the first waits for a ttl
+        pair.append(store.sidecar("--ttl", f"{TTL_MS}ms", http="localhost:0", health=":0"))
+        pair[-1].wait_state(state)
+    return pair
+
+
+def start_checking(testbed: Testbed) -> Sidecar:
+    """A sidecar on Redis that uses libcurl."""
+    url = f"http://127.0.0.1:{testbed.server('fixed', 'ok')}/"
+    return testbed.sidecar("--ttl", f"{TTL_MS}ms", "--app-check", url, elections=["checking"], http="localhost:0",
+                           health=":0")
+
+
+def idle(testbed: Testbed) -> Iterator[Row]:
     peers = {"redlock": redlock(testbed), "etcdctl": etcdctl(testbed)}
-    sidecar.wait_leader(timeout=3 * TTL_MS / 1000)  # on a new server it waits for a ttl
     for name, peer in list(peers.items()):
         if isinstance(peer, str):
             yield skipped(f"idle, beside {name}", peer)
             del peers[name]
+    checking, pairs = start_checking(testbed), {}
+    for name, start_store in STORES.items():
+        try:
+            pairs[name] = start_pair(start_store(testbed))
+        except Skipped as reason:
+            yield skipped(f"idle on {name}", str(reason))
+    for leader, _ in pairs.values():
+        leader.wait_leader(timeout=3 * TTL_MS / 1000)
     time.sleep(3)  # until the work of starting up is done
-    costs = measure([sidecar.pid, *(p.pid for p in peers.values())], testbed.rounds(40, 10))
-    yield from idle_rows(costs[sidecar.pid], {n: costs[p.pid] for n, p in peers.items()})
+    processes = [checking, *peers.values(), *(sidecar for pair in pairs.values() for sidecar in pair)]
+    costs = measure([p.pid for p in processes], testbed.rounds(40, 10))
+    theirs = {name: costs[peer.pid] for name, peer in peers.items()}
+    for index, goal in enumerate((0.5, 1.6, 0.5)):
+        yield peer_row("one idle election", index, costs[pairs["Redis"][0].pid], theirs, goal)
+    yield peer_row("one idle election with libcurl in use", 0, costs[checking.pid], theirs, 0.5)
+    if "etcdctl" in theirs:
+        yield from library_rows(testbed, theirs["etcdctl"][0])
+    yield from store_rows({name: [costs[s.pid] for s in pair] for name, pair in pairs.items()})
 
 
-def idle_rows(ours, peers):
-    for index, what, unit in ((0, "RssAnon", "KiB"), (1, "wake-ups", "/s"), (2, "CPU", "ms/s")):
-        name = f"one idle election, {what}"
-        text = f"{number(ours[index])} {unit}"
-        against = ", ".join(f"{n} {number(p[index])} {unit}" for n, p in peers.items())
-        lowest = min((p[index] for p in peers.values()), default=0)
-        yield (at_most(name, text, against, ours[index] / lowest, 0.5) if lowest else
-               without_goal(name, text))
+def peer_row(name: str, index: int, ours: Cost, peers: dict[str, Cost], goal: float) -> Row:
+    """Compares one of FIGURES with the better peer."""
+    what, unit = FIGURES[index]
+    texts = f"{name}, {what}", f"{number(ours[index])} {unit}"
+    against = ", ".join(f"{n} {number(p[index])} {unit}" for n, p in peers.items())
+    lowest = min((p[index] for p in peers.values()), default=0)
+    return at_most(*texts, against, ours[index] / lowest, goal) if lowest else without_goal(*texts)
+
+
+def library_rows(testbed: Testbed, etcdctl_kib: float) -> Iterator[Row]:
+    for what, path in (("an empty program with the same libraries", build_empty_program(testbed.folder)),
+                       ("a program that only initialises libcurl", program("curl"))):
+        process = start(testbed, [path])
+        process.stdout.read(1)
+        kib = status_field(process.pid, "RssAnon")
+        yield without_goal(f"RssAnon of {what}", f"{kib} KiB", f"etcdctl {etcdctl_kib} KiB",
+                           f"{number(kib / etcdctl_kib)} ×")
+
+
+def store_rows(costs: dict[str, list[Cost]]) -> Iterator[Row]:
+    """The ratio is the larger of the leader's and the follower's."""
+    for name in (name for name in COMPARED if name in costs):
+        for index, (what, unit) in enumerate(FIGURES[:2]):
+            ours, theirs = ([cost[index] for cost in costs[n]] for n in (name, COMPARED[name]))
+            text, against = (f"{' and '.join(map(number, values))} {unit}" for values in (ours, theirs))
+            yield at_most(f"idle leader and follower on {name}, {what}", text, f"{against} on {COMPARED[name]}",
+                          max(ratios(ours, theirs)), 1.2)
 
 
 GROUPS = [("idle", idle)]

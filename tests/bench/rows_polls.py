@@ -3,10 +3,10 @@
 import random
 import time
 
-from bench.figures import Skipped, at_most, number, p99, spread
+from bench import stores
+from bench.figures import at_most, number, p99, spread
 from bench.testbed import Watch, wait_settled
 from kit.clock import boottime_ns
-from kit.postgres_server import Postgres, postgres_bin
 
 # The fixed polling intervals of these stores. PostgreSQL's may be shorter.
 LOCAL_POLL_MS = 100
@@ -44,13 +44,7 @@ def local(testbed):
 
 
 def postgres(testbed):
-    try:
-        postgres_bin()
-    except AssertionError:
-        raise Skipped("PostgreSQL is not installed (package postgresql)") from None
-    server = Postgres(testbed.folder + "/pg")
-    testbed.stack.callback(server.close)
-    times = takeover_times(testbed, server.url, testbed.rounds(100, 8))
+    times = takeover_times(testbed, stores.postgres(testbed).url, testbed.rounds(100, 8))
     yield row("PostgreSQL", times, POSTGRES_POLL_MS)
 
 

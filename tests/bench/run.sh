@@ -1,13 +1,14 @@
 #!/bin/sh
 # sh tests/bench/run.sh [--quick] [GROUP...]
 #
-# Benchmarks gavel against theoretical limits and similar programs. Takes up to 20 minutes on two
+# Benchmarks gavel against theoretical limits and similar programs. Takes about 8 minutes on two
 # processors; nothing else should be running. Installs missing packages and the programs to compare
 # with. If one is unavailable, its rows are marked as skipped. Writes a table and a plot to
 # build/bench/results/bench.md and bench.svg.
 #
 #   --quick    few rounds, only to check that the benchmark works
 #   GROUP      only groups whose name contains one of these words
+#   scale      many elections, replicas and jobs on each store, 12 minutes more; or scale/STORE
 set -eu
 cd "$(dirname "$0")/../.."
 . deploy/packages.sh
@@ -42,6 +43,7 @@ install_without_services() {
 need_to_build
 need_command ninja ninja-build
 need_command python3 python3
+need_command openssl openssl
 command -v redis-server >/dev/null 2>&1 || need_command redis-check-rdb redis-tools
 install_without_services
 command -v redis-server >/dev/null 2>&1 ||

@@ -8,6 +8,7 @@ import statistics
 import subprocess
 import tempfile
 import time
+from typing import Any
 
 from bench.figures import Skipped
 from kit.clock import S, boottime_ns, wait_until
@@ -39,6 +40,11 @@ class Testbed:
 
     def __exit__(self, *error):
         self.stack.close()
+
+    def closing(self, thing: Any) -> Any:
+        """Closes it at the end."""
+        self.stack.callback(thing.close)
+        return thing
 
     def rounds(self, full, quick):
         return quick if self.quick else full
