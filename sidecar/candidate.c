@@ -38,6 +38,8 @@ struct candidates {
     struct candidates_setup setup;
     struct store *store;
     struct socket_server *socket;
+    struct label *label;          /* NULL: no --leader-label */
+    struct store_request release; /* waits for the removal of the label */
     struct candidate *list;
     size_t count;
     size_t finished; /* how many elections have drained */
@@ -123,11 +125,33 @@ static void notify_application(struct candidate *candidate,
     socket_lease(socket, candidate->index);
 }
 
+static void send_deferred_release(void *context) {
+    struct candidates *all = context;
+    all->store->ops->submit(all->store, &all->release);
+}
+
+/* The label should be gone before another pod can lead. The wait takes at most half of the time
+ * that the release has, so that it cannot make a drain fail. */
+static bool defer_release(struct candidate *candidate, const struct store_request *request) {
+    struct candidates *all = candidate->all;
+    int64_t left_ns = request->timeout_ns;
+    if (candidate->election.leaving == LEAVING_EXIT) {
+        int64_t drain_ns = candidate->election.leave_by_ns - clock_now().boot_ns;
+        left_ns = drain_ns < left_ns ? drain_ns : left_ns;
+    }
+    all->release = *request;
+    return label_await_removal(all->label, left_ns / 2, send_deferred_release, all);
+}
+
 static void send_request(struct candidate *candidate, const struct election_actions *actions) {
     struct store *store = candidate->all->store;
     assert(store != NULL);
     struct store_request request = actions->request;
     request.election = candidate->index;
+    if (request.op == OP_RELEASE && candidate->all->label != NULL &&
+        defer_release(candidate, &request)) {
+        return;
+    }
     store->ops->submit(store, &request);
 }
 
@@ -173,6 +197,9 @@ static void step(struct candidate *candidate, struct election_event *event) {
     /* Readers and the application come first: the request may let another replica take over. */
     publish(candidate, &before, actions.changed);
     notify_application(candidate, &actions);
+    if (all->label != NULL) {
+        label_update(all->label, &candidate->election.view);
+    }
     if (actions.request.op != OP_NONE) {
         send_request(candidate, &actions);
     }
@@ -425,8 +452,10 @@ struct candidates *candidates_create(const struct candidates_setup *setup) {
 }
 
 void candidates_start(struct candidates *candidates, struct store *store,
-                      struct socket_server *socket) {
+                      struct socket_server *socket, struct label *label) {
     assert(candidates->store == NULL && store != NULL);
+    assert(label == NULL || candidates->count == 1);
+    candidates->label = label;
     candidates->store = store;
     candidates->socket = socket;
     candidates_wake_all(candidates);

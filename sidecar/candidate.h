@@ -3,6 +3,7 @@
 
 #include "base/counters.h"
 #include "election/election.h"
+#include "kubernetes/label.h"
 #include "publish/board.h"
 #include "publish/socket.h"
 #include "store/store.h"
@@ -34,9 +35,9 @@ struct candidates_setup {
 struct candidates *candidates_create(const struct candidates_setup *setup);
 
 /* Starts competing in the next iteration of the loop. Attached applications are notified through
- * `socket`, which may be NULL. */
+ * `socket`, and `label` follows the only election. Both may be NULL. */
 void candidates_start(struct candidates *candidates, struct store *store,
-                      struct socket_server *socket);
+                      struct socket_server *socket, struct label *label);
 
 /* An event of the store, for the lock of one election. */
 void candidates_store_event(struct candidates *candidates, const struct store_event *event);

@@ -12,6 +12,7 @@
 #include "candidate.h"
 #include "health/health.h"
 #include "jobs/jobs.h"
+#include "kubernetes/label.h"
 #include "publish/board.h"
 #include "publish/http.h"
 #include "publish/page.h"
@@ -60,6 +61,7 @@ struct sidecar {
     struct socket_server *socket;
     struct http_api *http;
     struct health *health;
+    struct label *label; /* NULL: no --leader-label */
 
     uv_signal_t signals[SIGNALS];
     size_t signals_ready;
@@ -190,6 +192,9 @@ static void close_parts(struct sidecar *sidecar) {
     }
     if (sidecar->jobs != NULL) {
         jobs_close(sidecar->jobs); /* before the socket, or the jobs would count as interrupted */
+    }
+    if (sidecar->label != NULL) {
+        label_close(sidecar->label);
     }
     if (sidecar->http != NULL) {
         http_close(sidecar->http, on_part_closed, sidecar);
@@ -532,6 +537,15 @@ static void create_application(struct sidecar *sidecar) {
     sidecar->application = application_create(&setup);
 }
 
+static bool start_label(struct sidecar *sidecar, struct error *error) {
+    const struct config *config = sidecar->config;
+    if (config->leader_label == NULL) {
+        return true;
+    }
+    sidecar->label = label_create(&sidecar->loop, config->leader_label, config->identity, error);
+    return sidecar->label != NULL;
+}
+
 static bool fail_start(const char *error) {
     log_event(LOG_ERROR, "cannot-start", LOG_TEXT("error", error));
     return false;
@@ -544,7 +558,8 @@ static bool start(struct sidecar *sidecar) {
     if (!start_signals(sidecar)) {
         return fail_start("cannot install signal handlers");
     }
-    if (!start_listeners(sidecar, &error) || !open_store(sidecar, &error)) {
+    if (!start_listeners(sidecar, &error) || !open_store(sidecar, &error) ||
+        !start_label(sidecar, &error)) {
         return fail_start(error.text);
     }
     struct instant now = clock_now();
@@ -552,7 +567,7 @@ static bool start(struct sidecar *sidecar) {
     clock_watch_start(&sidecar->clock_watch, &sidecar->loop, on_clock_changed, sidecar);
     arm_heartbeat(sidecar, now.boot_ns);
     create_application(sidecar);
-    candidates_start(sidecar->candidates, sidecar->store, sidecar->socket);
+    candidates_start(sidecar->candidates, sidecar->store, sidecar->socket, sidecar->label);
     if (sidecar->jobs != NULL) {
         jobs_start(sidecar->jobs, sidecar->store);
     }

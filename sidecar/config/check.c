@@ -8,6 +8,7 @@
 #include "config/placeholder.h"
 #include "config/runtime_dir.h"
 #include "config/values.h"
+#include "kubernetes/pod.h"
 #include "store/store.h"
 
 #include <assert.h>
@@ -370,6 +371,25 @@ static void check_application(struct checker *checker) {
     }
 }
 
+static void check_leader_label(struct checker *checker) {
+    const struct config *config = checker->config;
+    if (config->leader_label == NULL) {
+        return;
+    }
+    if (config->election_count > 1) {
+        reject(checker, OPTION_LEADER_LABEL,
+               "needs a single election; run another sidecar for the others");
+    }
+    if (!is_bad(checker, OPTION_IDENTITY) && !kube_is_object_name(config->identity)) {
+        struct error error;
+        error_set(&error,
+                  "needs the pod's name as the identity, but \"%s\" cannot name a pod; set "
+                  "GAVEL_IDENTITY from the field metadata.name",
+                  config->identity);
+        reject(checker, OPTION_LEADER_LABEL, error.text);
+    }
+}
+
 /* Checks the user or the password. `in_url`: the URL contains one too. */
 static void check_credential(struct checker *checker, enum option_id id, bool in_url) {
     if (!is_given(checker, id) || is_bad(checker, id)) {
@@ -596,5 +616,6 @@ void config_check(struct config *config, char *const *environment, struct config
     check_addresses(&checker);
     check_tls_pair(&checker);
     check_application(&checker);
+    check_leader_label(&checker);
     check_store(&checker);
 }

@@ -47,6 +47,7 @@ struct config {
     int require_app;        /* enum app_rule */
     int64_t app_timeout_ns; /* 0: off */
     char *app_check;        /* URL; NULL: off */
+    char *leader_label;     /* KEY=VALUE; NULL: off */
 
     struct listen_address http;
     struct listen_address health;

@@ -492,6 +492,7 @@ void config_finish(struct config *config) {
     free(config->socket_path);
     free(config->page_dir);
     free(config->app_check);
+    free(config->leader_label);
     memory_free_secret(config->store_user);
     memory_free_secret(config->store_password);
     free(config->store_file);

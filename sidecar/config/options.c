@@ -220,8 +220,18 @@ const struct option options[OPTION_COUNT] = {
                               "a timeout of 1s; 200 to 399 is healthy. After three failures in a "
                               "row gavel steps down, after three successes it competes again",
                           .parse = parse_app_check,
-                          .print = print_app_check,
+                          .print = print_text_or_off,
                           .offset = AT(app_check)},
+    [OPTION_LEADER_LABEL] =
+        {.name = "leader-label",
+         .value = "KEY=VALUE|off",
+         .default_text = "off",
+         .help =
+             "Kubernetes label that this pod has while it leads, for a Service to select. Needs a "
+             "single election, the pod's name as --identity, and the right to patch pods/status",
+         .parse = parse_label,
+         .print = print_text_or_off,
+         .offset = AT(leader_label)},
     [OPTION_HTTP] = {.name = "http",
                      .value = "ADDRESS|off",
                      .default_text = "localhost:4040",

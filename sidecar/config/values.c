@@ -6,6 +6,7 @@
 #include "config/names.h"
 #include "config/placeholder.h"
 #include "config/spelling.h"
+#include "kubernetes/label.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -153,6 +154,12 @@ bool parse_time_or_off(const struct option *option, const char *text, void *sett
         return false;
     }
     return true;
+}
+
+bool parse_label(const struct option *option, const char *text, void *settings,
+                 struct error *error) {
+    return value_is_off(text) ||
+           (label_check(text, error) && option_parse_text(option, text, settings, error));
 }
 
 bool parse_app_check(const struct option *option, const char *text, void *settings,
@@ -381,12 +388,11 @@ void print_time_or_off(const struct option *option, const void *settings, FILE *
     }
 }
 
-void print_app_check(const struct option *option, const void *settings, FILE *out) {
-    const struct config *config = settings;
-    if (config->app_check == NULL) {
+void print_text_or_off(const struct option *option, const void *settings, FILE *out) {
+    if (*(char *const *)field(option, settings) == NULL) {
         (void)fputs("off", out);
     } else {
-        option_print_text(option, config, out);
+        option_print_text(option, settings, out);
     }
 }
 

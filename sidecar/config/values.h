@@ -12,13 +12,14 @@ option_parse parse_names;       /* names separated by commas, added to the elect
 option_parse parse_drain;       /* time or "none" */
 option_parse parse_time_or_off; /* int64_t, 0 for off */
 option_parse parse_app_check;   /* char *: see config/app_check.h; NULL for off */
+option_parse parse_label;       /* char *: KEY=VALUE; NULL for off */
 option_parse parse_floor;       /* uint64_t up to 9 * 10^13 */
 option_parse parse_address;     /* struct listen_address: see below */
 option_parse parse_socket;      /* an absolute path or "off" */
 option_parse parse_page_dir;    /* an absolute path or "off" */
 option_parse parse_mode;        /* unsigned, octal */
-option_print print_store, print_names, print_drain, print_floor, print_time_or_off, print_app_check,
-    print_address, print_socket, print_page_dir, print_mode;
+option_print print_store, print_names, print_drain, print_floor, print_time_or_off,
+    print_text_or_off, print_address, print_socket, print_page_dir, print_mode;
 
 /* Listening addresses: "localhost:4040", "127.0.0.1:4040", "[::1]:4040", ":4041" (all addresses),
  * "off". Host names other than localhost are refused: a lookup would block, and a listener must not

@@ -49,6 +49,7 @@ gavel_e2e(hostile 300 e2e/test_hostile.py)
 gavel_e2e(config 180 e2e/test_config.py)
 gavel_e2e(store_file 240 e2e/test_store_file.py)
 gavel_e2e(cli 120 e2e/test_cli.py)
+gavel_e2e(label 600 e2e/test_label.py)
 gavel_e2e(watch 180 e2e/test_watch.py)
 if(gavel_timing)
     gavel_e2e(jobs 3600 e2e/test_jobs.py TIMED) # 45 minutes with GAVEL_LONG

@@ -29,6 +29,7 @@ WRONG = {
     "require-app": ["maybe", "2"],
     "app-timeout": ["5", "99ms", "none"],
     "app-check": ["https://localhost/", "http://example.org/", "localhost:80", "http://[::1"],
+    "leader-label": ["leader", "role=" + "x" * 64, "x" * 64 + "=leader", "role=ä"],
     "http": ["4040", "localhost:99999", "localhost:", "example.org:80", ":x", "[::1"],
     "health": ["4041", ":99999", "x"],
     "socket": ["relative/path", "/" + "x" * 107],

@@ -4,7 +4,7 @@ A comment before a block of commands marks it. `run` is run by a shell, in one f
 other blocks, in their order. `once` is run with --once added. `self` is what is running now. `build` is run
 in a copy of the source, without the test tools. `long` takes hours as printed, so the test shortens it. The tests
 of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `kubernetes`
-(deploy/test_kubernetes.py).
+(deploy/test_kubernetes.py) and `cluster` (deploy/test_lease.py).
 """
 
 import os
@@ -18,7 +18,7 @@ from kit.ports import free_port
 from kit.readme import PAGES, README, ROOT, commands, text_of
 from kit.sidecar import BIN, clean_env
 
-KINDS = {"run", "once", "self", "operator", "kubernetes", "long", "build"}
+KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build"}
 # What the README has started by the time a reader opens another page.
 STARTED = """build/release/gavel run --store "local:$PWD/state" --election billing --mode efficiency &
 build/release/gavelctl wait --for leader --timeout 10s

@@ -25,7 +25,7 @@ USES = {
     "sidecar/election": {"election"},
     "sidecar/base": {"base", "election"},
     "sidecar/net": {"net", "base", "election"},
-    "sidecar/config": {"config", "net", "base", "election", "store/store.h"},
+    "sidecar/config": {"config", "kubernetes", "net", "base", "election", "store/store.h"},
     "sidecar/kubernetes": {"kubernetes", "net", "base", "election"},
     "sidecar/store": {"store", "net", "base", "election"},
     "sidecar/store/kubernetes": {"store", "kubernetes", "net", "base", "election"},
@@ -41,7 +41,8 @@ USES = {
 # The folders and files that may include a library's headers.
 LIBRARIES = {
     "uv.h": ("sidecar/sidecar", "sidecar/access", "sidecar/candidate", "sidecar/application", "sidecar/jobs",
-             "sidecar/base", "sidecar/net", "sidecar/config", "sidecar/store", "sidecar/publish", "health"),
+             "sidecar/base", "sidecar/net", "sidecar/config", "sidecar/store", "sidecar/publish", "health",
+             "sidecar/kubernetes"),
     "libpq-fe.h": ("sidecar/store/postgres",),
     "hiredis": ("sidecar/store/redis",),
     "openssl": ("sidecar/net", "sidecar/store/postgres", "sidecar/store/etcd"),

@@ -57,6 +57,9 @@ static const struct samples samples[OPTION_COUNT] = {
                                       "http://localhost:65536/", "http://u@localhost/",
                                       "http://localhost/a b", "http://localhost/#x",
                                       "http://localhost:80?x", "http://[::1", "http://"}},
+    [OPTION_LEADER_LABEL] = {.valid = {"off", "role=leader", "example.com/A_b.c-d=1"},
+                             .invalid = {"role", "role=", "=leader", "/a=b", "A.com/a=b", "a/b/c=d",
+                                         "a=b,c=d", "a=b/c", "-a=b", "a=b."}},
     [OPTION_HTTP] = {.valid = {"localhost:0", "127.0.0.1:80", "[::1]:80", ":80", "off"},
                      .invalid = {"4040", "localhost", "example.org:80", ":65536", "::1:80", "[::1",
                                  "1.2.3:80", "0"}},
@@ -129,6 +132,10 @@ static void load_value(struct loaded *loaded, size_t id, bool by_flag, const cha
     char redis_store[] = "--store=rediss://h";
     char postgres_store[] = "--store=postgres://h/db";
     char *store = postgres ? postgres_store : redis_store;
+    char identity[] = "--identity=pod-a"; /* not every host name can name a pod */
+    if (id == OPTION_LEADER_LABEL) {
+        arguments[count++] = identity;
+    }
     char election[] = "--election=a";
     char password[] = "GAVEL_STORE_PASSWORD=x";
     char certificate[] = "GAVEL_TLS_CERT=/cert.pem";

@@ -1,0 +1,33 @@
+#ifndef GAVEL_KUBERNETES_LABEL_H
+#define GAVEL_KUBERNETES_LABEL_H
+
+#include "base/error.h"
+#include "election/view.h"
+
+#include <uv.h>
+
+/*
+ * --leader-label: keeps a label on this pod while it leads, so that a Service can select the
+ * leader. The label follows the election and never decides it. Loop thread only.
+ */
+struct label;
+
+/* Whether the text is a KEY=VALUE that Kubernetes accepts. */
+bool label_check(const char *text, struct error *error);
+
+/* `text` and the pod's name must be valid. Reads the pod's files, so call it at the start. On NULL,
+ * `error` is set. */
+struct label *label_create(uv_loop_t *loop, const char *text, const char *pod, struct error *error);
+
+/* Call this with each new view of the election. */
+void label_update(struct label *label, const struct view *view);
+
+/* Returns false if there is no removal to wait for. Otherwise calls `done` once the attempt has
+ * ended or taken too long, at the latest after `timeout_ns`, and never before it returns. */
+bool label_await_removal(struct label *label, int64_t timeout_ns, void (*done)(void *context),
+                         void *context);
+
+/* Cancels requests and the wait. The label frees itself once its handles are closed. */
+void label_close(struct label *label);
+
+#endif

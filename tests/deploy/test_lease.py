@@ -1,0 +1,130 @@
+"""The overlay `lease` and the commands of deploy/kubernetes/README.md. There is no kubelet, so the tests run the
+containers' commands as processes."""
+
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import ExitStack, closing
+from pathlib import Path
+
+import pytest
+
+from deploy import strict
+from kit.clock import wait_until
+from kit.daemon import Daemon
+from kit.json_http import Json
+from kit.kubernetes import LABEL_RULE, Account, FakeKubernetes, Kubernetes, RealKubernetes, has_real_server, lease_rules
+from kit.readme import ROOT, commands
+from kit.sidecar import BIN, GAVELCTL, LONG, run
+
+pytestmark = pytest.mark.skipif(strict.skip_reason() is not None, reason=str(strict.skip_reason()))
+
+
+@pytest.fixture
+def stack() -> Iterator[ExitStack]:
+    with ExitStack() as things:
+        yield things
+
+
+class Pod:
+    """Runs the containers that use gavel's image, with private listeners and a shorter ttl."""
+
+    def __init__(self, stack: ExitStack, cluster: Kubernetes, name: str, deployment: Json) -> None:
+        namespace = deployment["metadata"].get("namespace", "default")
+        spec = cluster.apply(f"/api/v1/namespaces/{namespace}/pods", name, deployment["spec"]["template"])["spec"]
+        assert spec["automountServiceAccountToken"]
+        account = spec["serviceAccountName"]
+        folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="gv-"))
+        self.env = {**Account(cluster, name, namespace, cluster.token(account, namespace)).env,
+                    "RUNTIME_DIRECTORY": folder, "GAVEL_HTTP": "off", "GAVEL_HEALTH": "off", "GAVEL_TTL": "3s"}
+        fields = {"metadata.name": name, "metadata.namespace": namespace}
+        self.containers: dict[str, Daemon] = {}
+        for container in spec["initContainers"] + spec["containers"]:
+            if not container["image"].startswith("gavel:"):
+                continue
+            env = {e["name"]: e.get("value") or fields[e["valueFrom"]["fieldRef"]["fieldPath"]]
+                   for e in container.get("env", [])}
+            program, *arguments = container.get("command", ["/usr/bin/gavel"]) + container.get("args", [])
+            command = ["env", "-i", *(f"{k}={v}" for k, v in {**self.env, **env}.items()),
+                       program.replace("/usr/bin", BIN), *arguments]
+            process = stack.enter_context(closing(Daemon(command, f"{folder}/{container['name']}.log")))
+            self.containers[container["name"]] = process
+            self.wait_for("gavel", '"started"')
+
+    def wait_for(self, container: str, text: str) -> None:
+        def logged() -> bool:
+            self.containers[container].assert_running()
+            return text in self.containers[container].log()
+        wait_until(logged, 30, f"{container} prints {text}", poll=0.05)
+
+    def check_rights(self) -> None:
+        job = run(GAVELCTL, "job", "j", "--once-per", "1h", "--", "echo", "ran", env=self.env)
+        assert job.stdout == "ran\n", job.stderr
+        assert "HTTP 403" not in self.containers["gavel"].log()
+
+
+def check_example(stack: ExitStack, cluster: Kubernetes, deployment: Json) -> None:
+    a = Pod(stack, cluster, "app-a", deployment)
+    a.wait_for("app", "leader ")
+    b = Pod(stack, cluster, "app-b", deployment)
+    b.wait_for("app", "follower app-a")
+    a.containers["app"].stop()
+    a.containers["gavel"].stop()
+    b.wait_for("app", "leader ")
+    b.check_rights()
+
+
+def render(folder: Path, overlay: str, *components: str) -> dict[str, Json]:
+    """The objects of an overlay with components, by kind."""
+    shutil.copytree(strict.KUSTOMIZE, folder / "gavel")
+    (folder / "kustomization.yaml").write_text(json.dumps({
+        "resources": [f"gavel/overlays/{overlay}"], "components": [f"gavel/components/{c}" for c in components]}))
+    return {o["kind"]: o for o in strict.render(str(folder))}
+
+
+def test_the_example_elects_with_only_its_role(stack: ExitStack, tmp_path: Path) -> None:
+    objects = render(tmp_path, "lease", "leader-label")
+    assert objects["Role"]["rules"] == [*lease_rules("app"), LABEL_RULE]
+    assert [v["name"] for v in objects["Deployment"]["spec"]["template"]["spec"]["volumes"]] == ["gavel"]
+    cluster = stack.enter_context(closing(FakeKubernetes(str(tmp_path / "cluster"))))
+    for kind in ("Role", "RoleBinding"):
+        cluster.call("POST", f"/apis/{objects[kind]['apiVersion']}/namespaces/default/{kind.lower()}s", objects[kind])
+    check_example(stack, cluster, objects["Deployment"])
+    selector = objects["Service"]["spec"]["selector"]
+    wait_until(lambda: cluster.labels("app-a") != selector == cluster.labels("app-b"))
+    assert cluster.requests(status=403) == []
+
+
+def test_the_label_on_another_store_needs_one_right(tmp_path: Path) -> None:
+    objects = render(tmp_path / "with", "redis", "service-account", "leader-label", "two-containers")
+    assert objects["Role"]["rules"] == [LABEL_RULE]
+    sidecar = objects["Deployment"]["spec"]["template"]["spec"]["containers"][0]
+    assert {"name": "GAVEL_LEADER_LABEL", "value": "role=leader"} in sidecar["env"]
+    with pytest.raises(AssertionError, match="ServiceAccount"):
+        render(tmp_path / "without", "redis", "leader-label")
+
+
+@pytest.mark.skipif(not (LONG and has_real_server()), reason="only with --long and kube-apiserver")
+def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
+    cluster = stack.enter_context(closing(RealKubernetes(str(tmp_path))))
+    (tmp_path / "config").write_text(json.dumps({
+        "clusters": [{"name": "test", "cluster": {"server": f"https://127.0.0.1:{cluster.port}",
+                                                  "certificate-authority": cluster.authority.file}}],
+        "users": [{"name": "test", "user": {"token": cluster.admin_token}}],
+        "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}], "current-context": "test"}))
+    env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config"}
+    page = [text for _, text in commands("deploy/kubernetes/README.md")]
+    for text in ("kubectl create deployment billing --image billing:1", *page):
+        subprocess.run(["sh", "-eu", "-c", text], cwd=ROOT, env=env, check=True, timeout=120)
+    check_example(stack, cluster, cluster.call("GET", "/apis/apps/v1/namespaces/gavel-demo/deployments/app"))
+
+    billing = cluster.call("GET", "/apis/apps/v1/namespaces/default/deployments/billing")
+    assert [c["image"] for c in billing["spec"]["template"]["spec"]["containers"]] == ["billing:1"]
+    pod = Pod(stack, cluster, "billing-a", billing)
+    pod.wait_for("gavel", "label-set")
+    pod.check_rights()
+    service = cluster.call("GET", "/api/v1/namespaces/default/services/billing-leader")
+    assert cluster.labels("billing-a") == service["spec"]["selector"]
