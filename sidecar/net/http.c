@@ -552,6 +552,8 @@ static void set_rules(CURL *easy, const struct tls *tls) {
     /* Loading the system's CAs takes 40 ms, so `tls` has them ready. */
     check(curl_easy_setopt(easy, CURLOPT_CAINFO, NULL));
     check(curl_easy_setopt(easy, CURLOPT_CAPATH, NULL));
+    /* libcurl 7.88 would keep the first CAs for a day, and use them instead of reloaded ones. */
+    check(curl_easy_setopt(easy, CURLOPT_CA_CACHE_TIMEOUT, 0L));
     check(curl_easy_setopt(easy, CURLOPT_SSL_CTX_FUNCTION, on_ssl_context));
     check(curl_easy_setopt(easy, CURLOPT_SSL_CTX_DATA, tls));
 }
