@@ -108,6 +108,11 @@ bool cas_faults_lose(struct world *world, int kind) {
     world_count(world,
                 record.state == CAS_ABSENT ? STAT_FAULT_RECORD_DELETED : STAT_FAULT_RECORD_DAMAGED);
     cas_server_put(world, record, "hand");
+    if (world->cas.creation.type == MESSAGE_REQUEST && rng_chance(&world->rng, 300)) {
+        world_count(world, STAT_REQUESTS_TWICE); /* a late copy arrives just when it fits again */
+        world->cas.creation.at_ns = world->now_ns + 1;
+        world_push(world, &world->cas.creation);
+    }
     return true;
 }
 

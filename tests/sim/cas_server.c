@@ -5,10 +5,21 @@
 
 #include <string.h>
 
-/* Versions are opaque to the protocol, so the model keeps a binary number in their place. */
+/* Versions are opaque to the protocol. These have one letter for every four bits. */
+#define VERSION_LETTERS 4
+
+static void set_revision(struct cas_record *record, uint64_t revision) {
+    memset(record->version, 0, sizeof record->version);
+    for (int i = 0; i < VERSION_LETTERS; i++) {
+        record->version[i] = (char)('@' | (revision >> 4 * i & 15));
+    }
+}
+
 static uint64_t revision_of(const struct cas_record *record) {
     uint64_t revision = 0;
-    memcpy(&revision, record->version, sizeof revision);
+    for (int i = 0; i < VERSION_LETTERS; i++) {
+        revision |= (uint64_t)(record->version[i] & 15) << 4 * i;
+    }
     return revision;
 }
 
@@ -53,8 +64,7 @@ static void notify_watches(struct world *world) {
 
 void cas_server_put(struct world *world, struct cas_record record, const char *by) {
     struct cas_server *server = &world->cas;
-    uint64_t revision = record.state == CAS_ABSENT ? 0 : ++server->revision;
-    memcpy(record.version, &revision, sizeof revision);
+    set_revision(&record, record.state == CAS_ABSENT ? 0 : ++server->revision);
     server->backups[server->backup_count++ % BACKUPS_MAX] = server->record;
     server->record = record;
     trace_record(world, by);
@@ -66,6 +76,7 @@ void cas_server_restore(struct world *world, const struct cas_record *backup) {
     if (!world->cas.kubernetes) {
         world->cas.revision = revision_of(backup); /* the next ones are issued a second time */
     }
+    world->cas.creation = (struct message){.at_ns = 0};
     queue_drop(&world->queue, MESSAGE_REQUEST);
     trace_record(world, "a restore");
 }
@@ -87,6 +98,9 @@ static void apply(struct world *world, const struct message *message) {
     if (granted || record->token != old->token) {
         checks_token_minted(world, record->nonce, record->token, old->token,
                             message->body.cas.min_token);
+    }
+    if (old->state == CAS_ABSENT) {
+        world->cas.creation = *message;
     }
     cas_server_put(world, *record, host->identity);
     world->cas.lease_until_ns = world->now_ns + world->plan.ttl_max_ns;

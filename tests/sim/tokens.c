@@ -38,6 +38,9 @@ void checks_token_issued(struct world *world, const struct lock_request *request
 
 void checks_token_minted(struct world *world, const unsigned char *nonce, uint64_t token,
                          uint64_t recorded, uint64_t clock_ms) {
+    if (world->plan.kind == KIND_CAS && recorded == 0 && find(world, token, nonce)) {
+        return; /* a copy of the write that created the record */
+    }
     unsigned order = world->minted_count++;
     struct minted *minted = &world->minted[order % TOKENS_MAX];
     *minted = (struct minted){.token = token,

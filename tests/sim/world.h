@@ -101,6 +101,7 @@ struct cas_server {
     int64_t lease_until_ns; /* no sidecar's lease lasts longer */
     struct cas_record backups[BACKUPS_MAX];
     unsigned backup_count;
+    struct message creation; /* the last write that created the record */
     struct cas_rival rival;
 };
 

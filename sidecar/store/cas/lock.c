@@ -24,6 +24,14 @@ static bool has_nonce(const struct cas_record *record, const unsigned char *nonc
     return record->has_nonce && memcmp(record->nonce, nonce, NONCE_BYTES) == 0;
 }
 
+static bool has_version(const struct cas_record *record, const char *version) {
+    size_t i = 0;
+    while (version[i] != '\0' && version[i] == record->version[i]) {
+        i++;
+    }
+    return version[i] == record->version[i];
+}
+
 /* A new version alone is no renewal: someone may have set a label. */
 static bool is_same(const struct cas_record *a, const struct cas_record *b) {
     return a->state == b->state && a->token == b->token && a->beat == b->beat &&
@@ -36,6 +44,11 @@ static bool observe(struct cas_lock *lock, const struct cas_record *record, int6
     bool changed = lock->first_seen_ns == 0 || !is_same(&lock->record, record);
     if (changed) {
         lock->first_seen_ns = now_ns;
+        lock->reappeared = false;
+    } else if (record->state == CAS_WAITING && !has_version(record, lock->record.version)) {
+        /* All absent records are alike, so a late copy of the write that created this one can
+         * succeed again, after others have led. */
+        lock->reappeared = true;
     }
     lock->record = *record;
     lock->seen_token = max_count(lock->seen_token, record->token);
@@ -75,7 +88,7 @@ static bool may_take(const struct cas_lock *lock, int64_t now_ns) {
 
 /* Why a grant that replaces the record has to wait. */
 static enum prior_doubt takeover_doubt(const struct cas_lock *lock) {
-    if (lock->record.state == CAS_ABSENT || lock->record.state == CAS_FREE) {
+    if (lock->record.state == CAS_ABSENT || lock->record.state == CAS_FREE || lock->reappeared) {
         return DOUBT_NO_RECORD;
     }
     return is_behind(lock) ? DOUBT_TOKEN_BEHIND : DOUBT_NONE;
@@ -250,13 +263,24 @@ struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *
     return (struct cas_action){.type = CAS_READ};
 }
 
+/* Whether our waiting record has changed during a pause of the virtual machine. It may be a late
+ * copy (see observe()), which doesn't prove that nobody led meanwhile. */
+static bool wait_is_broken(const struct cas_lock *lock, struct instant now) {
+    return lock->request.op == OP_RENEW && lock->record.state == CAS_WAITING && is_ours(lock) &&
+           now.real_ns - lock->confirmed_real_ns >= lock->config->ttl_ns;
+}
+
 struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *record, bool written,
                                struct instant now) {
     lock->unanswered = false;
     lock->watched_ns = 0;
     (void)observe(lock, record, now.boot_ns);
     if (written) {
+        lock->confirmed_real_ns = lock->sent.real_ns;
         return reply_yes(lock);
+    }
+    if (wait_is_broken(lock, now)) {
+        memcpy(lock->abandoned, lock->request.nonce, NONCE_BYTES);
     }
     if (needs_write(lock, now.boot_ns)) {
         return start_write(lock, now);

@@ -43,13 +43,14 @@ struct cas_config {
     uint64_t token_floor;
 };
 
-/* Zero it and set `config`. There is nothing to free. All times are BOOTTIME. */
+/* Zero it and set `config`. There is nothing to free. Times are BOOTTIME, unless noted. */
 struct cas_lock {
     const struct cas_config *config;
     struct cas_record record; /* as last seen; each write is conditional on it */
     int64_t first_seen_ns;    /* when its contents first arrived here; 0: never read */
     int64_t watched_ns;       /* when a watch last reported a change; 0: not since the last reply */
     bool unanswered;          /* the last read or write */
+    bool reappeared;          /* the same contents may have been gone in between */
     uint64_t seen_token;      /* the largest ever */
     uint64_t beat;            /* of our last write */
     int64_t longest_ttl_ns;   /* the longest ever */
@@ -58,6 +59,7 @@ struct cas_lock {
     int64_t requested_ns;
     struct instant nonce_since; /* the first request with its nonce */
     struct instant sent;        /* of its last read or write */
+    int64_t confirmed_real_ns;  /* REALTIME at which our last confirmed write was sent */
     unsigned writes;
 
     enum prior prior; /* of our last takeover */

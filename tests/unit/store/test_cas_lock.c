@@ -110,6 +110,29 @@ static void a_restored_grant_is_not_renewed_after_a_later_one(void **state) {
     assert_int_equal(cas_answered(&lock, &ours, false, second(4)).reply.outcome, OUTCOME_NO);
 }
 
+static void a_takeover_waits_if_the_record_may_have_been_created_twice(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_record waiting = other(CAS_WAITING, 2);
+    assert_false(watch(&lock, waiting, second(2)));
+    assert_int_equal(cas_submit(&lock, &acquire, second(11)).record.state, CAS_HELD);
+    waiting.version[0] = '2';
+    assert_int_equal(cas_answered(&lock, &waiting, false, second(11)).record.state, CAS_WAITING);
+}
+
+static void a_conflict_after_a_pause_ends_a_waiting_grant(void **state) {
+    (void)state;
+    struct cas_lock lock = {.config = &settings};
+    struct cas_record ours =
+        find(&lock, (struct cas_record){.state = CAS_ABSENT}, second(20)).record;
+    assert_int_equal(cas_answered(&lock, &ours, true, second(20)).reply.outcome, OUTCOME_YES);
+    struct store_request renew = {.op = OP_RENEW, .nonce = {1}};
+    assert_int_equal(cas_submit(&lock, &renew, second(23)).type, CAS_WRITE);
+    assert_int_equal(cas_answered(&lock, &ours, false, second(23)).type, CAS_WRITE);
+    struct instant resumed = {.boot_ns = 23 * S, .real_ns = 29 * S};
+    assert_int_equal(cas_answered(&lock, &ours, false, resumed).reply.outcome, OUTCOME_NO);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_watched_renewal_saves_one_poll),
@@ -119,6 +142,8 @@ int main(void) {
         cmocka_unit_test(tokens_stay_between_floor_and_limit),
         cmocka_unit_test(another_program_keeps_a_record_without_a_token),
         cmocka_unit_test(a_restored_grant_is_not_renewed_after_a_later_one),
+        cmocka_unit_test(a_takeover_waits_if_the_record_may_have_been_created_twice),
+        cmocka_unit_test(a_conflict_after_a_pause_ends_a_waiting_grant),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
