@@ -6,7 +6,7 @@ set_tests_properties(unit.chaos PROPERTIES LABELS unit TIMEOUT 60)
 
 # A short run on each store, only in release builds, with a new seed each time. For longer runs see run.sh.
 if(gavel_timing)
-    foreach(store redis sentinel redlock postgres local)
+    foreach(store redis sentinel redlock postgres local etcd kubernetes)
         add_test(NAME chaos.${store} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests
             COMMAND ${GAVEL_PYTHON} -m chaos --store ${store} --seconds 30
                 --out ${CMAKE_BINARY_DIR}/chaos/${store})

@@ -2,7 +2,9 @@
 nothing to affect. Faults stay within the conditions of gavel's promises:
 
 - A round has either clock steps or data loss on servers, never both. Tokens rise only while the store keeps
-  the record, or its clock is not behind the last token.
+  the record, or its clock is not behind the last token. On etcd and Kubernetes the sidecars' clocks count, so
+  these step forward by a few seconds at most.
+- A backup is restored only after the store was down for a ttl.
 - A replaced master never returns as a master, because two masters are not covered.
 """
 
@@ -10,15 +12,23 @@ import contextlib
 import dataclasses
 import os
 import signal
+import time
 import typing
 
 from kit.clock import S, boottime_ns
+from kit.json_http import UNREACHABLE
 from kit.relay import REPLY, REQUEST
 from kit.resp import RespError
 
-EVERYWHERE = ("redis", "sentinel", "redlock", "postgres", "local")
-NETWORKED = ("redis", "sentinel", "redlock", "postgres")
-RELAYED = ("redis", "redlock", "postgres")
+if typing.TYPE_CHECKING:
+    from chaos.schedule import Fault
+
+LEASES = ("kubernetes", "kube-apiserver")
+CAS = ("etcd", *LEASES)
+RELAYED = ("redis", "redlock", "postgres", *CAS)
+NETWORKED = ("sentinel", *RELAYED)
+EVERYWHERE = ("local", *NETWORKED)
+NOT_DONE = (AssertionError, *UNREACHABLE)  # the record is missing, or the server has not recovered yet
 
 
 @dataclasses.dataclass(frozen=True)
@@ -113,13 +123,22 @@ def _(fault):
                 fault.no_effect()
 
 
-@kind("wall clock steps", "clock")
-def _(fault):
-    fault.pod.shim.step(fault.rng.choice((-1, 1)) * fault.rng.choice((0.3, 1, 5, 60, 3600)))
+def _clock_stepped(fault: "Fault", seconds: float) -> None:
+    fault.pod.shim.step(seconds)
     try:
         fault.wait(fault.seconds)
     finally:
         fault.pod.shim.step(0)
+
+
+@kind("wall clock steps", "clock", tuple(store for store in EVERYWHERE if store not in CAS))
+def _(fault):
+    _clock_stepped(fault, fault.rng.choice((-1, 1)) * fault.rng.choice((0.3, 1, 5, 60, 3600)))
+
+
+@kind("wall clock of tokens steps", "clock", CAS, scenario="clock", weight=2)
+def _(fault: "Fault") -> None:
+    _clock_stepped(fault, fault.rng.choice((-3600, -60, -5, -1, 0.3, 1, 3, 3)))
 
 
 # Applications.
@@ -234,7 +253,7 @@ def _(fault):
 
 
 # Servers: Redis.
-@kind("server frozen", "server", ("redis", "redlock", "postgres"))
+@kind("server frozen", "server", RELAYED)
 def _(fault):
     server = fault.server
     server.freeze()
@@ -244,7 +263,7 @@ def _(fault):
         server.thaw()
 
 
-@kind("server throttled", "server", ("redis", "redlock", "postgres"))
+@kind("server throttled", "server", RELAYED)
 def _(fault):
     _throttled(fault, fault.server.freeze, fault.server.thaw)
 
@@ -397,3 +416,82 @@ def _(fault):
     fault.testbed.fail_over()
     fault.wait(fault.seconds / 2)
     fault.testbed.rebuild()
+
+
+# etcd and Kubernetes.
+@kind("record deleted", "server", CAS, scenario="amnesia", weight=2)
+def _(fault: "Fault") -> None:
+    with _no_effect_if(fault, *NOT_DONE):
+        fault.testbed.delete_record()
+
+
+@kind("record emptied", "server", CAS, scenario="amnesia", weight=2)
+def _(fault: "Fault") -> None:
+    with _no_effect_if(fault, *NOT_DONE):
+        fault.testbed.empty_record()
+
+
+@kind("nodes killed", "server", ("etcd",), weight=2)
+def _(fault: "Fault") -> None:
+    for node in fault.rng.sample(fault.server.nodes, fault.rng.choice((1, 1, 2, 3))):
+        node.kill()
+    fault.wait(fault.seconds)
+    fault.server.start()
+
+
+@kind("nodes frozen", "server", ("etcd",), weight=2)
+def _(fault: "Fault") -> None:
+    for node in fault.rng.sample(fault.server.nodes, fault.rng.choice((1, 1, 2))):
+        node.freeze()
+    fault.wait(fault.seconds)
+    fault.server.thaw()
+
+
+@kind("backup restored", "server", ("etcd",), scenario="amnesia")
+def _(fault: "Fault") -> None:
+    try:
+        fault.server.snapshot()
+    except NOT_DONE:
+        fault.no_effect()
+        return
+    fault.wait(fault.seconds)
+    fault.server.stop()
+    time.sleep(fault.testbed.ttl_ms / 1000)  # also if the run is ending
+    fault.server.restore(fault.rng.choice(("etcd-cluster", "another")))
+
+
+@kind("API server killed", "server", LEASES)
+def _(fault: "Fault") -> None:
+    fault.server.stop()
+    fault.wait(fault.seconds / 2)
+    fault.server.start()
+
+
+@kind("API server's etcd frozen", "server", ("kube-apiserver",))
+def _(fault: "Fault") -> None:
+    _stopped(fault, fault.server.etcd.nodes[0].process)
+
+
+@kind("API server misbehaves", "server", ("kubernetes",), weight=3)
+def _(fault: "Fault") -> None:
+    scripted = fault.server.fault(**fault.rng.choice((
+        {"status": 429, "headers": {"Retry-After": "1"}},
+        {"verb": "patch", "status": 500},
+        {"verb": "patch", "status": 504, "applied": True},
+        {"verb": "patch", "hang_up": True, "applied": True},
+        {"verb": "patch", "request_delay_s": fault.seconds},
+        {"verb": "watch", "silent": True})))
+    if scripted.silent:
+        fault.server.disconnect()  # it only affects new watches
+    fault.wait(fault.seconds)
+    fault.server.heal()
+    if not scripted.hits:
+        fault.no_effect()
+
+
+@kind("Lease labelled", "server", LEASES)
+def _(fault: "Fault") -> None:
+    with _no_effect_if(fault, *NOT_DONE):
+        for _ in range(5):
+            fault.testbed.label_record(str(boottime_ns()))
+            fault.wait(fault.seconds / 5)

@@ -45,7 +45,7 @@ class Pod:
         self.options = options
         self.sidecar = Sidecar(
             self.folder, testbed.url(self), self.name, options=options, http=f"localhost:{self.http}",
-            health="off", env={**testbed.env(), **self.shim.env}, prefix=self.prefix)
+            health="off", env={**testbed.env(self), **self.shim.env}, prefix=self.prefix)
         self.start_app()
 
     @property

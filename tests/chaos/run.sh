@@ -1,13 +1,14 @@
 #!/bin/sh
-# sh tests/chaos/run.sh --store redis|sentinel|redlock|postgres|local [--seconds N | --hours H]
-#                       [--seed S] [--out DIR] [--mode correctness|efficiency]
-#                       [--renew SECONDS]
+# sh tests/chaos/run.sh --store redis|sentinel|redlock|postgres|local|etcd|kubernetes|kube-apiserver
+#                       [--seconds N | --hours H] [--seed S] [--out DIR]
+#                       [--mode correctness|efficiency] [--renew SECONDS]
 #
 # Runs three sidecars with their applications on a real store, and injects random faults: partitions,
 # packet loss, delays, half-open connections, frozen and throttled processes, kill -9, restarts,
 # failovers, clock steps, full disks, resignations and drains. Checks all answers and all writes to a
 # fenced resource: there are never two leaders, tokens only rise, no stale write is accepted, and a
-# candidate leads again after each round of faults.
+# candidate leads again after each round of faults. `kubernetes` uses a fake API server, and
+# `kube-apiserver` the real one, which must be in PATH.
 #
 # Writes report.txt, report.json, timeline.svg and history.jsonl to DIR (default: a new folder). Exits
 # with 1 if a promise was broken, and prints the events around it and the command to repeat the run.
@@ -20,7 +21,7 @@
 set -eu
 cd "$(dirname "$0")/../.."
 . deploy/packages.sh
-case ${1-} in '' | -h | --help) sed -n '2,21s/^# \{0,1\}//p' "$0"; exit 64 ;; esac
+case ${1-} in '' | -h | --help) sed -n '2,20s/^# \{0,1\}//p' "$0"; exit 64 ;; esac
 
 tools=$PWD/build/tools
 PATH=$PATH:$tools
@@ -37,6 +38,7 @@ install_without_services() {
     install_missing || installed=no
     [ $made = no ] || as_root rm -f $policy
     case $wanted in *postgresql*) as_root systemctl disable postgresql >/dev/null 2>&1 || : ;; esac
+    case $wanted in *etcd-server*) as_root systemctl disable etcd >/dev/null 2>&1 || : ;; esac
     [ $installed = yes ]
 }
 
@@ -46,6 +48,11 @@ need_command python3 python3
 command -v redis-server >/dev/null 2>&1 || need_command redis-check-rdb redis-tools
 case " $* " in *postgres*) ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 ||
     missing="$missing postgresql" ;; esac
+case " $* " in *etcd* | *kube-apiserver*)
+    need_command etcd etcd-server
+    need_command etcdctl etcd-client ;;
+esac
+case " $* " in *kube*) need_command openssl openssl ;; esac
 [ "$(id -u)" != 0 ] || need_command ip iproute2
 if [ -z "${GAVEL_BIN-}" ]; then
     pkg-config --exists cmocka 2>/dev/null || missing="$missing libcmocka-dev"

@@ -8,7 +8,8 @@ PAGES_MS = 50  # how much longer than the validity gavel waits for readers of th
 TTLS_MS = {    # longer for stores whose requests take longer with all servers on one host
     "redlock": (1000, 1000, 1500, 2000), "postgres": (1000, 1000, 1500, 2000),
     "redis": (600, 1000, 1000, 1500), "sentinel": (600, 1000, 1000, 1500),
-    "local": (600, 1000, 1000, 1500)}
+    "local": (600, 1000, 1000, 1500), "etcd": (1000, 1000, 1500, 2000),
+    "kubernetes": (2000, 2000, 2500), "kube-apiserver": (2000, 2000, 2500)}
 VALID_FOR_MS = (200, 2000, 2000)
 DRAIN_MS = (1000, 3000)
 ATTACHED = 0.6      # probability that an application attaches

@@ -12,10 +12,11 @@ from chaos.checker import S
 from chaos.report import as_text, command, status
 from chaos.schedule import plan
 from chaos.history import read
+from chaos.testbeds import TESTBEDS
 from chaos.timeline import draw
 from kit.history import Answer
 
-STORES = ("redis", "sentinel", "redlock", "postgres", "local")
+STORES = tuple(TESTBEDS)
 
 
 @pytest.mark.parametrize("store", STORES)

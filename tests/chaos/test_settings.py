@@ -6,7 +6,8 @@ from chaos.settings import DRAIN_MS, TTLS_MS, draw
 from kit.sidecar import GAVEL, run
 
 STORES = {"redis": "redis://h", "sentinel": "redis+sentinel://h:1/m", "postgres": "postgres://u@h/d",
-          "redlock": "redlock:redis://a,redis://b,redis://c"}
+          "redlock": "redlock:redis://a,redis://b,redis://c", "etcd": "etcd://h",
+          "kubernetes": "kubernetes:http://h", "kube-apiserver": "kubernetes:http://h"}
 
 
 def draw_many(store, count=60):

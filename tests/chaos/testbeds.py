@@ -5,9 +5,12 @@ import shutil
 import subprocess
 import time
 
-from chaos.pods import COMMON, has_networks, make_common_address
+from chaos.history import History
+from chaos.pods import COMMON, Pod, has_networks, make_common_address
 from kit.clock import MS, S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
+from kit.etcd import PASSWORD, USER, Etcd
+from kit.kubernetes import FakeKubernetes, Kubernetes, RealKubernetes, lease_path, lease_rules
 from kit.ports import free_port
 from kit.postgres_server import Postgres, standby_of
 from kit.redis_server import Redis
@@ -59,7 +62,7 @@ class Testbed:
     def join(self, pod):
         """Connects a new pod to the servers."""
 
-    def env(self):
+    def env(self, _):
         return {}
 
     def settle(self):
@@ -157,7 +160,7 @@ class Sentinels(Testbed):
         self._single_at = boottime_ns()
         self._double_since = 0
 
-    def env(self):
+    def env(self, _):
         return self.sentinel_setup.env
 
     def url(self, _):
@@ -301,5 +304,71 @@ class Standby(Testbed):
             pod.relays[f"postgres {slot}"].switch(self.servers[1].port)
 
 
+class EtcdCluster(Testbed):
+    """Three nodes with a login. For faults they are one server, which chooses among its nodes."""
+    key = "gavel/default/a"
+
+    def __init__(self, folder: str, history: History, out: str) -> None:
+        super().__init__(folder, history, out)
+        self.etcd = Etcd(folder + "/etcd", nodes=3, auth=True)
+        self.servers = [self.etcd]
+
+    def join(self, pod: Pod) -> None:
+        for i, port in enumerate(self.etcd.ports):
+            pod.relay(f"node {i}", port)
+
+    def url(self, pod: Pod) -> str:
+        """Each pod lists another node first."""
+        hosts = [f"{self.host}:{relay.port}" for relay in pod.relays.values()]
+        return f"etcd://{USER}:{PASSWORD}@" + ",".join(hosts[pod.number:] + hosts[:pod.number])
+
+    def delete_record(self) -> None:
+        self.etcd.delete(self.key)
+
+    def empty_record(self) -> None:
+        self.etcd.put(self.key, "")
+
+    def settle(self) -> None:
+        self.etcd.start()
+
+
+class FakeLease(Testbed):
+    """An API server with TLS, and a ServiceAccount with only the documented Role."""
+    server_class: type[Kubernetes] = FakeKubernetes
+
+    def __init__(self, folder: str, history: History, out: str) -> None:
+        super().__init__(folder, history, out)
+        self.server_class.names = f"{Kubernetes.names},IP:{COMMON}"
+        self.cluster = self.server_class(folder + "/kubernetes")
+        self.servers = [self.cluster]
+        self.account = self.cluster.account("gavel", lease_rules("a"))
+
+    def join(self, pod: Pod) -> None:
+        pod.relay("api", self.cluster.port)
+
+    def env(self, pod: Pod) -> dict[str, str]:
+        return {**self.account.env, "KUBERNETES_SERVICE_HOST": self.host,
+                "KUBERNETES_SERVICE_PORT": str(pod.relays["api"].port)}
+
+    def url(self, pod: Pod) -> str:
+        return "kubernetes"
+
+    def delete_record(self) -> None:
+        self.cluster.call("DELETE", lease_path("a"))
+
+    def empty_record(self) -> None:
+        self.cluster.call("PATCH", lease_path("a"), {"spec": {"holderIdentity": ""}})
+
+    def label_record(self, value: str) -> None:
+        self.cluster.call("PATCH", lease_path("a"), {"metadata": {"labels": {"chaos": value}}})
+
+    def settle(self) -> None:
+        self.cluster.start()
+
+
+class RealLease(FakeLease):
+    server_class = RealKubernetes
+
+
 TESTBEDS = {"redis": OneRedis, "sentinel": Sentinels, "redlock": Redlock, "postgres": Standby,
-            "local": Local}
+            "local": Local, "etcd": EtcdCluster, "kubernetes": FakeLease, "kube-apiserver": RealLease}

@@ -67,6 +67,7 @@ class Account:
 
 class Kubernetes(abc.ABC):
     url = "kubernetes"
+    names = "IP:127.0.0.1,DNS:localhost"  # in the server's certificate
 
     def __init__(self, folder: str) -> None:
         self.folder = str(folder)
@@ -77,7 +78,7 @@ class Kubernetes(abc.ABC):
     def make_certificates(self) -> None:
         """Makes a new CA. The server uses it from its next start."""
         self.authority = Authority(self.folder)
-        self.certificate = self.authority.issue("apiserver", "IP:127.0.0.1,DNS:localhost")
+        self.certificate = self.authority.issue("apiserver", self.names)
         self.client_tls = ssl.create_default_context(cafile=self.authority.file)
 
     def headers(self, method: str, token: str = "") -> dict[str, str]:
