@@ -21,6 +21,7 @@ HELM = find_program("helm")
 CHART = f"{ROOT}/deploy/helm/gavel"
 REDIS = "app.image=app:latest,store.passwordSecret=gavel-store,store.url=redis://redis:6379"
 OVERLAYS = {
+    "lease": "",
     "redis": REDIS,
     "redlock": REDIS + r",store.url=redlock:redis://redis-0:6379\,redis://redis-1:6379\,redis://redis-2:6379",
     "postgres": "app.image=app:latest,store.urlSecret=gavel-store,networkPolicy.storePorts={5432}",

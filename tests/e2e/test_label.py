@@ -142,7 +142,7 @@ def test_a_slow_patch_cannot_undo_the_removal(fake: FakeKubernetes, fake_pods: P
     wait_until(lambda: slow.hits)
     fake_pods.start("pod-b")
     a.ask("resign")
-    wait_until(lambda: a.event("label-set") and a.event("label-removed"), SOON)
+    wait_until(lambda: a.event("label-removed") and all(request.status for request in fake.requests()), SOON)
     assert fake_pods.labels("pod-a") == FOLLOWER
 
 
@@ -162,6 +162,8 @@ def test_a_last_holder_that_is_not_a_pod(fake: FakeKubernetes, fake_pods: Pods, 
     a = fake_pods.start(holder)
     a.wait_leader()
     b = fake_pods.follower()
+    assert b.event("state", holder=holder)
+    fake.fault(when=lambda request: b"leader" in request.body, request_delay_s=0.5)  # other patches finish first
     a.kill9()
     fake_pods.expect(FOLLOWER, LEADER)
     wait_until(lambda: {request.name for request in fake.requests() if request.status} >= patched)
