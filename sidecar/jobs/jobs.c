@@ -16,6 +16,7 @@
 #define JOBS_MAX 200 /* per election */
 #define IDLE_NS (60 * NS_PER_S)
 #define FORGET_MS INT64_C(8640000000) /* 100 days after its last start */
+#define EVICT_MS 86400000             /* a day after it, if a new job needs the room */
 #define LINE_MAX_BYTES 300
 #define RECORD_PREFIX "job."
 #define PAGE_PREFIX "jobs." /* followed by a number; see names.h */
@@ -54,6 +55,7 @@ struct job {
     size_t election;
     struct job_memory memory;
     bool listed;            /* its name is in the store's list */
+    bool evicted;           /* it is forgotten after the next read, unless it has callers */
     bool read;              /* `stored` is known */
     char *stored;           /* the record's text; NULL: there is none */
     int64_t due_ns;         /* when to look at it again */
@@ -404,7 +406,7 @@ static bool is_retired(const struct job *job) {
         return job->callers == NULL && job->stored == NULL;
     }
     return memory->newest.started_ms != 0 && !job_matters(memory, now_ms()) &&
-           now_ms() - memory->newest.started_ms > FORGET_MS;
+           now_ms() - memory->newest.started_ms > (job->evicted ? EVICT_MS : FORGET_MS);
 }
 
 static void forget(struct jobs *jobs, struct job *job);
@@ -426,6 +428,10 @@ static void step(struct jobs *jobs, struct job *job, uint32_t server_mark) {
     }
     if (is_retired(job)) {
         submit_job(jobs, job, &(struct store_request){.op = OP_REPLACE, .expected = job->stored});
+        return;
+    }
+    if (job->evicted && job->callers == NULL) {
+        forget(jobs, job); /* its record stays, because it may still prevent a double run */
         return;
     }
     struct job_record lost;
@@ -758,13 +764,13 @@ static void forget(struct jobs *jobs, struct job *job) {
     memmove(&jobs->list[at], &jobs->list[at + 1], (jobs->count - at) * sizeof(struct job *));
 }
 
-/* Makes room for a new job: forgets the one that nobody has called for longest. */
-static bool forget_oldest(struct jobs *jobs, size_t election) {
+/* Makes room for a new job: evicts the one that nobody has called for longest. */
+static bool evict_oldest(struct jobs *jobs, size_t election) {
     size_t oldest = jobs->count;
     for (size_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
-        bool idle = job->election == election && job->callers == NULL && !job->asking &&
-                    now_ms() - job->memory.newest.started_ms > 86400000;
+        bool idle = job->election == election && job->callers == NULL && !job->evicted &&
+                    now_ms() - job->memory.newest.started_ms > EVICT_MS;
         if (idle && (oldest == jobs->count || job->memory.newest.started_ms <
                                                   jobs->list[oldest]->memory.newest.started_ms)) {
             oldest = i;
@@ -773,22 +779,24 @@ static bool forget_oldest(struct jobs *jobs, size_t election) {
     if (oldest == jobs->count) {
         return false;
     }
-    forget(jobs, jobs->list[oldest]);
+    jobs->list[oldest]->evicted = true;
+    wake(jobs, jobs->list[oldest]);
     return true;
 }
 
 /* Returns NULL if there are too many. */
 static struct job *find_or_add(struct jobs *jobs, size_t election, const char *name) {
-    size_t found = 0;
+    size_t found = 0, evicted = 0;
     for (size_t i = 0; i < jobs->count; i++) {
         if (jobs->list[i]->election == election) {
             found++;
+            evicted += jobs->list[i]->evicted;
             if (strcmp(jobs->list[i]->name, name) == 0) {
                 return jobs->list[i];
             }
         }
     }
-    if (found >= JOBS_MAX && !forget_oldest(jobs, election)) {
+    if (found - evicted >= JOBS_MAX && (evicted >= JOBS_MAX || !evict_oldest(jobs, election))) {
         return NULL;
     }
     struct job *job = memory_zeroed(1, sizeof *job);

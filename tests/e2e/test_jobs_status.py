@@ -6,11 +6,13 @@ import pty
 import socket
 import subprocess
 import time
+from collections.abc import Callable
 
 import pytest
 
 from kit.clock import wait_until
-from kit.sidecar import GAVELCTL, clean_env, run
+from kit.redis_server import Redis
+from kit.sidecar import GAVELCTL, Sidecar, clean_env, run
 
 FAST = ("--ttl", "1s", "--mode", "efficiency")
 
@@ -66,6 +68,25 @@ def test_a_job_that_nobody_calls_any_more_is_forgotten(redis, start):
     for pod in pods:
         wait_until(lambda pod=pod: [j["name"] for j in pod.request("/v1/elections/a/jobs").json()["jobs"]]
                    == ["new", "recent"], 10)
+
+
+def test_the_oldest_job_makes_room_with_its_record(redis: Redis, start: Callable[..., Sidecar]) -> None:
+    """Otherwise names with a date would fill the store."""
+    key = "gavel:{default/a}:jobs"
+    a = start("pod-a", *FAST, store=redis.url)
+    assert run(GAVELCTL, "job", "0", "--once-per", "1h", "--socket", a.socket_path, "--", "true").returncode == 0
+    a.stop()
+    record = redis.cli("HGET", key, "job.0").split()
+    fields = ["jobs.0", " ".join(map(str, range(100))), "jobs.1", " ".join(map(str, range(100, 200)))]
+    for number in range(200):
+        started = str(int(time.time() - 2 * 86400 + number) * 1000)
+        fields += [f"job.{number}", " ".join([record[0], started, record[2], *[started] * 4, *record[7:]])]
+    redis.cli("HSET", key, *fields)
+    a = start("pod-a", *FAST, store=redis.url)
+    wait_until(lambda: len(a.request("/v1/elections/a/jobs").json()["jobs"]) == 200, 20)
+    assert run(GAVELCTL, "job", "new", "--once-per", "1h", "--socket", a.socket_path, "--", "true").returncode == 0
+    wait_until(lambda: not redis.cli("HEXISTS", key, "job.0"), 10)
+    assert redis.cli("HEXISTS", key, "job.1")
 
 
 def test_a_call_that_no_longer_reads_when_the_store_stops(redis, start):
