@@ -137,7 +137,7 @@ static bool inspect(void *context, const struct rest_attempt *attempt, struct re
     } else if ((reply->status != 200 && reply->status != 201) || !complete) {
         explain_status(api, attempt, reply);
     }
-    bool new_token = reply->status == 401 && api->authorization != NULL;
+    bool new_token = reply->status == 401 && api->server.tls;
     bool new_ca = attempt->http->untrusted && api->pod_tls != NULL;
     if (attempt->number > 1 || !(new_token || new_ca)) {
         return false;

@@ -231,6 +231,7 @@ void cas_slot_answered(struct cas_slot *slot, const struct cas_record *record, b
     }
     struct store_event event = event_of(slot, &action);
     server_answered(store);
+    store->setup.status->up = event.reply.reason != REASON_STORE_UNREACHABLE;
     copy_printable(store->setup.status->problem, sizeof store->setup.status->problem, event.text);
     emit(store, &event);
     if (store->handles.closing) {
@@ -238,6 +239,7 @@ void cas_slot_answered(struct cas_slot *slot, const struct cas_record *record, b
     }
     if (written) {
         stop_watch(slot); /* the holder would only see its own writes */
+        slot->watch_failed = false;
     } else {
         start_watch(slot);
     }

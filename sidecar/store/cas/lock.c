@@ -4,6 +4,8 @@
 #include <string.h>
 
 #define WRITES_MAX 4                  /* for one request */
+#define UNCONFIRMED_MAX 3             /* then the grant is left to expire */
+#define IDLE_MAX_NS (55 * NS_PER_S)   /* servers drop idle connections and logins */
 #define WAIT_MAX_NS (3600 * NS_PER_S) /* the longest ttl that an election accepts */
 
 static int64_t max_ns(int64_t a, int64_t b) {
@@ -51,6 +53,10 @@ static bool observe(struct cas_lock *lock, const struct cas_record *record, int6
         lock->reappeared = true;
     }
     lock->record = *record;
+    /* Made by hand or by another program, perhaps in place of a leader's record. */
+    if (cas_is_held(record) && !record->has_nonce && record->token == 0) {
+        lock->record.ttl_ns = max_ns(record->ttl_ns, lock->request.wait_ns);
+    }
     lock->seen_token = max_count(lock->seen_token, record->token);
     lock->longest_ttl_ns =
         max_ns(lock->longest_ttl_ns, record->ttl_ns < WAIT_MAX_NS ? record->ttl_ns : WAIT_MAX_NS);
@@ -235,7 +241,14 @@ static struct cas_action start_write(struct cas_lock *lock, struct instant now) 
 static bool watch_is_enough(const struct cas_lock *lock, int64_t idle_ns, int64_t now_ns) {
     int64_t ttl_ns = lock->config->ttl_ns;
     return lock->request.op == OP_ACQUIRE && cas_is_held(&lock->record) && idle_ns >= ttl_ns / 4 &&
-           lock->watched_ns != 0 && now_ns - lock->watched_ns <= ttl_ns / 3;
+           lock->watched_ns != 0 && now_ns - lock->watched_ns <= ttl_ns / 3 &&
+           now_ns - lock->answered_ns < IDLE_MAX_NS;
+}
+
+/* A write that is applied after its timeout makes the next one fail too, and keeps the others
+ * waiting. So it is better left to the next request, which has the whole timeout. */
+static bool is_too_late_to_write(const struct cas_lock *lock, int64_t now_ns) {
+    return now_ns - lock->requested_ns > lock->request.timeout_ns / (lock->unanswered ? 10 : 2);
 }
 
 struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *request,
@@ -244,6 +257,7 @@ struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *
     int64_t idle_ns = now.boot_ns - lock->requested_ns;
     if (memcmp(lock->request.nonce, request->nonce, NONCE_BYTES) != 0) {
         lock->nonce_since = now;
+        lock->unconfirmed = 0;
     }
     lock->request = *request;
     lock->requested_ns = now.boot_ns;
@@ -272,7 +286,10 @@ static bool wait_is_broken(const struct cas_lock *lock, struct instant now) {
 
 struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *record, bool written,
                                struct instant now) {
+    bool too_late = is_too_late_to_write(lock, now.boot_ns);
+    bool retried_acquire = lock->unanswered && lock->request.op == OP_ACQUIRE;
     lock->unanswered = false;
+    lock->answered_ns = now.boot_ns;
     lock->watched_ns = 0;
     (void)observe(lock, record, now.boot_ns);
     if (written) {
@@ -282,8 +299,16 @@ struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *r
     if (wait_is_broken(lock, now)) {
         memcpy(lock->abandoned, lock->request.nonce, NONCE_BYTES);
     }
+    /* If no write of ours is ever answered in time, give the others a turn. */
+    if (retried_acquire && is_ours(lock) && ++lock->unconfirmed == UNCONFIRMED_MAX) {
+        memcpy(lock->abandoned, record->nonce, NONCE_BYTES);
+        return reply_no(lock, now.boot_ns);
+    }
     if (needs_write(lock, now.boot_ns)) {
-        return start_write(lock, now);
+        return too_late
+                   ? reply_unsure(lock, REASON_STORE_UNREACHABLE,
+                                  "the server is slow, so the write waits for the next attempt")
+                   : start_write(lock, now);
     }
     if (lock->request.op != OP_RELEASE || !has_nonce(record, lock->request.nonce)) {
         return reply_no(lock, now.boot_ns);

@@ -49,6 +49,7 @@ struct cas_lock {
     struct cas_record record; /* as last seen; each write is conditional on it */
     int64_t first_seen_ns;    /* when its contents first arrived here; 0: never read */
     int64_t watched_ns;       /* when a watch last reported a change; 0: not since the last reply */
+    int64_t answered_ns;      /* when the server last replied */
     bool unanswered;          /* the last read or write */
     bool reappeared;          /* the same contents may have been gone in between */
     uint64_t seen_token;      /* the largest ever */
@@ -61,6 +62,7 @@ struct cas_lock {
     struct instant sent;        /* of its last read or write */
     int64_t confirmed_real_ns;  /* REALTIME at which our last confirmed write was sent */
     unsigned writes;
+    unsigned unconfirmed; /* acquires with its nonce that were applied, but not answered */
 
     enum prior prior; /* of our last takeover */
     enum prior_doubt doubt;

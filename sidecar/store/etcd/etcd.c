@@ -150,7 +150,8 @@ static void on_watch_message(void *context, const json_t *json) {
     /* etcd leaves a cancelled watch open. */
     if (json_is_true(json_object_get(result, "canceled")) ||
         !etcd_gateway_trusts(&store_of(slot)->gateway, result)) {
-        cas_slot_watch_failed(slot, NULL);
+        const char *reason = rest_text(result, "cancel_reason");
+        cas_slot_watch_failed(slot, reason[0] != '\0' ? reason : NULL);
         return;
     }
     const json_t *events = json_object_get(result, "events");

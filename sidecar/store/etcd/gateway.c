@@ -256,11 +256,15 @@ bool etcd_gateway_configure(struct etcd_gateway *gateway, const struct store_acc
     bool valid =
         etcd_url_parse(access->url, &url, error) && check_access(gateway, access, &url, error);
     if (valid) {
+        /* A token that works is kept: the server may not have the new password yet. */
+        if (gateway->user != NULL &&
+            strcmp(gateway->user, access->user != NULL ? access->user : url.user) != 0) {
+            set_token(gateway, "");
+        }
         gateway->url = url;
         gateway->user = access->user != NULL ? access->user : gateway->url.user;
         gateway->password = access->password != NULL ? access->password : gateway->url.password;
         gateway->next_login_ns = 0;
-        set_token(gateway, "");
         use_endpoint(gateway, gateway->endpoint);
     }
     explicit_bzero(url.password, sizeof url.password);

@@ -10,6 +10,7 @@
 
 #define KEY_SIZE (sizeof "underscore.gavel/" + STORE_RECORD_NAME_MAX)
 #define NAME_SIZE 128
+#define CONFLICTS_MAX 16 /* for one batch */
 
 struct pending {
     struct pending *next;
@@ -26,6 +27,7 @@ struct kube_records {
     struct pending *batch; /* its requests without a reply */
     int64_t deadline_ns;   /* their first */
     char name[NAME_SIZE];  /* of its Lease */
+    unsigned conflicts;
 };
 
 /* The key of an annotation must end in a letter or digit, and has no room for one more. So a
@@ -110,7 +112,7 @@ static void read_lease(struct kube_records *records);
 
 static void on_written(void *context, const struct rest_reply *reply) {
     struct kube_records *records = context;
-    if (leases_conflict(reply)) {
+    if (leases_conflict(reply) && ++records->conflicts < CONFLICTS_MAX) {
         read_lease(records); /* another record may be all that has changed */
         return;
     }
@@ -146,6 +148,7 @@ static void start_batch(struct timer *timer) {
     assert(!records->busy && records->waiting != NULL);
     size_t election = records->waiting->small.request.election;
     records->busy = true;
+    records->conflicts = 0;
     records->deadline_ns = NEVER_NS;
     struct instant now = clock_now();
     for (struct pending **link = &records->waiting; *link != NULL;) {

@@ -5,7 +5,8 @@
 #include "driver.h"
 
 static const struct cas_config settings = {.identity = "a", .ttl_ns = 9 * S};
-static const struct store_request acquire = {.op = OP_ACQUIRE, .nonce = {1}, .take = true};
+static const struct store_request acquire = {
+    .op = OP_ACQUIRE, .nonce = {1}, .take = true, .timeout_ns = 4 * S, .wait_ns = 9 * S};
 
 static struct instant second(int64_t number) {
     return (struct instant){.boot_ns = number * S, .real_ns = number * S};
@@ -133,6 +134,52 @@ static void a_conflict_after_a_pause_ends_a_waiting_grant(void **state) {
     assert_int_equal(cas_answered(&lock, &ours, false, resumed).reply.outcome, OUTCOME_NO);
 }
 
+static void a_write_waits_for_a_request_with_enough_time(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_record released = other(CAS_RELEASED, 2);
+    assert_int_equal(cas_submit(&lock, &acquire, second(2)).type, CAS_READ);
+    assert_int_equal(cas_answered(&lock, &released, false, second(5)).type, CAS_REPLY);
+    struct cas_action write = cas_submit(&lock, &acquire, second(5));
+    assert_int_equal(write.type, CAS_WRITE);
+    assert_int_equal(cas_answered(&lock, &write.record, true, second(5)).reply.outcome,
+                     OUTCOME_YES);
+
+    /* After a timeout, even a quick conflict takes too much. */
+    struct store_request renew = {.op = OP_RENEW, .nonce = {1}, .timeout_ns = 4 * S};
+    write = cas_submit(&lock, &renew, second(6));
+    (void)cas_failed(&lock, REASON_STORE_UNREACHABLE);
+    assert_int_equal(cas_submit(&lock, &renew, second(10)).type, CAS_WRITE);
+    assert_int_equal(cas_answered(&lock, &write.record, false, second(11)).type, CAS_REPLY);
+    assert_int_equal(cas_submit(&lock, &renew, second(11)).type, CAS_WRITE);
+}
+
+static void a_grant_that_is_never_confirmed_is_left_to_expire(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_action action = find(&lock, other(CAS_RELEASED, 2), second(2));
+    for (int i = 0; i < 3; i++) {
+        assert_int_equal(action.type, CAS_WRITE);
+        (void)cas_failed(&lock, REASON_STORE_UNREACHABLE);
+        action = find(&lock, action.record, second(3 + i));
+    }
+    assert_int_equal(action.reply.outcome, OUTCOME_NO);
+}
+
+static void a_record_without_a_token_lasts_at_least_our_wait(void **state) {
+    (void)state;
+    struct cas_lock lock = {.config = &settings};
+    struct cas_record record = {.state = CAS_HELD, .ttl_ns = 1 * S};
+    assert_int_equal(find(&lock, record, second(2)).reply.expires_in_ns, 9 * S);
+}
+
+static void a_follower_reads_once_a_minute(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    assert_false(watch(&lock, other(CAS_HELD, 2), second(60)));
+    assert_int_equal(cas_submit(&lock, &acquire, second(61)).type, CAS_READ);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_watched_renewal_saves_one_poll),
@@ -144,6 +191,10 @@ int main(void) {
         cmocka_unit_test(a_restored_grant_is_not_renewed_after_a_later_one),
         cmocka_unit_test(a_takeover_waits_if_the_record_may_have_been_created_twice),
         cmocka_unit_test(a_conflict_after_a_pause_ends_a_waiting_grant),
+        cmocka_unit_test(a_write_waits_for_a_request_with_enough_time),
+        cmocka_unit_test(a_grant_that_is_never_confirmed_is_left_to_expire),
+        cmocka_unit_test(a_record_without_a_token_lasts_at_least_our_wait),
+        cmocka_unit_test(a_follower_reads_once_a_minute),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
