@@ -7,7 +7,7 @@ import subprocess
 
 from kit.clock import wait_until
 from kit.ports import free_port
-from kit.postgres_server import chown_to_nobody, run_as_nobody
+from kit.postgres_server import chown_to_nobody, psql_program, run_as_nobody
 
 
 class PgBouncer:
@@ -35,7 +35,7 @@ class PgBouncer:
 
     def _answers(self):
         assert self.process.poll() is None, f"pgbouncer ended, see {self.folder}/log"
-        return subprocess.run(["psql", "-X", "-q", "-h", "127.0.0.1", "-p", str(self.port), "-U",
+        return subprocess.run([psql_program(), "-X", "-q", "-h", "127.0.0.1", "-p", str(self.port), "-U",
                                "super", "-d", "pgbouncer", "-c", "SHOW VERSION"],
                               capture_output=True, check=False).returncode == 0
 

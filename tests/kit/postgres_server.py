@@ -3,6 +3,8 @@ template cluster that is created once."""
 
 import atexit
 import contextlib
+import fcntl
+import functools
 import glob
 import os
 import shutil
@@ -13,14 +15,18 @@ import tempfile
 from kit.clock import wait_until
 from kit.ports import free_port
 
-_templates = {}
 
-
+@functools.cache
 def postgres_bin():
     found = sorted(glob.glob("/usr/lib/postgresql/*/bin/postgres"),
                    key=lambda p: int(p.split("/")[4]))
     assert found, "PostgreSQL is missing: sh tests/run.sh installs it"
     return os.path.dirname(found[-1])
+
+
+def psql_program() -> str:
+    """The psql in Debian's PATH is a Perl script, which takes several times as long to start."""
+    return postgres_bin() + "/psql"
 
 
 def run_as_nobody():
@@ -30,10 +36,7 @@ def run_as_nobody():
 
 def chown_to_nobody(path):
     if os.geteuid() == 0:
-        shutil.chown(path, "nobody", "nogroup")
-        for folder, folders, files in os.walk(path):
-            for name in folders + files:
-                shutil.chown(os.path.join(folder, name), "nobody", "nogroup")
+        subprocess.run(["chown", "-R", "nobody:nogroup", path], check=True)
 
 
 def make_cluster(folder):
@@ -52,15 +55,26 @@ def make_cluster(folder):
     return folder + "/data"
 
 
-def template(number=0):
-    """Returns the data folder of a template cluster. All copies of one template have the same
-    system identifier."""
-    if number not in _templates:
+@functools.cache
+def _templates_folder() -> str:
+    """Shared by all tests of one tests/run.sh. Otherwise each process has its own."""
+    top = os.environ.get("GAVEL_SCRATCH", "")
+    if not os.path.isdir(top):
         top = tempfile.mkdtemp(prefix="gv-pg-")
         atexit.register(shutil.rmtree, top, ignore_errors=True)
         os.chmod(top, 0o755)
-        _templates[number] = make_cluster(os.path.join(top, "t"))
-    return _templates[number]
+    return top
+
+
+def template(number=0):
+    """Returns the data folder of a template cluster. All copies of one template have the same
+    system identifier."""
+    data = f"{_templates_folder()}/postgres-{number}"
+    with open(data + ".lock", "w", encoding="ascii") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not os.path.exists(data):
+            os.rename(make_cluster(f"{data}.{os.getpid()}"), data)
+    return data
 
 
 class Postgres:
@@ -74,7 +88,7 @@ class Postgres:
         os.chmod(os.path.dirname(self.folder), 0o755)
         self.data = data or os.path.join(self.folder, "data")
         if data is None:
-            shutil.copytree(template(cluster), self.data)
+            subprocess.run(["cp", "-R", template(cluster), self.data], check=True)
         os.chmod(self.data, 0o700)
         chown_to_nobody(self.folder)
         self.start()
@@ -101,7 +115,7 @@ class Postgres:
         return self.psql("SELECT 1", check=False).returncode == 0
 
     def psql(self, sql, role="super", database="app", check=True, timeout=30):
-        return subprocess.run(["psql", "-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-h",
+        return subprocess.run([psql_program(), "-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1", "-h",
                                "127.0.0.1", "-p", str(self.port), "-U", role, "-d", database,
                                "-c", sql], text=True, capture_output=True, check=check,
                               timeout=timeout)
@@ -172,14 +186,14 @@ def standby_of(primary, folder, name="s1"):
     subprocess.run(["install", "-d", "-m", "0700", *owner, folder], check=True)
     subprocess.run([postgres_bin() + "/pg_basebackup", "-h", "127.0.0.1", "-p", str(primary.port),
                     "-U", "super", "-D", folder + "/data", "-R", "-X", "stream", "-c", "fast",
-                    "-d", f"application_name={name}"], check=True, cwd="/", **run_as_nobody())
+                    "--no-sync", "-d", f"application_name={name}"], check=True, cwd="/", **run_as_nobody())
     return Postgres(folder, data=folder + "/data")
 
 
 class Session:
     def __init__(self, port, role, database):
         self.process = subprocess.Popen(
-            ["psql", "-X", "-A", "-t", "-q", "-h", "127.0.0.1", "-p", str(port), "-U", role, "-d",
+            [psql_program(), "-X", "-A", "-t", "-q", "-h", "127.0.0.1", "-p", str(port), "-U", role, "-d",
              database], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             text=True, bufsize=1)
 

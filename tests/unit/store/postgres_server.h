@@ -40,10 +40,11 @@ static inline bool postgres_server_find(char bin[POSTGRES_BIN_MAX]) {
     return false;
 }
 
+/* Below the ports of kit/ports.py, which other tests may have claimed. */
 static inline unsigned postgres_server_free_port(void) {
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     for (unsigned i = 0; i < 200; i++) {
-        unsigned port = 20000 + ((unsigned)getpid() * 31 + i * 7919) % 12000;
+        unsigned port = 11000 + ((unsigned)getpid() * 31 + i * 7919) % 4000;
         int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
         address.sin_port = htons((uint16_t)port);
         bool good = fd >= 0 && bind(fd, (struct sockaddr *)&address, sizeof address) == 0;
@@ -78,8 +79,8 @@ static inline bool postgres_server_sql(const struct postgres_server *server, con
     char command[2048];
     snprintf(
         command, sizeof command,
-        "psql -q -X -v ON_ERROR_STOP=1 -h %s -p %u -U super -d %s -c \"%s\" >>%s/psql.log 2>&1",
-        server->folder, server->port, database, sql, server->folder);
+        "%s/psql -q -X -v ON_ERROR_STOP=1 -h %s -p %u -U super -d %s -c \"%s\" >>%s/psql.log 2>&1",
+        server->bin, server->folder, server->port, database, sql, server->folder);
     return postgres_server_run(server, command) == 0;
 }
 
