@@ -113,11 +113,16 @@ static void blocked_record_delays_no_renewal(void **state) {
     struct store_request taken = client_acquire(client, 0, NULL);
     expect_yes(client, NULL, "text");
     snprintf(command, sizeof command,
-             "psql -q -X -h %s -p %u -U super -d app -c 'BEGIN; LOCK TABLE gavel_job; SELECT "
+             "%s/psql -q -X -h %s -p %u -U super -d app -c 'BEGIN; LOCK TABLE gavel_job; SELECT "
              "pg_sleep(2)' >/dev/null 2>&1 &",
-             server->folder, server->port);
+             server->bin, server->folder, server->port);
     assert_int_equal(postgres_server_run(server, command), 0);
-    harness_run(harness, 500 * NS_PER_MS, NULL);
+    /* Divides by zero until the table is locked. */
+    const char *locked = "SELECT 1 / count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
+    for (int tries = 0; !postgres_server_sql(server, "app", locked); tries++) {
+        assert_true(tries < 500);
+        harness_run(harness, 20 * NS_PER_MS, NULL);
+    }
 
     struct store_request replace = request_replace(0, "a", "text", "other");
     client_send_record(client, &replace);

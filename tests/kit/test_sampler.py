@@ -19,6 +19,7 @@ class Fake:
         self.identity = identity
         self.answer = answer
         self.gone = False
+        self.asked = 0
         self.socket_path = os.path.join(str(folder), identity)
         fake = self
 
@@ -53,12 +54,14 @@ class Fake:
             threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
 
     def line(self):
+        self.asked += 1
         if self.answer is None:
             return "follower -\n"
         token, valid_ms = self.answer
         return f"leader {token} {valid_ms} {boottime_ns() + valid_ms * MS}\n"
 
     def json(self):
+        self.asked += 1
         token, valid_ms = self.answer or (None, 0)
         leader = self.answer is not None
         return {"identity": self.identity, "state": "leader" if leader else "follower",
@@ -90,6 +93,7 @@ def test_reports_a_handover(fakes, way):
     b.answer = (6, 30)
     change = sampler.wait_for_leader(since)
     assert (change.replica, change.token, change.state) == ("b", 6, "leader")
+    wait_until(lambda: a.asked + b.asked > 22)  # two answers may be on their way
     summary = sampler.stop()
     assert summary["grants"] == 2 and summary["answers"] > 20
 
