@@ -8,7 +8,7 @@
 #   unit   builds, and runs only the unit tests
 #   lint   compiles with clang and runs clang-tidy, if installed
 #   --long adds slow tests: a million simulated schedules, valgrind, more repetitions, planted bugs,
-#          ThreadSanitizer and test coverage
+#          ThreadSanitizer, test coverage, and the sanitizer build's tests again without sanitizers
 #
 # Installs missing packages first, which needs root or sudo.
 set -eu
@@ -32,15 +32,25 @@ times=$logs/times
 : >$times
 jobs=$(nproc)
 
+# Seconds that all processors together have been busy.
+busy_seconds() {
+    awk -v tick="$(getconf CLK_TCK)" '$1 == "cpu" { print int(($2 + $3 + $4 + $7 + $8) / tick) }' /proc/stat
+}
+
+# record NAME STARTED BUSY: adds a line to the table of times.
+record() {
+    took=$(($(date +%s) - $2))
+    printf '%-46s %3d min %02d s %6d s of CPU\n' "$1" $((took / 60)) $((took % 60)) $(($(busy_seconds) - $3)) >>$times
+}
+
 # stage NAME COMMAND...: runs a command and records how long it took. Exits if it fails.
 stage() {
     name=$1
     shift
     echo "== $name"
-    started=$(date +%s)
+    started=$(date +%s) busy=$(busy_seconds)
     "$@" || { echo "tests/run.sh: $name failed" >&2; exit 1; }
-    took=$(($(date +%s) - started))
-    printf '%-44s %3d min %02d s\n' "$name" $((took / 60)) $((took % 60)) >>$times
+    record "$name" "$started" "$busy"
 }
 
 # Debian's python3 is tried first, because another one earlier in PATH may lack pytest.
@@ -171,6 +181,8 @@ install_all() {
     need_to_build
     need_library cmocka libcmocka-dev
     need_command openssl openssl
+    need_command ninja ninja-build
+    need_command /usr/bin/time time
     need_command flake8 flake8
     need_command shellcheck shellcheck
     has_pytest || missing="$missing python3-pytest"
@@ -201,18 +213,16 @@ install_all() {
     fi
 }
 
-build() {
-    configure_and_build "$1" $logs/"$1".log -DGAVEL_TESTS=ON
-}
+# build PRESET [CMAKE OPTION]. A build directory that already exists keeps its generator.
+build() (
+    export CMAKE_GENERATOR=Ninja
+    configure_and_build "$1" $logs/"$1".log -DGAVEL_TESTS=ON ${2:+"$2"}
+)
 
 lint() {
     if ! command -v clang >/dev/null 2>&1; then
         echo "SKIPPED: clang is not installed (packages clang, clang-tidy and clang-format)"
         return 0
-    fi
-    if [ "$1" = quick ]; then
-        configure_and_build clang $logs/clang.log -- gavel gavelctl
-        return
     fi
     build clang || return 1
     if ! command -v clang-tidy >/dev/null 2>&1; then
@@ -233,33 +243,37 @@ if [ "$what" = unit ]; then
 fi
 if [ "$what" = lint ]; then
     stage "install missing packages" install_all
-    stage "clang, clang-tidy" lint full
+    stage "clang, clang-tidy" lint
     exit 0
 fi
 
 stage "install missing packages" install_all
+all_started=$(date +%s) all_busy=$(busy_seconds)
+# For what all tests share. PostgreSQL's user needs access, so it cannot be in the working copy.
+GAVEL_SCRATCH=$(mktemp -d)
+export GAVEL_SCRATCH
+chmod 755 "$GAVEL_SCRATCH"
+preparing=
+trap 'rm -rf "$GAVEL_SCRATCH"; [ -z "$preparing" ] || kill "$preparing" 2>/dev/null' EXIT
+trap 'exit 130' INT TERM
+
+# This often waits for downloads and the disk, so it runs beside the builds.
+sh tests/deploy/prepare.sh &
+preparing=$!
+repeat=OFF
+[ -z "${GAVEL_LONG:-}" ] || repeat=ON
 stage "build (asan)" build asan
-stage "build (release)" build release
-stage "lint (clang warnings)" lint quick
-stage "build (fuzz)" build fuzz
+stage "build (release)" build release -DGAVEL_REPEAT_TESTS=$repeat
+stage "build (fuzz, with clang's warnings)" build fuzz
+stage "wait for image and Kubernetes API types" wait $preparing
+preparing=
 
-stage "image, Kubernetes API types" sh tests/deploy/prepare.sh
-
-# One ctest run for all builds gives one summary.
-mkdir -p build/all
-printf 'subdirs("%s/build/asan" "%s/build/release" "%s/build/fuzz")\n' "$PWD" "$PWD" "$PWD" \
-    >build/all/CTestTestfile.cmake
-test_names() {
-    ctest --test-dir build/all -N "$@" | sed -n 's/^ *Test *#[0-9]*: //p' | sort -u
-}
-# Tests that assert times run first, while the machine is quiet.
-test_names -L '^timed$' >$logs/timed
-test_names -LE '^timed$' >$logs/others
-printf 'set_tests_properties(%s PROPERTIES DEPENDS "%s")\n' "$(tr '\n' ' ' <$logs/others)" \
-    "$(paste -sd ';' $logs/timed)" >>build/all/CTestTestfile.cmake
+# One ctest run for all builds gives one summary. ctest would reorder the tests by its last run.
+rm -rf build/all
+slots=$(tests/plan.py build/all $logs/test-times build/asan build/release build/fuzz)
 # The summary is printed at the end, after the times.
 run_tests() {
-    { tests/try_twice.py build/all $((jobs + 1)) $logs/summary 2>&1 || echo failed >$logs/failed; } |
+    { tests/try_twice.py build/all "$slots" $logs/summary 2>&1 || echo failed >$logs/failed; } |
         tee $logs/ctest.log
 }
 rm -f $logs/failed $logs/summary
@@ -290,10 +304,11 @@ if [ -n "${GAVEL_LONG:-}" ]; then
     stage_or_continue "coverage" coverage
 fi
 echo
-echo "Measurements (asan, then release):"
+echo "Measurements:"
 grep -hE '^[a-z]+: RssAnon|taken over after|^(image|pod|systemd): ' build/all/Testing/Temporary/LastTest.log || :
 echo
-echo "Duration:"
+record "all but the installation" "$all_started" "$all_busy"
+echo "Duration (of each test: $logs/test-times):"
 cat $times
 echo
 cat $logs/summary

@@ -13,7 +13,7 @@ if(gavel_timing)
         clients/test_jobs.py clients/test_shell.py clients/test_python.py clients/test_node.py
         clients/test_lives.py)
     set_tests_properties(clients.languages PROPERTIES TIMEOUT 500)
-    # 10,000 pauses if GAVEL_LONG is set, otherwise 204.
+    # 10,000 pauses if GAVEL_LONG is set, otherwise 68.
     gavel_pytest(clients.fencing clients/test_fencing.py)
     set_tests_properties(clients.fencing PROPERTIES TIMEOUT 14400)
     gavel_pytest(clients.packages clients/test_packages.py clients/test_asyncio.py)

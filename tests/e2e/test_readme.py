@@ -16,7 +16,7 @@ import pytest
 
 from kit.ports import free_port
 from kit.readme import PAGES, README, ROOT, commands, text_of
-from kit.sidecar import BIN, clean_env
+from kit.sidecar import BIN, LONG, clean_env
 
 KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build"}
 # What the README has started by the time a reader opens another page.
@@ -130,6 +130,8 @@ sys.stdout.write(reply.read().decode())
 def test_a_plain_build_needs_no_test_tools(folder):
     """Without cmocka, as pkg-config sees it."""
     (text,) = [t for k, t in commands() if k == "build"]
+    if not LONG:  # only configure; deploy/test_debian.py compiles such a build
+        text = text.split("&&")[0]
     subprocess.run(["git", "clone", "-q", ROOT, folder + "/gavel"], check=True)
     os.mkdir(folder + "/bin")
     with open(folder + "/bin/pkg-config", "w", encoding="ascii") as f:
@@ -138,7 +140,8 @@ def test_a_plain_build_needs_no_test_tools(folder):
     done = subprocess.run(["sh", "-eu", "-c", text], cwd=folder + "/gavel", text=True, capture_output=True, timeout=280,
                           env=clean_env({"PATH": f"{folder}/bin:" + os.environ["PATH"], "MAKEFLAGS": "-j2"}))
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
-    assert subprocess.run([folder + "/gavel/build/gavel", "--version"], check=True, capture_output=True).stdout
+    if LONG:
+        assert subprocess.run([folder + "/gavel/build/gavel", "--version"], check=True, capture_output=True).stdout
 
 
 @pytest.mark.parametrize("page", [p for p in PAGES if any(k == "run" for k, _ in commands(p))])

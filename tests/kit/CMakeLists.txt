@@ -1,3 +1,8 @@
 add_library(fake_store STATIC fake_store.c)
 target_link_libraries(fake_store PUBLIC gavel_base gavel_store_common)
 target_include_directories(fake_store PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+
+# A reader of the page for the end-to-end tests, controlled by lines on stdin.
+add_executable(page_reader page_reader.c)
+target_link_libraries(page_reader PRIVATE gavel_flags gavel_page)
+set_target_properties(page_reader PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)

@@ -21,3 +21,10 @@ if(GAVEL_HARDENING AND NOT GAVEL_SANITIZE)
         COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/circles.py ${CMAKE_BINARY_DIR})
     set_tests_properties(unit.lint.hardening unit.lint.circles PROPERTIES LABELS unit TIMEOUT 60)
 endif()
+
+# gavelctl is copied into arbitrary images, so it must not need any shared library.
+if(NOT GAVEL_SANITIZE)
+    add_test(NAME unit.gavelctl_is_static COMMAND sh -c
+        "! LC_ALL=C readelf -d $<TARGET_FILE:gavelctl> | grep -q NEEDED")
+    set_tests_properties(unit.gavelctl_is_static PROPERTIES LABELS unit TIMEOUT 60)
+endif()

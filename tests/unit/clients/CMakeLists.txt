@@ -39,19 +39,3 @@ if(SETARCH_PROGRAM) # ThreadSanitizer cannot map the address layout of some kern
 endif()
 add_test(NAME unit.page_threads.tsan COMMAND ${without_layout} ${tsan_program} 20000)
 set_tests_properties(unit.page_threads.tsan PROPERTIES LABELS unit TIMEOUT 60)
-
-# The same at full speed, with the library as shipped.
-add_executable(page_threads page_threads.c)
-target_link_libraries(page_threads PRIVATE gavel_publish gavel_page)
-set_target_properties(page_threads PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
-set(page_reads 300000)
-if(GAVEL_SANITIZE MATCHES "thread")
-    set(page_reads 20000)
-endif()
-add_test(NAME unit.page_threads COMMAND page_threads ${page_reads})
-set_tests_properties(unit.page_threads PROPERTIES LABELS unit TIMEOUT 60)
-
-# A reader for the end-to-end tests, controlled by lines on stdin.
-add_executable(page_reader ${CMAKE_SOURCE_DIR}/tests/kit/page_reader.c)
-target_link_libraries(page_reader PRIVATE gavel_flags gavel_page)
-set_target_properties(page_reader PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)

@@ -1,0 +1,10 @@
+# The page's writer and readers as threads. In every build, because the optimizer matters here.
+add_executable(page_threads ${CMAKE_CURRENT_LIST_DIR}/page_threads.c)
+target_link_libraries(page_threads PRIVATE gavel_publish gavel_page)
+set_target_properties(page_threads PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
+set(page_reads 300000)
+if(GAVEL_SANITIZE MATCHES "thread")
+    set(page_reads 20000)
+endif()
+add_test(NAME unit.page_threads COMMAND page_threads ${page_reads})
+set_tests_properties(unit.page_threads PROPERTIES LABELS unit TIMEOUT 60)
