@@ -21,9 +21,11 @@ SLOTS_PER_PROCESSOR = int(os.environ.get("GAVEL_TEST_SLOTS", "5"))
 # The slots of a test, by the start of its name. The first match counts. Other tests take one slot, or
 # their PROCESSORS. ctest starts whatever fits, so those with many slots run late, after the timed ones.
 SLOTS = {
-    r"fuzz\.run|clients\.(fencing|packages)|deploy\.(debian|helm|kubernetes)|unit\.page_threads": SLOTS_PER_PROCESSOR,
+    r"fuzz\.run|clients\.(fencing|packages)|deploy\.(debian|helm|kubernetes)": SLOTS_PER_PROCESSOR,
+    r"unit\.(page_threads|test_tls)": SLOTS_PER_PROCESSOR,
     r"clients\.languages|e2e\.url_secrets|unit\.kit|fuzz": 3,
     r"chaos|clients|contract|deploy|unit|e2e\.(config|readme|redis\.many)": 2,
+    r"e2e\.postgres": 1,
 }
 # These only compute, and have no deadlines. They run one at a time, whenever a processor is idle.
 BACKGROUND = r"sim\.|unit\.(lint|core_symbols)"

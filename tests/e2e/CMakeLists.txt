@@ -126,7 +126,10 @@ if(gavel_timing)
     # 50 restarts instead of 5 with GAVEL_LONG.
     gavel_e2e(restarts 600 e2e/test_restarts.py)
     gavel_e2e(footprint 120 e2e/test_footprint.py TIMED)
-    gavel_e2e(pauses 120 e2e/test_pauses.py TIMED)
+    gavel_e2e(pauses 120 e2e/test_pauses.py -k "not reload" TIMED)
+    # A second thread computes here, and the bound of 5 ms holds only if it has a processor.
+    gavel_e2e(pauses.reload 120 e2e/test_pauses.py -k reload TIMED)
+    set_tests_properties(e2e.pauses.reload.${gavel_build_name} PROPERTIES RUN_SERIAL ON)
     gavel_e2e(readme 300 e2e/test_readme.py)
     gavel_e2e(rolling_update 300 e2e/test_rolling_update.py) # needs GAVEL_OLD_BIN
 endif()
