@@ -344,6 +344,9 @@ void apps_check_operation(struct world *world, const struct host *host,
 
 void apps_check_answer(struct world *world, const struct host *host) {
     const struct sim_app *app = &host->app;
+    if (world->plan.efficiency && !app->must_report) {
+        return; /* without an attachment it is like any reader, and may overlap */
+    }
     if (app->token != 0 && app->until_ns > world->now_ns &&
         memcmp(app->nonce, host->book.nonce, NONCE_BYTES) != 0) {
         world_violation(world,
