@@ -196,6 +196,7 @@ CHANGES = [
     ('cas-restored-keeps-token', 'lock.c', '&& grant_is_old(lock, now)', '&& false'),
     ('cas-created-twice', 'lock.c', 'lock->reappeared = true;', ''),
     ('cas-wait-survives-pause', 'lock.c', 'if (wait_is_broken(lock, now)) {', 'if (false) {'),
+    ('cas-released-twice', 'lock.c', 'lock->confirmed_beat = record->beat;', ''),
     ('cas-watched-token-forgotten', 'lock.c', 'max_count(lock->seen_token, record->token);', 'record->token;'),
     ('cas-release-while-waiting', 'lock.c', '&& request->clean &&',
      '&& (request->clean || lock->record.state == CAS_WAITING) &&'),

@@ -230,7 +230,10 @@ static bool needs_write(const struct cas_lock *lock, int64_t now_ns) {
     if (request->op == OP_RENEW) {
         return is_ours(lock);
     }
-    return is_ours(lock) && request->clean && request->token == lock->record.token;
+    /* If an older write of ours is back, our first release may already have let another one lead.
+     */
+    return is_ours(lock) && request->clean && request->token == lock->record.token &&
+           lock->record.beat >= lock->confirmed_beat;
 }
 
 static struct cas_action start_write(struct cas_lock *lock, struct instant now) {
@@ -294,6 +297,7 @@ struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *r
     (void)observe(lock, record, now.boot_ns);
     if (written) {
         lock->confirmed_real_ns = lock->sent.real_ns;
+        lock->confirmed_beat = record->beat;
         return reply_yes(lock);
     }
     if (wait_is_broken(lock, now)) {

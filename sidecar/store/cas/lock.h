@@ -61,6 +61,7 @@ struct cas_lock {
     struct instant nonce_since; /* the first request with its nonce */
     struct instant sent;        /* of its last read or write */
     int64_t confirmed_real_ns;  /* REALTIME at which our last confirmed write was sent */
+    uint64_t confirmed_beat;    /* ... and its beat */
     unsigned writes;
     unsigned unconfirmed; /* acquires with its nonce that were applied, but not answered */
 

@@ -180,6 +180,20 @@ static void a_follower_reads_once_a_minute(void **state) {
     assert_int_equal(cas_submit(&lock, &acquire, second(61)).type, CAS_READ);
 }
 
+static void a_late_copy_of_our_first_write_is_not_released(void **state) {
+    (void)state;
+    struct cas_lock lock = following();
+    struct cas_record first = find(&lock, other(CAS_FREE, 2), second(2)).record;
+    (void)cas_answered(&lock, &first, true, second(2));
+    struct store_request request = {
+        .op = OP_RENEW, .nonce = {1}, .token = first.token, .clean = true};
+    struct cas_record renewed = cas_submit(&lock, &request, second(8)).record;
+    (void)cas_answered(&lock, &renewed, true, second(8));
+    request.op = OP_RELEASE;
+    assert_int_equal(cas_submit(&lock, &request, second(12)).record.state, CAS_RELEASED);
+    assert_int_equal(cas_answered(&lock, &first, false, second(12)).type, CAS_REPLY);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_watched_renewal_saves_one_poll),
@@ -191,6 +205,7 @@ int main(void) {
         cmocka_unit_test(a_restored_grant_is_not_renewed_after_a_later_one),
         cmocka_unit_test(a_takeover_waits_if_the_record_may_have_been_created_twice),
         cmocka_unit_test(a_conflict_after_a_pause_ends_a_waiting_grant),
+        cmocka_unit_test(a_late_copy_of_our_first_write_is_not_released),
         cmocka_unit_test(a_write_waits_for_a_request_with_enough_time),
         cmocka_unit_test(a_grant_that_is_never_confirmed_is_left_to_expire),
         cmocka_unit_test(a_record_without_a_token_lasts_at_least_our_wait),
