@@ -92,6 +92,14 @@ else()
     gavel_e2e(postgres.servers 180 e2e/test_postgres_servers.py)
     gavel_e2e(postgres.managed 180 e2e/test_postgres_managed.py HEAVY)
 endif()
+# etcd and Kubernetes, in one build each. GAVEL_LONG adds a real API server, which needs these timeouts.
+if(gavel_timing)
+    gavel_e2e(consensus 900 e2e/test_consensus.py e2e/test_kubernetes_client_go.py TIMED)
+else()
+    gavel_e2e(etcd 240 e2e/test_etcd.py)
+    gavel_e2e(kubernetes 600 e2e/test_kubernetes.py)
+    gavel_e2e(kubernetes.faults 240 e2e/test_kubernetes_faults.py)
+endif()
 # Redlock tests run in one build each.
 if(gavel_timing)
     # 200 rounds instead of 4 with GAVEL_LONG.

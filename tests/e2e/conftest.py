@@ -1,9 +1,13 @@
 import shutil
 import tempfile
+from collections.abc import Iterator
 
 import pytest
 
+from e2e.replicas import Closing, Replicas
 from kit.clock import MS, boottime_ns, wait_until
+from kit.etcd import Etcd
+from kit.kubernetes import NO_REAL_SERVER, FakeKubernetes, Kubernetes, RealKubernetes, has_real_server, lease_path
 from kit.latency import Latency
 from kit.monitor import Monitor
 from kit.observer import Observer
@@ -137,3 +141,49 @@ def pods(start, postgres):
         return [start(f"pod-{i}", "--ttl", ttl, *options, store=store or postgres.url,
                       fixed_port=True, **kwargs) for i in names]
     return some
+
+
+@pytest.fixture
+def etcd(folder: str, closing: Closing) -> Etcd:
+    return closing(Etcd(folder + "/etcd"))
+
+
+@pytest.fixture
+def etcd3(folder: str, closing: Closing) -> Etcd:
+    return closing(Etcd(folder + "/etcd", nodes=3))
+
+
+@pytest.fixture
+def kubernetes(folder: str, closing: Closing) -> FakeKubernetes:
+    """The fake API server as if behind kubectl proxy. A sidecar needs only its URL."""
+    return closing(FakeKubernetes(folder + "/proxy", tls=False))
+
+
+@pytest.fixture
+def fake_api(folder: str, closing: Closing) -> FakeKubernetes:
+    return closing(FakeKubernetes(folder + "/api"))
+
+
+@pytest.fixture(scope="session")
+def shared_real_api(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealKubernetes]:
+    if not has_real_server():
+        pytest.skip(NO_REAL_SERVER)
+    server = RealKubernetes(str(tmp_path_factory.mktemp("api")))
+    yield server
+    server.close()
+
+
+@pytest.fixture
+def real_api(shared_real_api: RealKubernetes) -> RealKubernetes:
+    """A running kube-apiserver without Leases in the default namespace."""
+    for server in (shared_real_api.etcd, shared_real_api):
+        server.thaw()
+        server.start()
+    shared_real_api.call("DELETE", lease_path())
+    return shared_real_api
+
+
+@pytest.fixture
+def replicas(server: Etcd | Kubernetes, folder: str, closing: Closing) -> Replicas:
+    """The test's module defines `server`."""
+    return Replicas(server, folder, closing)

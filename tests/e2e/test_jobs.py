@@ -24,6 +24,7 @@ from kit.schedule import RawCall, Schedule, end_of, job
 from kit.sidecar import GAVELCTL, LONG, Sidecar, run
 
 NAMES = ("pod-a", "pod-b", "pod-c")
+STORES = ("redis", "postgres", "local", "etcd", "kubernetes")
 OLD = os.environ.get("GAVEL_OLD_BIN", "")
 SEED = int(os.environ.get("GAVEL_SEED", "20261222"))
 ROUNDS = 10_000 if LONG else 100
@@ -41,7 +42,8 @@ class Cluster:
             self.relays = {name: closing(Relay(server.port)) for name in NAMES}
         os.mkdir(f"{folder}/{kind[0]}")
         self.pods = [closing(Sidecar(f"{folder}/{kind[0]}", self._url(url, name), name,
-                                     options=("--ttl", "1s"))) for name in NAMES]
+                                     options=("--ttl", "2s" if kind == "kubernetes" else "1s")))
+                     for name in NAMES]
         self.runs = f"{folder}/{kind[0]}/runs"
 
     def _url(self, url, name):
@@ -85,7 +87,7 @@ class Cluster:
             schedule.wait_run()
 
 
-@pytest.fixture(params=["redis", "postgres", "local"])
+@pytest.fixture(params=STORES)
 def cluster(request, folder, closing):
     return Cluster(request.param, folder, closing, request)
 
@@ -120,7 +122,7 @@ def test_faults_at_any_moment(cluster, closing):
 
 @pytest.mark.skipif(not LONG, reason="takes half an hour")
 def test_half_an_hour_on_each_store(folder, closing, request):
-    clusters = [Cluster(kind, folder, closing, request) for kind in ("redis", "postgres", "local")]
+    clusters = [Cluster(kind, folder, closing, request) for kind in STORES]
     with ThreadPoolExecutor() as threads:
         schedules = [closing(Schedule(c.pods, c.runs, period_s=60, work_s=5)) for c in clusters]
         for done in [threads.submit(c.test_schedule, s, 30) for c, s in zip(clusters, schedules)]:

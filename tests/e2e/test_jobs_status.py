@@ -14,10 +14,10 @@ from kit.clock import wait_until
 from kit.redis_server import Redis
 from kit.sidecar import GAVELCTL, Sidecar, clean_env, run
 
-FAST = ("--ttl", "1s", "--mode", "efficiency")
+FAST = ("--ttl", "2s", "--mode", "efficiency")
 
 
-@pytest.mark.parametrize("kind", ["redis", "postgres", "local"])
+@pytest.mark.parametrize("kind", ["redis", "postgres", "local", "etcd", "kubernetes"])
 def test_a_new_replica_knows_the_runs_of_one_that_is_gone(folder, start, request, kind):
     store = f"local:{folder}/locks" if kind == "local" else request.getfixturevalue(kind).url
     a = start("pod-a", *FAST, store=store)

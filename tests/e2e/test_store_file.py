@@ -245,7 +245,7 @@ def test_postgres_refuses_another_host_once_it_was_connected(folder, postgres, w
     a.wait_leader()
 
 
-@pytest.mark.parametrize("kind", ["redis", "postgres"])
+@pytest.mark.parametrize("kind", ["redis", "postgres", "etcd"])
 def test_reloads_in_every_phase_and_an_exit_among_them(folder, with_url, request, kind):
     """With sanitizers this finds connections, lookups and secrets used after their end."""
     server = request.getfixturevalue(kind)

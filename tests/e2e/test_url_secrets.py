@@ -41,7 +41,8 @@ REDIS = {
                "rediss://app:{s}@127.0.0.1:2",
 }
 FORMS = {**{f"postgres-{k}": v for k, v in POSTGRES.items()},
-         **{f"redis-{k}": v for k, v in REDIS.items()}}
+         **{f"redis-{k}": v for k, v in REDIS.items()},
+         "etcd": "etcd://app:{s}@127.0.0.1:{p},127.0.0.1:1?prefix=team/"}
 
 
 def pieces(secret):
@@ -79,7 +80,8 @@ def connect(folder, closing):
     def one(secret, env):
         pod = closing(Sidecar(folder, None, f"pod-{next(numbers)}", env={**env, **names.env_offline},
                               options=("--ttl", "1s", "--mode", "efficiency", "--drain", "none")))
-        wait_until(lambda: pod.event("store-connect-failed") or pod.leads(), 30, "a result")
+        wait_until(lambda: pod.event("store-connect-failed") or pod.event("store") or pod.leads(), 30,
+                   "a result")
         wait_until(lambda: pod.leads() or pod.status()["detail"], 30, "a detail")
         check_not_shown(secret, all_output(pod), env)
         pod.stop()
