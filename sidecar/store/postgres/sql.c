@@ -304,51 +304,32 @@ void pg_sql_read_settings(struct pg_sql *sql) {
 
 /* The lock connection. */
 
-static void add_unlock(struct pg_sql *sql, const struct pg_name *name, size_t i, bool first) {
-    pg_sql_add(sql, "%sSELECT %zu AS unlocked, pg_catalog.pg_advisory_unlock(%s) AS yes",
-               first ? "" : " UNION ALL ", i, name->key.text);
-}
-
-/* Never locks twice, because locks stack. Returns NULL for a lock that we hold. */
-static void add_try(struct pg_sql *sql, const struct pg_params *params, const struct pg_name *name,
-                    size_t i, bool first) {
-    pg_sql_add(sql,
-               "%sSELECT %zu AS tried, CASE WHEN NOT pg_is_in_recovery() AND NOT EXISTS (SELECT"
-               " FROM own WHERE classid = %" PRIu32 "::oid AND objid = %" PRIu32
-               "::oid AND objsubid = %u) THEN pg_try_advisory_%slock(%s) END AS yes",
-               first ? "WITH own AS MATERIALIZED (SELECT classid, objid, objsubid FROM pg_locks"
-                       " WHERE locktype = 'advisory' AND pid = pg_backend_pid()) "
-                     : " UNION ALL ",
-               i, name->key.classid, name->key.objid, name->key.objsubid,
-               params->options->transaction ? "xact_" : "", name->key.text);
-}
-
 static void add_fact(struct pg_sql *sql, const char *nonce, unsigned refused) {
     pg_sql_add(sql, "SELECT '%s' AS fact, ", nonce);
     add_common_facts(sql, refused);
     pg_sql_add(sql, ";");
 }
 
+/* The job's index, its key as pg_locks shows it, and the arguments of the lock functions. */
 static void add_key_row(struct pg_sql *sql, const struct pg_name *name, size_t i, bool first) {
-    pg_sql_add(sql, "%s(%zu, %" PRIu32 "::oid, %" PRIu32 "::oid, %u::int2)", first ? "" : ", ", i,
-               name->key.classid, name->key.objid, name->key.objsubid);
+    pg_sql_add(sql, "%s(%zu, %" PRIu32 "::oid, %" PRIu32 "::oid, %u::int2, %s)", first ? "" : ", ",
+               i, name->key.classid, name->key.objid, name->key.objsubid, name->key.text);
 }
 
-#define SAME_KEY(a) a ".classid = k.c AND " a ".objid = k.o AND " a ".objsubid = k.s"
-
+/* Finds the holders of each key in `k`. It sorts keys and locks together, because the server has no
+ * statistics of pg_locks, and in a join would compare every key with every lock. */
 static void add_key_query(struct pg_sql *sql, const struct pg_params *params,
                           const struct pg_peer *peer, bool rows) {
     bool names = (peer->refused & 1U << PG_FEATURE_ACTIVITY) == 0;
     pg_sql_add(sql,
-               "), l AS MATERIALIZED (SELECT classid, objid, objsubid, pid, mode FROM"
-               " pg_catalog.pg_locks WHERE locktype = 'advisory' AND granted AND database = %s),"
-               " h AS (SELECT k.i, (SELECT count(*) FROM l WHERE " SAME_KEY(
-                   "l") " AND l.pid ="
-                        " pg_backend_pid() AND l.mode = 'ExclusiveLock') AS own,"
-                        " (SELECT min(l.pid) FROM l WHERE " SAME_KEY(
-                            "l") " AND l.pid <> pg_backend_pid())"
-                                 " AS other FROM k)"
-                                 " SELECT k.i AS key, h.own, h.other, %s AS application",
+               "), h AS (SELECT i, c, o, s, count(*) FILTER (WHERE pid = pg_backend_pid() AND"
+               " mode = 'ExclusiveLock') OVER w AS own,"
+               " min(pid) FILTER (WHERE pid <> pg_backend_pid()) OVER w AS other"
+               " FROM (SELECT i, c, o, s, NULL::int4 AS pid, NULL::text AS mode FROM k UNION ALL"
+               " SELECT NULL, classid, objid, objsubid, pid, mode FROM pg_catalog.pg_locks"
+               " WHERE locktype = 'advisory' AND granted AND database = %s) l"
+               " WINDOW w AS (PARTITION BY c, o, s))"
+               " SELECT h.i AS key, h.own, h.other, %s AS application",
                peer->database,
                names ? "(SELECT application_name FROM pg_stat_get_activity(h.other)"
                        " WHERE h.other IS NOT NULL)"
@@ -361,32 +342,49 @@ static void add_key_query(struct pg_sql *sql, const struct pg_params *params,
                         " e.backend, CASE WHEN isfinite(e.granted) THEN"
                         " floor(extract(epoch FROM e.granted) * 1000)::int8 END AS granted_ms");
     }
-    pg_sql_add(sql, " FROM k JOIN h ON h.i = k.i");
+    pg_sql_add(sql, " FROM h");
     if (rows) {
         pg_sql_add(sql,
-                   " LEFT JOIN %s e ON e.lock_classid = k.c AND e.lock_objid = k.o AND"
-                   " e.lock_objsubid = k.s",
+                   " LEFT JOIN %s e ON e.lock_classid = h.c AND e.lock_objid = h.o AND"
+                   " e.lock_objsubid = h.s",
                    params->table);
     }
-    pg_sql_add(sql, ";");
+    pg_sql_add(sql, " WHERE h.i IS NOT NULL;");
+}
+
+/* Begins a statement that locks or unlocks the keys in the rows that follow. It never locks twice,
+ * because locks stack, and returns NULL for a lock that we hold. */
+static void begin_action(struct pg_sql *sql, const struct pg_params *params,
+                         enum pg_lock_action action, const char *arguments) {
+    if (action == PG_UNLOCK) {
+        pg_sql_add(sql, "SELECT i AS unlocked, pg_catalog.pg_advisory_unlock(%s)", arguments);
+    } else {
+        pg_sql_add(sql,
+                   "SELECT i AS tried, CASE WHEN NOT pg_is_in_recovery() AND (c, o, s) NOT IN"
+                   " (SELECT classid, objid, objsubid FROM pg_locks WHERE locktype = 'advisory'"
+                   " AND pid = pg_backend_pid()) THEN pg_try_advisory_%slock(%s) END",
+                   params->options->transaction ? "xact_" : "", arguments);
+    }
+    pg_sql_add(sql, " AS yes FROM (VALUES ");
 }
 
 static void add_actions(struct pg_sql *sql, const struct pg_params *params,
                         const struct pg_lock_job *jobs, size_t count, enum pg_lock_action action) {
+    const char *arguments = jobs[0].name->key.objsubid == 2 ? "a, b" : "a";
     bool first = true;
     for (size_t i = 0; i < count; i++) {
+        assert(jobs[i].name->key.objsubid == jobs[0].name->key.objsubid);
         if (jobs[i].action != action) {
             continue;
         }
-        if (action == PG_UNLOCK) {
-            add_unlock(sql, jobs[i].name, i, first);
-        } else {
-            add_try(sql, params, jobs[i].name, i, first);
+        if (first) {
+            begin_action(sql, params, action, arguments);
         }
+        add_key_row(sql, jobs[i].name, i, first);
         first = false;
     }
     if (!first) {
-        pg_sql_add(sql, ";");
+        pg_sql_add(sql, ") k (i, c, o, s, %s);", arguments);
     }
 }
 
