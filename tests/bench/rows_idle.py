@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from shutil import which
 
 from bench import stores
-from bench.figures import Row, Skipped, at_most, number, ratios, skipped, without_goal
+from bench.figures import Row, Skipped, at_most, median, number, ratios, skipped, without_goal
 from bench.rows_start import build_empty_program
 from bench.testbed import Testbed, cpu_ns, program, stop
 from e2e.footprint import status_field, wake_ups
@@ -94,7 +94,9 @@ def idle(testbed: Testbed) -> Iterator[Row]:
         leader.wait_leader(timeout=3 * TTL_MS / 1000)
     time.sleep(3)  # until the work of starting up is done
     processes = [checking, *peers.values(), *(sidecar for pair in pairs.values() for sidecar in pair)]
-    costs = measure([p.pid for p in processes], testbed.rounds(40, 10))
+    # The median leaves out the garbage collection that follows the start of node.
+    windows = [measure([p.pid for p in processes], TTL_MS / 1000) for _ in range(testbed.rounds(4, 1))]
+    costs = {p.pid: tuple(map(median, zip(*(window[p.pid] for window in windows)))) for p in processes}
     theirs = {name: costs[peer.pid] for name, peer in peers.items()}
     for index, goal in enumerate((0.5, 1.6, 0.5)):
         yield peer_row("one idle election", index, costs[pairs["Redis"][0].pid], theirs, goal)

@@ -3,6 +3,7 @@
 import contextlib
 import dataclasses
 import functools
+import os
 import time
 from collections.abc import Callable, Iterator
 
@@ -17,6 +18,8 @@ from kit.sidecar import Sidecar
 
 TTL_S = 10
 SMALLER = 5
+# Followers poll PostgreSQL, and 500 of them keep more than four processors busy.
+LIMITS = {("PostgreSQL", "replicas"): 100} if (os.cpu_count() or 1) < 8 else {}
 # Nothing here waits for an older lease or for readers, so the times are those of the store.
 OPTIONS = ("--ttl", f"{TTL_S}s", "--mode", "efficiency", "--drain", "none")
 
@@ -24,24 +27,27 @@ OPTIONS = ("--ttl", f"{TTL_S}s", "--mode", "efficiency", "--drain", "none")
 @dataclasses.dataclass
 class Cost:
     requests: float | None  # per second
+    cpu: float  # of the server, in ms per second
     kib: int  # of one sidecar
     ms: float = 0
 
     def __str__(self) -> str:
-        requests = "" if self.requests is None else f"{number(self.requests)} requests/s, "
-        return f"{requests}{self.kib} KiB, {number(self.ms)} ms"
+        server = "" if self.requests is None else f"{number(self.requests)} requests/s, {self.cpu:.0f} ms CPU/s, "
+        return f"{server}{self.kib} KiB, {number(self.ms)} ms"
 
 
 def steady_cost(store: Store, sidecars: list[Sidecar]) -> Cost:
     """Measures for one ttl, once requests are regular."""
     count = store.requests or (lambda: 0)
-    time.sleep(TTL_S / 3)
+    time.sleep(TTL_S / 3 + store.lag_s)
     before, start = count(), boottime_ns()
+    cpu_before = store.cpu_ms()
     time.sleep(TTL_S)
+    cpu = (store.cpu_ms() - cpu_before) / ((boottime_ns() - start) / S)
     rate = (count() - before) / ((boottime_ns() - start) / S)
     lost = [event for sidecar in sidecars for event in sidecar.event("state", **{"from": "leader"})]
     assert not lost, f"{len(lost)} leases were lost: {lost[0]}"
-    return Cost(rate if store.requests else None, median([status_field(s.pid, "RssAnon") for s in sidecars]))
+    return Cost(rate if store.requests else None, cpu, median([status_field(s.pid, "RssAnon") for s in sidecars]))
 
 
 def elections(store: Store, count: int) -> Cost:
@@ -103,6 +109,7 @@ def scale(name: str, start: Callable[[Testbed], Store], measure: Callable[[Store
           testbed: Testbed) -> Iterator[Row]:
     """The ratio is of requests for each election, replica or job. It is 1 if they grow linearly."""
     store = start(testbed)
+    count = LIMITS.get((name, measure.__name__), count)
     count = testbed.rounds(count, count // 10)
     few, many = measure(store, count // SMALLER), measure(store, count)
     texts = f"{count} {measure.__name__} on {name}", str(many), f"{few} with {count // SMALLER}"

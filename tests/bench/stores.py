@@ -2,7 +2,9 @@
 
 import contextlib
 import dataclasses
+import glob
 import http.client
+import os
 import re
 from collections.abc import Callable
 from typing import Any
@@ -26,8 +28,20 @@ class Store:
     url: str
     server: Any = None
     requests: Callable[[], float] | None = None  # since the server's start
+    pids: tuple[int, ...] = ()  # of the servers that get them
+    lag_s: float = 0  # until a request is counted
     options: tuple[str, ...] = ()
     env: dict[str, str] | None = None
+
+    def cpu_ms(self) -> float:
+        """CPU time of the servers and their children."""
+        ticks = 0
+        for path in glob.glob("/proc/[0-9]*/stat"):
+            with contextlib.suppress(OSError), open(path) as file:  # it may have ended
+                pid, fields = int(path.split("/")[2]), file.read().rpartition(")")[2].split()
+                if pid in self.pids or int(fields[1]) in self.pids:
+                    ticks += sum(map(int, fields[11:15]))
+        return ticks * 1000 / os.sysconf("SC_CLK_TCK")
 
     def sidecar(self, *options: str, **kwargs: Any) -> Sidecar:
         return self.testbed.sidecar(*self.options, *options, store=self.url, env=self.env, **kwargs)
@@ -41,7 +55,8 @@ def sum_of_metric(connection: http.client.HTTPConnection, pattern: str, headers:
 
 
 def redis(testbed: Testbed) -> Store:
-    return Store(testbed, testbed.redis.url, testbed.redis, lambda: scripts_called(testbed.redis))
+    return Store(testbed, testbed.redis.url, testbed.redis, lambda: scripts_called(testbed.redis),
+                 (testbed.redis.process.pid,))
 
 
 def redis_with_tls(testbed: Testbed) -> Store:
@@ -53,7 +68,8 @@ def redis_with_tls(testbed: Testbed) -> Store:
 def redlock(testbed: Testbed) -> Store:
     """Counts the requests of one of three servers."""
     nodes = [testbed.closing(Redis(f"{testbed.folder}/node{i}")) for i in range(3)]
-    return Store(testbed, "redlock:" + ",".join(node.url for node in nodes), nodes, lambda: scripts_called(nodes[0]))
+    return Store(testbed, "redlock:" + ",".join(node.url for node in nodes), nodes, lambda: scripts_called(nodes[0]),
+                 (nodes[0].process.pid,))
 
 
 def postgres(testbed: Testbed) -> Store:
@@ -63,7 +79,8 @@ def postgres(testbed: Testbed) -> Store:
         raise Skipped("PostgreSQL is not installed (package postgresql)") from None
     server = testbed.closing(Postgres(testbed.folder + "/pg", ["max_connections=600"]))
     sql = "SELECT xact_commit + xact_rollback FROM pg_stat_database WHERE datname = 'app'"
-    return Store(testbed, server.url, server, lambda: int(server.sql(sql, database="postgres")))
+    return Store(testbed, server.url, server, lambda: int(server.sql(sql, database="postgres")), (server.process.pid,),
+                 lag_s=10)
 
 
 def local(testbed: Testbed) -> Store:
@@ -74,7 +91,8 @@ def etcd(testbed: Testbed) -> Store:
     need("etcd", "etcd-server")
     server = testbed.closing(Etcd(testbed.folder + "/etcd"))
     return Store(testbed, server.url, server,
-                 lambda: sum_of_metric(connect(server.port, None), "grpc_server_started_total", {}))
+                 lambda: sum_of_metric(connect(server.port, None), "grpc_server_started_total", {}),
+                 (server.nodes[0].process.pid,))
 
 
 def etcd_with_tls(testbed: Testbed) -> Store:
@@ -92,4 +110,5 @@ def kubernetes(testbed: Testbed) -> Store:
     def requests() -> float:
         return sum_of_metric(connect(server.port, server.client_tls), 'apiserver_request_total.*resource="leases"',
                              server.headers("GET"))
-    return Store(testbed, server.url, server, requests, env=server.account().env)
+    return Store(testbed, server.url, server, requests, (server.server.process.pid, server.etcd.nodes[0].process.pid),
+                 env=server.account().env)
