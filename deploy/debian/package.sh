@@ -36,6 +36,7 @@ set -- "libc6-dev:$architecture" "libhiredis-dev:$architecture" "libjansson-dev:
 built_using=$(dpkg-query -W -f '${source:Package} (= ${source:Version}), ' "$@")
 
 find "$root/usr/lib" -name '*.a' -exec strip --strip-debug {} +
+chmod 755 "$root/usr/share/gavel/clients/package.sh"
 gzip -9n "$root"/usr/share/man/man1/*
 mv "$doc/LICENSE" "$doc/copyright"
 ln -s copyright "$doc/LICENSE" # the manual links to it
