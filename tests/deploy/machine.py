@@ -7,6 +7,8 @@ import fcntl
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from kit.clock import wait_until
@@ -23,7 +25,8 @@ def skip_reason() -> str | None:
     for program in ("debootstrap", "systemd-nspawn"):
         if not shutil.which(program):
             return f"{program} is not installed"
-    return None if os.path.ismount("/") and Path("/proc/self/cgroup").exists() else "no containers in a chroot"
+    mount_points = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
+    return None if "/" in mount_points else "no containers in a chroot"
 
 
 def output(*command: str | Path, cwd: str | Path | None = None, env: dict[str, str] | None = None) -> str:
@@ -34,18 +37,24 @@ def output(*command: str | Path, cwd: str | Path | None = None, env: dict[str, s
     return done.stdout
 
 
-def base_system(release: str) -> Path:
-    """The minimal system with systemd. It is made once, and shared by all working copies."""
-    base, partial = CACHE / f"debian-{release}", CACHE / f"debian-{release}.part"
+@contextmanager
+def exclusive() -> Iterator[None]:
+    """Hold this while a Machine exists. All working copies share the base systems, and maybe a control group."""
     CACHE.mkdir(mode=0o700, exist_ok=True)
     assert CACHE.stat().st_uid == os.geteuid(), f"{CACHE} belongs to another user"
     with open(CACHE / "debian.lock", "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        if not base.exists():
-            shutil.rmtree(partial, ignore_errors=True)
-            output("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus",
-                   release, partial)
-            partial.rename(base)
+        yield
+
+
+def base_system(release: str) -> Path:
+    """The minimal system with systemd. It is made once."""
+    base, partial = CACHE / f"debian-{release}", CACHE / f"debian-{release}.part"
+    if not base.exists():
+        shutil.rmtree(partial, ignore_errors=True)
+        output("unshare", "--mount", "debootstrap", "--variant=minbase", "--include=systemd,systemd-sysv,dbus",
+               release, partial)
+        partial.rename(base)
     return base
 
 
@@ -66,10 +75,11 @@ class Machine:
 
     def boot(self) -> None:
         log = self.root / "boot.log"
+        unit = [] if Path("/run/systemd/system").exists() else ["--keep-unit"]  # only systemd can make a new one
         with open(log, "wb") as console:
             self.process = process = subprocess.Popen(
                 ["systemd-nspawn", "--boot", "--directory", self.root, "--private-network", "--register=no",
-                 "--keep-unit", "--link-journal=no", "--console=read-only"],
+                 *unit, "--link-journal=no", "--console=read-only"],
                 env={**ENVIRONMENT, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console)
 

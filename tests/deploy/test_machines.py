@@ -12,7 +12,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from deploy.machine import Machine, output, skip_reason
+from deploy.machine import Machine, exclusive, output, skip_reason
 from kit.clock import boottime_ns, wait_until
 from kit.readme import ROOT, commands, text_of
 from kit.sampler import Sampler
@@ -36,7 +36,7 @@ def package() -> Path:
 
 @pytest.fixture
 def machine(request: pytest.FixtureRequest, package: Path, tmp_path: Path) -> Iterator[Machine]:
-    with closing(Machine(request.param, tmp_path / "machine")) as booted:
+    with exclusive(), closing(Machine(request.param, tmp_path / "machine")) as booted:
         shutil.copy(package, f"{booted.root}{PACKAGE}")
         booted.download(PACKAGE, "redis-server")
         booted.boot()
@@ -149,5 +149,6 @@ def test_upgrade_from_the_released_build_while_elections_run(machine: Machine, p
             sampler.stop()
             assert len({change.token for change in sampler.leaders_since(0)}) == 3
             # Without the record of the old version's release, the new one would have had to wait.
-            assert '"pending"' not in machine.sh(f"journalctl -o cat _EXE=/usr/bin/gavel -u gavel@{leader.replica}")
+            log = machine.sh(f"journalctl --sync; journalctl _PID=$(systemctl show -P MainPID gavel@{leader.replica})")
+            assert '"to":"leader"' in log and '"to":"pending"' not in log, log
         assert machine.sh(kept) == before
