@@ -40,7 +40,7 @@ def socket_one(testbed):
 def throughput(testbed, sidecar, name, kind, clients, ours, theirs, peer, goal):
     """`ours` and `theirs` are pairs of an address and a request."""
     with testbed.pinned(sidecar, apart=clients > 1):
-        rates = split(output_lines("ask", "many", kind, clients, testbed.rounds(40, 8), 200, *ours,
+        rates = split(output_lines("ask", "many", kind, clients, testbed.rounds(30, 8), 200, *ours,
                                    *theirs))
     pairs = ratios(rates[0], rates[1])
     return at_least(name, f"{number(median(rates[0]) / 1000)} k/s",

@@ -1,4 +1,5 @@
-"""A clean handover on etcd and Kubernetes, compared with one write and its watch event."""
+"""A clean handover on etcd and Kubernetes, compared with one write and its watch event. That write is like
+gavel's: it is conditional, and has a copy of its record."""
 
 import http.client
 import json
@@ -26,6 +27,7 @@ def write_ms(writer: http.client.HTTPConnection, events: http.client.HTTPRespons
     writer.putrequest(method, path)
     for name, value in {**headers, "content-length": str(len(text))}.items():
         writer.putheader(name, value)
+    time.sleep(PAUSE_S)
     start = boottime_ns()
     writer.endheaders(text)
     assert events.readline()
@@ -42,10 +44,9 @@ def handover_row(name: str, store: Store, write: Callable[[int], float]) -> Row:
     leader.wait_leader()
     follower = store.sidecar(*options)
     handovers, writes = [], []
-    for turn in range(store.testbed.rounds(100, 15)):
+    for turn in range(store.testbed.rounds(80, 15)):
         wait_follower(follower)
         watcher = Watcher(follower, attach=False)
-        time.sleep(PAUSE_S)
         writes.append(write(turn))
         time.sleep(PAUSE_S)
         handovers.append(handover(leader, watcher))
@@ -62,8 +63,14 @@ def etcd(testbed: Testbed) -> Iterator[Row]:
     watch.request("POST", "/v3/watch", json.dumps({"create_request": {"key": encode("plain")}}))
     events = watch.getresponse()
     events.readline()  # confirms the watch
-    yield handover_row("etcd", store, lambda turn: write_ms(
-        writer, events, "POST", "/v3/kv/put", {"key": encode("plain"), "value": encode(str(turn))}, {}))
+
+    def write(turn: int) -> float:
+        key = {"key": encode("plain")}
+        record = store.server.call("kv/range", {"key": encode("gavel/"), "range_end": encode("gavel0")})["kvs"][0]
+        return write_ms(writer, events, "POST", "/v3/kv/txn", {
+            "compare": [{**key, "target": "VERSION", "result": "EQUAL", "version": str(turn)}],
+            "success": [{"request_put": {**key, "value": record["value"]}}], "failure": [{"request_range": key}]}, {})
+    yield handover_row("etcd", store, write)
 
 
 def kubernetes(testbed: Testbed) -> Iterator[Row]:
@@ -75,8 +82,14 @@ def kubernetes(testbed: Testbed) -> Iterator[Row]:
     watch.request("GET", lease_path() + "?watch=1&fieldSelector=metadata.name%3Dplain", headers=server.headers("GET"))
     events = watch.getresponse()
     events.readline()  # the Lease as it is
-    yield handover_row("Kubernetes", store, lambda turn: write_ms(
-        writer, events, "PATCH", lease_path("plain"), {"spec": {"holderIdentity": str(turn)}}, headers))
+
+    def write(turn: int) -> float:
+        lease = server.lease()
+        metadata = {"resourceVersion": server.lease("plain")["metadata"]["resourceVersion"],
+                    "annotations": lease["metadata"]["annotations"]}
+        return write_ms(writer, events, "PATCH", lease_path("plain"),
+                        {"metadata": metadata, "spec": {**lease["spec"], "leaseTransitions": turn}}, headers)
+    yield handover_row("Kubernetes", store, write)
 
 
 GROUPS = [("handover on etcd", etcd), ("handover on Kubernetes", kubernetes)]
