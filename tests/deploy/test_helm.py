@@ -102,6 +102,8 @@ def test_the_network_policy_allows_the_ports_of_the_url(url: str, ports: list[in
     ("replica=2", "replica"),
     ("store.url=redis://:hunter2@redis", "store.url contains a password"),
     ("store.url=postgres://db/app?password=hunter2", "store.url contains a password"),
+    ("store.url=postgres://db/app,store.passwordSecret=s", '"s" does not apply to PostgreSQL'),
+    ("gavel.args={--election,other}", "gavel.args has --election,"),
     ("store.url=local:/tmp", "not a store that pods can share"),
     ("store.urlSecret=s,store.url=redis://redis", '"s" replaces store.url'),
     ("store.urlSecret=s", "set networkPolicy.storePorts"),

@@ -44,7 +44,7 @@ gavel:
 store:
   # As for --store, without a password. "kubernetes" is a Lease in the namespace of the release.
   url: kubernetes
-  # A Secret with the key "password".
+  # A Secret with the key "password". For PostgreSQL, use urlSecret.
   passwordSecret: ""
   # Instead of both: a Secret with the whole URL in the key "url".
   urlSecret: ""

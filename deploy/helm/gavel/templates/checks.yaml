@@ -12,6 +12,12 @@
 {{- if and $store.urlSecret .Values.networkPolicy.enabled (not .Values.networkPolicy.storePorts) }}
   {{- fail (printf "store.urlSecret %q hides the store's port; set networkPolicy.storePorts" $store.urlSecret) }}
 {{- end }}
+{{- if and $store.passwordSecret (hasPrefix "postgres" $store.url) }}
+  {{- fail (printf "store.passwordSecret %q does not apply to PostgreSQL; use store.urlSecret" $store.passwordSecret) }}
+{{- end }}
+{{- with regexFind `--(store|election|leader-label)[ =]` (join " " .Values.gavel.args) | trimAll " =" }}
+  {{- fail (printf "gavel.args has %s, which the Role and the network policy would not match; set store.url, election or leaderLabel" .) }}
+{{- end }}
 {{- if include "gavel.usesLease" . }}
   {{- if $store.passwordSecret }}
     {{- fail (printf "store.passwordSecret %q has no effect on a Lease; set store.url too" $store.passwordSecret) }}
