@@ -180,6 +180,12 @@ def test_gavel_refuses_an_async_function(fake: FakeSidecar) -> None:
     assert [status for _, status in fake.ended] == [b"1"]
 
 
+def test_on_change_refuses_an_async_callback(fake: FakeSidecar) -> None:
+    for kind in (client.Gavel, client.AsyncGavel):
+        with pytest.raises(TypeError, match="pass a plain function"):
+            kind(fake.path).on_change(asyncio.sleep)
+
+
 def test_with_closes_the_client(fake: FakeSidecar) -> None:
     with client.Gavel(fake.path) as gavel:
         gavel.attach()

@@ -337,6 +337,11 @@ def _refuse_coroutine(result: _T) -> _T:
     return result
 
 
+def _refuse_async_callback(callback: object) -> None:
+    if inspect.iscoroutinefunction(callback):
+        raise TypeError("on_change cannot call an async function; pass a plain function")
+
+
 class Leadership:
     """The argument of work(leadership): the token, and when to stop."""
 
@@ -460,6 +465,7 @@ class Gavel:
     def on_change(self, callback: Callable[[bool, int | None], object]) -> None:
         """Calls callback(leader, token) in a thread of its own: now, and at each change. Raises
         RuntimeError if no thread can be started."""
+        _refuse_async_callback(callback)
         threading.Thread(target=self._watch, args=(callback,), daemon=True).start()
 
     def _watch(self, callback: Callable[[bool, int | None], object]) -> None:
@@ -905,6 +911,7 @@ class AsyncGavel:
 
     def on_change(self, callback: Callable[[bool, int | None], None]) -> None:
         """The callback is a plain function."""
+        _refuse_async_callback(callback)
         loop = asyncio.get_running_loop()
         self._gavel.on_change(lambda leader, token: _call_in_loop(loop, callback, leader, token))
 
