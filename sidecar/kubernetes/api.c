@@ -92,8 +92,13 @@ static void read_files(struct kube_api *api, bool tls) {
 
 /* --- Errors ----------------------------------------------------------------------------------- */
 
-static const char *advice(const struct kube_api *api, int status, const char *message) {
-    if (status == 401) {
+static const char *advice(const struct kube_api *api, const struct rest_attempt *attempt,
+                          const char *message) {
+    int status = attempt->http->status;
+    if (rest_tls_advice(attempt)[0] != '\0') {
+        return rest_tls_advice(attempt);
+    }
+    if (status == 401 || strstr(message, "system:anonymous") != NULL) {
         return api->authorization != NULL
                    ? "; the service account's token has expired, or is not valid here"
                    : "; the server wants a token or a client certificate";
@@ -115,7 +120,7 @@ static void explain_status(const struct kube_api *api, const struct rest_attempt
         conceal(message, strrchr(api->authorization, ' ') + 1);
     }
     error_set(&reply->problem, "HTTP %d: %.400s%s", status,
-              message[0] != '\0' ? message : api->server.text, advice(api, status, message));
+              message[0] != '\0' ? message : api->server.text, advice(api, attempt, message));
     free(message);
     reply->refused = status <= 500;
     bool expected =
@@ -132,8 +137,9 @@ static bool inspect(void *context, const struct rest_attempt *attempt, struct re
     struct kube_api *api = context;
     bool complete = reply->json != NULL || attempt->request->message != NULL;
     if (attempt->http->error != NULL) {
-        error_set(&reply->problem, "API server %s: %s: %s", api->server.text,
-                  attempt->request->method, attempt->http->error);
+        error_set(&reply->problem, "API server %s: %s: %s%s", api->server.text,
+                  attempt->request->method, attempt->http->error,
+                  api->pod_tls == NULL ? rest_tls_advice(attempt) : "");
     } else if ((reply->status != 200 && reply->status != 201) || !complete) {
         explain_status(api, attempt, reply);
     }

@@ -343,6 +343,7 @@ static void deliver_reply(struct http_transfer *transfer) {
                                .size = transfer->size,
                                .retry_after_s = retry_after_s(transfer),
                                .untrusted = transfer->result == CURLE_PEER_FAILED_VERIFICATION,
+                               .no_handshake = transfer->result == CURLE_SSL_CONNECT_ERROR,
                                .dropped = transfer->result == CURLE_GOT_NOTHING};
     detach(transfer);
     transfer->request.done(transfer->request.context, &reply);

@@ -22,6 +22,7 @@ struct http_reply {
     size_t size;
     int retry_after_s; /* from Retry-After, an hour at most; 0: none */
     bool untrusted;    /* the error is that the server's certificate was not accepted */
+    bool no_handshake; /* the error is another failure of the TLS handshake */
     bool dropped;      /* the error is that the server closed the connection without a reply */
 };
 

@@ -50,6 +50,18 @@ bool rest_number(const json_t *object, const char *name, uint64_t max, uint64_t 
     return parse_whole(text, strlen(text), max, number);
 }
 
+const char *rest_tls_advice(const struct rest_attempt *attempt) {
+    const struct http_reply *http = attempt->http;
+    if (strncmp(attempt->base, "https", 5) != 0) {
+        bool wants_tls = http->dropped || strstr(http->body, "to an HTTPS server") != NULL;
+        return wants_tls ? "; if this port uses TLS, write https:// in the URL" : "";
+    }
+    if (http->untrusted) {
+        return "; check --tls-ca, and that the certificate names this host";
+    }
+    return http->no_handshake ? "; does the server use TLS on this port?" : "";
+}
+
 static json_t *parse_object(const char *text, size_t size) {
     json_t *json = json_loadb(text, size, 0, NULL);
     if (!json_is_object(json)) {

@@ -84,6 +84,9 @@ static inline bool rest_failed(const struct rest_reply *reply) {
     return reply->problem.text[0] != '\0';
 }
 
+/* A hint to append if a failure suggests wrong TLS settings, or "". */
+const char *rest_tls_advice(const struct rest_attempt *attempt);
+
 /* A string member; "" if there is none. `object` may be NULL. */
 const char *rest_text(const json_t *object, const char *name);
 /* A string member that has a whole number from 0 to `max`. */

@@ -42,6 +42,7 @@ def test_key_of_another_program_is_left_alone(server: Etcd, replicas: Replicas) 
 @etcd_with(auth=True)
 def test_refusals_are_named(server: Etcd, replicas: Replicas) -> None:
     for store, words in ((f"etcd://127.0.0.1:{server.port}", ["--store-user"]),
+                         (f"etcd:https://127.0.0.1:{server.port}", ["use TLS on this port"]),
                          (server.url.replace(PASSWORD, PASSWORD + "x"), ["authentication failed"]),
                          (server.url + "?prefix=other/", ["permission denied", "other/"])):
         pod = replicas.add(store=store)
@@ -92,7 +93,7 @@ def test_tls_and_client_certificates(folder: str, closing: Closing) -> None:
     replicas = Replicas(server, folder, closing)
     client = server.authority.issue("client")
     trust, identify = ("--tls-ca", server.authority.file), ("--tls-cert", client.certificate, "--tls-key", client.key)
-    wait_problem(replicas.add(*identify), "certificate")
+    wait_problem(replicas.add(*identify), "certificate", "--tls-ca")
     wait_problem(replicas.add(*trust), f"127.0.0.1:{server.port}")
     wait_problem(replicas.add(*trust, *identify, store=f"etcd:https://localhost:{server.port}"), "certificate")
     leader = replicas.leader(*trust, *identify, env=LOGIN)

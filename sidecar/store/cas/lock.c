@@ -230,8 +230,7 @@ static bool needs_write(const struct cas_lock *lock, int64_t now_ns) {
     if (request->op == OP_RENEW) {
         return is_ours(lock);
     }
-    /* If an older write of ours is back, our first release may already have let another one lead.
-     */
+    /* If an older write of ours is back, an earlier release may have let another one lead. */
     return is_ours(lock) && request->clean && request->token == lock->record.token &&
            lock->record.beat >= lock->confirmed_beat;
 }

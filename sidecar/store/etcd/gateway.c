@@ -126,6 +126,9 @@ static bool wants_login(const struct rest_reply *reply) {
 static const char *advice(const struct etcd_gateway *gateway, const struct rest_attempt *attempt,
                           const struct rest_reply *reply) {
     const char *body = attempt->http->body;
+    if (rest_tls_advice(attempt)[0] != '\0') {
+        return rest_tls_advice(attempt);
+    }
     if (strstr(body, "CommonName") != NULL) {
         return "; the JSON gateway refuses a client certificate with a CommonName: use one "
                "without, and a password";
@@ -168,7 +171,8 @@ static void explain_status(const struct etcd_gateway *gateway, const struct rest
 static void explain(struct etcd_gateway *gateway, const struct rest_attempt *attempt,
                     struct rest_reply *reply, bool has_header) {
     if (attempt->http->error != NULL) {
-        error_set(&reply->problem, "%s: %s", attempt->base, attempt->http->error);
+        error_set(&reply->problem, "%s: %s%s", attempt->base, attempt->http->error,
+                  rest_tls_advice(attempt));
     } else if (reply->status != 200 ||
                (has_header && json_object_get(reply->json, "header") == NULL)) {
         explain_status(gateway, attempt, reply);

@@ -63,6 +63,10 @@ static bool parse_endpoints(const char **at, bool tls, struct etcd_url *url, str
             return false;
         }
         size_t size = strcspn(*at, ",?");
+        if (size > 0 && memchr(*at, '/', size - 1) != NULL) {
+            error_set(error, "has a path, or a second etcd://; use etcd://HOST,HOST?prefix=PREFIX");
+            return false;
+        }
         if (!origin_parse(&url->endpoints[url->count++], *at, size, tls, DEFAULT_PORT, error)) {
             return false;
         }
