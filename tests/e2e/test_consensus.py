@@ -88,7 +88,7 @@ def test_leader_outlasts_a_restart_of_the_server(server: Server, replicas: Repli
     wait_renewed(leader)
     since = boottime_ns()
     leader.stop()
-    assert replicas.wait_takeover(since) < 1, f"the follower watches again:\n{follower.log()}\n{leader.log()}"
+    assert replicas.wait_takeover(since) < 0.2 + SLACK_S, f"the follower watches again:\n{follower.log()}"
 
 
 @pytest.mark.parametrize("outage", ["killed", "no_quorum"])

@@ -88,6 +88,16 @@ def test_polls_replace_a_broken_watch(server: FakeKubernetes, replicas: Replicas
     assert 1 <= fault.hits < 15, "it backs off"
 
 
+def test_ended_watch_resumes_from_a_version(server: FakeKubernetes, replicas: Replicas) -> None:
+    """Kubernetes 1.34 on an older etcd fails every watch without one."""
+    server.fault("watch", when=lambda r: "resourceVersion" not in r.query, status=200, body=b'{"type":"ERROR"}\n')
+    leader, _ = replicas.elect()
+    wait_renewed(leader)
+    server.server.requests.clear()
+    server.disconnect()
+    wait_until(lambda: any("resourceVersion" in r.query for r in server.requests(verb="watch")), 5, "a new watch")
+
+
 def test_stale_read_of_a_release_takes_nothing(server: FakeKubernetes, replicas: Replicas) -> None:
     replicas.create_released_record()
     stale = json.dumps(server.lease()).encode()

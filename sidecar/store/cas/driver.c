@@ -155,7 +155,11 @@ static void start_watch(struct cas_slot *slot) {
                                    .silence_ns = 2 * store->setup.ttl_ns,
                                    .done = on_watch_ended,
                                    .context = slot};
-    const char *version = slot->watch_failed ? "" : slot->lock.record.version;
+    /* A version may be too old, and some API servers fail a watch without one. So try both in turn
+     * until a watch reports something. */
+    bool from_now = slot->watch_failed && slot->version_in_doubt;
+    const char *version = from_now ? "" : slot->lock.record.version;
+    slot->version_in_doubt = !from_now;
     slot->watch_started_ns = now_ns;
     slot->watch = store->backend->watch(slot, version, &request);
     store->watches++;
@@ -180,6 +184,7 @@ static int64_t spread_ns(const struct cas_slot *slot) {
 }
 
 void cas_slot_watched(struct cas_slot *slot, const struct cas_record *record) {
+    slot->version_in_doubt = false;
     if (!cas_watched(&slot->lock, record, clock_now())) {
         return;
     }

@@ -26,8 +26,9 @@ struct cas_slot {
     struct rest_call *watch;      /* NULL: none */
     int64_t watch_started_ns;
     bool watch_failed;
-    bool racing;         /* the current request has tried to take a free lock */
-    unsigned lost_races; /* in a row */
+    bool version_in_doubt; /* the last watch named a version, and has reported nothing */
+    bool racing;           /* the current request has tried to take a free lock */
+    unsigned lost_races;   /* in a row */
 };
 
 struct cas_backend {
