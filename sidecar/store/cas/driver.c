@@ -175,10 +175,11 @@ static void wake(struct cas_slot *slot) {
     }
 }
 
-/* All followers see a release at once, and all but one would write in vain. Each lost race doubles
- * a random pause. So a few replicas hardly wait, and many take turns. */
+/* All followers see a release at once, and all but one would write in vain. After a lost race there
+ * is a random pause, which doubles with each further one. So a few replicas hardly wait, and many
+ * take turns. */
 static int64_t spread_ns(const struct cas_slot *slot) {
-    int64_t max_ns = (slot->store->round_trip_ns << slot->lost_races) / 2;
+    int64_t max_ns = slot->store->round_trip_ns * ((1 << slot->lost_races) / 2);
     int64_t pause_ns = backoff_spread(max_ns < SPREAD_MAX_NS ? max_ns : SPREAD_MAX_NS);
     return pause_ns - pause_ns % NS_PER_MS; /* timers round up */
 }

@@ -68,13 +68,14 @@ static void write_lock(struct cas_slot *slot) {
 
 static void on_watch_message(void *slot, const json_t *json) {
     const char *type = rest_text(json, "type");
+    const json_t *object = json_object_get(json, "object");
     bool changed = strcmp(type, "ADDED") == 0 || strcmp(type, "MODIFIED") == 0;
     struct cas_record record = {.state = CAS_ABSENT};
-    if (strcmp(type, "DELETED") == 0 ||
-        (changed && kube_lease_parse(json_object_get(json, "object"), &record))) {
+    if (strcmp(type, "DELETED") == 0 || (changed && kube_lease_parse(object, &record))) {
         cas_slot_watched(slot, &record);
     } else if (strcmp(type, "BOOKMARK") != 0) {
-        cas_slot_watch_failed(slot, NULL);
+        bool too_old = json_integer_value(json_object_get(object, "code")) == 410;
+        cas_slot_watch_failed(slot, too_old ? NULL : rest_text(object, "message"));
     }
 }
 
