@@ -36,13 +36,13 @@ class Cost:
         return f"{server}{self.kib} KiB, {number(self.ms)} ms"
 
 
-def steady_cost(store: Store, sidecars: list[Sidecar]) -> Cost:
-    """Measures for one ttl, once requests are regular."""
+def steady_cost(store: Store, sidecars: list[Sidecar], seconds: float = TTL_S) -> Cost:
+    """Measures once requests are regular."""
     count = store.requests or (lambda: 0)
     time.sleep(TTL_S / 3 + store.lag_s)
     before, start = count(), boottime_ns()
     cpu_before = store.cpu_ms()
-    time.sleep(TTL_S)
+    time.sleep(seconds)
     cpu = (store.cpu_ms() - cpu_before) / ((boottime_ns() - start) / S)
     rate = (count() - before) / ((boottime_ns() - start) / S)
     lost = [event for sidecar in sidecars for event in sidecar.event("state", **{"from": "leader"})]
@@ -77,7 +77,7 @@ def replicas(store: Store, count: int) -> Cost:
     with contextlib.ExitStack() as stack:
         sidecars = [stack.enter_context(contextlib.closing(store.sidecar(*OPTIONS, elections=[f"r{count}"])))
                     for _ in range(count)]
-        cost = steady_cost(store, sidecars)
+        cost = steady_cost(store, sidecars, store.follower_period_s)
         return dataclasses.replace(cost, ms=median([handover_ms(sidecars) for _ in range(5)]))
 
 
@@ -111,7 +111,12 @@ def scale(name: str, start: Callable[[Testbed], Store], measure: Callable[[Store
     store = start(testbed)
     count = LIMITS.get((name, measure.__name__), count)
     count = testbed.rounds(count, count // 10)
-    few, many = measure(store, count // SMALLER), measure(store, count)
+    few = measure(store, count // SMALLER)
+    try:
+        many = measure(store, count)
+    except AssertionError:  # the server may be overloaded, which the smaller size helps to tell
+        yield without_goal(f"{count // SMALLER} {measure.__name__} on {name}", str(few))
+        raise
     texts = f"{count} {measure.__name__} on {name}", str(many), f"{few} with {count // SMALLER}"
     if many.requests is None or few.requests is None:
         yield without_goal(*texts)

@@ -8,7 +8,7 @@
 #
 #   --quick    few rounds, only to check that the benchmark works
 #   GROUP      only groups whose name contains one of these words
-#   scale      many elections, replicas and jobs on each store, 12 minutes more; or scale/STORE
+#   scale      many elections, replicas and jobs on each store, 20 minutes more; or scale/STORE
 set -eu
 cd "$(dirname "$0")/../.."
 . deploy/packages.sh

@@ -30,6 +30,7 @@ class Store:
     requests: Callable[[], float] | None = None  # since the server's start
     pids: tuple[int, ...] = ()  # of the servers that get them
     lag_s: float = 0  # until a request is counted
+    follower_period_s: float = 10  # a follower's requests repeat after this time
     options: tuple[str, ...] = ()
     env: dict[str, str] | None = None
 
@@ -92,7 +93,7 @@ def etcd(testbed: Testbed) -> Store:
     server = testbed.closing(Etcd(testbed.folder + "/etcd"))
     return Store(testbed, server.url, server,
                  lambda: sum_of_metric(connect(server.port, None), "grpc_server_started_total", {}),
-                 (server.nodes[0].process.pid,))
+                 (server.nodes[0].process.pid,), follower_period_s=60)
 
 
 def etcd_with_tls(testbed: Testbed) -> Store:
@@ -111,4 +112,4 @@ def kubernetes(testbed: Testbed) -> Store:
         return sum_of_metric(connect(server.port, server.client_tls), 'apiserver_request_total.*resource="leases"',
                              server.headers("GET"))
     return Store(testbed, server.url, server, requests, (server.server.process.pid, server.etcd.nodes[0].process.pid),
-                 env=server.account().env)
+                 follower_period_s=60, env=server.account().env)
