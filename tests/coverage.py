@@ -62,9 +62,12 @@ def collect(build: pathlib.Path) -> tuple[Lines, Branches]:
                 source = relative_source(file['file'])
                 if source is None or not source.startswith(('sidecar/', 'health/')):
                     continue
+                text = (ROOT / source).read_text().splitlines()
                 for line in file['lines']:
                     number = line['line_number']
                     lines[source][number] = max(lines[source][number], line['count'])
+                    if text[number - 1].lstrip().startswith('assert('):
+                        continue  # no passing test can take its other branch
                     for i, branch in enumerate(b for b in line['branches'] if not b['throw']):
                         key = (number, i)
                         branches[source][key] = max(branches[source][key], branch['count'])
