@@ -305,13 +305,13 @@ static void schedule(struct http_client *client) {
 }
 
 /* Takes the request out of the client. This closes its connection, unless the reply is complete. */
-static void detach(struct http_transfer *transfer) {
-    struct http_transfer **link = &transfer->client->transfers;
+static void detach(struct http_client *client, struct http_transfer *transfer) {
+    struct http_transfer **link = &client->transfers;
     while (*link != transfer) {
         link = &(*link)->next;
     }
     *link = transfer->next;
-    (void)curl_multi_remove_handle(transfer->client->multi, transfer->easy);
+    (void)curl_multi_remove_handle(client->multi, transfer->easy);
     curl_easy_cleanup(transfer->easy);
     curl_slist_free_all(transfer->headers);
     curl_slist_free_all(transfer->addresses);
@@ -335,7 +335,7 @@ static int retry_after_s(const struct http_transfer *transfer) {
     return seconds < RETRY_AFTER_MAX_S ? (int)seconds : RETRY_AFTER_MAX_S;
 }
 
-static void deliver_reply(struct http_transfer *transfer) {
+static void deliver_reply(struct http_client *client, struct http_transfer *transfer) {
     struct http_reply reply = {.status = transfer->status,
                                .error =
                                    transfer->error.text[0] != '\0' ? transfer->error.text : NULL,
@@ -345,7 +345,7 @@ static void deliver_reply(struct http_transfer *transfer) {
                                .untrusted = transfer->result == CURLE_PEER_FAILED_VERIFICATION,
                                .no_handshake = transfer->result == CURLE_SSL_CONNECT_ERROR,
                                .dropped = transfer->result == CURLE_GOT_NOTHING};
-    detach(transfer);
+    detach(client, transfer);
     transfer->request.done(transfer->request.context, &reply);
     free(transfer->body);
     free(transfer);
@@ -363,7 +363,7 @@ static void deliver(struct http_client *client) {
         if (chunk) {
             deliver_chunk(transfer);
         } else {
-            deliver_reply(transfer);
+            deliver_reply(client, transfer);
         }
         transfer = client->transfers; /* the callback may have changed the list */
     }
@@ -694,12 +694,15 @@ struct http_transfer *http_client_send(struct http_client *client,
     return transfer;
 }
 
-void http_client_cancel(struct http_transfer *transfer) {
-    struct http_client *client = transfer->client;
-    detach(transfer);
+static void cancel(struct http_client *client, struct http_transfer *transfer) {
+    detach(client, transfer);
     free(transfer->body);
     free(transfer);
     schedule(client);
+}
+
+void http_client_cancel(struct http_transfer *transfer) {
+    cancel(transfer->client, transfer);
 }
 
 /* --- Create and close ------------------------------------------------------------------------- */
@@ -739,7 +742,7 @@ static void on_wake_closed(uv_handle_t *handle) {
 void http_client_close(struct http_client *client) {
     assert(!client->handles.closing);
     while (client->transfers != NULL) {
-        http_client_cancel(client->transfers);
+        cancel(client, client->transfers);
     }
     for (struct server *server = client->servers; server != NULL; server = server->next) {
         if (server->lookup != NULL) {

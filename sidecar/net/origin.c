@@ -18,6 +18,10 @@ bool origin_skip_scheme(const char **text, bool *tls) {
     return true;
 }
 
+static bool is_in_name(char c) {
+    return isalnum((unsigned char)c) || c == '.' || c == '_' || c == '-';
+}
+
 /* The length of the name or address at the start; 0 if there is none. */
 static size_t host_size(const char *text, size_t size) {
     const char *bracket = memchr(text, ']', size);
@@ -28,8 +32,7 @@ static size_t host_size(const char *text, size_t size) {
         return inet_pton(AF_INET6, address, &parsed) == 1 ? (size_t)(bracket - text + 1) : 0;
     }
     size_t length = 0;
-    while (length < size &&
-           (isalnum((unsigned char)text[length]) || memchr("._-", text[length], 3) != NULL)) {
+    while (length < size && is_in_name(text[length])) {
         length++;
     }
     return length <= RESOLVER_HOST_MAX ? length : 0;

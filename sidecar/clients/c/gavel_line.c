@@ -20,4 +20,4 @@
 #pragma weak gavel_send
 #pragma weak gavel_wait
 
-#include "protocol.c"
+#include "protocol.c" /* NOLINT(bugprone-suspicious-include) */
