@@ -23,6 +23,7 @@
 
 #include <assert.h>
 #include <malloc.h>
+#include <sched.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -220,6 +221,8 @@ static void close_parts(struct sidecar *sidecar) {
 static void on_drained(void *context) {
     struct sidecar *sidecar = context;
     assert(sidecar->draining);
+    /* A successor on this host may be waiting for our processor, and exiting takes a while. */
+    (void)sched_yield();
     close_parts(sidecar);
 }
 
