@@ -156,7 +156,7 @@ def test_each_grant_has_a_new_token_time_and_index(redis, start, observe):
             status = wait_until(lambda: next_grant(name), 10, "a later grant")
             assert status["holder"] == "pod-a" and status["reason"] in ("acquired", "renewed")
             seen[name].append(changing_members(status))
-            redis.cli("PEXPIRE", redis.lease_key(name), 1)
+            redis.cli("DEL", redis.lease_key(name))
     for name in names:
         for members in zip(*seen[name]):
             assert len(set(members)) == len(members) == 7, (name, members)
