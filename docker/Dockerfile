@@ -1,7 +1,7 @@
 # The gavel image: two programs and the libraries that they need. It has no shell and no package manager,
 # and runs as user 65532 with a read-only root.
 #
-#   docker build -f docker/Dockerfile -t gavel:0.2.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
+#   docker build -f docker/Dockerfile -t gavel:0.3.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #
 # For arm64: docker buildx build --platform linux/amd64,linux/arm64 ... (this file works for any architecture).
 FROM docker.io/library/debian:trixie-slim AS build
@@ -37,7 +37,7 @@ RUN cmake -B build/release -DGAVEL_REVISION="$REVISION" -DCMAKE_INSTALL_PREFIX=/
     && rm -rf build
 
 FROM scratch
-ARG VERSION=0.2.0
+ARG VERSION=0.3.0
 ARG REVISION=unknown
 LABEL org.opencontainers.image.title="gavel" \
       org.opencontainers.image.description="Leader-election sidecar with fencing tokens" \
