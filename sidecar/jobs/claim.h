@@ -19,6 +19,23 @@
  * Times in the record are milliseconds since 1970, by the clock of the host whose scheduler called:
  * its schedule goes by that clock too. How long something has lasted is always measured on our own
  * CLOCK_BOOTTIME.
+ *
+ * Jobs don't use the election's lock: the leader may change between two replicas' calls, its
+ * scheduler may be dead, and a run should outlive its leadership. A call that has lost its answer
+ * finds its run again by the run's id.
+ *
+ * - A recorded time more than ten minutes ahead comes from a wrong clock, and is ignored.
+ * - A run is alive as long as it beats: its sidecar raises a counter three times per lease, a
+ *   minute or the ttl if that is longer. It has vanished when another sidecar has itself watched
+ *   the counter stand still for a whole lease, while the store answered. Clocks of different hosts
+ *   are never compared for that.
+ * - A store can lose its last writes. Each record names the server that it was written to. If that
+ *   is another one now, or the record is missing, nothing starts for one ttl. In that time every
+ *   sidecar writes back the newest record that it has seen, marked as such. A new job gets an empty
+ *   record, so that the next loss is noticed too. That is why its first run starts one ttl late.
+ * - A claim that reached the server too late, or another server than the one that was read, is
+ *   taken back. One that is found after an unsure write starts only after another write, because
+ *   the server's replicas may lack it.
  */
 #define JOB_ID_DIGITS 32
 #define JOB_PERIOD_MAX_MS INT64_C(34560000000) /* 400 days */

@@ -4,8 +4,21 @@
 #include "base/timer.h"
 #include "jobs/listing.h"
 
-/* Keeps the jobs of one election in step with the store. Each exchange carries all that is due, so
- * no job waits for its turn, and 200 jobs take as many round trips as one. Times are BOOTTIME. */
+/*
+ * Keeps the jobs of one election in step with the store. Each exchange carries all that is due, so
+ * no job waits for its turn, and 200 jobs take as many round trips as one. Times are BOOTTIME.
+ *
+ * An outage is noticed for all jobs at once, and lost records return together. While a sidecar
+ * waits for others, a slow reply counts as ttl/6 at most.
+ *
+ * A new job is listed before it gets a record, so every record can be found and deleted. Pages take
+ * 8 keys and fill up in order, which keeps the limit of 200 without a transaction. The records:
+ *
+ *     job.KEY    the last run. Forgetting a job writes a newer record without a run. See key.h
+ *     jobs.N     one page of keys
+ *     runs.HASH  the last five runs and --overdue-after. No start depends on it
+ *     name.HASH  the name behind a hashed key
+ */
 struct table {
     struct job_set set; /* those with a run are in order of their names */
     int64_t read_ns;    /* when all of it was last read; 0: never */

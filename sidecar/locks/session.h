@@ -15,6 +15,30 @@
  * After any call, and at session_due_ns(), call session_step() and then tell the calls of
  * session_next_news(). It may be put off until the loop has read all its input, so that more work
  * gathers. But a grant must be told with a fresh session_valid_ns().
+ *
+ * - Epoch. A table that is missing, was written on another server, or has gone back gets a new id
+ *   and is closed. It keeps what it has, renews and releases, but grants nothing. A sidecar opens
+ *   it after it has itself seen that id for 10 s, the longest lease. The store makes the id, so
+ *   that a late request can't bring an old one back. Every step names the epoch.
+ * - Session. A sidecar holds all its locks under one lease, from its first call until a minute
+ *   after its last. The lease follows the rules of an election, with a margin of a fifth. But it
+ *   ends for good on either clock, because a holder that was notified of a loss doesn't resume.
+ * - Steps. One is in flight at a time, with all pending changes. It names what the session wants to
+ *   keep and take, so repeating it does no harm. Each attempt has a higher number, which is also
+ *   the beat. The table refuses any other, or a late take would hold a lock that nobody owns. Only
+ *   a step with a change, and before any was confirmed, creates the session.
+ * - Going back. A step also names the last confirmed number. If the table has a lower one or no
+ *   such session while the lease still runs, the sidecar ends its locks and closes the table.
+ * - Dead sessions. Each renewal reads all sessions. A sidecar that has seen a beat stand still for
+ *   that session's lease removes it with its locks, if the beat is still the same. No server's
+ *   clock takes part. A removal that takes several steps first marks the session as dead.
+ * - Tokens are at least the clock in tenths of a millisecond, and above the table's counter and all
+ *   that the sidecar has seen. The grants of one step share a token. The counter rises once per
+ *   tick at most, so it can't outrun the clock.
+ * - Waiting. A lock lists the sessions that wait, and k free slots are kept for the first k. A
+ *   session that is served rejoins at the end. Callers queue inside their sidecar. A release wakes
+ *   the next session, and each renewal is also a poll. Without messages from the store, polls are 5
+ *   to 250 ms apart.
  */
 #define SESSION_IDLE_NS (60 * NS_PER_S) /* how long it outlasts its last call */
 

@@ -10,6 +10,15 @@
  * the advice and the standing of each seat up to date.
  *
  * After each call, arm a timer for group->wake_ns, and call group_step() then.
+ *
+ * The election only delays an acquire or steps down as usual, and it limits the delay itself. So no
+ * promise depends on the records.
+ *
+ *     rank.c, spread.c    the rule: graces, steps down, shares
+ *     seat.c              follows one election, and sets its advice and its part of the board
+ *     roster.c, record.c  this sidecar's copy of the records, and their formats
+ *     beat.c              our own record, and when the store is asked
+ *     order.c, transfer.c, pause.c, history.c  the commands, and what they store
  */
 
 /* `random` makes this process's id. A pod that is followed starts with CAUSE_POD_NOT_READY. */

@@ -6,8 +6,18 @@
 
 /*
  * The texts of the members' small records. Each is a line of words that begins with "gavel1".
- * Further words at the end are ignored. The parsers accept any input. sidecar/README.md has the
- * formats.
+ * Further words at the end are ignored. The parsers accept any input. "-" is none.
+ *
+ *     member.0 to 63  ID BEAT BEAT_MS INTERVAL_MS IDENTITY VERSION PRIORITY CAUSE OPTIONS
+ *                     ELECTIONS TRANSFER ADDRESS STATES
+ *     pause.0 to 31   IDENTITY ELECTION UNTIL_MS
+ *     transfer        ID open|done ELECTION TARGET TOKEN BEGIN_MS END_MS
+ *     leader.0 to 19  NUMBER AT_MS ELECTION HOLDER TOKEN PREVIOUS_HOLDER PREVIOUS_LEASE WHY
+ *
+ * ELECTIONS is the sum of the names' hashes, and TRANSFER the ID of the request that the member has
+ * seen. STATES has two letters, for why it is out and whether an application has attached.
+ * Elections that differ follow as ,HASHxy, as far as they fit. The hash and the assignment of
+ * --spread are part of the format.
  */
 #define RECORD_TEXT_SIZE (STORE_RECORD_TEXT_MAX + 1)
 #define RECORD_ELECTION_SIZE 101

@@ -7,6 +7,11 @@
  * This sidecar's copy of the members' records, and the batch that updates it. Each record has a
  * fixed place, a cell, so no list of them is needed. Cells fill up from the front, and an ordinary
  * exchange reads only those in use and a few more. Pure: times are BOOTTIME, from the caller.
+ *
+ * A cell is claimed by compare-and-swap. Every 16th batch reads all cells, as does the one after
+ * somebody has come or gone. A member is gone when this sidecar has itself seen its record
+ * unchanged for three of its intervals, outages apart. Only --for depends on the clocks of
+ * different hosts.
  */
 #define MEMBERS_MAX 64
 #define PAUSES_MAX 32

@@ -30,8 +30,8 @@ def test_each_block_is_its_file():
         assert name and text == read(name), f"{name}:\n{text}"
     examples = {os.path.relpath(p, CLIENTS) for x in ("*/[eE]xample*.*", "go/example*/*.go")
                 for p in glob.glob(os.path.join(CLIENTS, x))}
-    assert examples <= {name for name, _ in shown}
-    assert {"guards/one_transaction.sql", "guards/version_column.sql"} <= {n for n, _ in shown}
+    for name in (*examples, "guards/one_transaction.sql", "guards/version_column.sql"):
+        assert name in dict(shown) or f"`{name}`" in read("README.md"), name
 
 
 def test_each_file_named_exists():

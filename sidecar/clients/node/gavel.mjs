@@ -2,6 +2,8 @@
  * gavel client for Node: does this replica lead right now, and with which fencing token?
  *
  * Install gavel-sidecar-client, or copy this one file. It needs Linux and Node 18 or later, no packages.
+ * A Node that can't require() an ES module, such as 18, loads two copies if a program uses both import
+ * and require. Check error.name there instead of using instanceof.
  *
  *     const gavel = new Gavel()
  *     if (await gavel.isLeader()) { ... }           // ask before each effect; any doubt is false

@@ -17,7 +17,14 @@ that leaves less time decides: CLOCK_BOOTTIME (never behind the monotonic clock)
 `with Gavel() as gavel` closes the client at the end. AsyncGavel has the same methods for asyncio.
 
 All methods of Gavel are thread-safe. A child made by fork() holds no locks and is not attached; it
-asks the sidecar. See on_change() for its callbacks there.
+asks the sidecar. See on_change() for its callbacks there. To follow every change in a child of
+multiprocessing, call on_change() in the child.
+
+gevent and eventlet work; patch before attach() or run(). Code that never yields delays callbacks
+and beats, so ask before each effect. In a forked child, on_change() may call back from a native
+thread. eventlet's locks don't work there, so only set a flag and don't log.
+
+The client logs to the logger "gavel".
 """
 
 from __future__ import annotations
@@ -1473,7 +1480,11 @@ async def _stop_task(task: asyncio.Future[_T]) -> None:
 
 class AsyncGavel:
     """Gavel for asyncio; see there for each method. Work and callbacks run in the caller's event loop,
-    which never waits for the sidecar. Use each object in one loop only."""
+    which never waits for the sidecar. Use each object in one loop only.
+
+    The work of run() and job(), and the callback of attach(), are async functions. Cancelling work doesn't
+    stop other tasks or threads that it has started, so wait for them before you return. The client doesn't
+    use the loop's executor, so a busy one delays nothing."""
 
     def __init__(self, path: str | None = None, election: str = "", timeout: float = 1.0, margin: float = 0.02) -> None:
         self._gavel = Gavel(path, election, timeout, margin)

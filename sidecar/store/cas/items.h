@@ -16,6 +16,15 @@
  *     claim    NAME      "PAUSE_MS ID": a writer that keeps losing asks the others to wait
  *     bid      ID        a session's part of the counter, if the table is always read whole
  *     use      ID/NAME   empty; if it is not, these lead to the locks of a dead session
+ *
+ * They are keys in etcd, and annotations on Kubernetes. A free name, a release and a renewal each
+ * take one request; after a conflict, named_locks.c plans again.
+ * - A writer that keeps losing leaves a claim on the lock, and the others wait for it, a sixth of
+ *   their lease at most.
+ * - The epoch includes the cluster's id and the head's create revision, or the Lease's UID. No late
+ *   write or copy can bring it back.
+ * - A step has 32 changes at most. On etcd, a key for each session and lock leads to the locks of a
+ *   dead session.
  */
 enum cas_kind {
     ITEM_HEAD,

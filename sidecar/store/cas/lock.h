@@ -6,10 +6,41 @@
 /*
  * The lock of one election, on a record that changes only by compare-and-swap. It needs no clock
  * and no lease on the server: a lease has expired when this sidecar has seen the record stay the
- * same for its ttl. sidecar/README.md has the rules and their reasons.
+ * same for its ttl.
  *
  * Pure, like an election: no I/O, clock or allocation. Each request of the election becomes a few
  * reads and writes, one at a time, and then a reply.
+ *
+ * Tokens come from the sidecar's own wall clock. A follower notes on BOOTTIME when it first saw the
+ * record's current contents. A new version with the same contents is no renewal. A takeover
+ * replaces the version seen. The new grant leads at once if the record is released, or unchanged
+ * for its recorded ttl: the holder sent that write before the follower saw it. It waits W if the
+ * record is
+ * - absent, or cleared by hand, because its leader may not have noticed;
+ * - below the largest token seen, as after a restored backup;
+ * - a waiting grant that has expired but got a new version meanwhile. After a deletion, a late copy
+ *   of its first write can create it again.
+ *
+ * The other rules:
+ * - A waiting grant records W as its ttl, because a takeover from it leads at once.
+ * - An overdue request is sent again on a new connection, while the first attempt goes on
+ *   (net/rest.c). The copy waits longer if the server was just slow. No write is sent once the
+ *   watch shows a newer grant.
+ * - Only an applied write extends a lease, counted from its first copy. A refused write that finds
+ *   itself in the record was applied. If it finds only our nonce, an earlier write has arrived
+ *   late, and the sidecar writes again.
+ * - A grant that is first found a ttl after it was requested gets a new token.
+ * - A write that would probably outlast its request waits for the next one. Applied but unanswered,
+ *   it would fail the next write too. A takeover that ends so three times is left to expire, or one
+ *   slow replica would block all others.
+ * - Only a clean release is written. After any other end, the record is left to expire. So is one
+ *   that is older than our last confirmed write, and a waiting grant that meets a conflict after a
+ *   pause of a ttl: both may be late copies.
+ * - A watch is a hint, and can fall silent. So a poll is skipped only if the watch has reported a
+ *   change within ttl/3. After a slow reply a change within a ttl is enough, or one late renewal
+ *   would make all followers poll.
+ * - After a release, a follower that lost the last race pauses for a random time, which doubles
+ *   with each further loss.
  */
 
 enum cas_state {

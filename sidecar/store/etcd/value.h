@@ -5,7 +5,12 @@
 
 #include <jansson.h>
 
-/* Keys and values in etcd. In JSON they are base64. */
+/*
+ * Keys and values in etcd. In JSON they are base64.
+ *
+ * An election's value is "gavel1 STATE TOKEN TTL_MS SINCE_MS BEAT NONCE HOLDER", where BEAT rises
+ * with each write.
+ */
 
 #define ETCD_VALUE_MAX 600 /* bytes, with the NUL; those of elections are all shorter */
 

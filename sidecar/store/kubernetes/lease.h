@@ -4,7 +4,13 @@
 #include "kubernetes/api.h"
 #include "store/cas/lock.h"
 
-/* Lease objects: requests for them, and how one holds the record of an election. */
+/*
+ * Lease objects: requests for them, and how one holds the record of an election.
+ *
+ * A Lease has the annotations gavel/state, token, ttl-ms, beat, nonce, holder and transitions.
+ * client-go keeps them when it takes over, so the last two repeat the spec: where they differ from
+ * it, the spec decides, and the token counts only for the next one.
+ */
 
 /* The annotation that marks a Lease as the table of named locks. */
 #define KUBE_LOCKS_NOTE "head.gavel/table"

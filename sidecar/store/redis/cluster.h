@@ -11,6 +11,22 @@
  *
  * A failed master sends no redirect. So while a node has problems, the map is read again and again
  * (scout.h). Once that node has lost its slots, its requests end.
+ *
+ * A cluster shows in the handshake's INFO, or by a redirect. slots.c is the map, and listeners.c
+ * chooses where to subscribe. The scripts and proofs are those of a single server:
+ * - Identity and clock are those of the node that ran the script. After a failover or a migration
+ *   the record is from another server, and proves nothing. If the slot returns, an unchanged record
+ *   counts again, because any grant elsewhere would have rewritten it. Should a failover there have
+ *   lost that grant too, this is a server set back in time.
+ * - The identity of a virtual node is ignored, since it may outlast a failover.
+ * - Lease and record are both in KEYS, so a migrating slot runs a script only on a node that has
+ *   both. Otherwise the target could grant a lock that the source still holds. ASK is never
+ *   remembered, for the same reason.
+ * - A migration can only make a lease end later in the store. Its holder counts from the request,
+ *   as always.
+ * - A redirected request has not run. It gets a new send time, and WAIT follows on the connection
+ *   that wrote.
+ * - A cluster has no id. Each new connection must show a map that shares a node's id with ours.
  */
 struct redis_cluster;
 

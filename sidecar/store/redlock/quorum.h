@@ -14,6 +14,16 @@
  * closes the known hole in Redlock, where one node restarts empty.
  * https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/
  * https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
+ *
+ * - A server under two names has one vote. Servers that hide their identity get an id in the
+ *   record.
+ * - A candidate leads while a majority of the configured nodes count. Its deadline is the
+ *   majority-th latest of theirs. Its token is the largest of that majority, and is written back to
+ *   a majority before it leads.
+ * - A grant ends at once only if so many nodes say no that no majority is left. After a failed
+ *   round, every node that granted the lock, or may have, is released.
+ *
+ * tests/sim/redlock.pml is the same protocol as a model.
  */
 #define QUORUM_NODES_MAX 15
 
