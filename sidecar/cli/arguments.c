@@ -3,8 +3,8 @@
 #include "base/duration.h"
 #include "base/parse.h"
 #include "base/text.h"
+#include "cli/reach.h"
 #include "config/names.h"
-#include "config/runtime_dir.h"
 #include "config/spelling.h"
 #include "jobs/claim.h"
 #include "jobs/name.h"
@@ -69,10 +69,9 @@ static void print_help(const struct arguments *arguments) {
         "\n"
         "%s\n"
         "\n"
-        "  --socket PATH   socket of the sidecar (default: $GAVEL_SOCKET, else gavel.sock in the "
-        "runtime\n"
-        "                  directory: $RUNTIME_DIRECTORY, /run/gavel or $XDG_RUNTIME_DIR/gavel;\n"
-        "                  else the only /run/gavel/NAME/gavel.sock, of the service gavel@NAME)\n"
+        "  --socket PATH   socket of the sidecar (default: $GAVEL_SOCKET, else gavel.sock in\n"
+        "                  $RUNTIME_DIRECTORY, /run/gavel, $XDG_RUNTIME_DIR/gavel, the only\n"
+        "                  /run/gavel/NAME of a service gavel@NAME, or ${TMPDIR:-/tmp}/gavel-UID)\n"
         "  --timeout TIME  default: %s\n",
         cli_program, arguments->command, arguments->synopsis, arguments->help,
         arguments->timeout_ns == NEVER_NS
@@ -362,50 +361,21 @@ static int parse_option(struct parser *parser, int argc, char **argv, int at) {
     return in_next ? 2 : 1;
 }
 
-/* Finds the socket by the sidecar's own rule, else that of the only instance of the systemd unit.
- * Returns the number of sockets that may be meant. If it is not 1, `list` has them all, and `path`
- * is where the sidecar will probably create its own; "" if there is no such place. */
-static size_t find_default(char path[GAVEL_PATH_BYTES], char *list, size_t size) {
-    struct runtime_places places = {
-        .runtime_directory = getenv("RUNTIME_DIRECTORY"),
-        .system_directory = RUNTIME_SYSTEM_DIRECTORY,
-        .user_directory = getenv("XDG_RUNTIME_DIR"),
-    };
-    char only[GAVEL_PATH_BYTES];
-    if (!runtime_socket(&places, RUNTIME_CLIENT, path, GAVEL_PATH_BYTES)) {
-        path[0] = '\0';
-    } else if (access(path, F_OK) == 0) {
-        return 1;
-    }
-    size_t count = gavel_find_socket(GAVEL_DIRECTORY, only, list, size);
-    if (count == 1) {
-        memcpy(path, only, sizeof only);
-    }
-    return count;
-}
-
 static void use_default(struct parser *parser) {
     char list[400];
     char *path = parser->arguments->socket;
     if (parser->failed) {
         return;
     }
-    if (find_default(path, list, sizeof list) > 1) {
+    if (reach_find(path, list, sizeof list) > 1) {
         usage_error(parser, "found several sidecars: %s; choose one with --socket or GAVEL_SOCKET",
                     list);
-    } else if (path[0] == '\0') {
-        usage_error(parser, "found no runtime directory; set --socket PATH or GAVEL_SOCKET");
     }
 }
 
 enum gavel_result arguments_connect(const struct arguments *arguments,
                                     struct gavel_connection *connection, int64_t deadline_ns) {
-    char path[GAVEL_PATH_BYTES];
-    char list[1];
-    if (arguments->socket_named || find_default(path, list, sizeof list) != 1) {
-        memcpy(path, arguments->socket, sizeof path);
-    }
-    return gavel_connect(connection, path, deadline_ns);
+    return reach_connect(connection, arguments->socket, arguments->socket_named, deadline_ns);
 }
 
 /* Finds the socket: --socket, else GAVEL_SOCKET, else the default. */

@@ -2,6 +2,7 @@
 #include "cli/cli.h"
 #include "cli/job_command.h"
 #include "cli/job_process.h"
+#include "cli/reach.h"
 #include "cli/request.h"
 #include "cli/signals.h"
 
@@ -101,8 +102,9 @@ static void connect_if_due(struct runner *runner) {
         arguments_connect(arguments, &runner->connection, now_ns + RECONNECT_NS);
     if (result != GAVEL_OK) {
         char why[sizeof runner->why];
-        (void)snprintf(why, sizeof why, "no sidecar at %s (%s); start it, or set GAVEL_SOCKET",
-                       arguments->socket, result_text(result));
+        (void)snprintf(why, sizeof why, "no sidecar at %s (%s)%s", arguments->socket,
+                       result_text(result),
+                       reach_knows_remedy() ? "" : "; start it, or set GAVEL_SOCKET");
         if (runner->stage == ASKING && strcmp(why, runner->why) != 0) {
             tell(runner, why);
         }

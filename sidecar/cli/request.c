@@ -1,6 +1,7 @@
 #include "cli/request.h"
 
 #include "base/text.h"
+#include "cli/reach.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -21,7 +22,7 @@ const char *result_text(enum gavel_result result) {
         [GAVEL_INVALID] = "unexpected reply; is this the socket of a gavel sidecar?",
     };
     assert(result != GAVEL_STOPPED); /* nothing stops gavelctl while it waits */
-    return result == GAVEL_ABSENT ? strerror(errno) : texts[result];
+    return result == GAVEL_ABSENT ? reach_failure() : texts[result];
 }
 
 bool clock_is_shared(int fd) {

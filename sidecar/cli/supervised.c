@@ -1,5 +1,6 @@
 #include "cli/supervised.h"
 
+#include "cli/reach.h"
 #include "cli/request.h"
 #include "cli/signals.h"
 
@@ -62,7 +63,7 @@ bool supervised_shares_clock(const struct supervised *command, int fd) {
 }
 
 void supervised_describe(enum gavel_result result, char text[GAVEL_TEXT_MAX + 1]) {
-    bool absent = result == GAVEL_ABSENT;
+    bool absent = result == GAVEL_ABSENT && !reach_knows_remedy();
     (void)snprintf(text, GAVEL_TEXT_MAX + 1, "%s%s%s", absent ? "no sidecar: " : "",
                    result_text(result), absent ? "; start it or check --socket" : "");
 }

@@ -19,6 +19,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sysexits.h>
 #include <unistd.h>
 
@@ -183,7 +184,25 @@ static struct runtime_places runtime_places(const struct checker *checker) {
         .runtime_directory = variable(checker->environment, "RUNTIME_DIRECTORY"),
         .system_directory = RUNTIME_SYSTEM_DIRECTORY,
         .user_directory = variable(checker->environment, "XDG_RUNTIME_DIR"),
+        .tmpdir = variable(checker->environment, "TMPDIR"),
     };
+}
+
+#define NOT_PRIVATE                                                                                \
+    "the runtime directory %s is not a directory that this user owns and nobody else can write "   \
+    "to; remove it, or set TMPDIR to another directory for the sidecar and its clients"
+
+static void check_fallback(struct checker *checker, enum option_id id) {
+    char path[PATH_MAX];
+    char quoted[200];
+    struct stat status;
+    struct runtime_places places = runtime_places(checker);
+    if (runtime_fallback(&places, path, sizeof path) && lstat(path, &status) == 0 &&
+        !runtime_is_private(path)) {
+        struct error error;
+        error_set(&error, NOT_PRIVATE, text_quote(path, quoted, sizeof quoted));
+        reject(checker, id, error.text);
+    }
 }
 
 static void default_page_dir(struct checker *checker) {
@@ -192,10 +211,14 @@ static void default_page_dir(struct checker *checker) {
     if (!runtime_directory(&places, RUNTIME_SIDECAR, path, sizeof path)) {
         reject(checker, OPTION_PAGE_DIR,
                "found no usable runtime directory ($RUNTIME_DIRECTORY, /run/gavel, "
-               "$XDG_RUNTIME_DIR/gavel); set --page-dir DIR or --page-dir off");
+               "$XDG_RUNTIME_DIR/gavel, $TMPDIR or /tmp); set --page-dir DIR or --page-dir off");
         return;
     }
     checker->config->page_dir = memory_text(path);
+    checker->config->pages_in_fallback = runtime_is_fallback(&places, path);
+    if (checker->config->pages_in_fallback && !checker->config->socket_in_fallback) {
+        check_fallback(checker, OPTION_PAGE_DIR);
+    }
 }
 
 static void default_socket(struct checker *checker) {
@@ -204,10 +227,15 @@ static void default_socket(struct checker *checker) {
     if (!runtime_socket(&places, RUNTIME_SIDECAR, path, sizeof path)) {
         reject(checker, OPTION_SOCKET,
                "found no usable runtime directory of at most 96 bytes ($RUNTIME_DIRECTORY, "
-               "/run/gavel, $XDG_RUNTIME_DIR/gavel); set --socket PATH or --socket off");
+               "/run/gavel, $XDG_RUNTIME_DIR/gavel, $TMPDIR or /tmp); set --socket PATH or "
+               "--socket off");
         return;
     }
     checker->config->socket_path = memory_text(path);
+    checker->config->socket_in_fallback = runtime_is_fallback(&places, path);
+    if (checker->config->socket_in_fallback) {
+        check_fallback(checker, OPTION_SOCKET);
+    }
 }
 
 static void set_store_defaults(struct checker *checker) {
@@ -250,12 +278,17 @@ static void set_computed_defaults(struct checker *checker) {
     }
 }
 
-static bool make_directory(const char *directory, const char *option, struct error *error) {
-    if (runtime_directory_make(directory)) {
+static bool make_directory(const char *directory, bool fallback, const char *option,
+                           struct error *error) {
+    if (fallback ? runtime_fallback_make(directory) : runtime_directory_make(directory)) {
         return true;
     }
-    error_set(error, "cannot create the runtime directory %s: %s; set %s", directory,
-              strerror(errno), option);
+    if (fallback && errno == EEXIST) { /* since check_fallback() */
+        error_set(error, NOT_PRIVATE, directory);
+    } else {
+        error_set(error, "cannot create the runtime directory %s: %s; set %s", directory,
+                  strerror(errno), option);
+    }
     return false;
 }
 
@@ -266,12 +299,13 @@ bool config_make_runtime_directory(const struct config *config, struct error *er
         size_t length = (size_t)(strrchr(config->socket_path, '/') - config->socket_path);
         memcpy(directory, config->socket_path, length);
         directory[length] = '\0';
-        if (!make_directory(directory, "--socket PATH", error)) {
+        if (!make_directory(directory, config->socket_in_fallback, "--socket PATH", error)) {
             return false;
         }
     }
     if (!config->page_dir_off && config->settings[OPTION_PAGE_DIR].key == NULL) {
-        return make_directory(config->page_dir, "--page-dir DIR or --page-dir off", error);
+        return make_directory(config->page_dir, config->pages_in_fallback,
+                              "--page-dir DIR or --page-dir off", error);
     }
     return true;
 }

@@ -68,6 +68,7 @@ struct config {
     unsigned socket_mode;
     bool page_dir_off;
     char *page_dir;
+    bool socket_in_fallback, pages_in_fallback; /* by default, among the temporary files */
 
     char *store_user;     /* NULL: none */
     char *store_password; /* NULL: none */

@@ -1,6 +1,7 @@
 #include "config/runtime_dir.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -34,6 +35,22 @@ static bool is_usable(const char *parent, const char *path) {
     return errno == ENOENT && can_write(parent);
 }
 
+static const char *temporary_files(const struct runtime_places *places) {
+    return is_absolute(places->tmpdir) ? places->tmpdir : "/tmp";
+}
+
+bool runtime_fallback(const struct runtime_places *places, char *path, size_t size) {
+    char name[32];
+    (void)snprintf(name, sizeof name, "gavel-%lu", (unsigned long)geteuid());
+    return join(path, size, temporary_files(places), strlen(temporary_files(places)), name);
+}
+
+bool runtime_is_private(const char *path) {
+    struct stat status;
+    return lstat(path, &status) == 0 && S_ISDIR(status.st_mode) && status.st_uid == geteuid() &&
+           (status.st_mode & (S_IWGRP | S_IWOTH)) == 0;
+}
+
 bool runtime_directory(const struct runtime_places *places, enum runtime_role role, char *path,
                        size_t size) {
     const char *given = places->runtime_directory;
@@ -49,13 +66,24 @@ bool runtime_directory(const struct runtime_places *places, enum runtime_role ro
         return true;
     }
     bool system_exists = role == RUNTIME_CLIENT && is_directory(path);
-    if (is_absolute(user)) {
-        bool fits = join(path, size, user, strlen(user), "gavel");
-        if (!system_exists || (fits && is_directory(path))) {
-            return fits;
-        }
+    if (is_absolute(user) && join(path, size, user, strlen(user), "gavel") &&
+        (system_exists ? is_directory(path) : is_usable(user, path))) {
+        return true;
     }
-    return system_exists && join(path, size, system, strlen(system), "gavel");
+    if (system_exists) {
+        return join(path, size, system, strlen(system), "gavel");
+    }
+    return runtime_fallback(places, path, size) &&
+           (role == RUNTIME_CLIENT || is_directory(path) || can_write(temporary_files(places)));
+}
+
+bool runtime_is_fallback(const struct runtime_places *places, const char *path) {
+    char fallback[PATH_MAX];
+    if (!runtime_fallback(places, fallback, sizeof fallback)) {
+        return false;
+    }
+    size_t length = strlen(fallback);
+    return strncmp(path, fallback, length) == 0 && (path[length] == '\0' || path[length] == '/');
 }
 
 bool runtime_socket(const struct runtime_places *places, enum runtime_role role, char *path,
@@ -68,11 +96,19 @@ bool runtime_socket(const struct runtime_places *places, enum runtime_role role,
     return written >= 0 && (size_t)written < size - length;
 }
 
-bool runtime_directory_make(const char *path) {
+static bool make(const char *path, mode_t mode) {
     /* Hardened units and images set umask 077, which is for files. There are no other threads yet.
      */
     mode_t umask_before = umask(0022);
-    bool made = mkdir(path, 0755) == 0;
+    bool made = mkdir(path, mode) == 0;
     (void)umask(umask_before); /* keeps errno */
-    return made || (errno == EEXIST && is_directory(path));
+    return made;
+}
+
+bool runtime_directory_make(const char *path) {
+    return make(path, 0755) || (errno == EEXIST && is_directory(path));
+}
+
+bool runtime_fallback_make(const char *path) {
+    return make(path, 0700) || (errno == EEXIST && runtime_is_private(path));
 }

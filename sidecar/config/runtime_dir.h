@@ -5,20 +5,23 @@
 #include <stddef.h>
 
 /*
- * The default directory of the socket, by the same rule in the sidecar and its clients. libc only,
- * reentrant.
+ * The sidecar's default directory for the socket and the pages. libc only, reentrant.
  *
  *   1. $RUNTIME_DIRECTORY as set by systemd (the first entry)
  *   2. /run/gavel, if it can be created or written
- *   3. $XDG_RUNTIME_DIR/gavel
+ *   3. $XDG_RUNTIME_DIR/gavel, likewise: after su, the variable may be another user's
+ *   4. the fallback, gavel-UID in $TMPDIR or /tmp, which the caller must refuse unless it is
+ * private
  *
- * A client may run as another user and be unable to write where the sidecar can. It uses
- * /run/gavel if that exists, unless a sidecar of its own user has created the third directory.
+ * gavelctl looks there first. It may run as another user and be unable to write where the sidecar
+ * can. It uses /run/gavel if that exists, unless a sidecar of its own user has created the third
+ * directory.
  */
 struct runtime_places {
     const char *runtime_directory; /* $RUNTIME_DIRECTORY; NULL: not set */
     const char *system_directory;  /* "/run" */
     const char *user_directory;    /* $XDG_RUNTIME_DIR; NULL: not set */
+    const char *tmpdir;            /* $TMPDIR; NULL: not set */
 };
 
 enum runtime_role { RUNTIME_SIDECAR, RUNTIME_CLIENT };
@@ -35,8 +38,21 @@ bool runtime_directory(const struct runtime_places *places, enum runtime_role ro
 bool runtime_socket(const struct runtime_places *places, enum runtime_role role, char *path,
                     size_t size);
 
+/* Writes the path of the fallback directory. False: `path` is too small. */
+bool runtime_fallback(const struct runtime_places *places, char *path, size_t size);
+
+/* Whether this is a directory, and no link, that this user owns and nobody else can write to.
+ * Whoever owns the fallback could replace the socket and the pages. */
+bool runtime_is_private(const char *path);
+
+/* Whether `path` is the fallback directory, or a file in it. */
+bool runtime_is_fallback(const struct runtime_places *places, const char *path);
+
 /* Creates the directory if it is missing. Under any umask, the application's user can reach the
  * socket and the pages in it, whose own modes decide. False: errno is set. */
 bool runtime_directory_make(const char *path);
+
+/* The same for the fallback, which only its owner can enter. EEXIST: it is not private. */
+bool runtime_fallback_make(const char *path);
 
 #endif

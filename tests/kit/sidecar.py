@@ -1,14 +1,18 @@
 """Runs one sidecar and gives access to its log, listeners and signals."""
 
+import atexit
 import contextlib
 import dataclasses
+import functools
 import http.client
 import json
 import os
 import re
+import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import threading
 
 from kit.clock import boottime_ns, wait_until
@@ -24,11 +28,21 @@ GAVEL = os.path.join(BIN, "gavel")
 GAVELCTL = os.path.join(BIN, "gavelctl")
 
 
+@functools.cache
+def _private_tmpdir():
+    path = tempfile.mkdtemp(prefix="gv-")
+    os.chmod(path, 0o1777)
+    owner = os.getpid()
+    atexit.register(lambda: os.getpid() == owner and shutil.rmtree(path, ignore_errors=True))
+    return path
+
+
 def clean_env(extra=None):
-    """The environment without variables that configure gavel."""
+    """The environment without variables that configure gavel, or that lead to a sidecar of this user."""
     env = {k: v for k, v in os.environ.items()
-           if not k.startswith("GAVEL_") and k not in ("NOTIFY_SOCKET", "WATCHDOG_USEC",
-                                                       "WATCHDOG_PID", "RUNTIME_DIRECTORY")}
+           if not k.startswith("GAVEL_") and k not in ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID",
+                                                       "RUNTIME_DIRECTORY", "XDG_RUNTIME_DIR")}
+    env["TMPDIR"] = _private_tmpdir()
     env.update(extra or {})
     return env
 

@@ -31,6 +31,7 @@ struct gavel_leadership {
 
 struct gavel {
     char path[GAVEL_PATH_BYTES]; /* "": look for it at each connection */
+    struct gavel_places places;
     char election[128];
     int64_t timeout_ns, margin_ns;
     int wake;           /* eventfd: set by gavel_destroy() */
@@ -124,11 +125,7 @@ static void wake_up(int wake) {
 static bool find_socket(const struct gavel *gavel, char path[GAVEL_PATH_BYTES], char *list,
                         size_t size) {
     memcpy(path, gavel->path, sizeof gavel->path);
-    size_t count = path[0] != '\0' ? 1 : gavel_find_socket(GAVEL_DIRECTORY, path, list, size);
-    if (count == 0) { /* it may appear later */
-        memcpy(path, GAVEL_DIRECTORY "/gavel.sock", sizeof GAVEL_DIRECTORY "/gavel.sock");
-    }
-    return count <= 1;
+    return path[0] != '\0' || gavel_search(&gavel->places, path, list, size) <= 1;
 }
 
 int gavel_socket(const struct gavel *gavel, char *text, size_t size) {
@@ -181,8 +178,7 @@ enum gavel_problem gavel_problem(struct gavel *gavel, char *text, size_t size) {
     static const char *const texts[][3] = {
         [GAVEL_PROBLEM_NO_SOCKET] = {"there is no socket ",
                                      "; start the sidecar, or set GAVEL_SOCKET to its socket"},
-        [GAVEL_PROBLEM_NO_PERMISSION] = {"no permission for ",
-                                         "; add this user to its group, or change --socket-mode"},
+        [GAVEL_PROBLEM_NO_PERMISSION] = {"no permission for ", ": ", ""},
         [GAVEL_PROBLEM_SEVERAL_SOCKETS] = {"found several sidecars; set GAVEL_SOCKET to one: ", ""},
         [GAVEL_PROBLEM_NO_REPLY] = {"no answer at ", " (", "); check that the sidecar runs"},
         [GAVEL_PROBLEM_UNKNOWN_ELECTION] = {"the sidecar at ", " has no election ",
@@ -195,7 +191,7 @@ enum gavel_problem gavel_problem(struct gavel *gavel, char *text, size_t size) {
         [GAVEL_PROBLEM_NOT_READY] = {"the sidecar at ",
                                      " knows no leader yet; `gavelctl status` says why"},
     };
-    char path[300];
+    char path[300], why[300];
     int noted = atomic_load(&gavel->problem);
     enum gavel_problem problem = (enum gavel_problem)(noted % 256);
     if (size > 0) {
@@ -206,6 +202,14 @@ enum gavel_problem gavel_problem(struct gavel *gavel, char *text, size_t size) {
         const char *detail =
             problem == GAVEL_PROBLEM_NO_REPLY ? strerror(noted / 256) : gavel->election;
         (void)gavel_socket(gavel, path, sizeof path);
+        if (problem == GAVEL_PROBLEM_NO_PERMISSION) {
+            gavel_explain_denial(path, why, sizeof why);
+            detail = why;
+        } else if (problem == GAVEL_PROBLEM_NO_SOCKET && gavel->path[0] == '\0' &&
+                   gavel_explain_fallback(&gavel->places, why, sizeof why)) {
+            (void)snprintf(text, size, "%s%s; %s", parts[0], path, why);
+            return problem;
+        }
         (void)snprintf(text, size, "%s%s%s%s%s", parts[0], path, parts[1],
                        parts[2] != NULL ? detail : "", parts[2] != NULL ? parts[2] : "");
     }
@@ -274,6 +278,7 @@ struct gavel *gavel_create(const char *path, const char *election) {
         memcpy(gavel->path, path, strlen(path));
     }
     memcpy(gavel->election, election, strlen(election));
+    gavel->places = gavel_read_places();
     gavel->timeout_ns = 1000 * NS_PER_MS;
     gavel->margin_ns = 20 * NS_PER_MS;
     gavel->fd = -1;

@@ -47,7 +47,8 @@ struct gavel;
 struct gavel_leadership;
 
 /* `path`: NULL for $GAVEL_SOCKET, else /run/gavel/gavel.sock, else the only
- * /run/gavel/NAME/gavel.sock (of the systemd unit). `election`: "" if the sidecar has only one.
+ * /run/gavel/NAME/gavel.sock (of the systemd unit), else gavel.sock in $RUNTIME_DIRECTORY,
+ * $XDG_RUNTIME_DIR/gavel or ${TMPDIR:-/tmp}/gavel-UID. `election`: "" if the sidecar has only one.
  * Both are copied. Does not connect yet. Returns NULL with errno ENOMEM, ENAMETOOLONG (path),
  * EINVAL (election) or EMFILE. */
 struct gavel *gavel_create(const char *path, const char *election);

@@ -9,6 +9,8 @@
 #pragma weak gavel_connect
 #pragma weak gavel_copy_path
 #pragma weak gavel_deadline_ns
+#pragma weak gavel_explain_denial
+#pragma weak gavel_explain_fallback
 #pragma weak gavel_find_socket
 #pragma weak gavel_lease_left_ns
 #pragma weak gavel_lease_since
@@ -19,6 +21,8 @@
 #pragma weak gavel_now_ns
 #pragma weak gavel_parse_holder
 #pragma weak gavel_read
+#pragma weak gavel_read_places
+#pragma weak gavel_search
 #pragma weak gavel_send
 #pragma weak gavel_wait
 

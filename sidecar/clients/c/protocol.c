@@ -4,6 +4,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <poll.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -101,6 +102,147 @@ size_t gavel_find_socket(const char *directory, char path[GAVEL_PATH_BYTES], cha
         free(names);
     }
     return found;
+}
+
+static void copy_place(char place[GAVEL_PATH_BYTES], const char *value, const char *separators) {
+    size_t length = value != NULL && value[0] == '/' ? strcspn(value, separators) : 0;
+    place[0] = '\0';
+    if (length > 0 && length < GAVEL_PATH_BYTES) {
+        memcpy(place, value, length);
+        place[length] = '\0';
+    }
+}
+
+struct gavel_places gavel_read_places(void) {
+    struct gavel_places places = {.system = GAVEL_DIRECTORY};
+    const char *tmpdir = getenv("TMPDIR");
+    copy_place(places.runtime, getenv("RUNTIME_DIRECTORY"), ":");
+    copy_place(places.user, getenv("XDG_RUNTIME_DIR"), "");
+    copy_place(places.temporary, tmpdir != NULL && tmpdir[0] == '/' ? tmpdir : "/tmp", "");
+    return places;
+}
+
+/* Anybody can create the fallback directory, and could then answer in the name of a sidecar. */
+static bool is_private(const char *directory) {
+    struct stat status;
+    return lstat(directory, &status) == 0 && S_ISDIR(status.st_mode) &&
+           status.st_uid == geteuid() && (status.st_mode & (S_IWGRP | S_IWOTH)) == 0;
+}
+
+static bool fallback_of(const struct gavel_places *places, char path[GAVEL_PATH_BYTES]) {
+    int length = snprintf(path, GAVEL_PATH_BYTES, "%s/gavel-%lu", places->temporary,
+                          (unsigned long)geteuid());
+    return places->temporary[0] != '\0' && length < GAVEL_PATH_BYTES;
+}
+
+size_t gavel_search(const struct gavel_places *places, char path[GAVEL_PATH_BYTES], char *list,
+                    size_t size) {
+    char fallback[GAVEL_PATH_BYTES];
+    size_t count = gavel_find_socket(places->system, path, list, size);
+    if (count > 0) {
+        return count;
+    }
+    if ((places->runtime[0] != '\0' && socket_exists(places->runtime, "", path)) ||
+        (places->user[0] != '\0' && socket_exists(places->user, "gavel", path)) ||
+        (fallback_of(places, fallback) && is_private(fallback) &&
+         socket_exists(fallback, "", path))) {
+        return 1;
+    }
+    (void)snprintf(path, GAVEL_PATH_BYTES, "%s/gavel.sock", places->system);
+    return 0;
+}
+
+/* --- why there is no connection ------------------------------------------------------------- */
+
+#define NAME_BYTES 33 /* of a user or group */
+
+bool gavel_explain_fallback(const struct gavel_places *places, char *text, size_t size) {
+    char directory[GAVEL_PATH_BYTES];
+    struct stat status;
+    if (!fallback_of(places, directory) || lstat(directory, &status) != 0 ||
+        is_private(directory)) {
+        return false;
+    }
+    (void)snprintf(text, size,
+                   "%s is ignored, because it is not a private directory of this user; remove it, "
+                   "or set TMPDIR to another directory for the sidecar and its clients",
+                   directory);
+    return true;
+}
+
+/* Looks for NAME:PASSWORD:ID: in /etc/passwd or /etc/group, because a static program cannot use
+ * getgrgid(3). Without such a line, writes the number and returns false. */
+static bool find_name(const char *file, unsigned long id, char name[NAME_BYTES]) {
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-";
+    char line[256], wanted[24];
+    bool found = false, starts = true;
+    int state;
+    (void)snprintf(wanted, sizeof wanted, ":%lu:", id);
+    (void)snprintf(name, NAME_BYTES, "%lu", id);
+    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    FILE *stream = fopen(file, "re");
+    while (stream != NULL && !found && fgets(line, sizeof line, stream) != NULL) {
+        size_t length = strspn(line, plain);
+        const char *number = line[length] == ':' ? strchr(line + length + 1, ':') : NULL;
+        found = starts && length > 0 && length < NAME_BYTES && number != NULL &&
+                strncmp(number, wanted, strlen(wanted)) == 0;
+        if (found) {
+            (void)snprintf(name, NAME_BYTES, "%.*s", (int)length, line);
+        }
+        starts = strchr(line, '\n') != NULL;
+    }
+    if (stream != NULL) {
+        (void)fclose(stream);
+    }
+    (void)pthread_setcancelstate(state, &state);
+    return found;
+}
+
+static bool is_member(gid_t group) {
+    gid_t groups[1024];
+    int count = getgroups(sizeof groups / sizeof groups[0], groups);
+    while (count > 0 && groups[count - 1] != group) {
+        count--;
+    }
+    return count > 0 || getegid() == group;
+}
+
+/* Shortens the path to the socket or folder that denies access: the last one that can be seen. */
+static bool find_obstacle(char *path, struct stat *status) {
+    while (stat(path, status) != 0) {
+        char *slash = strrchr(path, '/');
+        if (slash == NULL || slash == path) {
+            return false;
+        }
+        *slash = '\0';
+    }
+    return true;
+}
+
+void gavel_explain_denial(const char *path, char *text, size_t size) {
+    char obstacle[GAVEL_PATH_BYTES], group[NAME_BYTES], user[NAME_BYTES], cure[160];
+    struct stat status;
+    (void)snprintf(obstacle, sizeof obstacle, "%s", path);
+    if (!find_obstacle(obstacle, &status)) {
+        (void)snprintf(text, size, "check the modes of the socket and its folders");
+        return;
+    }
+    bool folder = S_ISDIR(status.st_mode);
+    bool joining_helps = (status.st_mode & (folder ? S_IXGRP : S_IWGRP)) != 0 &&
+                         status.st_uid != geteuid() && !is_member(status.st_gid);
+    (void)find_name("/etc/group", status.st_gid, group);
+    if (!joining_helps) {
+        (void)snprintf(cure, sizeof cure, "run as its owner, or change %s",
+                       folder ? "its mode" : "--socket-mode");
+    } else if (find_name("/etc/passwd", geteuid(), user)) {
+        (void)snprintf(cure, sizeof cure,
+                       "join that group with `usermod -aG %s %s`, and log in again", group, user);
+    } else { /* as in a container */
+        (void)snprintf(cure, sizeof cure, "run this program with that group");
+    }
+    (void)snprintf(text, size, "%s%s has the group %s and the mode %04o; %s",
+                   folder ? "the folder " : "the socket", folder ? obstacle : "", group,
+                   (unsigned)(status.st_mode & 0777), cure);
 }
 
 /* --- connection ----------------------------------------------------------------------------- */

@@ -50,6 +50,28 @@ bool gavel_copy_path(char path[GAVEL_PATH_BYTES], const char *given);
 size_t gavel_find_socket(const char *directory, char path[GAVEL_PATH_BYTES], char *list,
                          size_t size);
 
+/* Where clients look, in this order. "": not set, or too long for a socket. */
+struct gavel_places {
+    const char *system;               /* GAVEL_DIRECTORY */
+    char runtime[GAVEL_PATH_BYTES];   /* the first entry of $RUNTIME_DIRECTORY */
+    char user[GAVEL_PATH_BYTES];      /* $XDG_RUNTIME_DIR */
+    char temporary[GAVEL_PATH_BYTES]; /* $TMPDIR, else /tmp */
+};
+
+/* Copies the variables, so that no thread has to read them while the application changes one. */
+struct gavel_places gavel_read_places(void);
+
+/* As gavel_find_socket(), for all places. If there is none, `path` is SYSTEM/gavel.sock. */
+size_t gavel_search(const struct gavel_places *places, char path[GAVEL_PATH_BYTES], char *list,
+                    size_t size);
+
+/* Returns false, or writes why the fallback, TEMPORARY/gavel-UID, is ignored and what to do about
+ * it. */
+bool gavel_explain_fallback(const struct gavel_places *places, char *text, size_t size);
+
+/* Writes why connecting to `path` is denied, and what to do about it. */
+void gavel_explain_denial(const char *path, char *text, size_t size);
+
 struct gavel_connection {
     int fd;      /* -1: closed */
     int wake;    /* a descriptor that ends all waiting once it is readable; -1: none */

@@ -81,8 +81,7 @@ gavel_explain() {
     *unknown-election*) gavel_note unknown-election "no election ${GAVEL_ELECTION:-}: $gavel_why" ;;
     *name-needed*) gavel_note name-needed "set GAVEL_ELECTION: $gavel_why" ;;
     *"No such file"*) gavel_note no-socket "$gavel_why; start the sidecar, or set GAVEL_SOCKET to its socket" ;;
-    *"ermission denied"*)
-        gavel_note no-permission "$gavel_why; add this user to the socket's group, or change --socket-mode" ;;
+    *"ermission denied"*) gavel_note no-permission "$gavel_why" ;;
     *"several sidecars"*) gavel_note several-sockets "$gavel_why" ;;
     *) gavel_note no-reply "$gavel_why; check that the sidecar runs" ;;
     esac

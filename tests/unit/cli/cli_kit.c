@@ -156,6 +156,7 @@ int fake_run_with(struct fake_sidecar *fake, char *const *arguments, char *const
     assert_true(child >= 0);
     if (child == 0) {
         (void)clearenv();
+        (void)setenv("TMPDIR", fake->directory, 1); /* where the user has no sidecar */
         for (; *environment != NULL; environment++) {
             (void)putenv(*environment);
         }

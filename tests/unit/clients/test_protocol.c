@@ -332,6 +332,39 @@ static void paths_from_the_environment(void **state) {
     assert_true(gavel_copy_path(path, longest + 1));
 }
 
+static void order_of_the_places(void **state) {
+    (void)state;
+    char root[] = "/tmp/gavel-test-XXXXXX";
+    char system[64];
+    char fallback[24];
+    char path[GAVEL_PATH_BYTES];
+    char expected[GAVEL_PATH_BYTES];
+    char list[1];
+    assert_non_null(mkdtemp(root));
+    (void)snprintf(system, sizeof system, "%s/system", root);
+    (void)snprintf(fallback, sizeof fallback, "gavel-%u", (unsigned)geteuid());
+    (void)snprintf(path, sizeof path, "%s/unit:/other", root);
+    assert_int_equal(setenv("RUNTIME_DIRECTORY", path, 1), 0);
+    assert_int_equal(setenv("XDG_RUNTIME_DIR", root, 1), 0);
+    assert_int_equal(setenv("TMPDIR", root, 1), 0);
+    struct gavel_places places = gavel_read_places();
+    places.system = system;
+    const char *names[] = {"system", "unit", "gavel", fallback};
+    for (size_t i = 0; i < 4; i++) {
+        make_socket(root, names[i]);
+    }
+    for (size_t i = 0; i < 4; i++) {
+        assert_int_equal(gavel_search(&places, path, list, sizeof list), 1);
+        (void)snprintf(expected, sizeof expected, "%s/%s/gavel.sock", root, names[i]);
+        assert_string_equal(path, expected);
+        remove_socket(root, names[i]);
+    }
+    assert_int_equal(gavel_search(&places, path, list, sizeof list), 0);
+    assert_int_equal(rmdir(root), 0);
+    assert_int_equal(setenv("TMPDIR", "relative", 1), 0);
+    assert_string_equal(gavel_read_places().temporary, "/tmp");
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(known_lines, setup, teardown),
@@ -342,6 +375,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(requests, setup, teardown),
         cmocka_unit_test(leases),
         cmocka_unit_test(finding_the_socket),
+        cmocka_unit_test(order_of_the_places),
         cmocka_unit_test(paths_from_the_environment),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -287,11 +287,11 @@ static void no_runtime_directory(void **state) {
     struct loaded l;
     l.result =
         config_load(&l.config, 3, WORDS("--store=redis://h", "--election=a", "--page-dir=off"),
-                    NO_WORDS, &l.report);
+                    WORDS("TMPDIR=/none"), &l.report);
     assert_one_error(&l, WORDS("--socket: ", "--socket PATH"));
     unload(&l);
     l.result = config_load(&l.config, 3, WORDS("--store=redis://h", "--election=a", "--socket=off"),
-                           NO_WORDS, &l.report);
+                           WORDS("TMPDIR=/none"), &l.report);
     assert_one_error(&l, WORDS("--page-dir: ", "--page-dir off"));
     unload(&l);
 }

@@ -48,7 +48,7 @@ static int teardown(void **state) {
 
 static const char *find_directory(struct fixture *fixture, const char *given, const char *user,
                                   enum runtime_role role) {
-    struct runtime_places places = {given, fixture->system, user};
+    struct runtime_places places = {given, fixture->system, user, "/none"};
     return runtime_directory(&places, role, fixture->path, sizeof fixture->path) ? fixture->path
                                                                                  : NULL;
 }
@@ -78,7 +78,6 @@ static void user_directory_as_fallback(void **state) {
     assert_string_equal(find_directory(f, NULL, f->user, RUNTIME_SIDECAR), f->user_gavel);
     assert_string_equal(find_directory(f, NULL, f->user, RUNTIME_CLIENT), f->user_gavel);
     assert_null(find_directory(f, NULL, NULL, RUNTIME_SIDECAR));
-    assert_null(find_directory(f, NULL, NULL, RUNTIME_CLIENT));
     assert_null(find_directory(f, NULL, "relative", RUNTIME_SIDECAR));
     assert_int_equal(mkdir(f->system, 0755), 0);
 }
@@ -89,7 +88,6 @@ static void file_instead_of_directory(void **state) {
     assert_non_null(file);
     assert_int_equal(fclose(file), 0);
     assert_string_equal(find_directory(f, NULL, f->user, RUNTIME_SIDECAR), f->user_gavel);
-    assert_null(find_directory(f, NULL, NULL, RUNTIME_CLIENT));
     assert_false(runtime_directory_make(f->system_gavel));
 }
 
@@ -134,6 +132,7 @@ static void client_of_another_user(void **state) {
         skip(); /* needs root to switch users */
     }
     assert_int_equal(mkdir(f->system_gavel, 0755), 0);
+    assert_int_equal(chown(f->user, 65534, 65534), 0);
     if (as_nobody(check_reachable, f) != 0) {
         skip(); /* other users cannot reach the directory on this host */
     }
@@ -167,7 +166,7 @@ static void created_once(void **state) {
 static void socket_path_limit(void **state) {
     struct fixture *f = *state;
     char path[108];
-    struct runtime_places places = {"/run/one", f->system, NULL};
+    struct runtime_places places = {"/run/one", f->system, NULL, NULL};
     assert_true(runtime_socket(&places, RUNTIME_CLIENT, path, sizeof path));
     assert_string_equal(path, "/run/one/gavel.sock");
     char longest[120];
@@ -182,6 +181,21 @@ static void socket_path_limit(void **state) {
     assert_false(runtime_socket(&places, RUNTIME_CLIENT, path, sizeof path));
 }
 
+/* Somebody may create it between the check of the configuration and the start. */
+static void fallback_is_private(void **state) {
+    struct fixture *f = *state;
+    struct stat status;
+    assert_true(runtime_fallback_make(f->user_gavel));
+    assert_true(runtime_fallback_make(f->user_gavel));
+    assert_int_equal(stat(f->user_gavel, &status), 0);
+    assert_int_equal(status.st_mode & 0777, 0700);
+    assert_int_equal(symlink(f->user_gavel, f->system_gavel), 0);
+    assert_false(runtime_fallback_make(f->system_gavel));
+    assert_int_equal(chmod(f->user_gavel, 0720), 0);
+    assert_false(runtime_fallback_make(f->user_gavel));
+    assert_int_equal(errno, EEXIST);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_setup_teardown(runtime_directory_variable, setup, teardown),
@@ -190,6 +204,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(file_instead_of_directory, setup, teardown),
         cmocka_unit_test_setup_teardown(client_of_another_user, setup, teardown),
         cmocka_unit_test_setup_teardown(created_once, setup, teardown),
+        cmocka_unit_test_setup_teardown(fallback_is_private, setup, teardown),
         cmocka_unit_test_setup_teardown(socket_path_limit, setup, teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
