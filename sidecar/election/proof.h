@@ -33,7 +33,9 @@ struct vouch_sample {
 /* Whether both identities are the same server. An empty one never matches. */
 bool server_is_same(const char *a, const char *b);
 
-/* True if the newest sample arrived exactly at arrived_ns and all conditions hold. */
+/* True if the newest sample arrived exactly at arrived_ns and all conditions hold. The margin is
+ * our own, so a step of the server's clock that only exceeds a leader's smaller margin is missed.
+ */
 bool vouch_holds(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_ns, int64_t wait_ns);
 
 /*

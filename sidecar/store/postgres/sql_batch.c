@@ -1,7 +1,8 @@
 /* The statements for small records. */
 #include "store/postgres/sql_parts.h"
 
-/* Whether ten connections are left. To be safe, all backends count against each limit. */
+/* Whether ten connections are left. Only then does a leader keep its second connection between the
+ * members' beats. To be safe, all backends count against each limit. */
 #define ROOM                                                                                       \
     "(SELECT count(*) + 10 FROM pg_stat_get_backend_idset())"                                      \
     " <= least(current_setting('max_connections')::int,"                                           \
