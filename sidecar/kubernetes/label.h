@@ -9,6 +9,10 @@
 /*
  * --leader-label: keeps a label on this pod while it leads, so that a Service can select the
  * leader. The label follows the election and never decides it. Loop thread only.
+ *
+ * Our pod is patched at the start, at each change of role, and periodically. A new leader also
+ * removes the label from the last holder that it saw. Both pods are looked up in our own cluster
+ * and namespace, whatever --store and --namespace say.
  */
 struct label;
 

@@ -125,7 +125,8 @@ static enum condition condition_in_race(const struct member_record *record,
     return record->cause == CAUSE_NONE && lacks_app ? CONDITION_UNREADY : condition_of(record);
 }
 
-/* One for each rank above ours. */
+/* One for each rank above ours; the last holder doesn't count. So wrong records delay a takeover by
+ * GRACES_MAX at most. An unready replica waits one even if it knows nobody, a leaving one all. */
 static unsigned char count_graces(const struct group *group, const struct seat *seat) {
     const struct member *rivals[MEMBERS_MAX];
     struct member_state states[MEMBERS_MAX];
@@ -292,7 +293,8 @@ void rank_settle(struct group *group, struct seat *seat) {
     }
 }
 
-/* If no better member has taken over, their records are wrong or they cannot reach the lock. */
+/* If no better member has taken over, their records are wrong or they cannot reach the lock. The
+ * successor is then ignored until its next beat. We try again after a ttl, doubling each time. */
 void rank_new_holder(struct group *group, struct seat *seat) {
     if (!seat->gave_way) {
         return;

@@ -13,7 +13,8 @@
 
 #define REPLY_MAX ((size_t)2 << 20) /* also of one message */
 /* Of JSON values in one reply or message. Parsed, each takes up to 260 bytes however short it is. A
- * pod with 2,000 environment variables has about half as many. */
+ * pod with 2,000 environment variables has about half as many. The worst reply within both limits
+ * takes about 17 MB, and 16 at once 46 MB. */
 #define VALUES_MAX 32768
 #define TOO_MANY_VALUES "the reply is too large: it has more than 32768 JSON values"
 /* Every call may keep a failure while it pauses. Of a longer one, only the problem is kept. */
