@@ -65,7 +65,8 @@ def run_the_readme(machine: Machine) -> None:
 
 def from_the_manual(words: str) -> str:
     """The indented block of commands that contains these words."""
-    (block,) = [b for b in re.findall(r"(?:^    .*\n)+", text_of("deploy/install.md"), re.M) if words in b]
+    pages = text_of("deploy/install.md") + text_of("deploy/operations.md")
+    (block,) = [b for b in re.findall(r"(?:^    .*\n)+", pages, re.M) if words in b]
     return textwrap.dedent(block).replace("sudo ", "")
 
 

@@ -62,12 +62,12 @@ def events():
 
 
 def table(heading):
-    """The rows under a heading of the operations page: the cells after the name, by name."""
+    """The rows under a heading of the operations page: the cells after the names, by name."""
     part = text_of("deploy/operations.md").split(f"\n## {heading}\n")[1].split("\n## ")[0]
     rows = [line.strip("|").split(" | ") for line in part.splitlines() if line.startswith("| `")]
     for row in rows:
         assert len(row) == 3 and all(cell.strip() for cell in row), row
-    return {CODE.search(row[0]).group(1): row[1:] for row in rows}
+    return {name: row[1:] for row in rows for name in CODE.findall(row[0])}
 
 
 STATES_C = "sidecar/election/states.c"
