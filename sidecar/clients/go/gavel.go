@@ -1,6 +1,7 @@
 // Package gavel tells whether this replica leads right now, and with which fencing token.
 //
-// Copy this one file into your application. It needs Linux and the standard library.
+// Copy this one file into your application. It needs Linux and the standard library. For unit tests,
+// also on macOS and Windows, there is the package gavelfake.
 //
 //	g := gavel.New(gavel.Options{})
 //	if g.IsLeader() { ... }              // ask before each effect; any doubt is false
@@ -29,6 +30,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"reflect"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -46,6 +49,24 @@ const (
 	maxSleep      = 100 * time.Millisecond // while work runs: timers do not count the time a host is suspended
 	clockBoottime = 7
 	noClock       = 1 << 62
+)
+
+const needsLinux = "this client needs Linux, because other systems lack the clock CLOCK_BOOTTIME; " +
+	"in tests, use the fake: gavelfake.New()"
+
+// Build tags would need a second file. So that this one compiles on every system, it names nothing that only
+// Linux has, and reaches the functions whose types differ on Windows through type assertions.
+var (
+	sysCall, _      = interface{}(syscall.Syscall).(func(trap, a, b, c uintptr) (uintptr, uintptr, syscall.Errno))
+	sysWrite, _     = interface{}(syscall.Write).(func(fd int, data []byte) (int, error))
+	sysClockGettime = map[string]uintptr{
+		"386": 265, "amd64": 228, "arm": 263, "arm64": 113, "loong64": 113, "mips": 4263, "mipsle": 4263,
+		"mips64": 5222, "mips64le": 5222, "ppc64": 246, "ppc64le": 246, "riscv64": 113, "s390x": 260,
+	}[runtime.GOARCH]
+	hasClock = (runtime.GOOS == "linux" || runtime.GOOS == "android") && sysClockGettime != 0
+	started  = time.Now()
+	// A pointer that is passed through sysCall must point to the heap, because a stack may move.
+	timespecs = sync.Pool{New: func() interface{} { return new(syscall.Timespec) }}
 )
 
 const (
@@ -74,6 +95,9 @@ var ErrLockLost = errors.New("gavel: the lock is lost")
 // errSeveralSockets wraps ErrNotLeader.
 var errSeveralSockets = fmt.Errorf("%w: found several sidecars; set GAVEL_SOCKET to one", ErrNotLeader)
 
+// errNeedsLinux wraps ErrNotLeader.
+var errNeedsLinux = fmt.Errorf("%w: %s", ErrNotLeader, needsLinux)
+
 // Reason is why a client cannot tell who leads, and so answers no.
 type Reason string
 
@@ -87,6 +111,7 @@ const (
 	Busy            Reason = "busy"        // another process is attached
 	ShuttingDown    Reason = "shutting-down"
 	NotReady        Reason = "not-ready" // the sidecar knows no leader yet
+	NeedsLinux      Reason = "needs-linux"
 )
 
 // Problem is a reason, with a text that names the socket and the remedy.
@@ -107,7 +132,7 @@ type Holder struct {
 
 // Options configures a client. Zero values select the defaults.
 type Options struct {
-	Socket   string        // default: $GAVEL_SOCKET, /run/gavel/gavel.sock, or the only /run/gavel/*/gavel.sock
+	Socket   string        // default: $GAVEL_SOCKET, else the socket in /run/gavel, else that of this user's sidecar
 	Election string        // optional if the sidecar has only one
 	Timeout  time.Duration // of a request; default: 1 s
 	Margin   time.Duration // default: 20 ms
@@ -132,6 +157,7 @@ type Gavel struct {
 	revokeFailed   uint64 // the token for which it has not returned
 	problem        *Problem
 	locks          locks
+	connectToFake  func() net.Conn // nil: the client uses a sidecar
 }
 
 type leadership struct {
@@ -148,12 +174,17 @@ type validity struct {
 }
 
 func now() (boot, real time.Duration) {
-	var t syscall.Timespec
-	_, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&t)), 0)
+	if !hasClock { // only a fake can answer yes
+		return time.Since(started), time.Duration(time.Now().UnixNano())
+	}
+	t := timespecs.Get().(*syscall.Timespec)
+	_, _, errno := sysCall(sysClockGettime, clockBoottime, uintptr(unsafe.Pointer(t)), 0)
+	boot = time.Duration(t.Nano())
+	timespecs.Put(t)
 	if errno != 0 {
 		return noClock, noClock // later than any deadline
 	}
-	return time.Duration(t.Nano()), time.Duration(time.Now().UnixNano())
+	return boot, time.Duration(time.Now().UnixNano())
 }
 
 func (v validity) left() time.Duration {
@@ -231,10 +262,47 @@ func New(options Options) *Gavel {
 	return &Gavel{options: options, changed: make(chan struct{})}
 }
 
-// findSocket returns the socket given, the default, or that of the systemd unit, gavel@NAME. It fails if
-// there are several units.
+// NewForFake is for the package gavelfake; applications do not call it. The client calls connect instead of
+// opening a socket. Writes to that connection must not block. When push returns, the client has handled a
+// line "lease", "revoke" or "lost". The deadlines in all lines are on clock.
+func NewForFake(connect func() net.Conn) (g *Gavel, push func(line string), clock func() time.Duration) {
+	g = New(Options{})
+	g.connectToFake = connect
+	return g, g.push, func() time.Duration { boot, _ := now(); return boot }
+}
+
+func (g *Gavel) push(line string) {
+	if strings.HasPrefix(line, "lost ") {
+		g.locks.mutex.Lock()
+		defer g.locks.mutex.Unlock()
+		if g.locks.link != nil {
+			_ = g.locks.handle(line)
+		}
+		return
+	}
+	g.mutex.Lock()
+	defer g.mutex.Unlock()
+	if g.stopAttaching != nil {
+		g.handleLine(line)
+	}
+}
+
+// lacksLinux reports whether no sidecar will ever answer on this system, and makes that the problem.
+func (g *Gavel) lacksLinux() bool {
+	if hasClock || g.connectToFake != nil {
+		return false
+	}
+	g.setProblem(NeedsLinux, nil, false)
+	return true
+}
+
+// findSocket returns the socket given, the default, that of the systemd unit, gavel@NAME, or that of this
+// user's own sidecar. It fails if there are several units, or if this is not Linux.
 func (g *Gavel) findSocket() (string, error) {
 	const standard = "/run/gavel/gavel.sock"
+	if !hasClock {
+		return "", errNeedsLinux
+	}
 	if g.options.Socket != "" {
 		return g.options.Socket, nil
 	}
@@ -245,7 +313,81 @@ func (g *Gavel) findSocket() (string, error) {
 	if len(found) > 1 {
 		return "", fmt.Errorf("%w: %s", errSeveralSockets, strings.Join(found, ", "))
 	}
-	return append(found, standard)[0], nil
+	if len(found) == 1 {
+		return found[0], nil
+	}
+	for _, folder := range userFolders() {
+		if _, err := os.Stat(folder + "/gavel.sock"); err == nil {
+			return folder + "/gavel.sock", nil
+		}
+	}
+	return standard, nil
+}
+
+// userFolders returns where a sidecar listens that cannot use /run/gavel.
+func userFolders() (folders []string) {
+	if folder, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":"); filepath.IsAbs(folder) {
+		folders = append(folders, folder)
+	}
+	if folder := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(folder) {
+		folders = append(folders, folder+"/gavel")
+	}
+	temporary := os.Getenv("TMPDIR")
+	if !filepath.IsAbs(temporary) {
+		temporary = "/tmp"
+	}
+	// Anyone can create this folder, and answer yes in it.
+	folder := fmt.Sprintf("%s/gavel-%d", strings.TrimRight(temporary, "/"), os.Geteuid())
+	if info, err := os.Lstat(folder); err == nil && info.IsDir() && info.Mode()&0o022 == 0 {
+		if user, _ := owners(info); user == os.Geteuid() {
+			folders = append(folders, folder)
+		}
+	}
+	return folders
+}
+
+// owners reads a syscall.Stat_t, which Windows does not have.
+func owners(info fs.FileInfo) (user, group int) {
+	stat := reflect.ValueOf(info.Sys()).Elem()
+	return int(stat.FieldByName("Uid").Uint()), int(stat.FieldByName("Gid").Uint())
+}
+
+// nameOf looks in /etc/passwd or /etc/group. The package os/user would link the application with libc.
+func nameOf(id int, file, fallback string) string {
+	text, _ := os.ReadFile(file)
+	for _, line := range strings.Split(string(text), "\n") {
+		if fields := strings.Split(line, ":"); len(fields) > 2 && fields[2] == strconv.Itoa(id) {
+			return fields[0]
+		}
+	}
+	return fallback
+}
+
+// explainDenial returns the remedy if this user may not connect to the socket, or enter one of its folders.
+func explainDenial(path string) string {
+	what, needed, advice := "it", fs.FileMode(0o020), "run as the sidecar's user, or change --socket-mode"
+	info, err := os.Stat(path)
+	for err != nil && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+		what, needed, advice = "the folder "+path, 0o010, "run as the sidecar's user, or change the folder's mode"
+		info, err = os.Stat(path)
+	}
+	// If the folder can be entered, the obstacle is behind a link.
+	if _, entering := os.Stat(path + "/."); err != nil || entering == nil {
+		return advice
+	}
+	owner, groupID := owners(info)
+	joiningHelps := info.Mode()&needed != 0 && owner != os.Geteuid()
+	joined, _ := os.Getgroups()
+	for _, id := range append(joined, os.Getegid()) {
+		joiningHelps = joiningHelps && id != groupID
+	}
+	if !joiningHelps {
+		return fmt.Sprintf("%s has mode %04o; %s", what, uint32(info.Mode().Perm()), advice)
+	}
+	group := nameOf(groupID, "/etc/group", strconv.Itoa(groupID))
+	return fmt.Sprintf("%s belongs to the group %s; run `usermod -aG %s %s` as root, and log in again",
+		what, group, group, nameOf(os.Geteuid(), "/etc/passwd", "USER"))
 }
 
 // Problem returns why the client cannot tell who leads, or nil if the sidecar's last answer was clear. Each
@@ -289,7 +431,7 @@ func (g *Gavel) describe(reason Reason, cause error) string {
 	case NoSocket:
 		return "there is no socket " + path + "; start the sidecar, or set GAVEL_SOCKET to its socket"
 	case NoPermission:
-		return "no permission for " + path + "; add this user to its group, or change --socket-mode"
+		return "no permission for " + path + "; " + explainDenial(path)
 	case UnknownElection:
 		return fmt.Sprintf("asked %s for election %s: %v", path, g.options.Election, cause)
 	case NameNeeded:
@@ -313,6 +455,8 @@ func readError(err error) Reason {
 		return NoPermission
 	case errors.Is(err, errSeveralSockets):
 		return SeveralSockets
+	case errors.Is(err, errNeedsLinux):
+		return NeedsLinux
 	}
 	return NoReply
 }
@@ -344,11 +488,11 @@ func (g *Gavel) noteReply(line string, err error, attaching bool) {
 func (g *Gavel) IsLeader() bool { return g.Token() != 0 }
 
 // RequireLeader returns the fencing token, or ErrNotLeader. If it could not choose among several sidecars,
-// the error wraps ErrNotLeader and lists them.
+// or if this is not Linux, the error wraps ErrNotLeader and has the details.
 func (g *Gavel) RequireLeader() (uint64, error) {
 	token := g.Token()
 	if token == 0 {
-		if _, err := g.findSocket(); err != nil {
+		if _, err := g.findSocket(); err != nil && g.connectToFake == nil {
 			return 0, err
 		}
 		return 0, ErrNotLeader
@@ -363,7 +507,7 @@ func (g *Gavel) Token() uint64 {
 	g.leaseLeft()
 	valid, attached := g.lease, g.stopAttaching != nil
 	g.mutex.Unlock()
-	if !attached {
+	if !attached || g.connectToFake != nil { // a test must not have to wait for the first lease
 		valid = g.check()
 	}
 	if valid.left() <= g.options.Margin {
@@ -408,6 +552,9 @@ func (g *Gavel) connect(verb string) (net.Conn, *bufio.Reader, error) {
 }
 
 func (g *Gavel) dial() (net.Conn, error) {
+	if g.connectToFake != nil {
+		return g.connectToFake(), nil
+	}
 	path, err := g.findSocket()
 	if err != nil {
 		return nil, err
@@ -432,6 +579,21 @@ func (g *Gavel) writeLine(conn net.Conn, request string) error {
 	conn.SetDeadline(time.Now().Add(g.options.Timeout))
 	_, err := conn.Write([]byte(strings.TrimSpace(request) + "\n"))
 	return err
+}
+
+// writeNow returns how many bytes the connection has taken without blocking.
+func writeNow(conn net.Conn, data []byte) (sent int) {
+	if socket, ok := conn.(*net.UnixConn); !ok {
+		sent, _ = conn.Write(data) // to a fake
+	} else if raw, err := socket.SyscallConn(); err == nil {
+		_ = raw.Write(func(fd uintptr) bool {
+			if n, _ := sysWrite(int(fd), data); n > 0 {
+				sent = n
+			}
+			return true
+		})
+	}
+	return sent
 }
 
 // readLine fails for lines that do not fit into the buffer.
@@ -628,6 +790,9 @@ func (g *Gavel) Job(name string, oncePer time.Duration, work func(token uint64) 
 	if !isJobName(name) {
 		return false, fmt.Errorf("%w: its name %q is not valid; "+
 			"use 1 to 200 bytes of UTF-8 without spaces, control characters or a leading -", ErrUndecided, name)
+	}
+	if g.lacksLinux() {
+		return false, fmt.Errorf("%w: %s", ErrUndecided, needsLinux)
 	}
 	id := make([]byte, 16)
 	if _, err := rand.Read(id); err != nil {
@@ -833,6 +998,9 @@ func (g *Gavel) Lock(ctx context.Context, name string, work func(ctx context.Con
 	if chosen.Slots < 1 || chosen.Slots > 64 {
 		return &LockError{name, "bad-request", fmt.Sprintf("Slots is %d; use 1 to 64", chosen.Slots)}
 	}
+	if g.lacksLinux() {
+		return &LockError{name, string(NeedsLinux), needsLinux}
+	}
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}
@@ -918,14 +1086,7 @@ func (k *lockLink) write(text string) {
 	if len(k.output) == 0 {
 		return
 	}
-	if raw, err := k.conn.(*net.UnixConn).SyscallConn(); err == nil {
-		_ = raw.Write(func(fd uintptr) bool {
-			if sent, _ := syscall.Write(int(fd), k.output); sent > 0 {
-				k.output = k.output[sent:]
-			}
-			return true
-		})
-	}
+	k.output = k.output[writeNow(k.conn, k.output):]
 }
 
 // locks has the calls of a client. They share a connection, and a goroutine that reads it.
@@ -1213,8 +1374,11 @@ func (g *Gavel) Detach() {
 // is released, and Run returns its error.
 //
 // When ctx is done, the work is cancelled and Run returns. It fails with ErrRuns while another Run is
-// active.
+// active, and with a *Problem if this is not Linux.
 func (g *Gavel) Run(ctx context.Context, work func(ctx context.Context, token uint64) error) error {
+	if g.lacksLinux() {
+		return &Problem{NeedsLinux, needsLinux}
+	}
 	g.mutex.Lock()
 	if g.currentRun != nil || g.leadership != nil {
 		g.mutex.Unlock()
@@ -1342,12 +1506,7 @@ func (g *Gavel) sendDone() {
 // dropped: the sidecar has hundreds of lines left to read, and closing the connection would report that
 // all work has stopped. The caller holds the mutex.
 func (g *Gavel) send(line string) {
-	if raw, err := g.conn.(*net.UnixConn).SyscallConn(); err == nil {
-		_ = raw.Write(func(fd uintptr) bool {
-			_, _ = syscall.Write(int(fd), []byte(line+"\n")) // a line this short is written whole or not at all
-			return true
-		})
-	}
+	writeNow(g.conn, []byte(line+"\n")) // a line this short is written whole or not at all
 }
 
 func (g *Gavel) keepAttached(ctx context.Context, previous, ended chan struct{}) {
@@ -1422,9 +1581,13 @@ func (g *Gavel) serveAttachment(ctx context.Context, conn net.Conn, reader *bufi
 		}
 		if n := parseNumbers(line+" 0", "beat", 2); n != nil {
 			go g.sendBeats(beats, time.Duration(n[0])*time.Millisecond/4)
-		} else {
-			g.handleLine(ctx, line)
+			continue
 		}
+		g.mutex.Lock()
+		if ctx.Err() == nil {
+			g.handleLine(line)
+		}
+		g.mutex.Unlock()
 	}
 }
 
@@ -1461,12 +1624,8 @@ func (g *Gavel) sendBeats(ctx context.Context, interval time.Duration) {
 	}
 }
 
-func (g *Gavel) handleLine(ctx context.Context, line string) {
-	g.mutex.Lock()
-	defer g.mutex.Unlock()
-	if ctx.Err() != nil {
-		return
-	}
+// handleLine takes a line of the attachment. The caller holds the mutex.
+func (g *Gavel) handleLine(line string) {
 	if n := parseNumbers(line, "lease", 4); n != nil && n[0] != g.revoked {
 		g.lease = parsePushed(n)
 		g.lastLease = g.lease

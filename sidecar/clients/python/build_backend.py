@@ -1,4 +1,4 @@
-"""Packs gavel.py as the typed package `gavel`. pip calls this (PEP 517).
+"""Packs gavel.py and gavel_fake.py as typed packages. pip calls this (PEP 517).
 
 With setuptools, pip would need a network to fetch it, and write access to this folder.
 """
@@ -40,6 +40,8 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
     files = {
         "gavel/__init__.py": Path("gavel.py").read_bytes(),
         "gavel/py.typed": b"",
+        "gavel_fake/__init__.py": Path("gavel_fake.py").read_bytes(),
+        "gavel_fake/py.typed": b"",
         f"{info}/METADATA": _metadata(),
         f"{info}/WHEEL": b"Wheel-Version: 1.0\nGenerator: gavel\nRoot-Is-Purelib: true\nTag: py3-none-any\n",
         **{f"{info}/{path}": path.read_bytes() for path in _LICENSES},
@@ -56,7 +58,7 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
 
 
 def build_sdist(sdist_directory: str, config_settings: object = None) -> str:
-    sources = [Path("gavel.py"), Path("pyproject.toml"), Path("build_backend.py"), *_LICENSES]
+    sources = [Path("gavel.py"), Path("gavel_fake.py"), Path("pyproject.toml"), Path("build_backend.py"), *_LICENSES]
     files = {"PKG-INFO": _metadata(), **{path.name: path.read_bytes() for path in sources}}
     target = Path(sdist_directory, f"{_STEM}.tar.gz")
     with tarfile.open(target, "w:gz") as sdist:

@@ -1,6 +1,7 @@
 """gavel client for Python: does this replica lead right now, and with which fencing token?
 
 Install gavel-sidecar-client, or copy this one file. It needs Linux and Python 3.9 or later, no other packages.
+For unit tests, also on macOS and Windows, there is gavel_fake.
 
     gavel = Gavel()
     if gavel.is_leader(): ...           # ask before each effect; any doubt is False
@@ -41,6 +42,7 @@ import os
 import re
 import select
 import socket
+import stat
 import sys
 import threading
 import time
@@ -73,6 +75,7 @@ _LOCK_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
 _JOB_NAME = re.compile(r"(?!-)[^\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 _TOO_OLD = re.compile(r"0\|1 \[ELECTION\]|use 1 to 59 ")  # how 0.2.0 refuses newer job requests
 _NS_PER_MS = 1_000_000
+_HAS_CLOCK = hasattr(time, "CLOCK_BOOTTIME")
 _T = TypeVar("_T")
 _Gavel = TypeVar("_Gavel", bound="Gavel")
 _AsyncGavel = TypeVar("_AsyncGavel", bound="AsyncGavel")
@@ -81,7 +84,7 @@ _connections: weakref.WeakSet[_Connection] = weakref.WeakSet()
 _log = logging.getLogger("gavel")
 _PROBLEMS = {
     "no-socket": "there is no socket {path}; start the sidecar, or set GAVEL_SOCKET to its socket",
-    "no-permission": "no permission for {path}; add this user to its group, or change --socket-mode",
+    "no-permission": "no permission for {path}; {error}",
     "several-sockets": "found several sidecars; set GAVEL_SOCKET to one: {path}",
     "no-reply": "no answer at {path} ({error}); check that the sidecar runs",
     "unknown-election": "asked {path} for election {election}: {error}",
@@ -89,6 +92,8 @@ _PROBLEMS = {
     "busy": "cannot attach at {path}: {error}; end that process, or ask without attaching",
     "shutting-down": "cannot attach at {path}: {error}; start it again",
     "not-ready": "the sidecar at {path} knows no leader yet; `gavelctl status` says why",
+    "needs-linux": "this client needs Linux, because other systems lack the clock CLOCK_BOOTTIME; "
+                   "in tests, use the fake: gavel_fake.FakeGavel",
 }
 
 
@@ -123,7 +128,7 @@ class LockLost(LockError):
 class Problem(NamedTuple):
     """Why a client cannot tell who leads. The code is "no-socket", "no-permission", "several-sockets",
     "no-reply", "unknown-election", "name-needed", "busy" (another process is attached),
-    "shutting-down" or "not-ready". The text names the socket and the remedy."""
+    "shutting-down", "not-ready" or "needs-linux". The text names the socket and the remedy."""
 
     code: str
     text: str
@@ -141,10 +146,14 @@ class _SeveralSockets(ConnectionError):
     pass
 
 
+class _NeedsLinux(ConnectionError):
+    pass
+
+
 def _read_error(error: Exception) -> tuple[str, str]:
     """The code of a problem and the details."""
     for kind, code in ((FileNotFoundError, "no-socket"), (PermissionError, "no-permission"),
-                       (_SeveralSockets, "several-sockets")):
+                       (_SeveralSockets, "several-sockets"), (_NeedsLinux, "needs-linux")):
         if isinstance(error, kind):
             return code, ""
     return "no-reply", str(error)
@@ -173,17 +182,58 @@ def _parse_holder(line: bytes) -> Holder | None:
 
 
 def _find_sockets(path: str | None) -> list[str]:
-    """The sockets that may be meant: the one given, that in $GAVEL_SOCKET, the default, or those of
-    the systemd unit, gavel@NAME."""
+    """The sockets that may be meant: the one given, that in $GAVEL_SOCKET, the default, those of
+    the systemd unit, gavel@NAME, or that of this user's own sidecar."""
     path = path or os.environ.get("GAVEL_SOCKET", "").strip(" \t\r\n\"'")
     default = "/run/gavel/gavel.sock"
     if path or os.path.exists(default):
         return [path or default]
-    return sorted(glob.glob("/run/gavel/*/gavel.sock")) or [default]
+    return sorted(glob.glob("/run/gavel/*/gavel.sock")) or [_find_user_socket() or default]
+
+
+def _find_user_socket() -> str | None:
+    for folder in (os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0],
+                   (runtime := os.environ.get("XDG_RUNTIME_DIR", "")) and f"{runtime}/gavel"):
+        if folder.startswith("/") and os.path.exists(f"{folder}/gavel.sock"):
+            return f"{folder}/gavel.sock"
+    temporary = os.environ.get("TMPDIR", "")
+    folder = os.path.join(temporary if temporary.startswith("/") else "/tmp", f"gavel-{os.geteuid()}")
+    try:
+        info = os.lstat(folder)
+    except OSError:
+        return None
+    # Anyone can create this folder, and answer yes in it.
+    is_own = stat.S_ISDIR(info.st_mode) and info.st_uid == os.geteuid() and not info.st_mode & 0o022
+    return f"{folder}/gavel.sock" if is_own and os.path.exists(f"{folder}/gavel.sock") else None
+
+
+def _explain_denial(path: str) -> str:
+    """The remedy if this user may not connect to the socket, or enter one of its folders."""
+    import grp  # Windows has neither
+    import pwd
+    obstacle = socket_path = os.path.realpath(path)
+    while obstacle != "/" and not os.path.exists(obstacle):
+        obstacle = os.path.dirname(obstacle)
+    what, needed, otherwise = ("it", stat.S_IWGRP, "--socket-mode") if obstacle == socket_path else \
+        (f"the folder {obstacle}", stat.S_IXGRP, "the folder's mode")
+    user_id, advice = os.geteuid(), f"run as the sidecar's user, or change {otherwise}"
+    try:
+        info = os.stat(obstacle)
+    except OSError:
+        return advice
+    if not info.st_mode & needed or info.st_uid == user_id or info.st_gid in (os.getegid(), *os.getgroups()):
+        return f"{what} has mode {stat.S_IMODE(info.st_mode):04o}; {advice}"
+    group, user = str(info.st_gid), "USER"
+    with contextlib.suppress(KeyError):
+        group = grp.getgrgid(info.st_gid).gr_name
+    with contextlib.suppress(KeyError):
+        user = pwd.getpwuid(user_id).pw_name
+    return f"{what} belongs to the group {group}; run `usermod -aG {group} {user}` as root, and log in again"
 
 
 def _now() -> tuple[int, int]:
-    return time.clock_gettime_ns(time.CLOCK_BOOTTIME), time.time_ns()
+    """Without CLOCK_BOOTTIME, only the fake can answer yes."""
+    return time.clock_gettime_ns(time.CLOCK_BOOTTIME) if _HAS_CLOCK else time.monotonic_ns(), time.time_ns()
 
 
 class _Validity:
@@ -219,6 +269,8 @@ class _Connection:
     """A connection to the sidecar that sends and reads lines."""
 
     def __init__(self, path: str | None, timeout: float) -> None:
+        if not _HAS_CLOCK:
+            raise _NeedsLinux
         sockets = _find_sockets(path)
         if len(sockets) > 1:
             raise _SeveralSockets
@@ -372,7 +424,7 @@ class _JobCall:
         while not self._over and os.getpid() == self._pid:  # a green thread survives fork()
             connection = None
             try:
-                with _Connection(self._gavel._path, self._gavel._timeout) as connection:
+                with self._gavel._connect() as connection:
                     self.connection = connection
                     if not self._over:
                         connection.send(self._line)
@@ -443,7 +495,7 @@ class _Watch:
         while self._is_active():
             self.connection = None
             try:
-                with _Connection(self._gavel._path, self._gavel._timeout) as self.connection:
+                with self._gavel._connect() as self.connection:
                     self._read(self.connection)
             except (OSError, ValueError) as error:
                 if not (self.connection and self.connection.answered):  # else the next connection will tell
@@ -632,6 +684,8 @@ class _LockCall:
     def _start(self) -> None:
         if self._locks:
             raise RuntimeError("this lock was used before; call lock() again")
+        if why := self._gavel._why_unusable():
+            raise LockError(self._name, "needs-linux", why)
         self._wait_end = time.monotonic() + self._wait_s
         self._locks = self._gavel._shared_locks()
 
@@ -828,7 +882,7 @@ class _Locks:
                     return
             link, final = None, False
             try:
-                link = _LockLink(gavel._path, gavel._timeout)
+                link = gavel._connect_for_locks()
                 self._talk(link)
                 continue
             except _Refused as refusal:
@@ -970,6 +1024,21 @@ class Gavel:
             self._lock_kind, self._lock = threading.Lock, threading.Condition()
         return self._lock
 
+    # --- what the fake replaces ----------------------------------------------------------------
+
+    def _connect(self) -> _Connection:
+        return _Connection(self._path, self._timeout)
+
+    def _connect_for_locks(self) -> _LockLink:
+        return _LockLink(self._path, self._timeout)
+
+    def _why_unusable(self) -> str | None:
+        """Why no sidecar will ever answer on this system, or None."""
+        if _HAS_CLOCK:
+            return None
+        self._set_problem("needs-linux", "")
+        return _PROBLEMS["needs-linux"]
+
     # --- requests ------------------------------------------------------------------------------
 
     def is_leader(self) -> bool:
@@ -980,6 +1049,8 @@ class Gavel:
 
     def _require(self, token: int | None) -> int:
         if token is None:
+            if why := self._why_unusable():
+                raise NotLeader(why)
             sockets = _find_sockets(self._path)
             raise NotLeader("this replica does not lead" if len(sockets) == 1 else
                             f"found several sidecars; set GAVEL_SOCKET to one: {', '.join(sockets)}")
@@ -1013,7 +1084,7 @@ class Gavel:
 
     def _request(self, verb: str) -> bytes | None:
         try:
-            with _Connection(self._path, self._timeout) as connection:
+            with self._connect() as connection:
                 connection.send(f"{verb} {self._election}")
                 return connection.read(self._timeout)
         except (OSError, ValueError) as error:
@@ -1046,7 +1117,8 @@ class Gavel:
             _report_error(failure)
 
     def _describe(self, code: str, error: str) -> str:
-        path = ", ".join(_find_sockets(self._path))
+        path = "" if code == "needs-linux" else ", ".join(_find_sockets(self._path))
+        error = _explain_denial(path) if code == "no-permission" else error
         return _PROBLEMS[code].format(path=path, election=self._election, error=error)
 
     # --- changes -------------------------------------------------------------------------------
@@ -1103,6 +1175,8 @@ class Gavel:
         if not _JOB_NAME.fullmatch(name) or len(name.encode()) > 200:
             raise Undecided(f"the job's name {name!r} is not valid; use 1 to 200 bytes of UTF-8 without "
                             "spaces, control characters or a leading -")
+        if why := self._why_unusable():
+            raise Undecided(f"nobody can tell whether job {name} is due: {why}")
         options = f"{int(now)},overlap" if overlap else f"{int(now)}"
         if overdue_after:
             options += f",overdue={_milliseconds(overdue_after)}"
@@ -1212,7 +1286,7 @@ class Gavel:
         leadership is released, and run() returns the result or raises the exception. detach() and
         close() end run(), which then returns None.
 
-        Raises RuntimeError if a thread cannot be started, or while another run() is active.
+        Raises RuntimeError if a thread cannot be started, while another run() is active, or if this is not Linux.
         """
         this_run = self._start_run()
         try:
@@ -1234,6 +1308,8 @@ class Gavel:
                 self.detach()
 
     def _start_run(self) -> object:
+        if why := self._why_unusable():
+            raise RuntimeError(why)
         this_run = object()
         with self._condition:
             if self._current_run or self._leadership:
@@ -1300,7 +1376,7 @@ class Gavel:
         while self._attacher is me:
             connection = None
             try:
-                connection = self._connection = _Connection(self._path, self._timeout)
+                connection = self._connection = self._connect()
                 self._serve_attachment(connection, me)
             except BaseException as error:  # any error means: not leader
                 if not isinstance(error, (OSError, ValueError)):
@@ -1649,4 +1725,5 @@ def _reset_clients_after_fork() -> None:
                           for watch in gavel._watches if not gavel._closed]
 
 
-os.register_at_fork(after_in_child=_reset_clients_after_fork)
+if hasattr(os, "register_at_fork"):  # not on Windows
+    os.register_at_fork(after_in_child=_reset_clients_after_fork)
