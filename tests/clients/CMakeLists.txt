@@ -13,7 +13,7 @@ if(gavel_timing)
     # One test, so that the programs are compiled only once.
     gavel_pytest(clients.languages clients/test_clients.py clients/test_attachment.py
         clients/test_jobs.py clients/test_shell.py clients/test_python.py clients/test_node.py
-        clients/test_lives.py)
+        clients/test_lives.py clients/test_discovery.py)
     set_tests_properties(clients.languages PROPERTIES TIMEOUT 500)
     # 10,000 pauses if GAVEL_LONG is set, otherwise 68.
     gavel_pytest(clients.fencing clients/test_fencing.py)
@@ -22,6 +22,8 @@ if(gavel_timing)
     set_tests_properties(clients.packages PROPERTIES LABELS clients TIMEOUT 600)
     gavel_pytest(clients.locks clients/test_locks.py)
     set_tests_properties(clients.locks PROPERTIES LABELS clients TIMEOUT 300)
+    gavel_pytest(clients.fakes clients/test_fakes.py)
+    set_tests_properties(clients.fakes PROPERTIES LABELS clients TIMEOUT 900)
     gavel_pytest(clients.guards clients/test_guards.py)
     gavel_pytest(clients.examples clients/test_examples.py)
     set_tests_properties(clients.guards clients.examples PROPERTIES TIMEOUT 240)
