@@ -121,6 +121,8 @@ def test_a_poll_covers_a_lost_message(start: Start, connect: Connect, redis: Red
     a, b = (connect(start(name, *AT_ONCE, *SHORT)) for name in "ab")
     grant, call = a.lock("x"), b.ask("x")
     wait_until(lambda: redis.cli("PUBSUB", "NUMSUB", TABLE)[1] == 1, PATIENCE_S)
+    for name in "yz":  # after two more steps, the poll that follows a new subscription is over
+        b.lock(name)
     a.unlock(grant.call)
     b.granted(call)
 

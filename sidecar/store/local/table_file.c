@@ -211,7 +211,7 @@ static int take_turn(const struct place *place) {
     for (;;) {
         int fd = openat(place->folder, TURN_NAME,
                         O_RDONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
-        if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) == 0) {
+        if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) {
             return fd;
         }
         close(fd);
