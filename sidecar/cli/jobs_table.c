@@ -28,7 +28,8 @@ static void format_run_time(const json_t *row, const json_t *value, char cell[CE
 /* The JSON has 0 for a status that nobody knows. */
 static void format_status(const json_t *row, const json_t *value, char cell[CELL_SIZE]) {
     const char *state = json_string_value(json_object_get(row, "state"));
-    if (state != NULL && strcmp(state, "running") != 0 && strcmp(state, "interrupted") != 0) {
+    if (state != NULL && strcmp(state, "running") != 0 && strcmp(state, "interrupted") != 0 &&
+        strcmp(state, "unknown") != 0) {
         table_format_plain(row, value, cell);
     }
 }

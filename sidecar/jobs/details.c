@@ -91,6 +91,9 @@ static const char *state_name(const struct job *job, const struct job_run *run) 
     if (run->outcome == RUN_OPEN) {
         bool watched = run->token == newest->token && newest->state == JOB_RUNNING;
         bool alive = watched ? !job->vanished : job_now_ms() - run->until_ms < newest->lease_ms;
+        if (watched && details_run_is_silent(job)) {
+            return "unknown";
+        }
         return alive ? "running" : "interrupted";
     }
     if (run->outcome == RUN_EXITED) {
@@ -127,6 +130,11 @@ static struct job_run newest_run(const struct job *job) {
         run.until_ms = job_max(run.until_ms, job_min(run.started_ms + beaten_ms, job_now_ms()));
     }
     return run;
+}
+
+bool details_run_is_silent(const struct job *job) {
+    return job->setup->brief && job_is_running(job) && job->memory.alive_at_ns == 0 &&
+           job_now_ms() - newest_run(job).until_ms >= job->memory.newest.lease_ms;
 }
 
 void details_show(const struct job *job, struct board_job *shown) {

@@ -17,5 +17,8 @@ void details_add_run(struct job *job, const struct job_run *run, const struct jo
 
 /* The strings last until the next reply of the store. */
 void details_show(const struct job *job, struct board_job *shown);
+/* Whether a brief sidecar must watch the run before it may call it running: by the wall clocks, it
+ * has not beaten for its lease. They may be wrong, so that is no proof of its end. */
+bool details_run_is_silent(const struct job *job);
 
 #endif

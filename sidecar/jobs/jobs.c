@@ -9,6 +9,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define DRAIN_CHECK_NS (5 * NS_PER_MS)
+
 /* An election gets a table only once it has jobs, or somebody asks for them. */
 struct election_jobs {
     struct table *table;
@@ -30,6 +32,13 @@ struct jobs {
         size_t election;
         bool failed; /* in this pass */
     } search;
+
+    struct {
+        struct timer timer;
+        int64_t until_ns;
+        void (*done)(void *context);
+        void *context;
+    } drain;
 };
 
 static struct table *table_of(struct jobs *jobs, size_t election) {
@@ -195,11 +204,45 @@ int64_t jobs_age_ms(const struct jobs *jobs, size_t election) {
 
 /* --- Create, start, close --------------------------------------------------------------------- */
 
+static bool owes_the_store(const struct table *table) {
+    for (size_t i = 0; table != NULL && i < table->set.count; i++) {
+        LIST_EACH (caller, &table->set.all[i]->callers, caller, link) {
+            if (caller->phase != CALL_WAITING && caller->phase != CALL_FORGETTING) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void check_drain(struct timer *timer) {
+    const struct jobs *jobs = timer->context;
+    bool owes = false;
+    for (size_t i = 0; i < jobs->setup.election_count; i++) {
+        owes = owes || owes_the_store(jobs->elections[i].table);
+    }
+    if (owes && clock_now().boot_ns < jobs->drain.until_ns) {
+        timer_start_after(timer, DRAIN_CHECK_NS);
+    } else {
+        jobs->drain.done(jobs->drain.context);
+    }
+}
+
+void jobs_drain(struct jobs *jobs, int64_t limit_ns, void (*drained)(void *context),
+                void *context) {
+    assert(jobs->setup.brief && jobs->drain.done == NULL);
+    jobs->drain.until_ns = clock_now().boot_ns + limit_ns;
+    jobs->drain.done = drained;
+    jobs->drain.context = context;
+    timer_start_after(&jobs->drain.timer, 0);
+}
+
 struct jobs *jobs_create(const struct jobs_setup *setup) {
     struct jobs *jobs = memory_zeroed(1, sizeof *jobs);
     jobs->setup = *setup;
     jobs->elections = memory_zeroed(setup->election_count, sizeof *jobs->elections);
     timer_init(&jobs->search.timer, setup->loop, NULL, search_next, jobs);
+    timer_init(&jobs->drain.timer, setup->loop, NULL, check_drain, jobs);
     return jobs;
 }
 
@@ -217,6 +260,7 @@ void jobs_start(struct jobs *jobs, struct store *store) {
 void jobs_close(struct jobs *jobs) {
     jobs->closing = true;
     timer_close(&jobs->search.timer);
+    timer_close(&jobs->drain.timer);
     for (size_t i = 0; i < jobs->setup.election_count; i++) {
         if (jobs->elections[i].table != NULL) {
             table_close(jobs->elections[i].table);

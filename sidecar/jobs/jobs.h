@@ -49,6 +49,9 @@ bool jobs_next(const struct jobs *jobs, size_t election, size_t *cursor, struct 
 /* How long ago they were read; -1: never. */
 int64_t jobs_age_ms(const struct jobs *jobs, size_t election);
 
+/* For a brief sidecar, which has no successor to report to. Calls `drained` once the store knows
+ * what has become of each claim and run, or after `limit_ns`. */
+void jobs_drain(struct jobs *jobs, int64_t limit_ns, void (*drained)(void *context), void *context);
 /* Forgets all callers: their runs go on, and they will call the next sidecar. Free it once the loop
  * has ended. */
 void jobs_close(struct jobs *jobs);

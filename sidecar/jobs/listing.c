@@ -1,6 +1,7 @@
 #include "jobs/listing.h"
 
 #include "jobs/calls.h"
+#include "jobs/details.h"
 #include "jobs/names.h"
 
 #include <stdio.h>
@@ -126,7 +127,7 @@ static void make_room(const struct listing *listing, const struct job_set *set, 
         const struct job *job = set->all[i];
         if (job->place == JOB_LISTED) {
             leaving += job_is_retired(job);
-            unclear = unclear || !job->asked || job_is_new(job);
+            unclear = unclear || !job->asked || job_is_new(job) || details_run_is_silent(job);
             all_read = all_read && job->asked;
         }
     }

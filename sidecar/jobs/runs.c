@@ -202,6 +202,13 @@ static void resume(struct job *job, struct caller *caller) {
     write_next(job, caller);
 }
 
+/* A brief sidecar watches a dead run only from its own call on. So the next run starts a lease
+ * late, perhaps when the calls for the due time after it are already waiting. These must not give
+ * way to it just because they have seen it start: as for a later call, only its beat counts. */
+static bool awaits_beat(const struct job *job, const struct caller *caller) {
+    return job->setup->brief && !caller->call.now && job->memory.newest.beats == 0;
+}
+
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
     bool runs_here = calls_first(job, CALL_RUNNING) != NULL;
@@ -212,6 +219,9 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         }
         enum job_verdict verdict = job_decide(&job->memory, &caller->call, caller->called_ns,
                                               job->setup->ttl_ns, job_now_ms(), &until_ns);
+        if (verdict == JOB_BUSY && awaits_beat(job, caller)) {
+            verdict = JOB_WATCH;
+        }
         if (verdict == JOB_RESUME) {
             resume(job, caller);
             return;

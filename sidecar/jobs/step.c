@@ -123,6 +123,9 @@ static void forget(struct job *job, struct caller *caller) {
         calls_dismiss(job, caller,
                       "error unknown-job there is no job of this name; gavelctl jobs lists them");
     } else if (job->flaw == NULL && job_is_running(job)) {
+        if (details_run_is_silent(job)) {
+            return; /* until it beats or has vanished */
+        }
         (void)snprintf(line, sizeof line,
                        "error job-running it is running on %s; stop that run or wait for its end",
                        job->memory.newest.holder);

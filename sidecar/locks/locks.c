@@ -234,6 +234,7 @@ struct locks *locks_create(const struct locks_setup *setup) {
                                     .changes_max =
                                         changes_max != 0 ? changes_max : LOCK_CHANGES_MAX,
                                     .efficiency = setup->efficiency,
+                                    .brief = setup->brief,
                                     .one_server = setup->store_ops->one_server,
                                     .identity_cure = setup->store_ops->identity_cure};
     uint64_t random;

@@ -19,6 +19,7 @@ struct lock_queue {
     bool dirty;  /* it wants something else than the store has heard */
     bool stored; /* the table may have our session in this lock */
     bool listed; /* ... among the waiters */
+    bool barred; /* the table won't list it now, so only polls ask again */
 };
 
 /* --- Queues ----------------------------------------------------------------------------------- */
@@ -63,11 +64,12 @@ static void free_queue(struct lock_queues *queues, struct lock_queue *queue) {
 static void settle(struct lock_queues *queues, struct lock_queue *queue) {
     if (queue->waiting_count == 0) {
         queue->cause = CALL_CAUSE_NONE;
+        queue->barred = false;
     }
     if (queue->list == &queues->asked) {
         return;
     }
-    queue->dirty |= queue->listed != (queue->patient_count > 0);
+    queue->dirty |= !queue->barred && queue->listed != (queue->patient_count > 0);
     if (queue->waiting_count == 0 && queue->held == 0 && !queue->stored) {
         free_queue(queues, queue);
     } else if (queue->dirty) {
@@ -151,8 +153,9 @@ static void set_cause(struct lock_queues *queues, struct lock_call *call, enum c
     call->cause = cause;
 }
 
-static bool is_taken(const struct lock_queue *queue, const struct lock_call *call) {
-    return (call->crowded && queue->cause == CALL_CAUSE_TAKEN) ||
+static bool is_taken(const struct lock_queues *queues, const struct lock_call *call,
+                     const struct lock_queue *queue) {
+    return (call->crowded && queue->cause == CALL_CAUSE_TAKEN && !queues->in_doubt) ||
            (unsigned)__builtin_popcountll(queue->held) == queue->slots;
 }
 
@@ -180,7 +183,7 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
     /* What the store has said earlier proves nothing: more slots may be free than we wait for. */
     call->crowded =
         in_use && (size_t)__builtin_popcountll(queue->held) + queue->waiting_count >= queue->slots;
-    if (in_use && call->wait_ns == 0 && is_taken(queue, call)) {
+    if (in_use && call->wait_ns == 0 && is_taken(queues, call, queue)) {
         queues_refuse(queues, call, CALL_CAUSE_TAKEN);
         return false;
     }
@@ -241,7 +244,7 @@ static void end_wait(struct lock_queues *queues, struct lock_call *call, enum ca
     struct lock_queue *queue = call->queue;
     if (trouble != CALL_CAUSE_NONE) {
         end_call(queues, call, CALL_FAILED, trouble);
-    } else if (is_taken(queue, call)) {
+    } else if (is_taken(queues, call, queue)) {
         end_call(queues, call, CALL_BUSY, CALL_CAUSE_TAKEN);
     } else {
         call->patient = false;
@@ -397,14 +400,20 @@ static enum call_cause cause_of(const struct lock_change *change, unsigned grant
 static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
                         const struct lock_change *change, enum call_cause cause) {
     bool refused = change->result != LOCK_SERVED && change->result != LOCK_HELD_BACK;
+    bool stays = queues->in_doubt && change->result != LOCK_DAMAGED;
     queue->cause = refused ? CALL_CAUSE_NONE : cause;
+    queue->barred = refused && stays;
     LIST_EACH (call, &queue->waiting, lock_call, in_queue) {
         bool asked = call->number <= queues->asked_number;
         call->crowded |= asked && cause == CALL_CAUSE_TAKEN;
-        if (refused && asked) {
+        bool ends = asked && (refused || (cause == CALL_CAUSE_TAKEN && !call->patient));
+        if (ends && stays) {
+            queues->put_off = true;
+            call->cause = queue->cause;
+        } else if (ends && refused) {
             call->other_slots = change->other_slots;
             end_call(queues, call, CALL_FAILED, cause);
-        } else if (cause == CALL_CAUSE_TAKEN && !call->patient && asked) {
+        } else if (ends) {
             end_call(queues, call, CALL_BUSY, cause);
         } else {
             set_cause(queues, call, queue->cause);

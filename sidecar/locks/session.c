@@ -8,6 +8,7 @@
 #define POLL_MIN_NS (5 * NS_PER_MS)
 #define POLL_MAX_NS (250 * NS_PER_MS)
 #define POLL_PER_NAME_NS NS_PER_MS
+#define PROBE_NS (250 * NS_PER_MS) /* between surveys, while a call waits for a sign of life */
 #define RETRY_NS (5 * NS_PER_MS)
 #define REPEATS_AT_ONCE 3
 #define REPEATS_MAX 12 /* then something is wrong with the store */
@@ -82,6 +83,7 @@ void session_call(struct session *session, struct lock_call *call, const char *n
         session->active = true;
         session->failures = session->repeats = 0;
         session->survey_ns = now.boot_ns;
+        session->queues.in_doubt = session->config.brief;
     }
     session->used_ns = now.boot_ns;
     if (queues_add(&session->queues, call, name, now.boot_ns)) {
@@ -284,6 +286,15 @@ static void repeat_step(struct session *session, const char *why, int64_t now_ns
     }
 }
 
+static void update_doubt(struct session *session) {
+    struct lock_queues *queues = &session->queues;
+    queues->in_doubt = session->config.brief && !watch_all_alive(&session->watch, session->id);
+    if (queues->put_off && !queues->in_doubt) {
+        session->polled_ns = 0;
+    }
+    queues->put_off &= queues->in_doubt && queues->waiting > 0;
+}
+
 /* Whoever was granted a lock before this epoch began has stopped when we have seen it for the
  * longest lease. */
 static void learn_table(struct session *session, const struct lock_step *step,
@@ -304,6 +315,7 @@ static void learn_table(struct session *session, const struct lock_step *step,
     }
     if (result->table != NULL && session->active) {
         watch_survey(&session->watch, result->table, now_ns);
+        update_doubt(session);
         session->removal_ns = later(watch_due_ns(&session->watch, session->id),
                                     step->removal_count > 0 ? now_ns + RETRY_NS : 0);
         session->survey_ns = event->reply.sent.boot_ns + session->lease_ns / 3;
@@ -355,7 +367,12 @@ static void handle_verdict(struct session *session, const struct lock_step *step
     } else if (verdict == LOCK_STEP_STALE) {
         repeat_step(session, "the store refuses each step as a repeated one", now_ns);
     } else if (verdict == LOCK_STEP_FULL) {
-        queues_fail(&session->queues, CALL_CAUSE_TABLE_FULL);
+        if (session->queues.in_doubt) {
+            session->queues.put_off = true;
+            session->not_before_ns = now_ns + PROBE_NS;
+        } else {
+            queues_fail(&session->queues, CALL_CAUSE_TABLE_FULL);
+        }
         end_session(session, CALL_CAUSE_NONE);
     } else if (verdict == LOCK_STEP_GONE || !has_kept_slots(step)) {
         session_forgotten(session);
@@ -390,6 +407,9 @@ void session_stepped(struct session *session, const struct lock_step *step,
         session->problem.text[0] = '\0';
         learn_table(session, step, event, now.boot_ns);
         handle_verdict(session, step, event, now.boot_ns);
+        if (session->queues.put_off) {
+            session->survey_ns = earlier(session->survey_ns, now.boot_ns + PROBE_NS);
+        }
     }
     queues_unanswered(&session->queues);
     if (session->problem.text[0] != '\0' && session->id == 0 && !has_calls(session)) {

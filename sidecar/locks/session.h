@@ -47,6 +47,10 @@ struct session_config {
     uint64_t token_floor;
     size_t changes_max; /* in one step */
     bool efficiency;
+    /* The sidecar may exit after one call. If that call gave way to a dead session, nobody might
+     * ever watch it for a lease. So a call is busy, or refused for lack of room or for its number
+     * of slots, only once all sessions have shown a sign of life or are removed. */
+    bool brief;
     bool one_server; /* as in store_ops, like the next */
     const char *identity_cure;
 };

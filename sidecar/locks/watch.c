@@ -20,17 +20,18 @@ void watch_survey(struct session_watch *watch, const struct lock_table *table, i
         assert(count < table->session_count);
         /* Its owner has sent this beat before we saw it, and counts its lease from then. */
         struct watched_session seen = {session->id, session->beat,
-                                       arrived_ns + session->lease_ms * NS_PER_MS};
+                                       arrived_ns + session->lease_ms * NS_PER_MS, false};
         const struct watched_session *old =
             watch->count > 0
                 ? bsearch(&seen, watch->sessions, watch->count, sizeof seen, compare_ids)
                 : NULL;
+        seen.alive = old != NULL ? old->alive || old->beat != seen.beat : watch->surveyed;
         bool still = old != NULL && old->beat == seen.beat && old->dead_ns < seen.dead_ns;
         fresh[count++] = still ? *old : seen;
     }
     qsort(fresh, count, sizeof *fresh, compare_ids);
     free(watch->sessions);
-    *watch = (struct session_watch){fresh, count};
+    *watch = (struct session_watch){fresh, count, true};
 }
 
 int64_t watch_due_ns(const struct session_watch *watch, uint64_t own) {
@@ -41,6 +42,15 @@ int64_t watch_due_ns(const struct session_watch *watch, uint64_t own) {
         }
     }
     return due_ns;
+}
+
+bool watch_all_alive(const struct session_watch *watch, uint64_t own) {
+    for (size_t i = 0; i < watch->count; i++) {
+        if (watch->sessions[i].id != own && !watch->sessions[i].alive) {
+            return false;
+        }
+    }
+    return watch->surveyed;
 }
 
 void watch_add_removals(const struct session_watch *watch, uint64_t own, struct lock_step *step,

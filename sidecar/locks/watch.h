@@ -8,17 +8,21 @@
 struct watched_session {
     uint64_t id, beat;
     int64_t dead_ns; /* BOOTTIME from which this beat proves that its lease is over */
+    bool alive;      /* it has come or beaten since the first survey */
 };
 
 struct session_watch {
     struct watched_session *sessions; /* sorted by id */
     size_t count;
+    bool surveyed;
 };
 
 /* `arrived_ns` is when the reply with this survey has arrived. */
 void watch_survey(struct session_watch *watch, const struct lock_table *table, int64_t arrived_ns);
 /* When a session other than `own` will have to be removed; NEVER_NS: there is none. */
 int64_t watch_due_ns(const struct session_watch *watch, uint64_t own);
+/* Whether each session but `own` has shown a sign of life since the watch began. */
+bool watch_all_alive(const struct session_watch *watch, uint64_t own);
 /* Adds the removals that are due to the step. */
 void watch_add_removals(const struct session_watch *watch, uint64_t own, struct lock_step *step,
                         int64_t now_ns);

@@ -239,7 +239,7 @@ void beat_begin(struct group *group, struct store_batch *batch) {
     beat->began_ns = group->now.boot_ns;
     beat->sent = beat->read_all = false;
     beat->read_ns = NEVER_NS;
-    if (!group->stopping) {
+    if (!group->stopping && !group->config.guest) {
         add_beat(group);
     } else if (beat->cell != CELL_NONE) {
         roster_replace(&group->roster, beat->cell, NULL);
@@ -308,7 +308,9 @@ void beat_succeeded(struct group *group) {
     beat->failures = 0;
     beat->refused = false;
     beat->problem.text[0] = '\0';
-    check_own_record(group);
+    if (!group->config.guest) {
+        check_own_record(group);
+    }
     if (beat->full) {
         (void)snprintf(beat->problem.text, sizeof beat->problem.text,
                        "this replica is not listed, because there are %d members already",

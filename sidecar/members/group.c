@@ -22,7 +22,7 @@ void group_init(struct group *group, const struct group_config *config, enum mem
                             .wake_ns = now.boot_ns,
                             .random = random,
                             .started_ns = now.boot_ns,
-                            .hash = record_hash(config->election->identity),
+                            .hash = config->guest ? 0 : record_hash(config->election->identity),
                             .cause_since_ns = now.boot_ns,
                             .transfer_election = config->election_count};
     struct member_record *self = &group->self;
@@ -42,7 +42,7 @@ void group_init(struct group *group, const struct group_config *config, enum mem
         group->seats[i].hash = record_hash(config->elections[i]);
         self->elections += group->seats[i].hash;
     }
-    roster_init(&group->roster, self->identity);
+    roster_init(&group->roster, group->hash);
     beat_init(group);
 }
 
@@ -202,9 +202,21 @@ static void fail_for_store(struct group *group, struct order *order, const char 
     order_fail(group, order, "store-unavailable", "%s: %s", texts[order->phase], problem);
 }
 
+/* A guest's answers would otherwise say that nobody leads. */
+static bool has_read_locks(const struct group *group) {
+    for (size_t i = 0; group->config.guest && i < group->config.election_count; i++) {
+        const struct election *election = group->seats[i].election;
+        if (election == NULL || election->last_reply_ns == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static void step_orders(struct group *group) {
     LIST_EACH (order, &group->orders, order, link) {
-        bool read = order->phase != ORDER_READING || group->roster.read_all_ns >= order->started_ns;
+        bool read = order->phase != ORDER_READING ||
+                    (group->roster.read_all_ns >= order->started_ns && has_read_locks(group));
         if (order->phase == ORDER_WAITING && order->request.kind != ORDER_LEAVE &&
             group->beat.failures > 0 && group_reached(group, order->deadline_ns)) {
             fail_for_store(group, order, group->beat.problem.text);

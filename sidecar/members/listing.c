@@ -10,7 +10,7 @@
 struct row {
     const struct member_record *record;
     uint64_t hash;
-    bool gone;
+    const char *instead; /* of the condition in its record; NULL: that holds */
 };
 
 static void put_optional(struct json_writer *json, const char *name, const char *text) {
@@ -79,8 +79,9 @@ static void put_member(const struct group *group, size_t election, const struct 
     json_put_text(json, "identity", record->identity);
     json_put(json, "self", record == &group->self ? "true" : "false");
     put_leads(group, election, row->hash, json);
-    json_put_text(json, "condition", row->gone ? "gone" : condition_name(condition));
-    json_put_text(json, "reason", row->gone ? NULL : reason);
+    json_put_text(json, "condition",
+                  row->instead != NULL ? row->instead : condition_name(condition));
+    json_put_text(json, "reason", row->instead != NULL ? NULL : reason);
     json_put_number(json, "priority", record->priority);
     put_optional(json, "address", record->address);
     put_optional(json, "version", record->version);
@@ -94,13 +95,16 @@ static int compare_rows(const void *one, const void *other) {
 }
 
 static void put_members(const struct group *group, size_t election, struct json_writer *json) {
-    struct row rows[MEMBERS_MAX + 1] = {{&group->self, group->hash, false}};
-    size_t count = 1;
+    struct row rows[MEMBERS_MAX + 1] = {{&group->self, group->hash, NULL}};
+    size_t count = group->config.guest ? 0 : 1;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         if (cell != NULL && !cell->member.hidden) {
-            rows[count++] =
-                (struct row){&cell->member.record, cell->member.hash, cell->member.gone};
+            const struct member *member = &cell->member;
+            const char *instead = member->gone                  ? "gone"
+                                  : group_doubts(group, member) ? "unknown"
+                                                                : NULL;
+            rows[count++] = (struct row){&member->record, member->hash, instead};
         }
     }
     qsort(rows, count, sizeof *rows, compare_rows);

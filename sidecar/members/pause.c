@@ -41,37 +41,55 @@ static bool can_lead(const struct group *group, const struct seat *seat,
     return rank_state(group, seat, record, &state) && state.out == SIT_OUT_NONE;
 }
 
-static bool is_last(const struct group *group, const struct seat *seat,
-                    const struct member_record *target) {
+enum cover { COVERED, UNCOVERED, COVER_UNKNOWN };
+
+/* Whether the election can do without the target. */
+static enum cover find_cover(const struct group *group, const struct seat *seat,
+                             const struct member_record *target) {
+    enum cover cover = UNCOVERED;
     /* A holder without a record is of an older version. */
     if (!can_lead(group, seat, target) ||
         (seat->held && !seat->holds && roster_find(&group->roster, seat->holder) == NULL) ||
-        (target != &group->self && can_lead(group, seat, &group->self))) {
-        return false;
+        (!group->config.guest && target != &group->self && can_lead(group, seat, &group->self))) {
+        return COVERED;
     }
     for (size_t i = 0; i < group->roster.other_count; i++) {
         const struct member *member = group->roster.others[i];
         if (&member->record != target && !member->late && can_lead(group, seat, &member->record)) {
+            if (!group_doubts(group, member)) {
+                return COVERED;
+            }
+            cover = COVER_UNKNOWN;
+        }
+    }
+    return cover;
+}
+
+/* Returns false if it has ended the order, or can't tell yet. */
+static bool check_pause(struct group *group, struct order *order) {
+    const struct member_record *target = order_member(group, order);
+    if (target == NULL) {
+        order_fail_absent(group, order, ". Add --force to pause it before it starts");
+        return false;
+    }
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        enum cover cover =
+            is_meant(order, i) ? find_cover(group, &group->seats[i], target) : COVERED;
+        if (cover == COVER_UNKNOWN) {
+            /* From now on, the deadline only limits the wait for the store. */
+            order->deadline_ns = group->roster.read_ns + 2 * beat_timeout_ns(group);
+            order_report(group, order,
+                         "waiting for a sign of life from another member that can lead");
+            return false;
+        }
+        if (cover == UNCOVERED) {
+            order_fail(group, order, "last-member",
+                       "%s is the last member that can lead %s; add --force to have no leader",
+                       target->identity, group->config.elections[i]);
             return false;
         }
     }
     return true;
-}
-
-static void check_pause(struct group *group, struct order *order) {
-    const struct member_record *target = order_member(group, order);
-    if (target == NULL) {
-        order_fail_absent(group, order, ". Add --force to pause it before it starts");
-        return;
-    }
-    for (size_t i = 0; i < group->config.election_count; i++) {
-        if (is_meant(order, i) && is_last(group, &group->seats[i], target)) {
-            order_fail(group, order, "last-member",
-                       "%s is the last member that can lead %s; add --force to have no leader",
-                       target->identity, group->config.elections[i]);
-            return;
-        }
-    }
 }
 
 /* The cell with this member's pause, else the first free one, else CELL_NONE. */
@@ -113,10 +131,7 @@ static void step_pause_writing(struct group *group, struct order *order) {
 static void step_pause(struct group *group, struct order *order) {
     const struct order_request *request = &order->request;
     struct pause_record *pause = &order->pause;
-    if (order->phase == ORDER_READING && !request->force) {
-        check_pause(group, order);
-    }
-    if (order->phase == ORDER_READING) {
+    if (order->phase == ORDER_READING && (request->force || check_pause(group, order))) {
         (void)snprintf(pause->identity, sizeof pause->identity, "%s", request->identity);
         (void)snprintf(pause->election, sizeof pause->election, "%s", election_meant(group, order));
         pause->until_ms =

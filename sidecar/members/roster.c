@@ -24,8 +24,8 @@ struct exchange {
     size_t count;
 };
 
-void roster_init(struct roster *roster, const char *identity) {
-    *roster = (struct roster){.own_hash = record_hash(identity)};
+void roster_init(struct roster *roster, uint64_t own_hash) {
+    *roster = (struct roster){.own_hash = own_hash};
 }
 
 static void end_exchange(struct roster *roster) {

@@ -67,7 +67,7 @@ struct roster {
     struct exchange *exchange; /* NULL: none is being built or in flight */
 };
 
-void roster_init(struct roster *roster, const char *identity);
+void roster_init(struct roster *roster, uint64_t own_hash);
 void roster_finish(struct roster *roster);
 
 /* An exchange: begin, any replaces, roster_batch(), and one of the two ends. */

@@ -156,10 +156,11 @@ static bool stands_by(const struct group *group, const struct seat *seat,
 }
 
 static void update_standing(const struct group *group, struct seat *seat) {
-    unsigned standbys = stands_by(group, seat, &group->self, group->hash);
+    unsigned standbys = !group->config.guest && stands_by(group, seat, &group->self, group->hash);
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
-        standbys += stands_by(group, seat, &member->record, member->hash);
+        standbys +=
+            !group_doubts(group, member) && stands_by(group, seat, &member->record, member->hash);
     }
     seat->standing = (struct board_standing){.holder_address = holder_address(group, seat),
                                              .condition = member_cause_condition(group->self.cause),
@@ -170,8 +171,9 @@ static void update_standing(const struct group *group, struct seat *seat) {
 void seat_advise(struct group *group, struct seat *seat) {
     struct election_advice before = seat->advice, *advice = &seat->advice;
     advice->pending = group->pending;
-    advice->paused = roster_is_paused(&group->roster, group->self.identity, seat_name(group, seat),
-                                      group->now.real_ns);
+    advice->paused =
+        !group->config.guest && roster_is_paused(&group->roster, group->self.identity,
+                                                 seat_name(group, seat), group->now.real_ns);
     group->paused_count = group->paused_count - before.paused + advice->paused;
     rank_advise(group, seat, advice);
     update_standing(group, seat);

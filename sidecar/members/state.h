@@ -22,6 +22,9 @@ struct group_config {
     int priority;
     bool preempt, spread;
     int64_t preempt_ns;
+    /* It has come for one command, and its elections never compete. It has no record, is not
+     * listed, and its identity may be that of a member. */
+    bool guest;
 
     /* The seat's advice has changed, so its election needs a step. */
     void (*advised)(void *context, size_t election);
@@ -105,7 +108,7 @@ struct group {
     bool stopping;
 
     struct member_record self;
-    uint64_t hash; /* of our identity */
+    uint64_t hash; /* of our identity; 0 for a guest */
     int64_t cause_since_ns;
     struct seat *seats;
     size_t held_count, paused_count;
@@ -163,6 +166,15 @@ static inline int64_t group_ttl_ns(const struct group *group) {
 
 static inline int64_t group_grace_ns(const struct group *group) {
     return election_grace_ns(group->config.election);
+}
+
+/* A guest has watched nobody, so it goes by the wall clocks at first. If the member's beat is
+ * overdue by them, it can't tell until that member beats or is gone: a clock may be wrong. */
+static inline bool group_doubts(const struct group *group, const struct member *member) {
+    int64_t age_ms = group->now.real_ns / NS_PER_MS - member->record.beat_ms;
+    int64_t limit_ms = member->record.interval_ms + member->record.interval_ms / 4;
+    return group->config.guest && member->alive_ns == 0 && !member->gone &&
+           (age_ms > limit_ms || age_ms < -limit_ms);
 }
 
 /* Makes a follower read the lock again, once for each `since_ns`. */

@@ -10,6 +10,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define MINUTE_NS (60 * NS_PER_S)
 
@@ -134,6 +135,7 @@ void check_written(const struct job_record *record) {
         world.claims[i].forgotten |= world.claims[i].token < claim->token;
     }
     claim->touched_ns = world.now_ns;
+    claim->beaten |= record->beats > 0 && record->state == JOB_RUNNING;
     if (claim->start_ns == NEVER_NS) {
         strike(&world.hosts[made_of(claim)->host]);
     }
@@ -208,6 +210,9 @@ void check_skipped(const struct call *call, bool busy) {
     for (int i = 0; i < world.claim_count; i++) {
         const struct claim *claim = &world.claims[i];
         bool alive = is_running(claim) || claim->touched_ns >= call->made_ns - MINUTE_NS / 2;
+        if (world.brief && !made->now && made_of(claim)->host != made->host) {
+            alive &= claim->beaten;
+        }
         if (busy ? alive : !made_of(claim)->now && made_of(claim)->due >= made->due) {
             return;
         }
@@ -226,6 +231,9 @@ void check_decided(const struct call *call) {
     if (world.hidden) { /* the next run is known to be alive only once it beats */
         most_ns += lease_ns / JOB_BEATS_PER_LEASE;
     }
+    if (world.brief) { /* the next run may die before it beats */
+        most_ns += lease_ns;
+    }
     if (world.slow) { /* a part of each round trip does not count as watching */
         most_ns *= 2;
     }
@@ -239,6 +247,21 @@ void check_decided(const struct call *call) {
     if (world.now_ns - since_ns > most_ns) {
         violate("call %d has waited for %" PRId64 " s", call->serial,
                 (world.now_ns - since_ns) / NS_PER_S);
+    }
+}
+
+/* A brief sidecar leaves no run open in a store that works. */
+void check_drained(int index) {
+    const struct host *host = &world.hosts[index];
+    const char *text = records_get(WATCHED, false);
+    struct job_record record;
+    if (world.now_ns - host->drain_ns >= DRAIN_NS || host->unsure_ns >= host->started_ns ||
+        world.changed_ns >= host->started_ns || text == NULL || !job_record_parse(text, &record)) {
+        return;
+    }
+    if (record.state == JOB_RUNNING && strcmp(record.holder, host->name) == 0 &&
+        record.started_ms > (EPOCH_NS + host->started_ns + host->ahead_ns) / NS_PER_MS) {
+        violate("%s exits, and leaves its run open", host->name);
     }
 }
 

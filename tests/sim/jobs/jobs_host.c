@@ -73,6 +73,9 @@ void host_start(int index) {
     host->back_ns = NEVER_NS;
     host->knows = 0;
     host->life++;
+    host->started_ns = world.now_ns;
+    host->drain_ns = NEVER_NS;
+    host->drained = false;
     if (host->old) {
         trace("%s starts an old sidecar", host->name);
         return;
@@ -85,6 +88,7 @@ void host_start(int index) {
                                .ttl_ns = world.ttl_ns,
                                .patience_ns = attempt_ns < 2 * NS_PER_S ? attempt_ns : 2 * NS_PER_S,
                                .one_server = world.one_server,
+                               .brief = world.brief,
                                .reply = caller_reply};
     host->jobs = jobs_create(&setup);
     host->store.ops = &sim_store_ops;
@@ -106,6 +110,40 @@ void host_stop_sidecar(int index, bool closed) {
     host->life++;
     host->knows = 0;
     caller_disconnected(index);
+}
+
+static void on_drained(void *context) {
+    ((struct host *)context)->drained = true;
+}
+
+static bool has_calls(int index) {
+    for (int i = 0; i < world.call_limit; i++) {
+        if (world.calls[i].stage != FREE && world.calls[i].host == index) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void hosts_retire(void) {
+    for (int i = 0; world.brief && i < world.host_count; i++) {
+        struct host *host = &world.hosts[i];
+        if (host->jobs != NULL && host->drained) {
+            trace("%s: its sidecar exits", host->name);
+            check_drained(i);
+            host_stop_sidecar(i, true);
+            if (world.lost != 0) {
+                check_lost();
+            }
+        } else if (host->jobs != NULL && host->drain_ns == NEVER_NS && !has_calls(i)) {
+            world.current = i;
+            host->drain_ns = world.now_ns;
+            jobs_drain(host->jobs, DRAIN_NS, on_drained, host);
+        }
+        if (host->jobs == NULL && !host->old && host->back_ns == NEVER_NS && has_calls(i)) {
+            host_start(i);
+        }
+    }
 }
 
 bool host_is_good(const struct host *host) {

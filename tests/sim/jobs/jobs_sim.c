@@ -179,6 +179,7 @@ static void plan(uint64_t seed, bool tracing) {
         world.crowd = rng_chance(rng, 50) ? 199 : 20;
         world.period_ms = 60000;
     }
+    world.brief = seed % 5 == 4 && world.crowd == 0;
     world.slow = rng_chance(rng, world.crowd > 0 ? 700 : 150);
     world.overlap = rng_chance(rng, 50);
     world.hangs = rng_chance(rng, 400);
@@ -234,6 +235,7 @@ static void play(uint64_t seed, bool tracing) {
         host_check_good();
         store_turn();
         caller_turn();
+        hosts_retire();
     }
     check_end();
     for (int i = 0; i < world.host_count; i++) {

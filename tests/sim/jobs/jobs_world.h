@@ -15,7 +15,7 @@
 #define SERIALS_MAX 1000
 #define REQUESTS_MAX 48
 #define LINES_MAX 64
-#define TIMERS 2        /* of a sidecar */
+#define TIMERS 3        /* of a sidecar */
 #define WATCHED "job.j" /* the record of the job that is checked */
 #define BURST 30        /* a sidecar never sends as many requests within two seconds */
 
@@ -28,6 +28,8 @@ struct host {
     bool up;          /* false: crashed, with everything on it */
     bool old;         /* its sidecar is of a release that knows no jobs */
     struct jobs *jobs;
+    bool drained;
+    int64_t started_ns, drain_ns; /* of its sidecar; drain_ns is NEVER_NS until it drains */
     struct timer *timers[TIMERS];
     int timer_count;
     int64_t way_ms;    /* to a slow store, plus or minus half; 0: it is fast */
@@ -45,6 +47,7 @@ struct host {
     int64_t due;          /* number of the next due time */
     int64_t call_ns;      /* when its scheduler calls for that */
 };
+#define DRAIN_NS (5 * NS_PER_S)
 #define GOOD_NS (10 * NS_PER_S)
 
 enum stage { FREE, ASKING, RUNNING, REPORTING };
@@ -80,7 +83,7 @@ struct claim {
     int serial;
     int64_t touched_ns; /* when the store last accepted a change of it */
     int64_t start_ns;   /* of the command; NEVER_NS: not yet */
-    bool over;
+    bool over, beaten;
     bool cut;       /* its host was cut off for so long that others may start */
     bool forgotten; /* the store lost it before any living sidecar had read it */
 };
@@ -119,6 +122,7 @@ struct world {
     int64_t fault_ns, fault_pause_ns;
     int crowd; /* the number of other jobs */
     bool slow, overlap;
+    bool brief; /* a sidecar starts for a call, and exits after its last one */
     int host_count;
     struct host hosts[HOSTS_MAX];
 
@@ -158,6 +162,8 @@ int64_t random_ns(int64_t low_ms, int64_t high_ms);
 /* jobs_host.c */
 void host_start(int index);
 void host_stop_sidecar(int index, bool closed);
+/* Lets the brief sidecars exit that have no calls left, and starts those for new calls. */
+void hosts_retire(void);
 void host_turn(int index);
 int64_t host_timer_ns(const struct host *host);
 /* Whether its sidecar can reach the store, if that answers. */
@@ -198,6 +204,7 @@ void check_lost(void);
 void check_start(struct call *call, uint64_t token);
 void check_skipped(const struct call *call, bool busy);
 void check_decided(const struct call *call);
+void check_drained(int host);
 void check_end(void);
 
 #endif

@@ -138,6 +138,9 @@ void callers_detach(const struct host *host) {
 }
 
 void caller_add(struct host *host, int name, int64_t wait_ns) {
+    if (sidecars_are_brief() && !host->up && world.now_ns >= host->paused_ns) {
+        host_start(host);
+    }
     if (!host->up || world.now_ns < host->paused_ns || world.caller_count == CALLERS_MAX) {
         return;
     }

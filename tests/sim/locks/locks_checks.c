@@ -3,6 +3,7 @@
  * - No slot has two holders that trust it, and all holders of a lock agree on its slots.
  * - Tokens of a name and slot rise, and the counter doesn't outrun the clock.
  * - "Busy" is true and not early. Each failure and loss has its reason.
+ * - A brief sidecar turns no call away for a session that was dead when it started.
  * - If the store is silent, a timed wait ends within a lease after its time.
  * - Callers in one sidecar are served in their order.
  * - A sidecar sends nothing before the first call, and then few requests.
@@ -31,6 +32,15 @@ static const struct lock_entry *entry_of(int name) {
     return lock_table_entry(&world.table, lock_names[name]);
 }
 
+static struct host *owner_of(uint64_t session) {
+    for (int i = 0; i < world.host_count; i++) {
+        if (world.hosts[i].up && world.hosts[i].session.id == session) {
+            return &world.hosts[i];
+        }
+    }
+    return NULL;
+}
+
 /* The holders, and the waiters that come before this session. */
 static unsigned users_before(const struct lock_entry *entry, uint64_t session) {
     unsigned count = 0;
@@ -53,7 +63,8 @@ static int64_t due_ns(const struct caller *caller) {
 /* --- Requests --------------------------------------------------------------------------------- */
 
 static bool polls(const struct host *host) {
-    return !world.wakes || (!host->session.open && !host->config.efficiency);
+    return !world.wakes || host->session.queues.put_off ||
+           (!host->session.open && !host->config.efficiency);
 }
 
 void check_allow(struct host *host, int requests) {
@@ -99,8 +110,40 @@ static bool is_crowded(const struct caller *caller) {
     return count >= caller->call.slots || (abandoned && !is_healthy());
 }
 
+static void note_first_call(struct host *host) {
+    host->called_ns = world.now_ns;
+    host->dead_count = 0;
+    LIST_EACH (session, &world.table.sessions, lock_session, link) {
+        if (owner_of(session->id) == NULL) {
+            host->dead[host->dead_count++] = (struct lock_removal){session->id, session->beat};
+        }
+    }
+}
+
+static void check_turned_away(const struct caller *caller) {
+    const struct host *host = caller->host;
+    enum call_cause cause = caller->call.cause;
+    bool for_others = cause == CALL_CAUSE_TAKEN || cause == CALL_CAUSE_OTHER_SLOTS ||
+                      cause == CALL_CAUSE_TABLE_FULL;
+    /* Later calls may meet those of the same sidecar. */
+    if (!world.brief || !for_others || host->called_ns <= world.harmed_ns ||
+        host->session.queues.last_number > 1 || caller->call.number != 1) {
+        return;
+    }
+    for (size_t i = 0; i < host->dead_count; i++) {
+        const struct lock_session *session =
+            lock_table_session(&world.table, host->dead[i].session);
+        if (session != NULL && session->beat == host->dead[i].beat) {
+            violate("call %" PRIu64 " gives way to a dead session", caller->serial);
+        }
+    }
+}
+
 void check_call(struct caller *caller) {
     bool joins = false;
+    if (!caller->host->called) {
+        note_first_call(caller->host);
+    }
     caller->crowded = is_crowded(caller);
     LIST_EACH (other, &world.callers, caller, link) {
         joins |= other->host == caller->host && other->name == caller->name &&
@@ -205,6 +248,9 @@ void check_news(struct caller *caller) {
     } else if ((call->state == CALL_LOST) != caller->granted) {
         violate("call %" PRIu64 " loses what it never had, or the reverse", caller->serial);
     }
+    if (call->state == CALL_BUSY || call->state == CALL_FAILED) {
+        check_turned_away(caller);
+    }
     world.lost += call->state == CALL_LOST;
 }
 
@@ -287,13 +333,11 @@ static bool is_overdue(int64_t since_ns, int64_t limit_ns) {
     return world.now_ns - latest(since_ns, world.healthy_ns) > limit_ns + world.grace_ns;
 }
 
-static struct host *owner_of(uint64_t session) {
-    for (int i = 0; i < world.host_count; i++) {
-        if (world.hosts[i].up && world.hosts[i].session.id == session) {
-            return &world.hosts[i];
-        }
-    }
-    return NULL;
+/* Until then, a call to a brief sidecar may wait for signs of life. */
+static bool may_doubt(const struct caller *caller) {
+    int64_t watch_ns =
+        world.dead_ns + NS_PER_S >= caller->made_ns ? CLOSED_NS + world.grace_ns : CLOSED_NS / 3;
+    return world.brief && !is_overdue(caller->made_ns, watch_ns + POLL_NS + world.grace_ns);
 }
 
 static void check_waiter(const struct caller *caller) {
@@ -305,6 +349,9 @@ static void check_waiter(const struct caller *caller) {
         if (is_overdue(latest(caller->made_ns, world.epoch_ns), CLOSED_NS + renewal_ns)) {
             violate("the table stays closed for call %" PRIu64, caller->serial);
         }
+        return;
+    }
+    if (may_doubt(caller)) {
         return;
     }
     int64_t open_ns = world.opened_ns > 0 ? world.opened_ns + POLL_NS : 0;
@@ -350,6 +397,9 @@ static void check_silence(const struct caller *caller) {
 }
 
 void check_progress(void) {
+    LIST_EACH (session, &world.table.sessions, lock_session, link) {
+        world.dead_ns = owner_of(session->id) == NULL ? world.now_ns : world.dead_ns;
+    }
     LIST_EACH (caller, &world.callers, caller, link) {
         if (caller_waits(caller) && is_healthy()) {
             check_waiter(caller);

@@ -22,7 +22,9 @@ void host_start(struct host *host) {
 
 static void on_start(struct world *unused, const struct message *message) {
     (void)unused;
-    host_start(&world.hosts[message->host]);
+    if (!world.hosts[message->host].up) {
+        host_start(&world.hosts[message->host]);
+    }
 }
 
 void host_stop(struct host *host) {
@@ -30,11 +32,14 @@ void host_stop(struct host *host) {
         return;
     }
     TRACE("S%d stops", host->index);
+    bool orderly = !host->session.active && !host->session.in_flight;
     callers_detach(host);
     session_finish(&host->session);
     host->up = false;
     host->life++;
-    if (world.phase == PHASE_CALLS) {
+    if (sidecars_are_brief() && orderly) {
+        post((struct message){.at_ns = world.end_ns, .host = host->index, .call = on_start});
+    } else if (world.phase == PHASE_CALLS) {
         int64_t back_ns = world.now_ns + random_ns(0, chance(700) ? 1000 : 15000);
         disturb(back_ns);
         post((struct message){.at_ns = back_ns, .host = host->index, .call = on_start});
@@ -74,6 +79,15 @@ int64_t host_next_ns(const struct host *host) {
     return host->up ? latest(next_ns, host->paused_ns) : NEVER_NS;
 }
 
+static bool has_callers(const struct host *host) {
+    LIST_EACH (caller, &world.callers, caller, link) {
+        if (caller->host == host && caller->attached) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void run(struct host *host) {
     struct session *session = &host->session;
     struct instant now = host_now(host);
@@ -97,6 +111,8 @@ static void run(struct host *host) {
     host->run_ns = sim_clock_reach(&host->boot, session_due_ns(session));
     if (session_has_drained(session, now)) {
         host_stop(host);
+    } else if (sidecars_are_brief() && !session->draining && !has_callers(host)) {
+        host_drain(host);
     }
 }
 

@@ -62,6 +62,7 @@ static void plan_host(struct host *host, int efficient, int hidden, size_t chang
     host->config = (struct session_config){
         .ttl_ns = chance(100) ? random_ns(1000, 3000) : random_ns(3000, 20000),
         .changes_max = changes_max,
+        .brief = world.brief,
         .efficiency = host->hidden ? host->index == 0 || chance(800) : chance(efficient),
         .one_server = world.one_server};
     if (chance(20)) {
@@ -101,6 +102,7 @@ static void plan(uint64_t seed, bool tracing) {
     queue_init(&messages);
     world.trace = tracing;
     world.rng.state = rng_mix(seed + 1);
+    world.brief = seed % 5 == 4;
     /* In the long ones, sidecars fall idle between calls. */
     world.end_ns = random_ns(5000, chance(900) ? 40000 : 600000);
     world.idles = chance(100);

@@ -58,6 +58,9 @@ struct host {
 
     int64_t answered_ns; /* when it last got a reply */
     bool called, failing;
+    int64_t called_ns;                    /* its first call */
+    struct lock_removal dead[SURVEY_MAX]; /* the sessions without a sidecar at that time */
+    size_t dead_count;
     unsigned warns_of; /* world.harms at that time */
     double credit;     /* requests that it may send */
     int64_t credit_ns;
@@ -122,6 +125,7 @@ struct world {
     unsigned fault_kinds; /* a set */
     int calls_left;
     bool wakes, loses_wakes, partial, one_server, own_clocks, mixed_slots, idles;
+    bool brief;   /* until end_ns, a sidecar starts for a call and exits after its last one */
     bool hiccups; /* single steps fail at once. That is no fault: nobody may notice */
     size_t items_max;
     int64_t grace_ns; /* enough for a few steps */
@@ -143,6 +147,8 @@ struct world {
     uint64_t blind_epoch; /* the table has gone back in this epoch, and nobody has said so */
     bool set_back;        /* ... on the same server */
     int64_t healthy_ns;   /* from when on all faults so far are over, with their effects */
+
+    int64_t dead_ns; /* when the table was last seen with a session that has no sidecar */
 
     unsigned long grants, steps, busy, lost, excused;
     struct name names[NAMES_MAX];
@@ -171,6 +177,9 @@ static inline int64_t latest(int64_t one, int64_t other) {
 }
 static inline struct host *random_host(void) {
     return &world.hosts[rng_index(&world.rng, world.host_count)];
+}
+static inline bool sidecars_are_brief(void) {
+    return world.brief && world.now_ns < world.end_ns;
 }
 static inline double seconds(int64_t ns) {
     return (double)ns / NS_PER_S;

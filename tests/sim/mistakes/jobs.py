@@ -31,6 +31,9 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-claim-unconfirmed', 'runs.c', '} else if (job->record.written) {', '} else {'),
     ('job-stale-claim-counts', 'runs.c', 'yield_to_other_run(job, caller);', ''),
     ('job-overlap-ignored', 'runs.c', '(runs_here && !caller->call.overlap)', 'runs_here'),
+    # brief sidecars
+    ('job-brief-gives-way', 'runs.c', 'verdict == JOB_BUSY && awaits_beat(job, caller)', 'false'),
+    ('job-brief-exits-at-once', 'jobs.c', 'if (owes && ', 'if (false && '),
     # many jobs and a slow store
     ('job-outage-of-one-job', 'table.c', 'job_no_answer(&job->memory);', 'if (i == 0) job_no_answer(&job->memory);'),
     ('job-hang-counts', 'table.c', 'job_held_up(&job->memory, lost_ns, clock_now().boot_ns);', ''),

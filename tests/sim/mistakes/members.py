@@ -60,7 +60,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('seat-out-unreported', SEAT, '(out ? election->view.sit_out : SIT_OUT_NONE)', 'SIT_OUT_NONE'),
     ('seat-pause-confirmed-early', SEAT, '!seat->holds && election->view.sit_out', 'election->view.sit_out'),
     ('seat-app-unreported', SEAT, 'state.app = MEMBER_APP_SEEN;', ''),
-    ('seat-pause-ignored', SEAT, 'advice->paused = roster_is_paused', 'advice->paused = false && roster_is_paused'),
+    ('seat-pause-ignored', SEAT, 'advice->paused =', 'advice->paused = false &&'),
     ('seat-leaves-for-ever', SEAT, 'seat->must_release && holds;', 'seat->must_release;'),
     # records
     ('beat-too-rare', BEAT, 'beat->last_ns + interval_ns);', 'beat->last_ns + 4 * interval_ns);'),
