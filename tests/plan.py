@@ -5,6 +5,7 @@
 
 Most tests wait for leases to expire, so several share a processor. Each job of ctest is a slot, and a
 test takes as many slots as it keeps busy. Every test appends its times to the file TIMES.
+If $GAVEL_PASSED names a folder, tests that pass are recorded there, and not run again.
 """
 
 import collections
@@ -17,6 +18,7 @@ import subprocess
 import sys
 from typing import Any
 
+PASSED = os.environ.get("GAVEL_PASSED")
 SLOTS_PER_PROCESSOR = int(os.environ.get("GAVEL_TEST_SLOTS", "7"))
 # The slots of a test, by the start of its name. The first match counts. Other tests take one slot, or
 # their PROCESSORS. ctest starts whatever fits, so those with many slots run late, after the timed ones.
@@ -98,6 +100,8 @@ def quoted(value: Any) -> str:
 def to_cmake(test: Test, times: pathlib.Path) -> str:
     command = ["/usr/bin/time", "--quiet", "--append", "--output", times, "--format", f"%e %U %S {test.name}",
                *test.command]
+    if PASSED:
+        command = [pathlib.Path(__file__).resolve().with_name("remember.sh"), f"{PASSED}/{test.name}", *command]
     properties = " ".join(f"{name} {quoted(value)}" for name, value in test.properties.items())
     return (f"add_test({test.name} {' '.join(map(quoted, command))})\n"
             f"set_tests_properties({test.name} PROPERTIES {properties})\n")
@@ -115,7 +119,8 @@ def main() -> None:
         jobs = processors * SLOTS_PER_PROCESSOR
     folder.mkdir(parents=True, exist_ok=True)
     (folder / "CTestTestfile.cmake").write_text("".join(to_cmake(test, times) for test in tests))
-    times.write_text("elapsed user system test\n")
+    if not (PASSED and os.listdir(PASSED)):
+        times.write_text("elapsed user system test\n")
     print(jobs)
 
 

@@ -1,5 +1,5 @@
 #!/bin/sh
-# sh tests/run.sh [--long] [--strict] [all|unit|lint]
+# sh tests/run.sh [--long] [--strict] [--resume] [all|unit|lint]
 #
 #   all    (default) builds with gcc, once with AddressSanitizer and UndefinedBehaviorSanitizer and
 #          once as released. Runs every test, fuzzes the parsers (needs clang) and, where possible,
@@ -11,21 +11,32 @@
 #          ThreadSanitizer, test coverage, and the sanitizer build's tests again without sanitizers
 #   --strict fails on a skip that tests/results/expected.py does not list, and if the machine's
 #          settings have changed during the run
+#   --resume records the tests that pass, and doesn't repeat those that have passed with --resume on
+#          this commit. It lets you stop --long, which takes hours, and go on later.
 #
 # Installs missing packages first, which needs root or sudo. On a terminal it asks before that.
 set -eu
 cd "$(dirname "$0")/.."
 . tests/setup/tools.sh
 
-what=all strict=
+what=all strict='' resume=''
 for argument in "$@"; do
     case $argument in
     --long) export GAVEL_LONG=1 ;;
     --strict) strict=--strict ;;
+    --resume) resume=1 ;;
     all | unit | lint) what=$argument ;;
-    *) sed -n '2,15s/^# \{0,1\}//p' "$0" >&2; exit 64 ;;
+    *) sed -n '2,17s/^# \{0,1\}//p' "$0" >&2; exit 64 ;;
     esac
 done
+
+passed=
+if [ -n "$resume" ]; then
+    [ -z "$(git status --porcelain)" ] || { echo "tests/run.sh: --resume needs a clean checkout; commit first" >&2; exit 64; }
+    passed=$PWD/build/passed/$(git rev-parse HEAD)${GAVEL_LONG:+-long}
+    mkdir -p "$passed"
+    echo "$(find "$passed" -type f ! -name '*.part' | wc -l) tests and stages have passed before, and are not repeated."
+fi
 
 logs=build/logs
 times=$logs/times
@@ -129,19 +140,24 @@ preparing=
 
 # One ctest run for all builds gives one summary. ctest would reorder the tests by its last run.
 rm -rf build/all
-slots=$(tests/plan.py build/all $logs/test-times build/asan build/release build/fuzz)
+slots=$(GAVEL_PASSED=$passed tests/plan.py build/all $logs/test-times build/asan build/release build/fuzz)
 stage "tests: unit, simulation, contract, end-to-end" run_tests build/all "$slots"
 
 # Only with --long. These stages unset GAVEL_LONG, because they would take too long with it.
+once() {
+    file=$passed/$1
+    shift
+    if [ -n "$passed" ]; then tests/remember.sh "$file" "$@"; else "$@"; fi
+}
 planted_bugs() {
-    tests/sim/score.py >$logs/score.log 2>&1 || { cat $logs/score.log >&2; return 1; }
+    once planted-bugs tests/sim/score.py >$logs/score.log 2>&1 || { cat $logs/score.log >&2; return 1; }
     tail -n 1 $logs/score.log
 }
 thread_sanitizer() {
-    env -u GAVEL_LONG ctest --preset tsan >$logs/tsan.log 2>&1 || { cat $logs/tsan.log >&2; return 1; }
+    once tsan env -u GAVEL_LONG ctest --preset tsan >$logs/tsan.log 2>&1 || { cat $logs/tsan.log >&2; return 1; }
 }
 coverage() {
-    env -u GAVEL_LONG tests/coverage.py --all >$logs/coverage.log 2>&1 ||
+    once coverage env -u GAVEL_LONG tests/coverage.py --all >$logs/coverage.log 2>&1 ||
         { tail -n 200 $logs/coverage.log >&2; return 1; }
     tail -n 1 $logs/coverage.log
 }

@@ -37,3 +37,20 @@ def test_results_and_times(tmp_path: pathlib.Path, long: str) -> None:
     assert {line.split()[3] for line in (tmp_path / "times").read_text().splitlines()[1:]} == results.keys()
     if long:
         assert set(list(results)[:2]) == {"e2e.only_a.a", "e2e.only_a.b"}
+
+
+def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path: pathlib.Path) -> None:
+    for folder in ("a", "passed"):
+        (tmp_path / folder).mkdir()
+    (tmp_path / "a/CTestTestfile.cmake").write_text("".join(
+        f'add_test(e2e.exit{status} sh -c "echo said{status} | tee -a {tmp_path}/ran; exit {status}")\n'
+        f"set_tests_properties(e2e.exit{status} PROPERTIES SKIP_RETURN_CODE 77)\n" for status in (0, 1, 77)))
+    for _ in range(2):
+        subprocess.run([sys.executable, PLAN, "all", "times", "a"], cwd=tmp_path, check=True,
+                       env={**os.environ, "GAVEL_PASSED": str(tmp_path / "passed")})
+        output = subprocess.run(["ctest", "-V"], cwd=tmp_path / "all", capture_output=True, text=True).stdout
+        assert dict(re.findall(r"Test +#\d+: (\S+) [.* ]+(\w+)", output)) == {
+            "e2e.exit0": "Passed", "e2e.exit1": "Failed", "e2e.exit77": "Skipped"}
+        assert re.search(r"^\d+: said0$", output, re.MULTILINE)
+    assert sorted((tmp_path / "ran").read_text().split()) == ["said0", "said1", "said1", "said77", "said77"]
+    assert "e2e.exit0" in (tmp_path / "times").read_text()
