@@ -1,4 +1,8 @@
-"""The benchmark behind run.sh: python3 -m bench --out FOLDER [--quick] [GROUP...], run in tests/."""
+"""The benchmark behind run.sh: python3 -m bench --out FOLDER [--quick] [GROUP...], run in tests/.
+
+To measure another build, set GAVEL_BIN to its folder, GAVEL_BENCH_PROGRAMS to build/bench/bench and
+GAVEL_BENCH_PEERS to build/bench-peers, all as absolute paths.
+"""
 
 import argparse
 import os

@@ -1,4 +1,8 @@
-"""How fast the socket, HTTP and the shared page answer."""
+"""How fast the socket, HTTP and the shared page answer.
+
+A single client shares a processor with the server; 64 clients have one processor and the server the other. Left
+alone, the kernel makes a check on a socket take 10 or 65 us.
+"""
 
 import json
 import re

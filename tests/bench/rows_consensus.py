@@ -1,5 +1,9 @@
 """A clean handover on etcd and Kubernetes, compared with one write and its watch event. That write is like
-gavel's: it is conditional, and has a copy of its record."""
+gavel's: it is conditional, and has a copy of its record.
+
+It counts until both its reply and its event have arrived. The one local server has its data in memory if there is
+room. A handover is two writes in a row, so twice one write is its limit.
+"""
 
 import http.client
 import json

@@ -1,5 +1,10 @@
 """The cost of holding a lock while idle, compared with npm's redlock and `etcdctl elect`, and between stores.
-Only the rows that say so have members."""
+Only the rows that say so have members.
+
+Each holds one lock with a ttl of 10 s, and redlock extends it each ttl/3. A figure is the median of four periods of
+10 s, and its ratio is to the better peer. A renewal is two wake-ups, the timer and the reply. On Redis, a test of
+the connection that listens for releases adds one in 10 seconds.
+"""
 
 import os
 import subprocess

@@ -1,5 +1,8 @@
 """The time with a leader on a slow Kubernetes API server, compared with client-go. Both have their default settings
-and two candidates. All latencies run side by side, from the first leader on."""
+and two candidates. All latencies run side by side, from the first leader on.
+
+kube-scheduler stands for client-go. One that exits is restarted at once.
+"""
 
 import math
 import time

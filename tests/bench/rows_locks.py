@@ -1,7 +1,11 @@
 """Named locks: beside npm's redlock and redis-semaphore, beside `etcdctl lock`, and the rates of each store.
 
 All have their defaults, and the peers use ioredis. The kernel places the processes. The new tables of all stores open
-together, before anything is measured."""
+together, before anything is measured.
+
+redlock gets the others' 10 s, and a call that gives up is made again. A peer's unlock waits for Redis, and gavel's
+doesn't.
+"""
 
 import contextlib
 import dataclasses

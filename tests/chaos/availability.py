@@ -1,4 +1,8 @@
-"""Judges the time with a leader while the store is slow or busy, but works."""
+"""Judges the time with a leader while the store is slow or busy, but works.
+
+There must be a leader for 98 % of the time, the handover apart. A gap is excused only if the host was late during
+the lease that expired.
+"""
 
 import dataclasses
 from collections.abc import Iterable, Sequence

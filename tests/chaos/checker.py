@@ -6,6 +6,12 @@ and is valid until its deadline. So a replica certainly counted as leader from `
 answer arrived (or its deadline, if that was earlier), until the latest deadline. An answer that arrives
 after that deadline starts a new run. Only these certain intervals can cause a violation. All times are
 CLOCK_BOOTTIME in nanoseconds, read on this host.
+
+The rules:
+- No two replicas are certainly trusted at once. Tokens rise, and none is given twice.
+- No write is accepted after one with a newer token, and none refused while its writer was trusted.
+- Answers by HTTP, on the page or outside the attachment count until their validity ends, also after done, a
+  resignation or the application's end. A token may come from one run of one sidecar only.
 """
 
 import collections

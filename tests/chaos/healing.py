@@ -1,4 +1,8 @@
-"""Decides whether a candidate led soon enough after a round of faults, or the host was too slow to tell."""
+"""Decides whether a candidate led soon enough after a round of faults, or the host was too slow to tell.
+
+A replica must lead again after each round of faults (6 s), within 4 x the longest ttl + 34 s at the very most. A
+late host excuses a missing leader only if it left no 4 x ttl + 4 s in a row to lead in.
+"""
 
 import enum
 

@@ -1,5 +1,10 @@
 """Rounds with named locks. After the faults of each, every waiter must be served. Then the workers rest, and the
-table must become empty: a lock without an owner would not outlast the next fault of its sidecar."""
+table must become empty: a lock without an owner would not outlast the next fault of its sidecar.
+
+Each of these may take 8 x ttl + 48 s, and a late host excuses as in healing.py. The table of locks is deleted too.
+Every other round spares the servers, since a new table grants nothing for 10 s. A run proves nothing with fewer
+than 100 grants, or if less than a tenth of the faults met a held lock.
+"""
 
 import time
 from collections.abc import Callable

@@ -1,5 +1,10 @@
 """The threads of an application that take named locks: through the Python client, on a bare connection, and with
-gavelctl. Each has one call at a time. history.py passes their events to lock_checker.py."""
+gavelctl. Each has one call at a time. history.py passes their events to lock_checker.py.
+
+One lock is around a guarded counter, two have several slots, and others have ever new names. Some calls have a time
+limit, don't wait, or are withdrawn, and some writes come after the release. On the bare connection a holder counts
+until its deadline, even after a lost line.
+"""
 
 import contextlib
 import dataclasses

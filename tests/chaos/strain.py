@@ -1,5 +1,10 @@
 """Rounds in which the store is slow or has little capacity. Nothing else goes wrong, so there must be a leader
-during the fault. availability.py judges that."""
+during the fault. availability.py judges that.
+
+Before the timed rounds, and after every 20th, the fault is a slow store (round trips of about ttl/4), and then one
+that serves about 12 requests per ttl, with a handover. Sentinel and Cluster get only the first, as a master that
+stalls.
+"""
 
 import contextlib
 import time

@@ -3,6 +3,9 @@
 # or for 10 minutes with GAVEL_LONG. To fuzz one target for longer:
 #   tests/fuzz/run.sh build/fuzz/tests/fuzz_NAME FOLDER tests/fuzz/corpus/NAME SECONDS
 # Add each input that revealed a bug to the corpus, under a name that describes the bug.
+#
+# Not fuzzed, but covered by other tests: the JSON around etcd's values and watch events, paths of
+# --health, files with secrets, NOTIFY_SOCKET, and the arguments of gavelctl.
 string(FIND "${GAVEL_SANITIZE}" "fuzzer" fuzzing)
 
 # gavel_fuzz(NAME LIBRARIES...)

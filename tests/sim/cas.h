@@ -6,6 +6,19 @@
 /*
  * A record that changes only by compare-and-swap, as in etcd and Kubernetes. The server is a model,
  * the protocol is the shipped store/cas/lock.c.
+ *
+ * Writes are applied after their timeout or twice, and watches are late or silent. The record is
+ * labelled, emptied, deleted or restored, and a model of client-go competes for it. No sidecar may
+ * flood the server. It assumes that:
+ * - A backup is restored only if no sidecar has written for the longest ttl, or if all running
+ *   sidecars have seen a newer token and none starts for that long. No earlier request is executed
+ *   afterwards.
+ * - Kubernetes never issues a version twice. etcd may, because there the value is compared too.
+ * - If the record can be lost, --wait is at least the longest ttl. A token may then fall only if
+ *   its sidecar hasn't seen the lost one and its clock is behind it, or if a backup revives a
+ *   leader whose virtual machine was paused.
+ * - A record shared with client-go is never restored, and is deleted or emptied only while
+ *   client-go holds it.
  */
 
 /* --- Client: what a store does around the protocol -------------------------------------------- */

@@ -4,7 +4,24 @@
 #include "members/group.h"
 #include "world.h"
 
-/* With --members, hosts run the real group beside their election. */
+/*
+ * With --members, hosts run the real group beside their election.
+ *
+ * Other hosts are 0.2.0, or have --members off. Records are lost, stale, garbage or
+ * forged, batches fail or arrive late, pods flap and terminate, and operators give orders. The
+ * promises must hold, and nobody may leave a lock free for more than two graces. When the faults
+ * end, the right replica must lead and stay, dead members' records must go, and the store must get
+ * few requests. Every order gets one last reply. Other schedules have no faults and do one thing at
+ * a time: there the highest rank must win each vacancy, and a transfer must succeed with one change
+ * of leader. --spread instead shares up to 16 elections among 2 to 5 replicas that leave and
+ * return. It assumes that:
+ * - Ranks decide only among replicas with the same ttl that notice a release in time. A leader with
+ *   a shorter ttl may win its lock back from a better member again and again, at doubling
+ *   intervals. So may a leaving one from an unready member, if the server hides its identity.
+ * - In the end, someone deletes forged records that claim to last for a day.
+ * - A transfer record that comes back from a backup counts as new while the grant that it names
+ *   lasts.
+ */
 
 #define SNAPSHOTS_MAX 32
 #define OPEN_ORDERS_MAX 16

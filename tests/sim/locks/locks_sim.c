@@ -6,6 +6,18 @@
  *
  * See locks_checks.c for what it checks. A failing schedule is played again with a trace, unless
  * there is --whole. Exit status: 0 success, 1 violation, 64 usage.
+ *
+ * Up to four sidecars have different ttls. Steps are lost, late or repeated, and the table is lost,
+ * moved or set back. It assumes that:
+ * - Clock rates are within 10 %. The wall clock isn't set back within a lease of a suspend that
+ *   only it counts.
+ * - There is one master, and the table is lost whole or not at all.
+ * - If the table goes back on the same server, or behind a hidden identity, no earlier request is
+ *   executed afterwards. A grant may then overlap an older one for one lease, or until a sidecar
+ *   that has noticed reaches the store. After any loss, so may a grant that --mode efficiency makes
+ *   in a closed table.
+ * - A token may fall only if the counter was lost, the clock is behind it, and the sidecar hasn't
+ *   seen it.
  */
 #include "locks_world.h"
 #include "trap.h"
