@@ -29,7 +29,7 @@ pack_node() {
 # The layout is Maven's, but Maven itself would download its plugins.
 pack_java() {
     version=$(sed -n 's|^  <version>\(.*\)</version>|\1|p' pom.xml)
-    javac --release 17 -g -encoding UTF-8 -d classes Gavel.java
+    javac --release 17 -g -encoding UTF-8 -d classes Gavel.java FakeGavel.java
     mkdir -p classes/META-INF/maven/gavel/$name
     cp pom.xml classes/META-INF/maven/gavel/$name
     [ ! -e LICENSE ] || cp LICENSE classes/META-INF

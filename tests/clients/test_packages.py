@@ -92,7 +92,7 @@ def test_python(new_project: Callable[[str], Project]) -> None:
 def test_node(new_project: Callable[[str], Project]) -> None:
     project = new_project("node")
     project.follow_readme('sh "$CLIENTS/package.sh" vendor')
-    project.sh('cp main.mts main.cts; tsc; cp "$CLIENTS/node/gavel.mjs" source.mjs; tsc -p tsconfig.source.json')
+    project.sh('cp main.mts main.cts; tsc; cp "$CLIENTS"/node/gavel*.mjs .; tsc -p tsconfig.source.json')
     project.assert_works("node main.mjs")
     project.assert_works("node main.cjs")
     if project.sh("node -p process.features.require_module") == "true\n":

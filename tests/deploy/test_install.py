@@ -42,6 +42,7 @@ def test_installed_files(destination):
                  "share/gavel/clients/python/gavel.py", "share/gavel/clients/python/example.py",
                  "share/gavel/clients/go/gavel.go", "share/gavel/clients/node/gavel.mjs",
                  "share/gavel/clients/java/Gavel.java", "share/gavel/clients/sh/gavel.sh",
+                 "share/gavel/clients/node/gavel_fake.mjs", "share/gavel/clients/java/FakeGavel.java",
                  "share/gavel/clients/c/example.c", "share/gavel/clients/guards/postgres.sql",
                  "share/gavel/clients/guards/redis.lua", "share/doc/gavel/LICENSE", "share/doc/gavel/README.md",
                  "share/doc/gavel/deploy/jobs.md", "share/doc/gavel/deploy/operations.md"):

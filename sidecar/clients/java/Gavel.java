@@ -12,7 +12,9 @@ import java.nio.channels.SocketChannel;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.DirectoryStream;
 import java.nio.file.Files;
+import java.nio.file.LinkOption;
 import java.nio.file.Path;
+import java.nio.file.attribute.PosixFileAttributes;
 import java.security.SecureRandom;
 import java.time.Duration;
 import java.util.ArrayDeque;
@@ -31,6 +33,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.function.LongConsumer;
+import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
@@ -38,6 +41,7 @@ import java.util.regex.Pattern;
  * Tells whether this replica leads right now, and with which fencing token.
  *
  * <p>Copy this one file into your application. It needs Linux and Java 17 or later, no libraries.
+ * For unit tests, also on other systems, see FakeGavel.
  *
  * <pre>
  * Gavel gavel = new Gavel();
@@ -56,7 +60,7 @@ import java.util.regex.Pattern;
  *
  * <p>All methods are thread-safe.
  */
-public final class Gavel implements Closeable {
+public class Gavel implements Closeable {
     private static final long NS_PER_MS = 1_000_000;
     private static final long RETRY_MS = 100; // between attempts to reach the sidecar
     // While another process is attached.
@@ -90,8 +94,13 @@ public final class Gavel implements Closeable {
     private static final String JSON_STRING = "\"((?:[^\"\\\\]|\\\\[\"\\\\])*+)\"";
     private static final Pattern HOLDER = Pattern.compile("\"holder\":" + JSON_STRING);
     private static final Pattern ADDRESS = Pattern.compile("\"holder_address\":" + JSON_STRING);
+    // Whether this system has the clock of the sidecar's deadlines. If not, only the fake works.
+    private static final boolean HAS_UPTIME =
+        System.getProperty("os.name", "").equals("Linux") && Files.isReadable(Path.of("/proc/uptime"));
+    private static final long LOADED_NS = System.nanoTime();
 
     private final Path path; // empty: look for the socket at each connection
+    private final Supplier<Wire> fake; // connects to the sidecar of a FakeGavel; or null
     private final String election;
     private final long timeoutNs;
     private final long marginNs;
@@ -177,8 +186,7 @@ public final class Gavel implements Closeable {
     public enum Reason {
         NO_SOCKET("there is no socket %1$s; start the sidecar, or set GAVEL_SOCKET to its socket"),
         /** For the socket. */
-        NO_PERMISSION(
-            "no permission for %1$s; add this user to its group, or change --socket-mode"),
+        NO_PERMISSION("no permission for %1$s; %3$s"),
         SEVERAL_SOCKETS("found several sidecars; set GAVEL_SOCKET to one: %1$s"),
         NO_REPLY("no answer at %1$s (%3$s); check that the sidecar runs"),
         UNKNOWN_ELECTION("asked %1$s for election %2$s: %3$s"),
@@ -188,7 +196,9 @@ public final class Gavel implements Closeable {
         BUSY("cannot attach at %1$s: %3$s; end that process, or ask without attaching"),
         SHUTTING_DOWN("cannot attach at %1$s: %3$s; start it again"),
         /** The sidecar knows no leader yet. */
-        NOT_READY("the sidecar at %1$s knows no leader yet; `gavelctl status` says why");
+        NOT_READY("the sidecar at %1$s knows no leader yet; `gavelctl status` says why"),
+        NEEDS_LINUX("the client needs Linux: this system lacks the clock /proc/uptime, which"
+            + " measures leases; in tests, use gavel.FakeGavel");
 
         private final String text;
 
@@ -251,8 +261,8 @@ public final class Gavel implements Closeable {
     }
 
     /**
-     * Uses $GAVEL_SOCKET, /run/gavel/gavel.sock or the only /run/gavel/NAME/gavel.sock (of the
-     * systemd unit), and the sidecar's only election.
+     * Uses $GAVEL_SOCKET, /run/gavel/gavel.sock, the only /run/gavel/NAME/gavel.sock (of the
+     * systemd unit) or the socket of this user's own sidecar, and the sidecar's only election.
      */
     public Gavel() {
         this(null, "");
@@ -268,6 +278,11 @@ public final class Gavel implements Closeable {
      * @param timeout for each request
      */
     public Gavel(Path path, String election, Duration timeout, Duration margin) {
+        this(path, election, timeout, margin, null);
+    }
+
+    Gavel(Path path, String election, Duration timeout, Duration margin, Supplier<Wire> fake) {
+        this.fake = fake;
         String socket = System.getenv().getOrDefault("GAVEL_SOCKET", "");
         this.path = path != null ? path : Path.of(socket.replaceAll("^[\\s\"']+|[\\s\"']+$", ""));
         this.election = election;
@@ -283,6 +298,9 @@ public final class Gavel implements Closeable {
 
     public long requireLeader() {
         return token().orElseThrow(() -> {
+            if (needsLinux()) {
+                return new NotLeader(Reason.NEEDS_LINUX.text);
+            }
             List<Path> sockets = findSockets(path);
             return sockets.size() == 1 ? new NotLeader()
                 : new NotLeader("found several sidecars; set GAVEL_SOCKET to one: " + sockets);
@@ -326,8 +344,20 @@ public final class Gavel implements Closeable {
         setProblem(findReason(), e.getMessage(), attaching);
     }
 
+    /** Returns whether the client cannot work on this system, and sets the problem then. */
+    private boolean needsLinux() {
+        if (HAS_UPTIME || fake != null) {
+            return false;
+        }
+        setProblem(Reason.NEEDS_LINUX, "", isAttached());
+        return true;
+    }
+
     /** Java's exceptions do not say why a socket cannot be reached, so this looks at the file. */
     private Reason findReason() {
+        if (!HAS_UPTIME && fake == null) {
+            return Reason.NEEDS_LINUX;
+        }
         List<Path> sockets = findSockets(path);
         return sockets.size() > 1 ? Reason.SEVERAL_SOCKETS
             : Files.notExists(sockets.get(0)) ? Reason.NO_SOCKET
@@ -337,10 +367,61 @@ public final class Gavel implements Closeable {
     private String describe(Reason reason, String error) {
         List<Path> sockets = findSockets(path);
         String where = sockets.size() == 1 ? sockets.get(0).toString() : sockets.toString();
-        return String.format(reason.text, where, election, error);
+        return String.format(reason.text, where, election,
+            reason == Reason.NO_PERMISSION ? explainDenial(sockets.get(0)) : error);
     }
 
-    /** Returns the socket given, the default, or those of the systemd unit, gavel@NAME. */
+    /** Says what keeps this user from the socket, and what helps. */
+    private static String explainDenial(Path socket) {
+        try {
+            Path path = socket.toAbsolutePath();
+            for (int steps = 0; steps < 100 && !Files.exists(path); steps++) { // find the closed folder
+                path = Files.isSymbolicLink(path) ? path.resolveSibling(Files.readSymbolicLink(path))
+                                                  : path.getParent();
+            }
+            boolean isSocket = !Files.isDirectory(path);
+            Map<String, Object> stat = Files.readAttributes(path, "unix:uid,gid,mode");
+            int mode = (Integer) stat.get("mode");
+            String gid = unsigned(stat.get("gid"));
+            String group = Files.readAttributes(path, PosixFileAttributes.class).group().getName();
+            String what = isSocket ? "it" : "the folder " + path;
+            boolean groupMay = (mode & (isSocket ? 0020 : 0010)) != 0;
+            boolean isMember = ownIds("Gid").get(1).equals(gid) || ownIds("Groups").contains(gid);
+            if (groupMay && !isMember && !unsigned(stat.get("uid")).equals(effectiveUid())) {
+                String user = System.getProperty("user.name", "?"); // ? if it has no name
+                return what + " belongs to the group " + group + "; run `usermod -aG " + group + " "
+                    + (user.equals("?") ? "USER" : user) + "` as root, and log in again";
+            }
+            return String.format("%s has mode %04o; run as the sidecar's user, or change %s", what,
+                mode & 0777, isSocket ? "--socket-mode" : "the folder's mode");
+        } catch (IOException | RuntimeException e) {
+            return "run as the sidecar's user, or change --socket-mode";
+        }
+    }
+
+    private static String unsigned(Object id) {
+        return Integer.toUnsignedString((Integer) id);
+    }
+
+    private static String effectiveUid() throws IOException {
+        return ownIds("Uid").get(1);
+    }
+
+    /** Returns the numbers in a line of /proc/self/status. Java has no call for them. */
+    private static List<String> ownIds(String key) throws IOException {
+        for (String line
+            : Files.readAllLines(Path.of("/proc/self/status"), StandardCharsets.ISO_8859_1)) {
+            if (line.startsWith(key + ":")) {
+                return List.of(line.substring(key.length() + 1).strip().split("\\s+"));
+            }
+        }
+        throw new IOException("no " + key + " in /proc/self/status");
+    }
+
+    /**
+     * Returns the socket given, the default, those of the systemd unit, gavel@NAME, or that of a
+     * sidecar which this user has started.
+     */
     private static List<Path> findSockets(Path given) {
         Path standard = Path.of("/run/gavel/gavel.sock");
         if (!given.toString().isEmpty() || Files.exists(standard)) {
@@ -357,7 +438,40 @@ public final class Gavel implements Closeable {
             found.clear(); // there is no such directory
         }
         Collections.sort(found);
-        return found.isEmpty() ? List.of(standard) : found;
+        return found.isEmpty() ? List.of(userSocket().orElse(standard)) : found;
+    }
+
+    private static Optional<Path> userSocket() {
+        Map<String, String> variables = System.getenv();
+        String service = variables.getOrDefault("RUNTIME_DIRECTORY", "").split(":", 2)[0];
+        String session = variables.getOrDefault("XDG_RUNTIME_DIR", "");
+        String tmp = variables.getOrDefault("TMPDIR", "");
+        return socketIn(service).or(() -> socketIn(session.isEmpty() ? "" : session + "/gavel"))
+            .or(() -> temporarySocket(tmp.startsWith("/") ? tmp : "/tmp"));
+    }
+
+    private static Optional<Path> socketIn(String folder) {
+        try {
+            return Optional.of(Path.of(folder, "gavel.sock"))
+                .filter(socket -> folder.startsWith("/") && Files.exists(socket));
+        } catch (RuntimeException e) { // the locale cannot encode the name
+            return Optional.empty();
+        }
+    }
+
+    /** Anyone can create a folder among the temporary files, and a socket that always says yes. */
+    private static Optional<Path> temporarySocket(String tmp) {
+        try {
+            String uid = effectiveUid();
+            Path folder = Path.of(tmp, "gavel-" + uid);
+            Map<String, Object> stat =
+                Files.readAttributes(folder, "unix:isDirectory,uid,mode", LinkOption.NOFOLLOW_LINKS);
+            boolean isPrivate = (Boolean) stat.get("isDirectory")
+                && unsigned(stat.get("uid")).equals(uid) && ((Integer) stat.get("mode") & 0022) == 0;
+            return isPrivate ? socketIn(folder.toString()) : Optional.empty();
+        } catch (IOException | RuntimeException e) {
+            return Optional.empty();
+        }
     }
 
     /**
@@ -559,6 +673,9 @@ public final class Gavel implements Closeable {
                 + "\" is not valid; use 1 to 200 bytes of UTF-8 without spaces, control characters"
                 + " or a leading -");
         }
+        if (needsLinux()) {
+            throw new Undecided(Reason.NEEDS_LINUX.text);
+        }
         byte[] id = new byte[16];
         new SecureRandom().nextBytes(id);
         JobCall call = new JobCall(name, String.join(" ", "job", name, HexFormat.of().formatHex(id),
@@ -757,6 +874,9 @@ public final class Gavel implements Closeable {
         if (options.slots < 1 || options.slots > 64) {
             throw new LockError(name, "bad-request", "slots is " + options.slots + "; use 1 to 64");
         }
+        if (needsLinux()) {
+            throw new LockError(name, Reason.NEEDS_LINUX.code(), Reason.NEEDS_LINUX.text);
+        }
         Lock lock = new Lock(name, options);
         try {
             locks.take(lock);
@@ -882,7 +1002,7 @@ public final class Gavel implements Closeable {
 
         void flush() {
             try {
-                while (!output.isEmpty() && connection.channel.write(output.peek()) > 0) {
+                while (!output.isEmpty() && connection.wire.write(output.peek()) > 0) {
                     if (!output.peek().hasRemaining()) {
                         output.remove();
                     }
@@ -1230,8 +1350,12 @@ public final class Gavel implements Closeable {
      * leadership is released.
      *
      * @throws IllegalStateException while another run() is active
+     * @throws UnsupportedOperationException on other systems than Linux
      */
     public void run(Work work) throws Exception {
+        if (needsLinux()) {
+            throw new UnsupportedOperationException(Reason.NEEDS_LINUX.text);
+        }
         beginRun();
         try {
             for (Leadership current = waitToLead(); current != null; current = waitToLead()) {
@@ -1421,6 +1545,10 @@ public final class Gavel implements Closeable {
         }
     }
 
+    synchronized boolean isAttached() {
+        return attacher != null;
+    }
+
     private synchronized boolean isAttacher(Thread thread) {
         return attacher == thread;
     }
@@ -1542,16 +1670,22 @@ public final class Gavel implements Closeable {
 
     // --- clocks and connections ---------------------------------------------------------------
 
+    /** Returns the clock of the sidecar's deadlines, or a substitute for the fake. */
+    static long uptimeNs() {
+        if (!HAS_UPTIME) {
+            return System.nanoTime() - LOADED_NS;
+        }
+        try {
+            String text = Files.readString(Path.of("/proc/uptime"));
+            return Long.parseLong(text.substring(0, text.indexOf(' ')).replace(".", "")) * UPTIME_NS;
+        } catch (IOException | RuntimeException e) {
+            return Long.MAX_VALUE / 2; // later than any deadline
+        }
+    }
+
     private record Clocks(long monotonicNs, long uptimeNs, long realNs) {
         static Clocks now() {
-            long uptime;
-            try {
-                String text = Files.readString(Path.of("/proc/uptime"));
-                uptime = Long.parseLong(text.substring(0, text.indexOf(' ')).replace(".", ""))
-                    * UPTIME_NS;
-            } catch (IOException | RuntimeException e) {
-                uptime = Long.MAX_VALUE / 2; // later than any deadline
-            }
+            long uptime = Gavel.uptimeNs();
             return new Clocks(System.nanoTime(), uptime, System.currentTimeMillis() * NS_PER_MS);
         }
     }
@@ -1633,17 +1767,30 @@ public final class Gavel implements Closeable {
         }
     }
 
-    /** A connection to the sidecar that sends and reads lines. */
-    private static final class Connection implements Closeable {
-        private static final int MAX_LINE = 4096;
+    /** Carries the bytes of a connection. Only await() blocks. */
+    interface Wire {
+        int write(ByteBuffer bytes) throws IOException;
+
+        /** Returns -1 at the end. */
+        int read(ByteBuffer bytes) throws IOException;
+
+        /** Waits for something to read, at most this long. */
+        void await(long ms) throws IOException;
+
+        /** For any thread. Ends the wait; nothing is read after that. */
+        void wakeUp();
+
+        void close();
+    }
+
+    private static final class SocketWire implements Wire {
         private final SocketChannel channel;
         private final Selector selector;
-        private final ByteBuffer buffer = ByteBuffer.allocate(MAX_LINE);
-        private volatile boolean isShutDown;
-        private volatile boolean closedByPeer;
-        private boolean answered;
 
-        Connection(Path given, String request, long timeoutNs) throws IOException {
+        SocketWire(Path given, long timeoutNs) throws IOException {
+            if (!HAS_UPTIME) {
+                throw new IOException("not Linux"); // see findReason()
+            }
             List<Path> sockets = findSockets(given);
             if (sockets.size() > 1) {
                 throw new IOException("several sidecars"); // see requireLeader()
@@ -1654,9 +1801,6 @@ public final class Gavel implements Closeable {
                 channel.configureBlocking(false);
                 connect(sockets.get(0), System.nanoTime() + timeoutNs);
                 channel.register(selector, SelectionKey.OP_READ);
-                if (request != null) {
-                    send(request.strip());
-                }
             } catch (IOException | RuntimeException | Error e) {
                 close();
                 throw e;
@@ -1689,9 +1833,67 @@ public final class Gavel implements Closeable {
             }
         }
 
+        @Override
+        public int write(ByteBuffer bytes) throws IOException {
+            return channel.write(bytes);
+        }
+
+        @Override
+        public int read(ByteBuffer bytes) throws IOException {
+            return channel.read(bytes);
+        }
+
+        @Override
+        public void await(long ms) throws IOException {
+            selector.select(ms);
+            selector.selectedKeys().clear();
+        }
+
+        @Override
+        public void wakeUp() {
+            selector.wakeup();
+        }
+
+        /**
+         * The selector comes first. While the channel is registered, Java only shuts down its
+         * writing side, and the sidecar does not take a half-closed connection for the end of the
+         * application.
+         */
+        @Override
+        public void close() {
+            try {
+                selector.close();
+                channel.close();
+            } catch (IOException e) {
+                return; // it is closed all the same
+            }
+        }
+    }
+
+    /** A connection to the sidecar that sends and reads lines. */
+    private final class Connection implements Closeable {
+        private static final int MAX_LINE = 4096;
+        private final Wire wire;
+        private final ByteBuffer buffer = ByteBuffer.allocate(MAX_LINE);
+        private volatile boolean isShutDown;
+        private volatile boolean closedByPeer;
+        private boolean answered;
+
+        Connection(Path given, String request, long timeoutNs) throws IOException {
+            wire = fake != null ? fake.get() : new SocketWire(given, timeoutNs);
+            try {
+                if (request != null) {
+                    send(request.strip());
+                }
+            } catch (IOException | RuntimeException | Error e) {
+                close();
+                throw e;
+            }
+        }
+
         private void send(String text) throws IOException {
             ByteBuffer out = ByteBuffer.wrap((text + "\n").getBytes(StandardCharsets.UTF_8));
-            if (channel.write(out) == 0 || out.hasRemaining()) {
+            if (wire.write(out) == 0 || out.hasRemaining()) {
                 throw new IOException("the sidecar does not read");
             }
         }
@@ -1742,15 +1944,14 @@ public final class Gavel implements Closeable {
 
         private int receive() throws IOException {
             closedByPeer = true; // also if read() throws
-            int received = channel.read(buffer);
+            int received = wire.read(buffer);
             closedByPeer = received < 0;
             return received;
         }
 
         private void waitFor(long leftNs) throws IOException {
             ClientThread.clearInterrupt();
-            selector.select(Math.min(leftNs / NS_PER_MS + 1, 3_600_000));
-            selector.selectedKeys().clear();
+            wire.await(Math.min(leftNs / NS_PER_MS + 1, 3_600_000));
         }
 
         private String removeLine(int length) {
@@ -1765,22 +1966,13 @@ public final class Gavel implements Closeable {
         /** For any thread. Makes the reading thread stop and close the connection. */
         void shutDown() {
             isShutDown = true;
-            selector.wakeup();
+            wire.wakeUp();
         }
 
-        /**
-         * Only for the reading thread. The selector comes first. While the channel is registered,
-         * Java only shuts down its writing side, and the sidecar does not take a half-closed
-         * connection for the end of the application.
-         */
+        /** Only for the reading thread. */
         @Override
         public void close() {
-            try {
-                selector.close();
-                channel.close();
-            } catch (IOException e) {
-                return; // it is closed all the same
-            }
+            wire.close();
         }
     }
 }

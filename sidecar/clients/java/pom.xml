@@ -26,6 +26,7 @@
         <configuration>
           <includes>
             <include>Gavel.java</include>
+            <include>FakeGavel.java</include>
           </includes>
         </configuration>
       </plugin>

@@ -10,7 +10,7 @@ export class Undecided extends Error {
 
 export type LockCode = 'busy' | 'lost' | 'closed' | 'too-old' | 'bad-request' | 'other-slots' | 'too-many'
   | 'no-socket' | 'no-permission' | 'several-sockets' | 'no-reply' | 'shutting-down'
-  | 'store-unavailable' | 'store-refused' | 'unsupported'
+  | 'store-unavailable' | 'store-refused' | 'unsupported' | 'needs-linux'
 
 /** A call of lock() has failed. Unless this is a LockLost, the work has not started. */
 export class LockError extends Error {
@@ -29,7 +29,7 @@ export class LockLost extends LockError {
 }
 
 export interface Options {
-  /** The sidecar's socket. Default: $GAVEL_SOCKET, or the one in /run/gavel. */
+  /** The sidecar's socket. Default: $GAVEL_SOCKET, the one in /run/gavel, or that of this user's own sidecar. */
   path?: string | undefined
   /** Optional if the sidecar has only one election. */
   election?: string | undefined
@@ -74,7 +74,7 @@ export interface Lock {
 
 export interface Problem {
   readonly code: 'no-socket' | 'no-permission' | 'several-sockets' | 'no-reply' | 'unknown-election'
-    | 'name-needed' | 'busy' | 'shutting-down' | 'not-ready'
+    | 'name-needed' | 'busy' | 'shutting-down' | 'not-ready' | 'needs-linux'
   /** Names the socket and the remedy. */
   readonly text: string
 }
@@ -147,7 +147,7 @@ export class Gavel {
 
   /**
    * Attaches, and calls work each time this replica becomes leader. Resolves to the result of work that
-   * returns on its own, or to undefined after detach() or close().
+   * returns on its own, or to undefined after detach() or close(). Rejects on other systems than Linux.
    */
   run<T> (work: (leadership: Leadership) => T | PromiseLike<T>): Promise<T | undefined>
 }

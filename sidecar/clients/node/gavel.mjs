@@ -4,6 +4,7 @@
  * Install gavel-sidecar-client, or copy this one file. It needs Linux and Node 18 or later, no packages.
  * A Node that can't require() an ES module, such as 18, loads two copies if a program uses both import
  * and require. Check error.name there instead of using instanceof.
+ * For unit tests, also on other systems, see gavel_fake.mjs.
  *
  *     const gavel = new Gavel()
  *     if (await gavel.isLeader()) { ... }           // ask before each effect; any doubt is false
@@ -19,8 +20,13 @@
  * host is suspended) or the wall clock.
  */
 import { randomBytes } from 'node:crypto'
-import { existsSync, openSync, readdirSync, readSync } from 'node:fs'
-import { connect } from 'node:net'
+import {
+  accessSync, constants, existsSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync, readSync, statSync
+} from 'node:fs'
+import { connect, Socket } from 'node:net'
+import { userInfo } from 'node:os'
+import { dirname, isAbsolute } from 'node:path'
+import { setImmediate } from 'node:timers' // tests often replace the global one
 
 const RETRY_MS = 100 // between attempts to reach the sidecar
 const BUSY_RETRY_MS = 1000 // while another process is attached
@@ -83,14 +89,16 @@ export class LockLost extends LockError {
 
 const PROBLEMS = {
   'no-socket': (path) => `there is no socket ${path}; start the sidecar, or set GAVEL_SOCKET to its socket`,
-  'no-permission': (path) => `no permission for ${path}; add this user to its group, or change --socket-mode`,
+  'no-permission': (path) => `no permission for ${path}; ${explainDenial(path)}`,
   'several-sockets': (path) => `found several sidecars; set GAVEL_SOCKET to one: ${path}`,
   'no-reply': (path, _, error) => `no answer at ${path} (${error}); check that the sidecar runs`,
   'unknown-election': (path, election, error) => `asked ${path} for election ${election}: ${error}`,
   'name-needed': (path, _, error) => `${path} has several elections: ${error}`,
   busy: (path, _, error) => `cannot attach at ${path}: ${error}; end that process, or ask without attaching`,
   'shutting-down': (path, _, error) => `cannot attach at ${path}: ${error}; start it again`,
-  'not-ready': (path) => `the sidecar at ${path} knows no leader yet; \`gavelctl status\` says why`
+  'not-ready': (path) => `the sidecar at ${path} knows no leader yet; \`gavelctl status\` says why`,
+  'needs-linux': () => 'the client needs Linux: this system lacks the clock /proc/uptime, which measures leases; ' +
+    'in tests, use FakeGavel from gavel-sidecar-client/fake'
 }
 
 /** The problem that a reply shows: { code, error }. The code is null if there is none. */
@@ -113,22 +121,111 @@ function parseHolder (line) {
 
 const DEFAULT_SOCKET = '/run/gavel/gavel.sock'
 
-/** The sockets that may be meant if none was given: the default, or those of the systemd unit, gavel@NAME. */
+/**
+ * The sockets that may be meant if none was given: the default, those of the systemd unit, gavel@NAME, or that
+ * of a sidecar which this user has started.
+ */
 function findSockets () {
   if (existsSync(DEFAULT_SOCKET)) return [DEFAULT_SOCKET]
+  const units = unitSockets()
+  return units.length ? units : [userSocket() ?? DEFAULT_SOCKET]
+}
+
+function unitSockets () {
   try {
-    const found = readdirSync('/run/gavel').map((name) => `/run/gavel/${name}/gavel.sock`).filter(existsSync)
-    return found.length ? found.sort() : [DEFAULT_SOCKET]
+    return readdirSync('/run/gavel').map((name) => `/run/gavel/${name}/gavel.sock`).filter(existsSync).sort()
   } catch {
-    return [DEFAULT_SOCKET]
+    return []
+  }
+}
+
+function userSocket () {
+  const { RUNTIME_DIRECTORY: service = '', XDG_RUNTIME_DIR: session = '', TMPDIR: tmp = '' } = process.env
+  const temporary = `${tmp.startsWith('/') ? tmp : '/tmp'}/gavel-${process.geteuid?.()}`
+  return [service.split(':')[0], session && `${session}/gavel`, isPrivate(temporary) ? temporary : '']
+    .filter((folder) => folder.startsWith('/')).map((folder) => `${folder}/gavel.sock`).find(existsSync)
+}
+
+/** Anyone can create a folder among the temporary files, and a socket in it that always says yes. */
+function isPrivate (folder) {
+  try {
+    const stat = lstatSync(folder)
+    return stat.isDirectory() && stat.uid === process.geteuid() && (stat.mode & 0o022) === 0
+  } catch {
+    return false
+  }
+}
+
+/** The socket, or the folder on the way to it that this user cannot enter. */
+function findObstacle (path) {
+  for (let steps = 0; steps < 100 && !existsSync(path); steps++) {
+    try {
+      const target = readlinkSync(path)
+      path = isAbsolute(target) ? target : `${dirname(path)}/${target}`
+    } catch {
+      path = dirname(path)
+    }
+  }
+  return path
+}
+
+/** Says what keeps this user from the socket, and what helps. */
+function explainDenial (socket) {
+  try {
+    const path = findObstacle(socket)
+    const { uid, gid, mode } = statSync(path)
+    const isSocket = (mode & constants.S_IFMT) !== constants.S_IFDIR
+    const what = isSocket ? 'it' : `the folder ${path}`
+    const groupMay = mode & (isSocket ? 0o020 : 0o010)
+    if (groupMay && uid !== process.geteuid() && !process.getgroups().includes(gid)) {
+      const group = groupName(gid)
+      return `${what} belongs to the group ${group}; run \`usermod -aG ${group} ${userName()}\` as root, and log in again`
+    }
+    return `${what} has mode ${(mode & 0o777).toString(8).padStart(4, '0')}; ` +
+      `run as the sidecar's user, or change ${isSocket ? '--socket-mode' : "the folder's mode"}`
+  } catch {
+    return "run as the sidecar's user, or change --socket-mode"
+  }
+}
+
+/** Node cannot ask the system, so a group that is not in /etc/group keeps its number. */
+function groupName (gid) {
+  try {
+    const groups = readFileSync('/etc/group', 'utf8').split('\n').map((line) => line.split(':'))
+    return groups.find((fields) => fields[2] === `${gid}`)?.[0] ?? gid
+  } catch {
+    return gid
+  }
+}
+
+function userName () {
+  try {
+    return userInfo().username
+  } catch {
+    return 'USER'
   }
 }
 
 let uptimeFd // stays open, so that an application without free descriptors still has a clock
+let lacksUptime // undefined: not yet known
 const uptimeText = Buffer.alloc(64)
+
+/** Whether this system lacks the clock of the sidecar's deadlines. Only the fake works then. */
+function needsLinux () {
+  try {
+    if (lacksUptime === undefined) accessSync('/proc/uptime', constants.R_OK) // needs no descriptor
+    return (lacksUptime ??= process.platform !== 'linux')
+  } catch {
+    return (lacksUptime = true)
+  }
+}
+
+/** In place of a path, FakeGavel passes a function that takes the clock and returns a connection. */
+const isFake = (path) => typeof path === 'function'
 
 /** Milliseconds on the monotonic clock, since boot, and on the wall clock. */
 function now () {
+  if (needsLinux()) return [performance.now(), performance.now(), Date.now()] // for the fake
   let uptime = NaN // makes every validity end
   try {
     uptimeFd ??= openSync('/proc/uptime')
@@ -170,6 +267,16 @@ function graceMs (ttlMs) {
 }
 
 const destroy = (socket) => socket.destroy()
+const unref = (timer) => timer.unref?.() // a test's timers may be numbers
+
+/** Returns { socket, refusal }. If there is a refusal, a problem's code, the socket is about to close. */
+function connectTo (path) {
+  if (isFake(path)) return { socket: path(() => now()[1]) }
+  if (needsLinux()) return { socket: new Socket().destroy(), refusal: 'needs-linux' }
+  const sockets = path ? [path] : findSockets()
+  if (sockets.length > 1) return { socket: new Socket().destroy(), refusal: 'several-sockets' }
+  return { socket: connect(sockets[0]) }
+}
 
 /**
  * Connects and sends a request, if any. Calls onLine for each line, onTooLong for a line that no sidecar would
@@ -177,8 +284,7 @@ const destroy = (socket) => socket.destroy()
  * arrived: { code, error }.
  */
 function open (path, request, onLine, onClose, onTooLong = destroy, onEnd = destroy) {
-  const sockets = path ? [path] : findSockets()
-  const socket = connect(sockets.length === 1 ? sockets[0] : '/run/gavel') // a folder: fails, not leader
+  const { socket, refusal } = connectTo(path)
   socket.allowHalfOpen = true
   let text = ''
   let answered = false
@@ -199,17 +305,18 @@ function open (path, request, onLine, onClose, onTooLong = destroy, onEnd = dest
   })
   socket.on('close', () => {
     const codes = { ENOENT: 'no-socket', EACCES: 'no-permission' }
-    const code = sockets.length > 1 ? 'several-sockets' : codes[error] ?? 'no-reply'
+    const code = refusal ?? codes[error] ?? 'no-reply'
     onClose(answered ? null : { code, error })
   })
   return socket
 }
 
 /** Resolves after the time, or as soon as the signal is aborted. */
-function pause (ms, signal) {
+function pause (ms, signal, keepsAlive = true) {
   return new Promise((resolve) => {
     if (signal?.aborted) return resolve()
     const timer = setTimeout(end, ms)
+    if (!keepsAlive) unref(timer)
     function end () {
       clearTimeout(timer)
       signal?.removeEventListener('abort', end)
@@ -314,7 +421,7 @@ class Locks {
   #calls = new Set()
   #link = null // { socket, calls by ID, output, answered }
   #lastId = 0
-  #timer = null // keeps the process alive while there are calls
+  #timer = null // keeps the process alive while there are calls, unless the sidecar is a fake
   #used = 0 // when the timer last saw a call
   #seenId = 0 // the last ID then
   #noted = false // a problem was reported
@@ -383,7 +490,7 @@ class Locks {
   #flush = (link) => {
     if (!link.socket.destroyed) link.socket.write(link.output)
     link.output = ''
-    if (this.#calls.size) this.#timer?.ref()
+    if (this.#calls.size && !isFake(this.#path)) this.#timer?.ref()
     else this.#timer?.unref()
   }
 
@@ -481,7 +588,7 @@ class Locks {
     const idle = clocks[0] - this.#used > LOCK_IDLE_MS
     if (idle && this.#link) this.#retire(this.#link)
     this.#timer = idle ? null : setTimeout(this.#tick, sleepMs + 1)
-    if (this.#calls.size === 0) this.#timer?.unref()
+    if (this.#calls.size === 0 || isFake(this.#path)) this.#timer?.unref()
   }
 }
 
@@ -515,8 +622,8 @@ export class Gavel {
   /**
    * Why the client cannot tell who leads: { code, text }, or null if the sidecar's last answer was clear.
    * The code is "no-socket", "no-permission", "several-sockets", "no-reply", "unknown-election",
-   * "name-needed", "busy" (another process is attached), "shutting-down" or "not-ready". The text names the
-   * socket and the remedy. Each change is also a process warning.
+   * "name-needed", "busy" (another process is attached), "shutting-down", "not-ready" or "needs-linux". The text
+   * names the socket and the remedy. Each change is also a process warning.
    */
   get problem () {
     return this.#problem
@@ -538,6 +645,13 @@ export class Gavel {
     return PROBLEMS[code](this.#where(), this.#election, error)
   }
 
+  /** If the client cannot work on this system, sets the problem and returns its text. */
+  #unsupported () {
+    if (!needsLinux() || isFake(this.#path)) return null
+    this.#setProblem({ code: 'needs-linux' }, this.#attachment !== null)
+    return this.#describe('needs-linux')
+  }
+
   async isLeader () {
     return await this.token() !== null
   }
@@ -546,8 +660,8 @@ export class Gavel {
     const token = await this.token()
     if (token === null) {
       const sockets = this.#path ? [] : findSockets()
-      throw new NotLeader(sockets.length > 1
-        ? `found several sidecars; set GAVEL_SOCKET to one: ${sockets.join(', ')}` : undefined)
+      throw new NotLeader(this.#unsupported() ?? (sockets.length > 1
+        ? `found several sidecars; set GAVEL_SOCKET to one: ${sockets.join(', ')}` : undefined))
     }
     return token
   }
@@ -640,6 +754,7 @@ export class Gavel {
         const left = validity ? validity.leftMs() - this.#marginMs : 0
         if (left > 0) timer = setTimeout(() => report(null), left + 1)
         else report(null) // the yes may have expired during the callback
+        if (isFake(this.#path)) unref(timer)
       }, (problem) => {
         clearTimeout(timer)
         if (problem && !this.#closed.signal.aborted) this.#setProblem(problem)
@@ -670,6 +785,7 @@ export class Gavel {
       throw new Undecided(JSON.stringify(name),
         'its name is not valid; use 1 to 200 bytes of UTF-8 without spaces, control characters or a leading -')
     }
+    if (this.#unsupported()) throw new Undecided(name, this.#unsupported())
     const options = (overlap ? ',overlap' : '') + (overdueAfterMs ? `,overdue=${Math.round(overdueAfterMs)}` : '')
     const id = randomBytes(16).toString('hex')
     const call = this.#callJob(name, timeoutMs,
@@ -775,6 +891,7 @@ export class Gavel {
       throw new LockError(name, 'bad-request', `waitMs is ${waitMs}; use a number`)
     }
     if (this.#closed.signal.aborted) throw new LockError(name, 'closed', 'the client was closed')
+    if (this.#unsupported()) throw new LockError(name, 'needs-linux', this.#unsupported())
     signal?.throwIfAborted()
     const locks = this.#locks ??= new Locks(this.#path, (problem) => {
       this.#setProblem(problem)
@@ -847,10 +964,11 @@ export class Gavel {
    * effect: it returns the token, or throws NotLeader once the work is cancelled. When work returns on
    * its own, leadership is released, and run() resolves to the result.
    *
-   * Rejects while another run() is active.
+   * Rejects while another run() is active, and on other systems than Linux.
    */
   async run (work) {
     if (this.#currentRun || this.#leadership) throw new Error('gavel: another run() is still active')
+    if (this.#unsupported()) throw new Error(`gavel: ${this.#unsupported()}`)
     const thisRun = this.#currentRun = {}
     let leadership = null
     this.attach()
@@ -912,7 +1030,7 @@ export class Gavel {
 
   async #cancelInTime (leadership) {
     for (let left; this.#leadership === leadership && (left = this.#cancelIfDue()) > 0;) {
-      await pause(Math.min(left + 1, MAX_SLEEP_MS), leadership.abort.signal)
+      await pause(Math.min(left + 1, MAX_SLEEP_MS), leadership.abort.signal, !isFake(this.#path))
     }
   }
 
@@ -934,7 +1052,7 @@ export class Gavel {
   }
 
   async #keepAttached (signal, previous) {
-    await previous // work may still rely on its lease
+    if (previous) await previous // work may still rely on its lease
     while (!signal.aborted) {
       const { socket, closedByPeer } = await this.#serveAttachment(signal)
       this.#socket = this.#lease = null
@@ -942,7 +1060,7 @@ export class Gavel {
       this.#leadership?.abort.abort()
       // Closing the connection reports that all work has stopped, and a new attachment would vouch for
       // work of the old one. So both wait for the work, whatever went wrong.
-      while (this.#mayBeWorking(closedByPeer, signal)) await pause(MAX_SLEEP_MS)
+      while (this.#mayBeWorking(closedByPeer, signal)) await pause(MAX_SLEEP_MS, null, !isFake(this.#path))
       this.#lastLease = null
       socket.destroy()
       await pause(RETRY_MS, signal)

@@ -1,4 +1,5 @@
 import { Gavel } from 'gavel-sidecar-client'
+import { FakeGavel } from 'gavel-sidecar-client/fake'
 
 async function main (): Promise<void> {
   const gavel = new Gavel({ timeoutMs: 10_000 })
@@ -6,6 +7,8 @@ async function main (): Promise<void> {
   const token: number = await gavel.token()
   console.log(`token ${token}`)
   await gavel.job('import', 60_000, () => console.log('work'), { now: true })
+  const fake = new FakeGavel()
+  if (!(fake instanceof Gavel) || !await locked(fake)) throw new Error('the fake does not work')
 }
 
 export const locked = (gavel: Gavel): Promise<number> => gavel.lock('a', ({ require }) => require(), { slots: 2 })

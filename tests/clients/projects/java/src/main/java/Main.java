@@ -1,3 +1,4 @@
+import gavel.FakeGavel;
 import gavel.Gavel;
 import java.time.Duration;
 
@@ -6,5 +7,7 @@ public class Main {
         Gavel gavel = new Gavel();
         System.out.println("token " + gavel.requireLeader());
         gavel.job("import", Duration.ofMinutes(1), token -> System.out.println("work"));
+        Gavel fake = new FakeGavel();
+        fake.lock("a", Gavel.Lock::require);
     }
 }
