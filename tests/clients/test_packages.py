@@ -79,7 +79,7 @@ def test_python(new_project: Callable[[str], Project]) -> None:
     project.assert_works("python main.py")
     mypy = "mypy --strict --python-version 3.9 --python-executable venv/bin/python"
     project.sh(f"{mypy} main.py")
-    sources = ("gavel", "build_backend", "example_asyncio", "example_check", "example_run")
+    sources = ("gavel", "gavel_fake", "build_backend", "example_asyncio", "example_check", "example_run")
     project.sh(mypy + "".join(f' "$CLIENTS/python/{name}.py"' for name in sources))
 
     project.sh('sh "$CLIENTS/package.sh" dist python; mkdir -p git/sidecar; cp -R "$CLIENTS" git/sidecar; cd git;'
@@ -102,7 +102,7 @@ def test_node(new_project: Callable[[str], Project]) -> None:
 def test_go(new_project: Callable[[str], Project]) -> None:
     project = new_project("go")
     project.follow_readme("go mod edit")
-    project.sh("go vet . gavel gavel/example gavel/example_check")
+    project.sh("go vet . gavel gavel/gavelfake gavel/example gavel/example_check")
     project.assert_works("go run .")
 
 

@@ -40,6 +40,7 @@ def test_installed_files(destination):
                  "share/bash-completion/completions/gavel", "share/bash-completion/completions/gavelctl",
                  "share/zsh/site-functions/_gavel",
                  "share/gavel/clients/python/gavel.py", "share/gavel/clients/python/example.py",
+                 "share/gavel/clients/python/gavel_fake.py", "share/gavel/clients/go/gavelfake/gavelfake.go",
                  "share/gavel/clients/go/gavel.go", "share/gavel/clients/node/gavel.mjs",
                  "share/gavel/clients/java/Gavel.java", "share/gavel/clients/sh/gavel.sh",
                  "share/gavel/clients/node/gavel_fake.mjs", "share/gavel/clients/java/FakeGavel.java",

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"gavel"
+	"gavel/gavelfake"
 	"log"
 	"time"
 )
@@ -21,5 +22,8 @@ func main() {
 	fmt.Println("token", token)
 	if _, err := g.Job("import", time.Minute, work, gavel.JobOptions{Now: true}); err != nil {
 		log.Fatal(err)
+	}
+	if g = gavelfake.New().Gavel; g.IsLeader() {
+		log.Fatal("a new fake leads")
 	}
 }

@@ -1,5 +1,6 @@
 import asyncio
 from gavel import AsyncGavel, Gavel
+from gavel_fake import FakeAsyncGavel, FakeGavel
 
 
 async def work(token: int) -> None:
@@ -20,3 +21,5 @@ with Gavel() as gavel:
     print("token", gavel.require_leader())
     wrong: str = gavel.token()  # type: ignore[assignment]  # --strict fails unless this is an error
 assert asyncio.run(call_job())
+fake: Gavel = FakeGavel()
+assert not fake.is_leader() and asyncio.run(take_lock(FakeAsyncGavel())) > 0
