@@ -110,7 +110,8 @@ def test_leader_outlasts_the_loss_of_any_node(server: Etcd, replicas: Replicas) 
     wait_renewed(leader)
     server.start()
     server.nodes[(first + 1) % 3].freeze()
-    wait_renewed(leader, 3)
+    # After a slow reply the follower trusts its watch for a ttl. Its next poll then fails, and moves the watch.
+    wait_renewed(leader, 6)
     since = boottime_ns()
     leader.stop()
     assert replicas.wait_takeover(since) < 1, "the watch has moved too"
