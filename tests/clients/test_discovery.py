@@ -17,7 +17,7 @@ from kit.netns import can_mount_privately
 
 pytestmark = pytest.mark.skipif(not can_mount_privately(), reason="needs root, and / as a mount point")
 
-FINDING = tuple(x for x in LANGUAGES if x in ("python", "go"))
+FINDING = tuple(x for x in LANGUAGES if x in ("python", "go", "node", "java"))
 NOBODY = 65534
 STAFF = grp.getgrnam("staff").gr_gid
 JOINED, NAMELESS = 54320, 54321  # groups; the clients are in the first

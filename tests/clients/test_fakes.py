@@ -13,6 +13,7 @@ the real client, and prints:
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 import shutil
@@ -22,7 +23,7 @@ from pathlib import Path
 
 import pytest
 
-from clients.languages import BUILT, CLIENTS, LANGUAGES, PROGRAMS, build, go_env
+from clients.languages import BUILT, CLIENTS, JAVA, LANGUAGES, PROGRAMS, build, go_env
 from kit.sidecar import LONG, clean_env
 
 # What the program prints, and after # what it does. It never sleeps: each change must show at once.
@@ -67,11 +68,48 @@ def go(system: str, folder: Path) -> list[str]:
     return [str(folder / "fakes")]
 
 
+def node(system: str, folder: Path, extension: str = "mjs") -> list[str]:
+    client = shutil.copytree(f"{CLIENTS}/node", folder / "node") / "gavel.mjs"
+    if system != "linux":
+        client.write_text(client.read_text().replace("'/proc/", f"'{folder}/none/"))
+    if extension == "cjs":
+        build("node", ["node", "build_commonjs.mjs"], cwd=client.parent)
+    platform = {"windows": "win32", "linux-without-proc": "linux"}.get(system, system)
+    return ["node", f"{PROGRAMS}/fakes.mjs", str(client.parent), extension, platform]
+
+
+def node_commonjs(system: str, folder: Path) -> list[str]:
+    return node(system, folder, "cjs")
+
+
+@functools.cache
+def build_java_fakes() -> Path:
+    """In this build, the property `root` moves /proc. The property `view` replaces the attributes of Unix."""
+    folder = Path(BUILT, "java-fakes")
+    folder.mkdir(parents=True, exist_ok=True)
+    source = Path(CLIENTS, "java/Gavel.java").read_text()
+    (folder / "Gavel.java").write_text(source.replace('"/proc/', 'System.getProperty("root", "") + "/proc/')
+                                       .replace('"unix:', 'System.getProperty("view", "unix") + ":'))
+    build("java", ["javac", "-Xlint:all", "-Werror", "--release", "17", "-d", str(folder), f"{folder}/Gavel.java",
+                   f"{CLIENTS}/java/FakeGavel.java", f"{PROGRAMS}/Fakes.java"])
+    return folder
+
+
+def java(system: str, folder: Path) -> list[str]:
+    no_proc = f"-Droot={folder}/none"
+    properties = {"linux": [], "linux-without-proc": [no_proc], "darwin": [no_proc, "-Dos.name=Mac OS X"],
+                  "windows": [no_proc, "-Dos.name=Windows 11", "-Dview=none"]}[system]
+    return [*JAVA, *properties, "-cp", str(build_java_fakes()), "Fakes"]
+
+
 # The language, a function that builds the program for a system and returns its command, and the systems that
 # differ for that program.
 FAKES = [("python", python, ("linux", "darwin", "windows")),
          ("python", python_asyncio, ("linux", "darwin", "windows")),
-         ("go", go, ("linux", "darwin"))]
+         ("go", go, ("linux", "darwin")),
+         ("node", node, ("linux", "linux-without-proc", "darwin", "windows")),
+         ("node", node_commonjs, ("linux", "windows")),
+         ("java", java, ("linux", "linux-without-proc", "darwin", "windows"))]
 
 
 def output(command: list[str], folder: Path) -> list[str]:

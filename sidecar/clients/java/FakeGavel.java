@@ -88,10 +88,10 @@ public final class FakeGavel extends Gavel {
         settle();
     }
 
+    /** Does not depend on the attachment, which run() in another thread may just be starting. */
     @Override
     public OptionalLong token() {
-        settle();
-        return super.token();
+        return askForToken();
     }
 
     @Override

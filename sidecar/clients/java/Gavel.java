@@ -484,6 +484,10 @@ public class Gavel implements Closeable {
                 return tokenOf(leaseLeftNs() > 0 ? lease : null);
             }
         }
+        return askForToken();
+    }
+
+    OptionalLong askForToken() {
         return tokenOf(check());
     }
 
