@@ -5,11 +5,12 @@
 
 Most tests wait for leases to expire, so several share a processor. Each job of ctest is a slot, and a
 test takes as many slots as it keeps busy. Every test appends its times to the file TIMES.
-If $GAVEL_PASSED names a folder, tests that pass are recorded there, and not run again.
+If $GAVEL_PASSED names a folder for this commit, tests that pass are recorded there, and not run again.
 """
 
 import collections
 import dataclasses
+import hashlib
 import json
 import os
 import pathlib
@@ -97,11 +98,19 @@ def quoted(value: Any) -> str:
     return f"[===[{';'.join(value) if isinstance(value, list) else value}]===]"
 
 
+def record_of(test: Test) -> str:
+    """A fuzzer uses nothing but the files in its command. So its record is good for any commit with the same ones."""
+    if not test.has_label("fuzz"):
+        return f"{PASSED}/{test.name}"
+    files = b"".join(pathlib.Path(word).read_bytes() for word in test.command if os.path.isfile(word))
+    return f"{PASSED}/../{test.name}-{hashlib.sha256(files).hexdigest()[:16]}"
+
+
 def to_cmake(test: Test, times: pathlib.Path) -> str:
     command = ["/usr/bin/time", "--quiet", "--append", "--output", times, "--format", f"%e %U %S {test.name}",
                *test.command]
     if PASSED:
-        command = [pathlib.Path(__file__).resolve().with_name("remember.sh"), f"{PASSED}/{test.name}", *command]
+        command = [pathlib.Path(__file__).resolve().with_name("remember.sh"), record_of(test), *command]
     properties = " ".join(f"{name} {quoted(value)}" for name, value in test.properties.items())
     return (f"add_test({test.name} {' '.join(map(quoted, command))})\n"
             f"set_tests_properties({test.name} PROPERTIES {properties})\n")

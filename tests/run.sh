@@ -12,7 +12,7 @@
 #   --strict fails on a skip that tests/results/expected.py does not list, and if the machine's
 #          settings have changed during the run
 #   --resume records the tests that pass, and doesn't repeat those that have passed with --resume on
-#          this commit. It lets you stop --long, which takes hours, and go on later.
+#          this commit (fuzzers: as the same program). So you can stop --long, and go on later.
 #
 # Installs missing packages first, which needs root or sudo. On a terminal it asks before that.
 set -eu
@@ -33,9 +33,9 @@ done
 passed=
 if [ -n "$resume" ]; then
     [ -z "$(git status --porcelain)" ] || { echo "tests/run.sh: --resume needs a clean checkout; commit first" >&2; exit 64; }
-    passed=$PWD/build/passed/$(git rev-parse HEAD)${GAVEL_LONG:+-long}
+    passed=$PWD/build/passed${GAVEL_LONG:+-long}/$(git rev-parse HEAD)
     mkdir -p "$passed"
-    echo "$(find "$passed" -type f ! -name '*.part' | wc -l) tests and stages have passed before, and are not repeated."
+    echo "Tests with a record in $passed are not repeated."
 fi
 
 logs=build/logs

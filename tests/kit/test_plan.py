@@ -54,3 +54,16 @@ def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path: pathlib.Path) 
         assert re.search(r"^\d+: said0$", output, re.MULTILINE)
     assert sorted((tmp_path / "ran").read_text().split()) == ["said0", "said1", "said1", "said77", "said77"]
     assert "e2e.exit0" in (tmp_path / "times").read_text()
+
+
+def test_a_fuzzer_is_repeated_only_if_its_program_has_changed(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a/CTestTestfile.cmake").write_text(
+        f"add_test(fuzz.run.x sh {tmp_path}/program)\nset_tests_properties(fuzz.run.x PROPERTIES LABELS fuzz)\n")
+    for commit, program in enumerate(("old", "old", "new")):
+        (tmp_path / "program").write_text(f"echo {program} >>{tmp_path}/ran")
+        (tmp_path / f"passed/{commit}").mkdir(parents=True)
+        subprocess.run([sys.executable, PLAN, "all", "times", "a"], cwd=tmp_path, check=True,
+                       env={**os.environ, "GAVEL_PASSED": f"{tmp_path}/passed/{commit}"})
+        subprocess.run(["ctest"], cwd=tmp_path / "all", check=True, capture_output=True)
+    assert (tmp_path / "ran").read_text().split() == ["old", "new"]
