@@ -49,6 +49,8 @@ COPY --from=build /rootfs/ /
 # A number, because Kubernetes cannot verify runAsNonRoot with a name.
 USER 65532:65532
 ENV PATH=/usr/bin
+# Collectors parse a container's log, also if it has a terminal.
+ENV GAVEL_LOG_FORMAT=json
 EXPOSE 4041
 # --drain says what happens on SIGTERM.
 STOPSIGNAL SIGTERM

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
+#include <time.h>
 #include <unistd.h>
 
 #define LINE_MAX_BYTES PIPE_BUF /* up to this length, writes to a pipe are atomic */
@@ -21,6 +22,7 @@
 
 static struct {
     bool json;
+    bool terse; /* text on a terminal, which no program parses */
     enum log_level min_level;
     int fd;        /* stderr reopened as non-blocking; negative: use stderr itself */
     bool partial;  /* the last line was written in part: end it first */
@@ -51,6 +53,10 @@ static int reopen_stderr(void) {
 
 void log_setup(bool json, enum log_level min_level) {
     logger.json = json;
+    logger.terse = !json && isatty(STDERR_FILENO) == 1;
+    if (logger.terse) {
+        tzset(); /* reads a file, which the loop must not */
+    }
     logger.min_level = min_level;
     if (logger.fd >= 0) {
         (void)close(logger.fd);
@@ -71,6 +77,15 @@ static bool is_plain(const char *text) {
     return true;
 }
 
+/* Such fields are there only so that programs always find the same ones. */
+static bool says_nothing(const struct log_field *field) {
+    if (field->text != NULL) {
+        return field->text[0] == '\0';
+    }
+    return field->number == 0 &&
+           (strcmp(field->name, "suppressed") == 0 || strcmp(field->name, "token") == 0);
+}
+
 static void put_field(struct json_writer *line, const struct log_field *field) {
     if (logger.json) {
         if (field->text != NULL) {
@@ -78,6 +93,9 @@ static void put_field(struct json_writer *line, const struct log_field *field) {
         } else {
             json_put_number(line, field->name, field->number);
         }
+        return;
+    }
+    if (logger.terse && says_nothing(field)) {
         return;
     }
     char digits[24];
@@ -92,6 +110,17 @@ static void put_field(struct json_writer *line, const struct log_field *field) {
     json_append(line, quote);
 }
 
+static const char *format_time_of_day(int64_t now_ms, char text[CLOCK_TEXT_SIZE]) {
+    time_t seconds = (time_t)(now_ms / 1000);
+    struct tm local;
+    if (now_ms < 0 || localtime_r(&seconds, &local) == NULL) {
+        return clock_format(now_ms, text);
+    }
+    size_t length = strftime(text, CLOCK_TEXT_SIZE, "%H:%M:%S", &local);
+    (void)snprintf(text + length, CLOCK_TEXT_SIZE - length, ".%03d", (int)(now_ms % 1000));
+    return text;
+}
+
 static void put_head(struct json_writer *line, enum log_level level, const char *event) {
     int64_t now_ms = clock_now().real_ns / NS_PER_MS;
     if (logger.json) {
@@ -103,7 +132,7 @@ static void put_head(struct json_writer *line, enum log_level level, const char 
     }
     static const char *const padded[] = {" DEBUG ", " INFO  ", " WARN  ", " ERROR "};
     char time[CLOCK_TEXT_SIZE];
-    json_append(line, clock_format(now_ms, time));
+    json_append(line, logger.terse ? format_time_of_day(now_ms, time) : clock_format(now_ms, time));
     json_append(line, padded[level]);
     json_append_escaped(line, event);
 }

@@ -7,6 +7,7 @@
 
 /*
  * Logs one event per line to stderr, as JSON or text. Event names are a stable interface.
+ * Text on a terminal is shorter: it has the local time of day, and leaves out empty fields.
  * Each line is a single write(2). A line that cannot be written at once is dropped and counted, so
  * that a full pipe never blocks the loop. Loop thread only.
  */

@@ -28,6 +28,7 @@ struct option {
     const char *value;        /* placeholder in the help text, such as "URL" */
     const char *default_text; /* default value, as the user would write it; NULL: none */
     const char *help;
+    int topic; /* its group in the help text; 0 in the table of a store, which is one group */
     bool required;
     bool computed;      /* default depends on other settings; `default_text` only describes it */
     bool repeatable;    /* values add up */

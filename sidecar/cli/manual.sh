@@ -69,6 +69,12 @@ subsections() {
     }
     { in_usage = 0 }
     !NF { flush(); next }
+    # The heading of a group of options.
+    /^[A-Z][^.]*:$/ && text == "" && option == "" {
+        if (!($0 in seen)) print ".PP\n.I " escape($0)
+        seen[$0] = 1
+        next
+    }
     /^  -[-a-z]/ {
         flush()
         # One space and a word after the name: the value.
@@ -77,8 +83,11 @@ subsections() {
         $0 = substr($0, RLENGTH + 1)
     }
     {
+        # An example, or a form of URL, has a line of its own.
+        match($0, /^ */)
+        gap = RLENGTH == (option == "" ? 4 : 28) ? "\n.br\n" : " "
         gsub(/^ +/, "")
-        text = text (text != "" && $0 != "" ? " " : "") $0
+        text = text (text != "" && $0 != "" ? gap : "") $0
     }
     END { finish() }'
 }

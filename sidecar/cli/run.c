@@ -4,18 +4,35 @@
 #include "cli/streams.h"
 #include "config/config.h"
 #include "sidecar.h"
+#include "store/store.h"
 
 #include <signal.h>
 #include <stdio.h>
 #include <unistd.h>
 
+static const char *example_url(void) {
+    for (size_t i = 0; stores[i] != NULL; i++) {
+        if (stores[i]->url_example != NULL) {
+            return stores[i]->url_example;
+        }
+    }
+    return "URL";
+}
+
 static void print_usage(void) {
-    (void)printf("usage: gavel run --store URL --election NAME [OPTIONS]\n"
-                 "\n"
-                 "Runs the sidecar until SIGTERM. Exit status: 0 after a drain, 1 for a failure at "
-                 "start or later, 64\n"
-                 "for a usage error, 78 for a wrong configuration.\n"
-                 "\n");
+    (void)printf(
+        "usage: gavel run --store URL --election NAME [OPTIONS]\n"
+        "\n"
+        "Example: start this beside each replica of an application, and one of them leads.\n"
+        "    gavel run --store %s --election billing\n"
+        "\n"
+        "Runs the sidecar until SIGTERM. `gavel check` tells whether this replica leads, and "
+        "`gavel config`\n"
+        "checks the options without starting. Exit status: 0 after a shutdown, 1 for a failure at "
+        "start or\n"
+        "later, 64 for a usage error, 78 for a wrong configuration.\n"
+        "\n",
+        example_url());
     config_print_help(stdout);
 }
 

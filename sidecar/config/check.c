@@ -265,6 +265,9 @@ static void set_computed_defaults(struct checker *checker) {
     if (!is_given(checker, OPTION_WAIT)) {
         config->wait_ns = config->ttl_ns;
     }
+    if (!is_given(checker, OPTION_LOG_FORMAT)) {
+        config->log_json = isatty(STDERR_FILENO) != 1;
+    }
     if (!is_given(checker, OPTION_IDENTITY) && !is_bad(checker, OPTION_IDENTITY)) {
         default_identity(checker);
     }

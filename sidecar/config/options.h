@@ -54,6 +54,19 @@ enum option_id {
     OPTION_COUNT
 };
 
+/* The groups of --help, in their order. */
+enum option_topic {
+    TOPIC_FIRST = 1,
+    TOPIC_LOGIN,
+    TOPIC_ELECTIONS,
+    TOPIC_APPLICATION,
+    TOPIC_REPLICAS,
+    TOPIC_PODS,
+    TOPIC_LISTENERS,
+    TOPIC_LOG,
+    TOPIC_END
+};
+
 extern const struct option options[OPTION_COUNT];
 
 /* The same for any id: after the options above come those of the stores. NULL after the last one.

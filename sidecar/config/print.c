@@ -1,3 +1,4 @@
+#include "base/duration.h"
 #include "config/config.h"
 #include "config/options.h"
 
@@ -11,7 +12,11 @@ void config_print(const struct config *config, FILE *out) {
         const struct config_setting *setting = &config->settings[id];
         (void)fprintf(out, "%-17s ", option->name);
         option->print(option, option_settings(config, id), out);
-        (void)fprintf(out, "  (%s%s%s)\n", setting->key != NULL ? setting->key : "default",
+        /* A service with the same options has no terminal. */
+        const char *unset = id == OPTION_LOG_FORMAT && !config->log_json
+                                ? "default on a terminal, else json"
+                                : "default";
+        (void)fprintf(out, "  (%s%s%s)\n", setting->key != NULL ? setting->key : unset,
                       setting->file != NULL ? " " : "", setting->file != NULL ? setting->file : "");
     }
 }
@@ -49,21 +54,37 @@ static const char *help_of(size_t id, char text[HELP_MAX]) {
     return text;
 }
 
+/* Writes the defaults of the stores that have their own: "; 15s with the store kubernetes". */
+static const char *other_ttls(char *text, size_t size) {
+    text[0] = '\0';
+    for (size_t i = 0; stores[i] != NULL; i++) {
+        char ttl[DURATION_TEXT_MAX];
+        size_t used = strlen(text);
+        if (stores[i]->default_ttl_ns > 0) {
+            (void)snprintf(text + used, size - used, "; %s with the store %s",
+                           duration_format(stores[i]->default_ttl_ns, ttl, sizeof ttl),
+                           stores[i]->kind);
+        }
+    }
+    return text;
+}
+
 /* Prints one option for --help. */
 static void print_option(size_t id, FILE *out) {
     const struct option *option = option_at(id);
     const int indent = 26;
     char default_text[128] = "";
+    char ttls[80];
     char alias[64] = "";
-    char help[HELP_MAX];
-    char text[HELP_MAX + 200];
+    char text[600];
     if (option->default_text != NULL) {
-        (void)snprintf(default_text, sizeof default_text, " (default: %s)", option->default_text);
+        (void)snprintf(default_text, sizeof default_text, " (default: %s%s)", option->default_text,
+                       id == OPTION_TTL ? other_ttls(ttls, sizeof ttls) : "");
     }
     if (option->old_name != NULL) {
         (void)snprintf(alias, sizeof alias, "; also --%s", option->old_name);
     }
-    (void)snprintf(text, sizeof text, "%s%s%s%s", help_of(id, help), alias,
+    (void)snprintf(text, sizeof text, "%s%s%s%s", option->help, alias,
                    option->required ? " (required)" : "", default_text);
     int used = option->secret ? fprintf(out, "  --%s-file PATH", option->name)
                               : fprintf(out, "  --%s %s", option->name, option->value);
@@ -73,19 +94,48 @@ static void print_option(size_t id, FILE *out) {
     }
     (void)fprintf(out, "%*s", indent - used, "");
     print_wrapped(out, text, indent);
+    for (size_t i = 0; id == OPTION_STORE && stores[i] != NULL; i++) {
+        (void)fprintf(out, "%*s", indent + 2, "");
+        print_wrapped(out, stores[i]->url_form, indent + 4);
+    }
 }
 
 void config_print_help(FILE *out) {
-    for (size_t id = 0; option_at(id) != NULL; id++) {
+    static const char *const headings[TOPIC_END] = {
+        [TOPIC_FIRST] = "Main options",
+        [TOPIC_LOGIN] = "Login and TLS for the store",
+        [TOPIC_ELECTIONS] = "Elections and their timing",
+        [TOPIC_APPLICATION] = "Leading only while the application works",
+        [TOPIC_REPLICAS] = "Choosing and reaching the leader",
+        [TOPIC_PODS] = "In a Kubernetes pod, with any store",
+        [TOPIC_LISTENERS] = "Ports, socket and files",
+        [TOPIC_LOG] = "Log",
+    };
+    for (int topic = TOPIC_FIRST; topic < TOPIC_END; topic++) {
+        (void)fprintf(out, "%s%s:\n", topic > TOPIC_FIRST ? "\n" : "", headings[topic]);
+        for (size_t id = 0; id < OPTION_COUNT; id++) {
+            if (options[id].topic == topic) {
+                print_option(id, out);
+            }
+        }
+    }
+    for (size_t id = OPTION_COUNT; option_at(id) != NULL; id++) {
+        if (option_owner(id) != option_owner(id - 1)) {
+            (void)fprintf(out, "\nOnly for the store %s:\n", option_owner(id)->kind);
+        }
         print_option(id, out);
     }
     (void)fputs("\n"
+                "Times are written as 300ms, 1.5s, 2m, 1h or 1d. You can leave out the value true, "
+                "as in --spread.\n"
+                "\n"
                 "Each option can also be set in the environment: --store-user is GAVEL_STORE_USER. "
                 "The command line\n"
-                "takes precedence. --store, users and passwords can also be read from a "
-                "file, with\n"
-                "--store-file PATH or GAVEL_STORE_FILE and so on. Times are written as 300ms, "
-                "1.5s, 2m, 1h or 1d.\n",
+                "takes precedence, and an empty variable means the default. --store, users and "
+                "passwords can also\n"
+                "be read from a file, with --store-file PATH or GAVEL_STORE_FILE and so on. SIGHUP "
+                "reads these files\n"
+                "again. Put a URL that contains a password into GAVEL_STORE or a file.\n",
                 out);
 }
 

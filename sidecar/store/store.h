@@ -113,6 +113,8 @@ enum store_exit {
 struct store_ops {
     const char *kind;     /* its name in JSON and messages, e.g. "local" */
     const char *url_form; /* of its URLs, for messages: "SCHEME:PLACE" */
+    /* For the example in --help, which takes the first store that has one. */
+    const char *url_example;
 
     int64_t poll_ns;    /* the longest time between two requests of a follower; 0: ttl/3 */
     size_t watches_max; /* followers of further elections are not woken by a release; 0: no limit */

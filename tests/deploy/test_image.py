@@ -83,6 +83,7 @@ def test_labels_user_and_entrypoint(image):
     config = inspect("image", image)["Config"]
     assert config["User"] == "65532:65532"
     assert config["Entrypoint"] == ["/usr/bin/gavel"] and config["Cmd"] == ["run"]
+    assert "GAVEL_LOG_FORMAT=json" in config["Env"]
     labels = {k.removeprefix("org.opencontainers.image."): v for k, v in config["Labels"].items()}
     with open(os.path.join(ROOT, "CMakeLists.txt"), encoding="utf-8") as f:
         version = re.search(r"project\(gavel VERSION (\S+)", f.read()).group(1)

@@ -68,6 +68,15 @@ def errors(done):
     return done.stderr
 
 
+def test_help_begins_with_an_example_and_the_main_options():
+    _, example, _, *groups = run(GAVEL, "run", "--help").stdout.split("\n\n")
+    program, command, *options = example.splitlines()[-1].split()
+    assert (program, command) == ("gavel", "run") and run(GAVEL, "config", *options).returncode == 0
+    names = {x.splitlines()[0]: re.findall(r"^  --([a-z-]+)", x, re.MULTILINE) for x in groups}
+    assert next(iter(names.values())) == ["store", "election", "identity", "ttl", "mode"]
+    assert names["Only for the store postgres:"] == [x for group in names.values() for x in group if x[:3] == "pg-"]
+
+
 def test_all_options_are_covered():
     listed = set(re.findall(r"^  --([a-z-]+)", run(GAVEL, "run", "--help").stdout, re.MULTILINE))
     assert listed - {"help", "version"} == set(WRONG) | {

@@ -941,6 +941,7 @@ static const struct option options[] = {
 
 const struct store_ops redis_store_ops = {
     .kind = "redis",
+    .url_example = "redis://redis.internal",
     .url_form = "redis://HOST:PORT/DATABASE, redis+sentinel://HOST,HOST,HOST/MASTER, both with TLS "
                 "as rediss, redis+unix:///PATH",
     .options = options,

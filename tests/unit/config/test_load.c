@@ -42,7 +42,7 @@ static void defaults(void **state) {
     assert_string_equal(config->page_dir, "/run/test");
     assert_null(config->store_user);
     assert_null(config->store_password);
-    assert_true(config->log_json);
+    assert_int_equal(config->log_json, !isatty(STDERR_FILENO));
     assert_int_equal(config->log_level, LOG_INFO);
     char name[256];
     assert_int_equal(gethostname(name, sizeof name), 0);
