@@ -1,5 +1,5 @@
 from gavel import Gavel
 
-gavel = Gavel()          # $GAVEL_SOCKET, or /run/gavel/gavel.sock
+gavel = Gavel()          # finds the sidecar's socket
 if token := gavel.token():
     print("write with", token)
