@@ -275,7 +275,7 @@ static const char help[] =
     "\n"
     "exec consists of two processes. If one is killed, the other kills CMD and its descendants. If "
     "both\n"
-    "are killed at once, only CMD itself is killed. If both are stopped, nothing is killed.\n"
+    "are killed at once, only CMD's group is killed. If both are stopped, nothing is killed.\n"
     "\n"
     "Exit status: that of CMD, 124 if leadership was lost and CMD stopped, 125 if gavel failed, "
     "126 if\n"

@@ -492,7 +492,8 @@ static void step_app(struct step *step) {
  * some graces. That time never starts again for the same vacancy, whatever the advice does.
  */
 
-/* When we may take the lock. NEVER_NS: not before we have seen it free. */
+/* When we may take the lock. NEVER_NS: not before we have seen it free. A replica that has
+ * stepped down for another member waits longest. */
 static int64_t turn_ns(const struct election *election) {
     int64_t graces = election->gave_way ? GRACES_MAX : election->advice.graces;
     assert(graces <= GRACES_MAX);

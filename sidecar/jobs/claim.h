@@ -166,7 +166,8 @@ struct job_record job_start(const struct job_memory *memory, const struct job_ca
 struct job_record job_void(const struct job_record *before, uint64_t token);
 
 /* The mark of a forgotten job: a record without a run that is newer than the last one, so that no
- * sidecar writes that back. It keeps the due time that was served. */
+ * sidecar writes that back. It keeps the due time that was served. It usually stays for a day or
+ * three periods, whichever is longer, and until then forgetting the job again is no error. */
 struct job_record job_forgotten(const struct job_memory *memory, int64_t now_ms);
 
 /* Whether `one` is a later state than `other`; NULL: there is none. */

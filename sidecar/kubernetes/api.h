@@ -7,6 +7,9 @@
 /*
  * A client of the Kubernetes API server. It follows the rotation of the pod's token and CA, and
  * explains errors: each status but 200 and 201 has a problem. Loop thread only.
+ *
+ * The token is read again every minute and when it is refused. The CA is read again with it, and
+ * when a certificate is refused.
  */
 struct kube_api;
 

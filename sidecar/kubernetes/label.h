@@ -13,6 +13,9 @@
  * Our pod is patched at the start, at each change of role, and periodically. A new leader also
  * removes the label from the last holder that it saw. Both pods are looked up in our own cluster
  * and namespace, whatever --store and --namespace say.
+ *
+ * A failed patch is retried after 0.5 s, backing off to 10 s. The release of the lock waits for one
+ * attempt to remove the label, 250 ms at most.
  */
 struct label;
 

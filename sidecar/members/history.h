@@ -3,7 +3,8 @@
 
 #include "members/state.h"
 
-/* The last changes of leader. Each new leader adds its own, a little after it has begun to lead. */
+/* The last changes of leader. Each new leader adds its own, a little after it has begun to lead. So
+ * one that is killed at once leaves none. */
 
 /* We have taken the lock. Empty texts: not known. */
 void history_granted(struct group *group, const struct seat *seat, const char *previous_holder,

@@ -117,7 +117,8 @@ extern const char *const pg_web_roles[PG_WEB_ROLES];
  * from pg_table_web_roles(). */
 void pg_sql_create(struct pg_sql *sql, const struct pg_params *params, const struct pg_table *table,
                    unsigned web_roles);
-/* Returns exposed, roles: those of gavel's tables that a web role may change, and these roles. */
+/* Returns exposed, roles: those of gavel's tables that a web role may change, and these roles.
+ * Tables with row level security don't count. */
 void pg_sql_exposed(struct pg_sql *sql, const struct pg_params *params);
 /* Sets the session's settings, or with `local` those of the transaction. pg_sql_read_settings()
  * returns them as (settings, setting). */

@@ -8,6 +8,7 @@
 /*
  * Subscribes to the releases of all elections, on its own connection. Messages only make a takeover
  * faster. Nothing else depends on them, so a lost or refused subscription is no error.
+ * The connection is tested every 10 s, and only every 10 to 30 s while the server is slow.
  */
 struct redis_subscriber_setup {
     struct redis_connector_setup connector; /* the subscriber sets the callbacks */

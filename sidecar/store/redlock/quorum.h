@@ -15,6 +15,10 @@
  * https://redis.io/docs/latest/develop/clients/patterns/distributed-locks/
  * https://martin.kleppmann.com/2016/02/08/how-to-do-distributed-locking.html
  *
+ * The lease counts from the send time, so a delay before a grant is harmless, as Sanfilippo replied
+ * to that article. Unlike in the published algorithm, each grant has a token. Tests and the model
+ * show that it can fall if the write-back below is left out.
+ *
  * - A server under two names has one vote. Servers that hide their identity get an id in the
  *   record.
  * - A candidate leads while a majority of the configured nodes count. Its deadline is the

@@ -4,7 +4,7 @@ local LEASE, RECORD = KEYS[1], KEYS[2]
 local TOKEN_FAR = 90000000000000 -- out of reach for clocks and for counting
 local TTL_MAX_MS = 3600000
 local WAIT_MAX_MS = 24 * TTL_MAX_MS
-local SET_BACK_MS = 60000
+local SET_BACK_MS = 60000 -- an end further than this beyond the record's ttl proves nothing
 local VALUE_MAX = 512
 local LIST_MAX = 2048
 
