@@ -84,7 +84,8 @@ static void log_warnings(const struct candidate *candidate, uint32_t before, uin
 /* Tells why nothing happens from now on, and what to do. */
 static void log_lack_of_app(struct candidate *candidate) {
     uint64_t suppressed;
-    if (log_allow(&candidate->lacks_app_limit, APP_LOG_EVERY_MS, &suppressed)) {
+    if (!candidate->election.config->observes &&
+        log_allow(&candidate->lacks_app_limit, APP_LOG_EVERY_MS, &suppressed)) {
         log_event(LOG_INFO, "application-needed", LOG_TEXT("election", name_of(candidate)),
                   LOG_TEXT("detail", BOARD_LACKS_APP_TEXT), LOG_NUMBER("suppressed", suppressed));
     }

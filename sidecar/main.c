@@ -1,5 +1,6 @@
 #include "base/dump.h"
 #include "cli/cli.h"
+#include "cli/private.h"
 
 #include <stddef.h>
 #include <string.h>
@@ -16,5 +17,6 @@ int main(int argc, char **argv) {
     if (argc < 2 || strcmp(argv[1], "exec") != 0) {
         dump_exclude_memory();
     }
+    cli_private = &private_ops;
     return cli_main("gavel", GAVEL_LIBRARIES, own_commands, argc, argv);
 }

@@ -50,11 +50,12 @@
 #define OPEN_FILES 8192                      /* 1000 lock files, and all listeners full */
 #define SHUTDOWN_TIMEOUT_MS 1000
 
-static const int signal_numbers[] = {SIGTERM, SIGINT, SIGHUP};
+static const int signal_numbers[] = {SIGHUP, SIGTERM, SIGINT}; /* if private, only the first */
 #define SIGNALS (sizeof signal_numbers / sizeof signal_numbers[0])
 
 struct sidecar {
     struct config *config;
+    struct owner *owner; /* NULL: not private */
     uv_loop_t loop;
     struct election_config settings;
 
@@ -94,7 +95,7 @@ struct sidecar {
 
     bool started;
     bool draining;
-    unsigned parts_draining; /* the elections with the members, and the locks */
+    unsigned parts_draining; /* the elections with the members, the locks, perhaps the jobs */
     bool closing;
 };
 
@@ -167,6 +168,9 @@ static void on_heartbeat(struct timer *timer) {
 static void on_candidate_timer(void *context, int64_t due_ns, int64_t now_ns) {
     struct sidecar *sidecar = context;
     record_lag(sidecar, due_ns, now_ns);
+    if (sidecar->owner != NULL) {
+        owner_check_store(sidecar->owner, &sidecar->board, now_ns);
+    }
     if (now_ns - sidecar->heartbeat_ns >= HEARTBEAT_NS) {
         heartbeat(sidecar);
     } else {
@@ -242,6 +246,9 @@ static void close_parts(struct sidecar *sidecar) {
     for (size_t i = 0; i < sidecar->signals_ready; i++) {
         uv_close((uv_handle_t *)&sidecar->signals[i], NULL);
     }
+    if (sidecar->owner != NULL) {
+        owner_close(sidecar->owner);
+    }
     timer_close(&sidecar->heartbeat);
     clock_watch_close(&sidecar->clock_watch);
 }
@@ -282,7 +289,11 @@ static void drain(struct sidecar *sidecar, const char *signal_name) {
         sidecar->board.entries[i].draining = true;
     }
     sidecar->parts_draining = sidecar->members != NULL ? 2 : 1;
-    locks_drain(sidecar->locks, settings->drain_none ? 0 : settings->drain_ns);
+    if (sidecar->owner != NULL && sidecar->jobs != NULL) {
+        sidecar->parts_draining++;
+        jobs_drain(sidecar->jobs, settings->drain_ns, on_part_drained, sidecar);
+    }
+    locks_drain(sidecar->locks, sidecar->config->drain_none ? 0 : settings->drain_ns);
     candidates_drain(sidecar->candidates);
 }
 
@@ -304,8 +315,15 @@ static void on_signal(uv_signal_t *signal, int number) {
     drain(sidecar, name);
 }
 
+static void on_owner_ended(void *context, bool readers_gone) {
+    struct sidecar *sidecar = context;
+    sidecar->settings.drain_none |= readers_gone;
+    drain(sidecar, "none");
+}
+
 static bool start_signals(struct sidecar *sidecar) {
-    for (size_t i = 0; i < SIGNALS; i++) {
+    size_t count = sidecar->owner != NULL ? 1 : SIGNALS;
+    for (size_t i = 0; i < count; i++) {
         if (uv_signal_init(&sidecar->loop, &sidecar->signals[i]) != 0) {
             return false;
         }
@@ -315,7 +333,8 @@ static bool start_signals(struct sidecar *sidecar) {
             return false;
         }
     }
-    return true;
+    return sidecar->owner == NULL ||
+           owner_watch(sidecar->owner, &sidecar->loop, on_owner_ended, sidecar);
 }
 
 /* --- Board and listeners ---------------------------------------------------------------------- */
@@ -361,6 +380,7 @@ static void init_board(struct sidecar *sidecar) {
     board->context = sidecar;
     for (size_t i = 0; i < config->election_count; i++) {
         board->entries[i].name = config->elections[i];
+        board->entries[i].observes = sidecar->settings.observes;
     }
     sidecar->counters.elections =
         memory_zeroed(config->election_count, sizeof *sidecar->counters.elections);
@@ -403,6 +423,7 @@ static void create_jobs(struct sidecar *sidecar) {
                                .ttl_ns = config->ttl_ns,
                                .patience_ns = election_attempt_ns(&sidecar->settings),
                                .one_server = sidecar->store_ops->one_server,
+                               .brief = sidecar->owner != NULL,
                                .reply = job_dialogue_reply,
                                .context = (void *)&sidecar->socket};
     sidecar->jobs = jobs_create(&setup);
@@ -452,7 +473,8 @@ static void create_members(struct sidecar *sidecar) {
                   .priority = config->priority,
                   .preempt = config->preempt,
                   .preempt_ns = config->preempt_ns,
-                  .spread = config->spread},
+                  .spread = config->spread,
+                  .guest = sidecar->settings.observes},
         .follow_pod = config->follow_pod,
         .advised = on_advised,
         .reply = on_members_reply,
@@ -478,6 +500,7 @@ static void create_locks(struct sidecar *sidecar) {
                                 .ttl_ns = sidecar->config->ttl_ns,
                                 .token_floor = sidecar->config->token_floor,
                                 .efficiency = sidecar->config->efficiency,
+                                .brief = sidecar->owner != NULL,
                                 .told_all = on_locks_told,
                                 .drained = on_part_drained,
                                 .context = sidecar};
@@ -591,6 +614,11 @@ static void fill_settings(struct sidecar *sidecar) {
                                                  .unwatched = unwatched,
                                                  .poll_ns = sidecar->store_ops->poll_ns,
                                                  .identity = config->identity};
+    if (sidecar->owner != NULL && !sidecar->owner->competes) {
+        sidecar->settings.observes = true;
+        /* No valid identity, so that it never takes a holder on this host for its twin. */
+        sidecar->settings.identity = "an observer";
+    }
 }
 
 static void create_candidates(struct sidecar *sidecar) {
@@ -680,7 +708,10 @@ static void on_pod_changed(void *context, enum pod_state state) {
     members_set_cause(sidecar->members, causes[state]);
 }
 
-static bool fail_start(const char *error) {
+static bool fail_start(const struct sidecar *sidecar, const char *error) {
+    if (sidecar->owner != NULL) {
+        owner_tell(sidecar->owner, error);
+    }
     log_event(LOG_ERROR, "cannot-start", LOG_TEXT("error", error));
     return false;
 }
@@ -690,11 +721,11 @@ static bool start(struct sidecar *sidecar) {
     const struct config *config = sidecar->config;
     struct error error = {""};
     if (!start_signals(sidecar)) {
-        return fail_start("cannot install signal handlers");
+        return fail_start(sidecar, "cannot install signal handlers");
     }
     if (!start_listeners(sidecar, &error) || !open_store(sidecar, &error) ||
         !start_label(sidecar, &error)) {
-        return fail_start(error.text);
+        return fail_start(sidecar, error.text);
     }
     struct instant now = clock_now();
     sidecar->clock_gap_ns = now.real_ns - now.boot_ns;
@@ -720,6 +751,9 @@ static bool start(struct sidecar *sidecar) {
     unit_status_start(&sidecar->unit_status, &sidecar->loop, &sidecar->notify, &sidecar->board,
                       config);
     notify_send(&sidecar->notify, "READY=1");
+    if (sidecar->owner != NULL) {
+        owner_ready(sidecar->owner);
+    }
     log_event(LOG_INFO, "started", LOG_TEXT("identity", config->identity),
               LOG_TEXT("store", sidecar->store_ops->kind), LOG_TEXT("mode", sidecar->board.mode),
               LOG_NUMBER("ttl_ms", config->ttl_ns / NS_PER_MS),
@@ -786,7 +820,7 @@ static int run(struct sidecar *sidecar) {
     return sidecar->started && leftover == 0 ? 0 : 1;
 }
 
-int sidecar_run(struct config *config) {
+int sidecar_run(struct config *config, struct owner *owner) {
     struct error error = {""};
     struct sidecar *sidecar = memory_zeroed(1, sizeof *sidecar);
     signal(SIGPIPE, SIG_IGN);
@@ -794,6 +828,7 @@ int sidecar_run(struct config *config) {
     mallopt(M_ARENA_MAX, 1); /* the thread pool hardly allocates, so save the memory */
 #endif
     sidecar->config = config;
+    sidecar->owner = owner;
     sidecar->store_ops = store_for_url(config->store_url, &error);
     raise_open_files_limit();
     int loop_status = sidecar->store_ops != NULL ? uv_loop_init(&sidecar->loop) : 0;
@@ -801,7 +836,7 @@ int sidecar_run(struct config *config) {
         error_set(&error, "cannot create the event loop: %s", uv_strerror(loop_status));
     }
     if (sidecar->store_ops == NULL || loop_status != 0) {
-        fail_start(error.text);
+        fail_start(sidecar, error.text);
         free(sidecar);
         return 1;
     }

@@ -2,9 +2,11 @@
 #define GAVEL_SIDECAR_H
 
 #include "config/config.h"
+#include "owner.h"
 
 /* Runs the sidecar until it has drained. Returns the exit status: 0 if it drained, 1 if it could
- * not start or continue (the log says why). SIGHUP replaces the secrets in `config`. */
-int sidecar_run(struct config *config);
+ * not start or continue (the log says why). SIGHUP replaces the secrets in `config`. `owner` is
+ * NULL unless the sidecar is private. */
+int sidecar_run(struct config *config, struct owner *owner);
 
 #endif

@@ -23,6 +23,7 @@
 static struct {
     bool json;
     bool terse; /* text on a terminal, which no program parses */
+    bool silent;
     enum log_level min_level;
     int fd;        /* stderr reopened as non-blocking; negative: use stderr itself */
     bool partial;  /* the last line was written in part: end it first */
@@ -62,6 +63,10 @@ void log_setup(bool json, enum log_level min_level) {
         (void)close(logger.fd);
     }
     logger.fd = reopen_stderr();
+}
+
+void log_silence(void) {
+    logger.silent = true;
 }
 
 /* In the text format, unambiguous values need no quotes. */
@@ -156,7 +161,7 @@ static ssize_t write_line(const char *bytes, size_t count) {
 void log_write(enum log_level level, const char *event, const struct log_field *fields,
                size_t count) {
     assert(level <= LOG_ERROR && count >= 1);
-    if (level < logger.min_level) {
+    if (level < logger.min_level || logger.silent) {
         return;
     }
     char text[LINE_MAX_BYTES];

@@ -30,6 +30,8 @@ struct log_field {
                   sizeof(struct log_field))
 
 void log_setup(bool json, enum log_level min_level);
+/* Logs nothing from now on. */
+void log_silence(void);
 const char *log_level_name(enum log_level level);
 /* The number of lines dropped since the start. */
 uint64_t log_lost(void);

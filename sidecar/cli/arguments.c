@@ -11,6 +11,7 @@
 #include "store/lock_step.h"
 
 #include <assert.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,6 +21,7 @@
 #define TIMEOUT_MAX_NS (NS_PER_S * 3600 * 24)
 
 const char *cli_program = "gavel";
+const struct private_ops *cli_private;
 
 enum value_option {
     VALUE_SOCKET,
@@ -45,6 +47,7 @@ struct parser {
     const char *socket_key;
     const char *option; /* whose value is being parsed */
     bool seen[VALUE_OPTIONS];
+    size_t private_words;
     bool seen_name;
     bool failed;
 };
@@ -62,6 +65,23 @@ static void usage_error(struct parser *parser, const char *format, ...) {
     parser->failed = true;
 }
 
+static void print_private_help(const struct arguments *arguments) {
+    (void)printf("  --store URL     need no sidecar: start a private one for this store, and stop "
+                 "it at the\n"
+                 "                  end. It takes the options and variables of `gavel run`, but "
+                 "has no ports\n"
+                 "                  and no log unless they ask for it, and listens on --socket\n"
+                 "  --store-file PATH\n"
+                 "                  the same, with the URL in a file\n"
+                 "  --standalone    the same, with the store in GAVEL_STORE or GAVEL_STORE_FILE\n"
+                 "  --namespace NAME\n"
+                 "                  with a private sidecar: as for `gavel run`\n");
+    if (arguments->private_use != PRIVATE_LOCKS && !arguments->takes_election &&
+        !arguments->takes_job) {
+        (void)printf("  --election NAME with a private sidecar: the same as NAME\n");
+    }
+}
+
 static void print_help(const struct arguments *arguments) {
     char timeout[DURATION_TEXT_MAX];
     (void)printf(
@@ -77,6 +97,9 @@ static void print_help(const struct arguments *arguments) {
         arguments->timeout_ns == NEVER_NS
             ? "wait as long as the sidecar works on it"
             : duration_format(arguments->timeout_ns, timeout, sizeof timeout));
+    if (cli_private != NULL && arguments->private_use != PRIVATE_NEVER) {
+        print_private_help(arguments);
+    }
 }
 
 /* `advice` says what to use instead of a time that is out of range. */
@@ -103,6 +126,7 @@ static void parse_timeout(struct parser *parser, const char *value) {
     int64_t ns = parse_time(parser, value, TIMEOUT_MAX_NS, "1ms to 24h");
     if (!parser->failed) { /* --help may follow, and prints it */
         parser->arguments->timeout_ns = ns;
+        parser->arguments->timeout_given = true;
     }
 }
 
@@ -302,6 +326,7 @@ static bool parse_flag(struct arguments *arguments, const char *argument) {
 /* The same for options with a value. `value` is NULL if it is missing. */
 static bool parse_value(struct parser *parser, const char *name, size_t length, const char *value) {
     const struct arguments *arguments = parser->arguments;
+    bool needs_election = arguments->is_private && arguments->private_use != PRIVATE_LOCKS;
     const struct {
         const char *name;
         bool taken;
@@ -314,7 +339,8 @@ static bool parse_value(struct parser *parser, const char *name, size_t length, 
         [VALUE_ONCE_PER] = {"--once-per", arguments->takes_job, parse_once_per},
         [VALUE_MAX_TIME] = {"--max-time", arguments->takes_job, parse_max_time},
         [VALUE_OVERDUE] = {"--overdue-after", arguments->takes_job, parse_overdue},
-        [VALUE_ELECTION] = {"--election", arguments->takes_job || arguments->takes_election,
+        [VALUE_ELECTION] = {"--election",
+                            arguments->takes_job || arguments->takes_election || needs_election,
                             parse_election},
         [VALUE_LINE] = {"-c", arguments->takes_job || arguments->takes_lock, parse_line},
         [VALUE_RUNS] = {"--runs", arguments->takes_action, parse_runs},
@@ -344,19 +370,93 @@ static bool parse_value(struct parser *parser, const char *name, size_t length, 
     return false;
 }
 
+static bool is_option(const char *argument, const char *name) {
+    size_t length = strlen(name);
+    return strncmp(argument, name, length) == 0 &&
+           (argument[length] == '\0' || argument[length] == '=');
+}
+
+/* Looks ahead, because the sidecar's options may come before the one that asks for it. Returns
+ * false if this command or program can't have one. */
+static bool find_private(struct parser *parser, int argc, char **argv) {
+    struct arguments *arguments = parser->arguments;
+    for (int at = 0; at < argc && strcmp(argv[at], "--") != 0; at++) {
+        if (!is_option(argv[at], "--store") && !is_option(argv[at], "--store-file") &&
+            strcmp(argv[at], "--standalone") != 0) {
+            continue;
+        }
+        int length = (int)strcspn(argv[at], "=");
+        if (arguments->private_use == PRIVATE_NEVER) {
+            usage_error(parser,
+                        "%.*s: this command is about a replica's running sidecar; start one with "
+                        "`gavel run`, or use `gavel exec --store` or `gavel status --store`",
+                        length, argv[at]);
+        } else if (cli_private == NULL) {
+            usage_error(parser,
+                        "%.*s: %s has no sidecar in it; use `gavel %s` with the same options",
+                        length, argv[at], cli_program, arguments->command);
+        }
+        arguments->is_private = true;
+        break;
+    }
+    return !parser->failed;
+}
+
+/* Keeps an option for the private sidecar. Returns the number of arguments used; 0: it is none. */
+static int keep_private(struct parser *parser, int argc, char **argv, int at) {
+    struct arguments *arguments = parser->arguments;
+    if (strcmp(argv[at], "--standalone") == 0) {
+        return 1;
+    }
+    int count = cli_private->option_length(argv[at], at + 1 < argc ? argv[at + 1] : NULL);
+    if (parser->private_words + (size_t)count > PRIVATE_WORDS_MAX) {
+        usage_error(parser, "there are too many options");
+        return argc - at;
+    }
+    for (int i = 0; i < count; i++) {
+        arguments->private_argv[parser->private_words++] = argv[at + i];
+    }
+    return count;
+}
+
+static int parse_unknown(struct parser *parser, int argc, char **argv, int at) {
+    const struct arguments *arguments = parser->arguments;
+    char name[80];
+    char quoted[80];
+    int count = arguments->is_private ? keep_private(parser, argc, argv, at) : 0;
+    if (count > 0) {
+        return count;
+    }
+    bool needs_store = cli_private != NULL && arguments->private_use != PRIVATE_NEVER &&
+                       cli_private->option_length(argv[at], NULL) > 0;
+    bool hides = needs_store || arguments->is_private; /* the value may be a password */
+    (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(argv[at], hides ? "=" : ""), argv[at]);
+    usage_error(parser, "unknown option %s%s", text_quote(name, quoted, sizeof quoted),
+                needs_store ? "; it is for a private sidecar, so add --store URL or --standalone"
+                            : "");
+    return 1;
+}
+
 /* Returns the number of arguments used. */
 static int parse_option(struct parser *parser, int argc, char **argv, int at) {
     const char *argument = argv[at];
     size_t length = strcspn(argument, "=");
-    char quoted[80];
     if (parse_flag(parser->arguments, argument)) {
         return 1;
     }
     const char *value = argument[length] == '=' ? argument + length + 1 : NULL;
     bool in_next = value == NULL && at + 1 < argc && strncmp(argv[at + 1], "--", 2) != 0;
-    if (!parse_value(parser, argument, length, in_next ? argv[at + 1] : value)) {
-        usage_error(parser, "unknown option %s", text_quote(argument, quoted, sizeof quoted));
-        return 1;
+    value = in_next ? argv[at + 1] : value;
+    if (parser->arguments->is_private && is_option(argument, "--election") && value != NULL &&
+        strchr(value, ',') != NULL) {
+        return keep_private(parser, argc, argv, at); /* all of the sidecar's */
+    }
+    if (parser->arguments->takes_lock && is_option(argument, "--wait")) {
+        argument = "-w"; /* as in flock(1); the sidecar's --wait is only for elections */
+        length = strlen(argument);
+    }
+    if (!parse_value(parser, argument, length, value)) {
+        return parse_unknown(parser, argc, argv, at);
     }
     return in_next ? 2 : 1;
 }
@@ -382,6 +482,9 @@ enum gavel_result arguments_connect(const struct arguments *arguments,
 static void find_socket(struct parser *parser) {
     struct arguments *arguments = parser->arguments;
     const char *path = parser->socket;
+    if (path == NULL && arguments->is_private) {
+        return; /* GAVEL_SOCKET is another sidecar's */
+    }
     if (path == NULL && !parser->seen[VALUE_SOCKET]) {
         path = getenv("GAVEL_SOCKET");
         parser->socket_key = "GAVEL_SOCKET";
@@ -438,11 +541,12 @@ static void check_names(struct parser *parser) {
     if (arguments->shell_argv[0] != NULL && arguments->child_argv != arguments->shell_argv) {
         usage_error(parser, "there are two commands; use either -c 'LINE' or -- CMD...");
     }
-    if (arguments->needs_identity && !parser->seen_name) {
+    bool has_no_self = arguments->is_private && arguments->takes_identity;
+    if ((arguments->needs_identity || has_no_self) && !parser->seen_name) {
         usage_error(parser, "the replica's identity is missing; `%s members` lists them",
                     cli_program);
     }
-    if (arguments->takes_election && !arguments->takes_identity && parser->seen_name &&
+    if (!arguments->takes_job && !arguments->takes_identity && parser->seen_name &&
         parser->seen[VALUE_ELECTION]) {
         usage_error(parser, "only one election can be named; use either NAME or --election");
     }
@@ -456,6 +560,10 @@ bool arguments_parse(struct arguments *arguments, int argc, char **argv, int *st
     assert(arguments->command != NULL && arguments->synopsis != NULL && arguments->help != NULL);
     assert(arguments->timeout_ns > 0);
     arguments->name[0] = '\0';
+    if (!find_private(&parser, argc, argv)) {
+        *status = EXIT_USAGE;
+        return false;
+    }
     for (int at = 0; at < argc;) {
         if (arguments->takes_command && strcmp(argv[at], "--") == 0) {
             arguments->child_argv = argv + at + 1;
@@ -493,5 +601,10 @@ bool arguments_parse(struct arguments *arguments, int argc, char **argv, int *st
         (void)fprintf(stderr, "Run `%s %s --help` for usage\n", cli_program, arguments->command);
         *status = EXIT_USAGE;
     }
-    return !parser.failed;
+    return !parser.failed && (!arguments->is_private || cli_private->start(arguments, status));
+}
+
+bool arguments_sidecar_has_died(const struct arguments *arguments) {
+    struct pollfd link = {.fd = arguments->private_link, .events = POLLIN};
+    return arguments->is_private && poll(&link, 1, 0) == 1;
 }

@@ -19,6 +19,23 @@ extern const char *cli_program;
 
 enum jobs_action { JOBS_LIST, JOBS_RUNS, JOBS_FORGET };
 
+/* What a command needs of a private sidecar, which it starts for --store; see private.h. */
+enum private_use { PRIVATE_NEVER, PRIVATE_COMPETES, PRIVATE_OBSERVES, PRIVATE_LOCKS };
+
+#define PRIVATE_WORDS_MAX 128
+
+struct arguments;
+
+struct private_ops {
+    /* How many words this option of `gavel run` has: 1 or 2; 0: it is none. `next` may be NULL. */
+    int (*option_length)(const char *option, const char *next);
+    /* Starts the sidecar, and sets the socket. Returns as arguments_parse(). */
+    bool (*start)(struct arguments *arguments, int *status);
+};
+
+/* NULL in gavelctl, which has no sidecar in it. */
+extern const struct private_ops *cli_private;
+
 struct arguments {
     /* What the command accepts, and defaults; set before arguments_parse(). */
     const char *command;  /* "check" */
@@ -39,6 +56,8 @@ struct arguments {
     bool takes_leaving; /* --leaving */
     bool takes_lock;    /* the options of `lock` */
     bool names_lock;    /* NAME is that of a lock */
+    enum private_use private_use;
+    bool tests_store; /* with a private sidecar, it needs no election */
 
     /* Results. */
     char name[ARGUMENT_NAME_BYTES]; /* "": the only election */
@@ -63,11 +82,19 @@ struct arguments {
     int64_t wait_ns; /* these three keep their defaults unless they are given */
     unsigned slots;
     int busy_status;
+    bool timeout_given;
+    bool is_private;
+    char *private_argv[PRIVATE_WORDS_MAX + 1]; /* the sidecar's options, NULL-terminated */
+    int private_link;                          /* readable once it has ended */
+    int64_t private_ttl_ns;
 };
 
 /* Returns false if the program should exit with *status: 0 after --help, else 64. Errors are
- * printed to stderr. */
+ * printed to stderr. Starts a private sidecar if it is asked for, which may fail with others. */
 bool arguments_parse(struct arguments *arguments, int argc, char **argv, int *status);
+
+/* Whether the sidecar is private and has ended, so that no other will come. exit() says so. */
+bool arguments_sidecar_has_died(const struct arguments *arguments);
 
 /* Connects to the socket, as gavel_connect(). If nobody has named it, looks for it again, because
  * the sidecar may have started in the meantime. */

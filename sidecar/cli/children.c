@@ -21,6 +21,17 @@ bool children_adopt(void) {
     return prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0;
 }
 
+static pid_t aside, aside_parent; /* 0: none */
+
+void children_set_aside(pid_t child) {
+    aside = child;
+    aside_parent = getpid();
+}
+
+bool children_aside_is_alive(void) {
+    return aside != 0 && aside_parent == getpid();
+}
+
 static pid_t left_group; /* 0: none */
 
 bool children_leave_group(void) {
@@ -113,18 +124,19 @@ void children_signal(const struct children *children, int number) {
 struct found {
     pid_t processes[FOUND_MAX];
     size_t count;
+    int signal; /* 0: they are only counted */
     unsigned char seen[PID_LIMIT / 8];
 };
 
 static void kill_once(struct found *found, pid_t process) {
     unsigned char bit = (unsigned char)(1U << (process % 8));
-    if (process <= 0 || process >= PID_LIMIT || found->count >= FOUND_MAX ||
-        (found->seen[process / 8] & bit) != 0) {
+    if (process <= 0 || process >= PID_LIMIT || (process == aside && children_aside_is_alive()) ||
+        found->count >= FOUND_MAX || (found->seen[process / 8] & bit) != 0) {
         return;
     }
     found->seen[process / 8] |= bit;
     found->processes[found->count++] = process;
-    (void)kill(process, SIGKILL);
+    (void)kill(process, found->signal);
 }
 
 /* Returns the parent of a process, or 0 if it has ended. */
@@ -198,11 +210,13 @@ static void kill_children(struct found *found, pid_t parent) {
     }
 }
 
-/* Orphans are reparented to the root meanwhile, so repeat until no new process is found. */
-void children_kill_below(pid_t root) {
+/* Orphans are reparented to the root meanwhile, so repeat until no new process is found. Returns
+ * the number of descendants. */
+static size_t signal_below(pid_t root, int number) {
     static struct found found; /* too large for the stack */
     assert(root > 0 && root < PID_LIMIT);
     memset(&found, 0, sizeof found);
+    found.signal = number;
     found.processes[found.count++] = root;
     found.seen[root / 8] |= (unsigned char)(1U << (root % 8));
     size_t before = 0;
@@ -212,6 +226,11 @@ void children_kill_below(pid_t root) {
             kill_children(&found, found.processes[i]);
         }
     }
+    return found.count - 1;
+}
+
+void children_kill_below(pid_t root) {
+    (void)signal_below(root, SIGKILL);
 }
 
 void children_kill(const struct children *children) {
@@ -223,13 +242,17 @@ bool children_reap(struct children *children) {
     int status;
     pid_t ended;
     while ((ended = waitpid(-1, &status, WNOHANG)) > 0) {
+        aside = ended == aside ? 0 : aside;
         if (ended == children->main) {
             children->main = 0;
             children->signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
             children->status = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
         }
     }
-    if (ended < 0 && errno == ECHILD && children->group != 0) {
+    bool none = ended < 0 ? errno == ECHILD
+                          : children->main == 0 && children_aside_is_alive() &&
+                                signal_below(getpid(), 0) == 0;
+    if (none && children->group != 0) {
         children->group = 0;
         if (children->terminal) {
             (void)tcsetpgrp(STDIN_FILENO, callers_group());

@@ -50,6 +50,11 @@ void children_kill(const struct children *children);
 /* Sends SIGKILL to all descendants of `root`, but not to `root`. */
 void children_kill_below(pid_t root);
 
+/* This child is no part of the command: it is neither killed nor waited for. */
+void children_set_aside(pid_t child);
+/* Whether it has not been reaped yet. */
+bool children_aside_is_alive(void);
+
 /* Reaps ended processes. Returns true if none is left. */
 bool children_reap(struct children *children);
 

@@ -42,6 +42,10 @@ static void print_help(FILE *out, const struct cli_command *own) {
     (void)fprintf(out, "usage: %s COMMAND [OPTIONS]\n\n", cli_program);
     print_commands(out, own);
     print_commands(out, client_commands);
+    if (own != NULL) {
+        (void)fprintf(out, "\nWith --store URL, a command needs no running sidecar; except check, "
+                           "wait, watch and resign.\n");
+    }
     (void)fprintf(out,
                   "\n"
                   "Run `%s COMMAND --help` for details, or `%s --version` for the version.\n",

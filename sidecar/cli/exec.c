@@ -164,6 +164,11 @@ static bool attach(struct supervisor *supervisor, int *status) {
 static bool connect_if_due(struct supervisor *supervisor, int *status) {
     int64_t now_ns = gavel_now_ns();
     close_lost_connection(supervisor);
+    if (!supervisor->connected && !supervised_runs(&supervisor->command) &&
+        arguments_sidecar_has_died(supervisor->arguments)) {
+        *status = EXIT_GAVEL;
+        return false;
+    }
     if (now_ns >= supervisor->give_up_ns) {
         supervised_error(&supervisor->command, supervisor->arguments->socket, supervisor->failure);
         *status = EXIT_GAVEL;
@@ -289,6 +294,7 @@ int cli_exec(int argc, char **argv) {
         .synopsis = "[--once] [NAME] -- CMD...",
         .help = help,
         .timeout_ns = 30 * NS_PER_S,
+        .private_use = PRIVATE_COMPETES,
         .takes_once = true,
         .takes_command = true,
     };

@@ -152,6 +152,14 @@ static int enforce_deadline(struct watch *watch) {
     return watch->kill_retry_ms;
 }
 
+/* exit() waits for a private sidecar, and that waits for the end of the attachment. */
+static _Noreturn void leave(const struct watch *watch, int status) {
+    if (watch->attachment >= 0) {
+        (void)close(watch->attachment);
+    }
+    exit(status);
+}
+
 /* The supervisor has ended and we have adopted its children. Kill them all before the attachment
  * ends. */
 static _Noreturn void finish(struct watch *watch) {
@@ -165,15 +173,15 @@ static _Noreturn void finish(struct watch *watch) {
                       "%s %s: the command was killed because its supervisor process was killed "
                       "by signal %d\n",
                       cli_program, watch->command, watch->tree.signal);
-        exit(EXIT_GUARD);
+        leave(watch, EXIT_GUARD);
     }
-    exit(watch->tree.status);
+    leave(watch, watch->tree.status);
 }
 
 /* The same, but the command goes on. If the supervisor was killed, nobody knows the status. */
 static _Noreturn void finish_spared(struct watch *watch) {
     if (watch->tree.signal == 0) {
-        exit(watch->tree.status);
+        leave(watch, watch->tree.status);
     }
     bool ended = children_reap(&watch->tree);
     (void)fprintf(stderr, "%s: killed by signal %d%s\n", cli_program, watch->tree.signal,
@@ -188,7 +196,7 @@ static _Noreturn void finish_spared(struct watch *watch) {
         while (read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
         }
     }
-    exit(EXIT_GUARD);
+    leave(watch, EXIT_GUARD);
 }
 
 static _Noreturn void run_guard(struct watch *watch) {
@@ -221,7 +229,8 @@ static int block_signals(sigset_t *mask) {
         (void)sigaddset(&blocked, numbers[i]);
     }
     (void)signal(SIGPIPE, SIG_IGN);
-    return sigprocmask(SIG_BLOCK, &blocked, mask) == 0
+    (void)sigemptyset(mask); /* as after signals_reset(); some may be blocked by now */
+    return sigprocmask(SIG_BLOCK, &blocked, NULL) == 0
                ? signalfd(-1, &blocked, SFD_CLOEXEC | SFD_NONBLOCK)
                : -1;
 }

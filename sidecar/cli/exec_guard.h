@@ -29,7 +29,7 @@ struct exec_guard {
 };
 
 /* Forks and returns true in the supervisor. The guard exits with the supervisor's exit status, or
- * 125 if the supervisor was killed. `mask` receives the previous signal mask, for the command.
+ * 125 if the supervisor was killed. `mask` receives the signal mask for the command.
  * `command` is the subcommand, for messages. Returns false and sets errno on failure. */
 bool exec_guard_start(struct exec_guard *guard, const char *command, sigset_t *mask);
 

@@ -41,6 +41,7 @@ struct runner {
     bool known;                   /* this connection has received `run` */
     bool old_sidecar;             /* this connection sends no options */
     bool superseded;              /* the sidecar no longer wants to know about this run */
+    bool abandoned;               /* its private sidecar has died */
     char why[GAVEL_TEXT_MAX + 1]; /* why nothing is decided yet */
     char bytes[GAVEL_LINE_BYTES];
     struct gavel_connection connection;
@@ -279,6 +280,11 @@ static void print_timed_out(const struct runner *runner) {
 
 /* Returns false to exit with *status. */
 static bool check_time(struct runner *runner, int *status) {
+    runner->abandoned = arguments_sidecar_has_died(runner->arguments);
+    if (runner->abandoned && runner->stage == RUNNING) {
+        /* No other sidecar will say that the run is alive, and soon it counts as dead. */
+        job_process_stop(&runner->process, runner->arguments->private_ttl_ns / 3);
+    }
     if (runner->stage == RUNNING) {
         if (!job_process_has_ended(&runner->process)) {
             return true;
@@ -288,6 +294,10 @@ static bool check_time(struct runner *runner, int *status) {
         if (runner->connection.fd >= 0 && runner->known) {
             send_end(runner);
         }
+    }
+    if (runner->abandoned) {
+        *status = EXIT_GAVEL;
+        return false;
     }
     if (runner->stage == REPORTING) {
         *status = runner->process.children.status;
@@ -379,6 +389,7 @@ int cli_job(int argc, char **argv) {
         .synopsis = "NAME --once-per TIME (-- CMD... | -c 'LINE')",
         .help = help,
         .timeout_ns = 120 * NS_PER_S,
+        .private_use = PRIVATE_OBSERVES,
         .takes_job = true,
         .takes_command = true,
     };
@@ -400,7 +411,7 @@ int cli_job(int argc, char **argv) {
     runner.give_up_ns = gavel_deadline_ns(arguments.timeout_ns);
     status = run(&runner);
     disconnect(&runner);
-    if (runner.process.timed_out) {
+    if (runner.process.timed_out && !runner.abandoned) {
         print_timed_out(&runner);
     }
     _exit(status); /* only the guard runs atexit handlers */

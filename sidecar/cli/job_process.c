@@ -37,6 +37,15 @@ bool job_process_start(struct job_process *process, char *const *command, uint64
                           process->guard.fuse);
 }
 
+void job_process_stop(struct job_process *process, int64_t grace_ns) {
+    int64_t kill_ns = gavel_deadline_ns(grace_ns < GRACE_MAX_NS ? grace_ns : GRACE_MAX_NS);
+    if (kill_ns < process->kill_ns) {
+        process->check_ns = gavel_now_ns();
+        process->kill_ns = kill_ns;
+        exec_guard_kill_at(&process->guard, (struct gavel_instant){kill_ns, NEVER_NS});
+    }
+}
+
 void job_process_signal(struct job_process *process, int number) {
     process->terminated |= number == SIGTERM;
     children_signal(&process->children, number);

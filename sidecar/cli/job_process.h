@@ -33,4 +33,7 @@ void job_process_signal(struct job_process *process, int number);
  * has timed out. */
 bool job_process_has_ended(struct job_process *process);
 
+/* As if its time were up now: SIGTERM, and SIGKILL after `grace_ns` at most. */
+void job_process_stop(struct job_process *process, int64_t grace_ns);
+
 #endif

@@ -72,6 +72,7 @@ int cli_jobs(int argc, char **argv) {
         .help = help,
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
+        .private_use = PRIVATE_OBSERVES,
         .takes_action = true,
     };
     int status;

@@ -5,8 +5,10 @@
 #include "cli/notice.h"
 #include "cli/request.h"
 #include "cli/supervised.h"
+#include "cli/table.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -28,6 +30,7 @@ struct locker {
     struct gavel_line grant;            /* as a lease; its token is 0 while we wait */
     int64_t wait_until_ns;
     int64_t reply_by_ns;              /* of this connection's call */
+    int64_t store_by_ns;              /* a private sidecar's store must work again; 0: it does */
     int64_t reconnect_ns, give_up_ns; /* while there is no connection */
     char failure[GAVEL_TEXT_MAX + 1]; /* why there is none, or why the lock was lost */
 };
@@ -69,6 +72,9 @@ static bool connect_if_due(struct locker *locker) {
     int64_t now_ns = gavel_now_ns();
     if (locker->connection.fd >= 0 || now_ns < locker->reconnect_ns) {
         return true;
+    }
+    if (arguments_sidecar_has_died(locker->arguments)) {
+        return false;
     }
     locker->reconnect_ns = now_ns + RECONNECT_NS;
     notice_set_sidecar(&locker->notice);
@@ -129,6 +135,10 @@ static bool handle_problem(struct locker *locker, struct text_part verb, struct 
     text_copy_printable(text, sizeof text, rest.text, rest.length);
     if (parse_is(verb, "wait")) {
         notice_set(&locker->notice, "waiting: %s", text);
+        if (locker->arguments->is_private && locker->store_by_ns == 0 &&
+            (parse_is(code, "store-unavailable") || parse_is(code, "store-refused"))) {
+            locker->store_by_ns = gavel_deadline_ns(locker->arguments->timeout_ns);
+        }
     } else if (parse_is(verb, "lost") || parse_is(code, "shutting-down") ||
                supervised_runs(&locker->command)) {
         disconnect(locker, text);
@@ -202,6 +212,23 @@ static int exit_status(const struct locker *locker) {
     return EXIT_LOST;
 }
 
+/* Nobody watches a private sidecar, so its store's outage must not go unnoticed. Prints an error on
+ * false. */
+static bool store_is_in_time(struct locker *locker) {
+    if (locker->store_by_ns == 0 || gavel_now_ns() < locker->store_by_ns) {
+        return true;
+    }
+    json_t *overview = request_json(locker->arguments, "overview", NS_PER_S);
+    const char *problem = text_of(json_object_get(overview, "locks"), "problem");
+    bool works = problem[0] == '\0';
+    if (!works) {
+        supervised_error(&locker->command, text_of(overview, "store_url"), problem);
+    }
+    json_decref(overview);
+    locker->store_by_ns = 0;
+    return works;
+}
+
 static int supervise(struct locker *locker) {
     struct supervised *command = &locker->command;
     int status = EXIT_GAVEL;
@@ -221,6 +248,9 @@ static int supervise(struct locker *locker) {
         if (locker->connected && !supervised_runs(command) &&
             gavel_now_ns() >= locker->reply_by_ns) {
             supervised_error(command, locker->arguments->socket, result_text(GAVEL_TIMEOUT));
+            break;
+        }
+        if (!supervised_runs(command) && !store_is_in_time(locker)) {
             break;
         }
         notice_print_if_due(&locker->notice);
@@ -243,10 +273,11 @@ static const char help[] =
     "store\n"
     "failed, 126 if CMD cannot be run, 127 if it is not found, 64 for a usage error. --timeout "
     "limits\n"
-    "only the wait for a sidecar.\n"
+    "only the wait for a sidecar, and with a private one for a store that fails.\n"
     "\n"
     "  -n              don't wait for other holders\n"
     "  -w TIME         wait this long at most, such as 30s; a plain number means seconds\n"
+    "  --wait TIME     the same\n"
     "  -E STATUS       the exit status if the lock is busy\n"
     "  --slots N       allow N holders at a time, 1 to 64\n"
     "  -c LINE         run LINE with /bin/sh, instead of -- CMD...";
@@ -260,6 +291,7 @@ int cli_lock(int argc, char **argv) {
         .takes_command = true,
         .takes_lock = true,
         .names_lock = true,
+        .private_use = PRIVATE_LOCKS,
         .wait_ns = NEVER_NS,
         .slots = 1,
         .busy_status = 1,

@@ -38,7 +38,7 @@ static void add_rows(json_t *rows, const json_t *lock) {
     }
 }
 
-static void print_listing(const json_t *listing, const char *only) {
+static void print_listing(const json_t *listing, const struct arguments *arguments) {
     static const struct column columns[] = {
         {"LOCK", "name", NULL},   {"SLOTS", "slots", NULL}, {"SIDECAR", "identity", NULL},
         {"STATE", "state", NULL}, {"SLOT", "slot", NULL},   {"FOR", "since", format_since},
@@ -52,7 +52,8 @@ static void print_listing(const json_t *listing, const char *only) {
         table_print(rows, columns, sizeof columns / sizeof columns[0]);
         (void)putchar('\n');
     } else {
-        print_line("Nobody holds or waits for %s.", only != NULL ? "this lock" : "a lock");
+        print_line("Nobody holds or waits for %s.",
+                   arguments->lock != NULL ? "this lock" : "a lock");
     }
     json_decref(rows);
     if (json_is_true(json_object_get(listing, "cut"))) {
@@ -61,6 +62,9 @@ static void print_listing(const json_t *listing, const char *only) {
     if (strcmp(text_of(listing, "table"), "closed") == 0) {
         print_line("The table is closed: it grants locks 10 s after a sidecar has asked for one, "
                    "or at once with --mode efficiency.");
+    }
+    if (arguments->is_private) {
+        return;
     }
     print_line("All calls of this sidecar: %" JSON_INTEGER_FORMAT " held, %" JSON_INTEGER_FORMAT
                " waiting.",
@@ -82,7 +86,7 @@ static int print_reply(const struct arguments *arguments, const struct gavel_lin
     if (valid && arguments->json) {
         (void)puts(reply->raw);
     } else if (valid) {
-        print_listing(json, arguments->lock);
+        print_listing(json, arguments);
     }
     json_decref(json);
     return valid ? 0 : print_no_reply(arguments, GAVEL_INVALID);
@@ -103,6 +107,7 @@ int cli_locks(int argc, char **argv) {
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
         .names_lock = true,
+        .private_use = PRIVATE_LOCKS,
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {

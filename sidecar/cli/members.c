@@ -43,6 +43,7 @@ int cli_members(int argc, char **argv) {
                 "a usage error.",
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
+        .private_use = PRIVATE_OBSERVES,
         .takes_election = true,
     };
     int status;
@@ -74,6 +75,7 @@ int cli_history(int argc, char **argv) {
                 "does not reply, 64 for a usage error.",
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
+        .private_use = PRIVATE_OBSERVES,
         .takes_election = true,
     };
     int status;

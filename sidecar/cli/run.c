@@ -49,7 +49,7 @@ static int start(struct config *config, const struct config_report *report) {
         log_event(LOG_ERROR, "configuration", LOG_TEXT("text", error.text));
         return 1;
     }
-    return sidecar_run(config);
+    return sidecar_run(config, NULL);
 }
 
 int cli_run(int argc, char **argv) {

@@ -70,10 +70,23 @@ static void print_value(const json_t *value) {
     }
 }
 
+/* An observer is no replica, so the rows about itself would mislead. */
+static bool is_hidden(const json_t *status, const char *member) {
+    static const char *const own[] = {"identity",  "state",  "since",    "token", "valid_for_ms",
+                                      "condition", "reason", "competes", "index", "mode"};
+    for (size_t i = 0; i < sizeof own / sizeof own[0]; i++) {
+        if (strcmp(member, own[i]) == 0) {
+            return summary_is_observer(status);
+        }
+    }
+    return false;
+}
+
 static void print_table(const json_t *status, bool terminal) {
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         const json_t *value = json_object_get(status, rows[i].member);
-        if (value != NULL && (terminal || !rows[i].terminal_only)) {
+        if (value != NULL && !is_hidden(status, rows[i].member) &&
+            (terminal || !rows[i].terminal_only)) {
             (void)printf("%-14s", rows[i].label);
             print_value(value);
             (void)putchar('\n');
@@ -83,7 +96,8 @@ static void print_table(const json_t *status, bool terminal) {
 
 /* The scheduled jobs, if there are any. Older sidecars know none. */
 static void print_jobs(const struct arguments *arguments) {
-    json_t *json = request_json(arguments, "jobs", arguments->timeout_ns);
+    json_t *json = request_json(arguments, arguments->is_private ? "read-jobs" : "jobs",
+                                arguments->timeout_ns);
     if (json_array_size(json_object_get(json, "jobs")) > 0) {
         (void)putchar('\n');
         jobs_print(json);
@@ -235,17 +249,25 @@ int cli_status(int argc, char **argv) {
             "Otherwise NAME is required if there are several. A sidecar with --no-election\n"
             "shows its calls for named locks.\n"
             "\n"
+            "`gavel status --store URL` tests the connection to a store, also without NAME.\n"
+            "\n"
             "  --election NAME  the same as NAME\n"
             "  --json           print one line of JSON instead of a table\n"
             "\n"
             "Exit status: 0 for success, 2 if there was no reply, 64 for a usage error.",
         .timeout_ns = 2 * NS_PER_S,
         .takes_json = true,
+        .private_use = PRIVATE_OBSERVES,
+        .tests_store = true,
         .takes_election = true,
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {
         return status;
+    }
+    if (arguments.is_private) { /* it has not read the members and jobs yet */
+        arguments.timeout_ns = arguments.timeout_given ? arguments.timeout_ns : STORE_TIMEOUT_NS;
+        json_decref(request_json(&arguments, "read-members", arguments.timeout_ns));
     }
     bool terminal = !arguments.json && isatty(STDOUT_FILENO);
     if (terminal && print_overview(&arguments, &status)) {

@@ -97,6 +97,7 @@ int cli_transfer(int argc, char **argv) {
                 "  --election NAME  required if the sidecar has several elections\n"
                 "\n" STEER_EXIT_STATUS("leads"),
         .timeout_ns = NEVER_NS,
+        .private_use = PRIVATE_OBSERVES,
         .takes_election = true,
         .takes_identity = true,
         .needs_identity = true,
@@ -128,6 +129,7 @@ int cli_pause(int argc, char **argv) {
             "  --election NAME  only this election (default: all of the sidecar's)\n"
             "\n" STEER_EXIT_STATUS("is paused"),
         .timeout_ns = NEVER_NS,
+        .private_use = PRIVATE_OBSERVES,
         .takes_election = true,
         .takes_identity = true,
         .takes_pause = true,
@@ -160,6 +162,7 @@ int cli_resume(int argc, char **argv) {
                 "  --election NAME  only this election (default: all of the sidecar's)\n"
                 "\n" STEER_EXIT_STATUS("is resumed"),
         .timeout_ns = NEVER_NS,
+        .private_use = PRIVATE_OBSERVES,
         .takes_election = true,
         .takes_identity = true,
     };

@@ -34,6 +34,10 @@ static bool leads(const json_t *status) {
     return json_is_true(json_object_get(status, "leader"));
 }
 
+bool summary_is_observer(const struct json_t *status) {
+    return has(status, "sits_out", "observer");
+}
+
 /* ---- What is wrong ---- */
 
 static void add_trouble(struct summary *summary, const char *format, ...)
@@ -146,7 +150,7 @@ static void examine(struct summary *summary, const json_t *status) {
     }
     if (!held && store == NULL && all_are_out(summary->members)) {
         add_trouble(summary, "all replicas are paused or out");
-    } else {
+    } else if (!summary_is_observer(status)) {
         examine_self(summary);
     }
     if (json_array_size(warnings) > 1) {
@@ -216,6 +220,8 @@ static bool say_who_leads_several(struct summary *summary, const json_t *electio
     } else if (same == count) {
         say_holder(summary, first);
         say(summary, " all %zu elections", count);
+    } else if (summary_is_observer(first)) {
+        say(summary, "%zu of %zu elections have a leader", count - vacant, count);
     } else {
         say(summary, "This replica (%s) leads %zu of %zu elections", text_of(first, "identity"),
             own, count);

@@ -202,8 +202,7 @@ static void apply(struct loader *loader, const struct input *input) {
 
 /* --- flags and variables --------------------------------------------------------------------- */
 
-/* Finds an option by its name without dashes. `file` is set for its "-file" variant. */
-static bool find_option(const char *name, size_t length, size_t *id, bool *file) {
+bool config_find_option(const char *name, size_t length, size_t *id, bool *file) {
     static const char suffix[] = "-file";
     const struct option *option;
     for (*id = 0; (option = option_at(*id)) != NULL; (*id)++) {
@@ -303,7 +302,8 @@ static int parse_flag(struct loader *loader, int argc, char *const *argv, int at
         used = 2;
     }
     struct input input = {.level = LEVEL_FLAGS, .value = value};
-    if (argument[1] != '-' || !find_option(argument + 2, length - 2, &input.id, &input.file)) {
+    if (argument[1] != '-' ||
+        !config_find_option(argument + 2, length - 2, &input.id, &input.file)) {
         report_unknown_flag(loader, argument, length);
         return used;
     }
@@ -389,7 +389,7 @@ static void parse_variable(struct loader *loader, const char *entry) {
     char name[OPTION_VARIABLE_MAX];
     struct input input = {.level = LEVEL_ENVIRONMENT, .key = variable};
     if (entry[length] == '=' && option_name(variable, name) &&
-        find_option(name, strlen(name), &input.id, &input.file)) {
+        config_find_option(name, strlen(name), &input.id, &input.file)) {
         input.value = entry + length + 1;
         if (is_empty(&input)) {
             loader->config->settings[input.id].empty = !input.file;

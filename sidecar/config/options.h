@@ -77,6 +77,9 @@ const struct store_ops *option_owner(size_t id);
 /* The struct with its value, for its parse and print functions. */
 void *option_settings(const struct config *config, size_t id);
 
+/* Finds an option by its name without dashes. `file` is set for its "-file" variant. */
+bool config_find_option(const char *name, size_t length, size_t *id, bool *file);
+
 enum config_level { LEVEL_DEFAULT, LEVEL_FLAGS, LEVEL_ENVIRONMENT };
 
 /* The source of a value. */

@@ -134,7 +134,7 @@ static enum sit_out why_sit_out(const struct election *election, int64_t now_ns)
     if (election->advice.paused) {
         return SIT_OUT_PAUSED;
     }
-    if (election->app_required && !election->app_attached) {
+    if (election->config->observes || (election->app_required && !election->app_attached)) {
         return SIT_OUT_NO_APP;
     }
     if (election->app_hung) {

@@ -29,6 +29,7 @@ struct election_config {
     bool step_down;   /* the first unsure renewal ends the grant */
     enum app_rule require_app;
     bool app_check;       /* compete only while the application is healthy; initially it is not */
+    bool observes;        /* never compete, as if no application ever attached */
     bool one_pace;        /* all elections send together, because the store batches requests */
     bool unwatched;       /* a follower may notice a release only at its next poll */
     int64_t poll_ns;      /* longest sleep of a follower; 0: ttl/3 */

@@ -176,12 +176,18 @@ const struct order_rules pause_rules = {.step = step_pause, .write = write_pause
 
 /* --- Resume ----------------------------------------------------------------------------------- */
 
+/* A guest may know only one of the members' elections. */
+static bool is_only_election(const struct group *group, const struct pause_record *pause) {
+    return group->config.election_count == 1 &&
+           (!group->config.guest || pause->election[0] == '\0');
+}
+
 /* The next cell from `cell` on whose pause the order ends; CELL_HISTORY: none. */
 static size_t next_to_delete(const struct group *group, const struct order *order, size_t cell) {
     for (; cell < CELL_HISTORY; cell++) {
         const struct cell *valid = roster_valid(&group->roster, cell);
         if (valid != NULL && strcmp(valid->pause.identity, order->request.identity) == 0 &&
-            (order->request.election == ALL_ELECTIONS || group->config.election_count == 1 ||
+            (order->request.election == ALL_ELECTIONS || is_only_election(group, &valid->pause) ||
              strcmp(valid->pause.election, election_meant(group, order)) == 0)) {
             break;
         }

@@ -197,8 +197,9 @@ void board_detail(const struct board_entry *entry, const struct answer *answer, 
     }
     const char *explanation = explain(entry, answer);
     bool both = explanation != NULL && entry->problem != NULL;
-    const char *sit_out =
-        answer->state != STATE_RESIGNING ? sit_out_details[entry->view.sit_out] : NULL;
+    const char *sit_out = answer->state != STATE_RESIGNING && !entry->observes
+                              ? sit_out_details[entry->view.sit_out]
+                              : NULL;
     bool more = explanation != NULL || entry->problem != NULL;
     snprintf(text, size, "%s%s%s%s%s", sit_out != NULL ? sit_out : "",
              sit_out != NULL && more ? "; " : "", explanation == NULL ? "" : explanation,
@@ -267,7 +268,8 @@ void board_json(const struct board *board, const struct board_entry *entry,
     json_put_time(json, "holder_since", board_holder_since_ms(board, entry, answer));
     json_put_text(json, "failover_safety", failover_safety_name(entry->view.safety));
     json_put(json, "competes", entry->view.sit_out == SIT_OUT_NONE ? "true" : "false");
-    json_put_text(json, "sits_out", sit_out_name(entry->view.sit_out));
+    json_put_text(json, "sits_out",
+                  entry->observes ? "observer" : sit_out_name(entry->view.sit_out));
     put_standing(json, board, entry, answer);
     json_append(json, "}");
 }

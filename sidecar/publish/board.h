@@ -32,6 +32,7 @@ struct board_entry {
     struct handouts handouts;
     struct board_standing standing;
     bool draining; /* the process is shutting down */
+    bool observes; /* a private sidecar that never competes */
     bool attached; /* an application is attached */
     /* A hash table of the names, for board_find(). Each is an index plus 1; 0: none. */
     uint16_t bucket, next_in_bucket;

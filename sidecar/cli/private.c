@@ -1,0 +1,238 @@
+#include "cli/private.h"
+
+#include "base/dump.h"
+#include "base/log.h"
+#include "base/memory.h"
+#include "cli/children.h"
+#include "cli/private_config.h"
+#include "cli/private_secrets.h"
+#include "cli/store_test.h"
+#include "cli/streams.h"
+#include "cli/supervised.h"
+#include "config/options.h"
+#include "sidecar.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+/* Start reading at start(), at the end of this file. */
+
+#define START_NS (30 * NS_PER_S)
+#define EXIT_NS (5 * NS_PER_S) /* beyond --drain */
+/* Not gavel.sock, which clients would find below /run/gavel. */
+#define SOCKET_NAME "/socket"
+
+/* For the handlers of atexit(). */
+static struct {
+    char name[32]; /* "gavel exec" */
+    pid_t process;
+    int link;
+    int64_t stop_ns;                  /* how long it may take to stop */
+    char folder[SOCKET_PATH_MAX + 1]; /* "": the user has named the socket */
+} sidecar;
+
+static void complain(const char *what, const char *why) {
+    (void)fprintf(stderr, "%s: %s: %s\n", sidecar.name, what, why);
+}
+
+/* --- The folder of the socket ----------------------------------------------------------------- */
+
+static void remove_folder(void) {
+    static const char *const names[] = {SOCKET_NAME, SOCKET_NAME ".lock"};
+    if (sidecar.folder[0] == '\0') {
+        return;
+    }
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        char path[sizeof sidecar.folder + sizeof SOCKET_NAME ".lock"];
+        (void)snprintf(path, sizeof path, "%s%s", sidecar.folder, names[i]);
+        (void)unlink(path);
+    }
+    (void)rmdir(sidecar.folder);
+}
+
+/* A container with a read-only root still has /dev/shm. */
+static bool make_folder(void) {
+    const char *const places[] = {getenv("TMPDIR"), "/tmp", "/dev/shm", "/run/gavel",
+                                  getenv("XDG_RUNTIME_DIR")};
+    size_t size = sizeof sidecar.folder - strlen(SOCKET_NAME);
+    for (size_t i = 0; i < sizeof places / sizeof places[0]; i++) {
+        if (places[i] != NULL && places[i][0] == '/' &&
+            snprintf(sidecar.folder, size, "%s/gavel.XXXXXX", places[i]) < (int)size &&
+            mkdtemp(sidecar.folder) != NULL) {
+            return true;
+        }
+    }
+    sidecar.folder[0] = '\0';
+    return false;
+}
+
+static bool place_socket(struct arguments *arguments, struct config *config) {
+    if (!arguments->socket_named) {
+        if (!make_folder()) {
+            complain("cannot create a folder for the socket in /tmp or /dev/shm",
+                     "set TMPDIR to a writable folder, or use --socket PATH");
+            return false;
+        }
+        /* With --socket-mode, that alone decides who may connect. */
+        bool shared = config->settings[OPTION_SOCKET_MODE].level == LEVEL_FLAGS;
+        (void)chmod(sidecar.folder, shared ? 0711 : 0700);
+        (void)stpcpy(stpcpy(arguments->socket, sidecar.folder), SOCKET_NAME);
+        arguments->socket_named = true;
+    }
+    free(config->socket_path);
+    config->socket_path = memory_text(arguments->socket);
+    return true;
+}
+
+/* --- In the sidecar's process ----------------------------------------------------------------- */
+
+static void start_log(const struct private_config *loaded) {
+    const struct config_list *warnings = &loaded->report.warnings;
+    if (!loaded->has_log) {
+        log_silence();
+        return;
+    }
+    log_setup(loaded->config.log_json, (enum log_level)loaded->config.log_level);
+    for (size_t i = 0; i < warnings->count; i++) {
+        log_event(LOG_WARN, "configuration", LOG_TEXT("text", warnings->lines[i]));
+    }
+}
+
+static _Noreturn void run_sidecar(struct private_config *loaded, enum private_use use, int link) {
+    const struct config *config = &loaded->config;
+    struct owner owner = {.link = link,
+                          .name = sidecar.name,
+                          .competes = use == PRIVATE_COMPETES,
+                          .has_log = loaded->has_log,
+                          .alone = sidecar.folder[0] != '\0' && config->http.off &&
+                                   config->page_dir_off};
+    sigset_t none;
+    (void)setsid(); /* away from the terminal's signals, and from those to the command's group */
+    (void)signal(SIGTERM, SIG_IGN);
+    (void)signal(SIGINT, SIG_IGN);
+    (void)signal(SIGHUP, SIG_IGN); /* until the sidecar handles it */
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+    (void)prctl(PR_SET_NAME, "gavel-sidecar", 0, 0, 0);
+    (void)unsetenv("NOTIFY_SOCKET"); /* that is for CMD */
+    dump_exclude_memory();
+    start_log(loaded);
+    int status = sidecar_run(&loaded->config, &owner);
+    remove_folder();
+    private_config_finish(loaded);
+    exit(status);
+}
+
+/* --- In the command's process ----------------------------------------------------------------- */
+
+static bool link_is_readable(int64_t timeout_ns) {
+    return gavel_wait(sidecar.link, -1, gavel_deadline_ns(timeout_ns)) == GAVEL_OK;
+}
+
+static void reap(void) {
+    if (children_aside_is_alive()) { /* otherwise the id may be somebody else's by now */
+        (void)kill(sidecar.process, SIGKILL);
+        (void)waitpid(sidecar.process, NULL, 0);
+    }
+    remove_folder();
+}
+
+/* By now CMD has ended, and the connections to the sidecar are closed. */
+static void stop(void) {
+    (void)fflush(stdout);
+    if (send(sidecar.link, "", 1, MSG_NOSIGNAL) != 1) {
+        complain("the private sidecar has died", "--log-level info may show why");
+    } else if (!link_is_readable(sidecar.stop_ns)) {
+        complain("the private sidecar did not stop in time", "what it holds is left to expire");
+    }
+    reap();
+}
+
+/* A sidecar that cannot start says why by itself. */
+static bool await_start(void) {
+    char byte;
+    bool replied = link_is_readable(START_NS);
+    if (replied && recv(sidecar.link, &byte, 1, 0) == 1) {
+        return true;
+    }
+    if (!replied) {
+        complain("cannot start the private sidecar", "it does not get ready");
+    }
+    reap();
+    return false;
+}
+
+/* Process 1 loses a signal that it neither handles nor blocks. The guard will read these. */
+static void block_signals(sigset_t *before) {
+    sigset_t blocked;
+    (void)sigemptyset(&blocked);
+    (void)sigaddset(&blocked, SIGTERM);
+    (void)sigaddset(&blocked, SIGINT);
+    (void)sigaddset(&blocked, SIGHUP);
+    (void)sigprocmask(SIG_BLOCK, &blocked, before);
+}
+
+static bool spawn(struct arguments *arguments, struct private_config *loaded) {
+    int ends[2];
+    (void)fflush(NULL);
+    if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, ends) != 0 ||
+        (sidecar.process = fork()) < 0) {
+        complain("cannot start the private sidecar", strerror(errno));
+        remove_folder();
+        return false;
+    }
+    if (sidecar.process == 0) {
+        (void)close(ends[0]);
+        run_sidecar(loaded, arguments->private_use, ends[1]);
+    }
+    (void)close(ends[1]);
+    children_set_aside(sidecar.process);
+    sidecar.link = arguments->private_link = ends[0];
+    sidecar.stop_ns = loaded->config.drain_ns + EXIT_NS;
+    arguments->private_ttl_ns = loaded->config.ttl_ns;
+    return await_start() && atexit(stop) == 0;
+}
+
+static bool launch(struct arguments *arguments, struct private_config *loaded) {
+    sigset_t before;
+    block_signals(&before);
+    private_secrets_hide(&loaded->config, arguments->private_argv);
+    bool started = place_socket(arguments, &loaded->config) && spawn(arguments, loaded);
+    if (!arguments->takes_command) {
+        (void)sigprocmask(SIG_SETMASK, &before, NULL);
+    }
+    private_secrets_withhold(&loaded->config);
+    return started && setenv("GAVEL_SOCKET", arguments->socket, 1) == 0;
+}
+
+static bool start(struct arguments *arguments, int *status) {
+    struct private_config loaded;
+    (void)snprintf(sidecar.name, sizeof sidecar.name, "%s %s", cli_program, arguments->command);
+    streams_open_missing();
+    *status = private_config_load(&loaded, arguments, sidecar.name);
+    if (*status == 0 && !launch(arguments, &loaded)) {
+        *status = arguments->takes_command ? EXIT_GAVEL : EXIT_NO_ANSWER;
+    }
+    bool only_tests = loaded.only_tests;
+    private_config_finish(&loaded);
+    if (*status != 0) {
+        return false;
+    }
+    if (only_tests) {
+        *status = store_test_print(arguments);
+        return false;
+    }
+    if (arguments->private_use == PRIVATE_OBSERVES && !arguments->takes_command) {
+        *status = store_test(arguments);
+    }
+    return *status == 0;
+}
+
+const struct private_ops private_ops = {.option_length = private_option_length, .start = start};

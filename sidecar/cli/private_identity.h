@@ -1,0 +1,11 @@
+#ifndef GAVEL_CLI_PRIVATE_IDENTITY_H
+#define GAVEL_CLI_PRIVATE_IDENTITY_H
+
+#include "config/config.h"
+
+/* Replaces the default identity with HOST-exec, or HOST-exec2 and so on while that is in use for
+ * the same election. It differs from a real sidecar's, and is the same after a restart, so that a
+ * pause lasts. The name is taken until this process and its forks have ended. */
+void private_identity_choose(struct config *config);
+
+#endif

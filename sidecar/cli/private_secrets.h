@@ -1,0 +1,16 @@
+#ifndef GAVEL_CLI_PRIVATE_SECRETS_H
+#define GAVEL_CLI_PRIVATE_SECRETS_H
+
+#include "config/config.h"
+
+/* Keeps the store's password from CMD. One that runs as the same user can still open a file with
+ * the password if it knows the path. */
+
+/* Before the sidecar is forked: wipes passwords from what /proc shows of our command line and
+ * environment. `flags` ends with NULL. */
+void private_secrets_hide(const struct config *config, char *const *flags);
+
+/* Afterwards, in the command: gives up the variables and descriptors that the sidecar needs. */
+void private_secrets_withhold(const struct config *config);
+
+#endif

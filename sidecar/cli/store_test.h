@@ -1,0 +1,15 @@
+#ifndef GAVEL_CLI_STORE_TEST_H
+#define GAVEL_CLI_STORE_TEST_H
+
+#include "cli/arguments.h"
+
+/* A private sidecar has only just started. These wait until its store has replied, and return 0. If
+ * it doesn't, they print why and return the exit status. */
+
+/* For a command about elections. */
+int store_test(const struct arguments *arguments);
+
+/* For `status` without an election. Prints which store has replied. */
+int store_test_print(const struct arguments *arguments);
+
+#endif

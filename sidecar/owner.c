@@ -1,0 +1,74 @@
+#include "owner.h"
+
+#include "base/error.h"
+
+#include <errno.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#define TROUBLE_NS (500 * NS_PER_MS) /* a reconnect is not worth a line */
+
+static void on_readable(uv_poll_t *handle, int status, int events) {
+    struct owner *owner = handle->data;
+    char byte;
+    (void)events;
+    ssize_t got = recv(owner->link, &byte, 1, MSG_DONTWAIT);
+    if (status == 0 && got < 0 && (errno == EAGAIN || errno == EINTR)) {
+        return;
+    }
+    (void)uv_poll_stop(handle);
+    /* Without the byte the command was killed, and may have left processes behind. */
+    owner->ended(owner->context, got == 1 && owner->alone);
+}
+
+bool owner_watch(struct owner *owner, uv_loop_t *loop,
+                 void (*ended)(void *context, bool readers_gone), void *context) {
+    owner->ended = ended;
+    owner->context = context;
+    owner->polling = uv_poll_init(loop, &owner->poll, owner->link) == 0;
+    owner->poll.data = owner;
+    return owner->polling && uv_poll_start(&owner->poll, UV_READABLE, on_readable) == 0;
+}
+
+void owner_ready(const struct owner *owner) {
+    (void)send(owner->link, "", 1, MSG_NOSIGNAL);
+}
+
+void owner_tell(const struct owner *owner, const char *text) {
+    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT}; /* a full pipe would block */
+    if (!owner->has_log && poll(&ready, 1, 0) == 1) {
+        (void)fprintf(stderr, "%s: %s\n", owner->name, text);
+    }
+}
+
+static const char *find_problem(const struct board *board) {
+    for (size_t i = 0; i < board->count; i++) {
+        if (board->entries[i].problem != NULL && board->entries[i].view.state != STATE_PENDING) {
+            return board->entries[i].problem;
+        }
+    }
+    return NULL;
+}
+
+void owner_check_store(struct owner *owner, const struct board *board, int64_t now_ns) {
+    const char *problem = owner->competes ? find_problem(board) : NULL;
+    if (problem == NULL) {
+        owner->trouble_since_ns = 0;
+        owner->trouble_told = false;
+    } else if (owner->trouble_since_ns == 0) {
+        owner->trouble_since_ns = now_ns;
+    } else if (!owner->trouble_told && now_ns - owner->trouble_since_ns >= TROUBLE_NS) {
+        struct error text;
+        error_set(&text, "cannot use the store, but keeps trying: %s", problem);
+        owner_tell(owner, text.text);
+        owner->trouble_told = true;
+    }
+}
+
+void owner_close(struct owner *owner) {
+    if (owner->polling) {
+        uv_close((uv_handle_t *)&owner->poll, NULL);
+    }
+}

@@ -1,0 +1,289 @@
+"""Commands with --store, which start a sidecar of their own."""
+
+import json
+import os
+import select
+import signal
+import socket
+import subprocess
+from collections.abc import Callable, Sequence
+
+import pytest
+
+from e2e.crew import PATIENCE_S, Crew, members_of
+from e2e.replicas import Closing
+from kit.clock import MS, S, boottime_ns, wait_until
+from kit.gavel_exec import is_running
+from kit.ports import free_port
+from kit.redis_server import Redis
+from kit.sidecar import GAVEL, GAVELCTL, LONG, clean_env, run
+from kit.stores import LeaseStore
+
+STORES = ["redis", "postgres", "local",
+          *(["etcd", "kubernetes", "redlock", "sentinel", "cluster", "kube-apiserver"] * LONG)]
+AT_ONCE = ("--mode", "efficiency")
+LOOP = "echo $$; while :; do sleep 0.05; done"
+CALLS = {"exec": ("exec", "a"), "lock": ("lock", "x"),
+         "job": ("job", "nightly", "--election", "a", "--once-per", "1d")}
+PASSWORD = "s3cret-Zq"
+
+Done = subprocess.CompletedProcess[str]
+
+
+def children_of(pid: int) -> list[int]:
+    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
+        return [int(word) for word in f.read().split()]
+
+
+class Command:
+    """A command of gavel that runs a script, in a process group of its own."""
+
+    def __init__(self, arguments: Sequence[str], script: str, tmp: str, wrapper: Sequence[str] = ()) -> None:
+        self.process = subprocess.Popen(
+            [*wrapper, GAVEL, *arguments, "--", "sh", "-c", script], env=clean_env({"TMPDIR": tmp}), bufsize=0,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True)
+
+    def line(self, errors: bool = False) -> str:
+        stream = self.process.stderr if errors else self.process.stdout
+        assert stream is not None and select.select([stream], [], [], PATIENCE_S)[0]
+        return stream.readline().decode().strip()
+
+    def sidecar(self) -> int:
+        return children_of(self.process.pid)[0]
+
+    def end(self) -> tuple[int, str]:
+        """Also waits for the sidecar and CMD, which share its stderr."""
+        errors = self.process.communicate(timeout=PATIENCE_S)[1]
+        return self.process.returncode, errors.decode()
+
+    def close(self) -> None:
+        if self.process.returncode is None:
+            self.process.terminate()
+            self.end()
+
+
+Spawn = Callable[..., Command]
+
+
+@pytest.fixture
+def tmp(folder: str) -> str:
+    os.mkdir(folder + "/tmp")
+    return folder + "/tmp"
+
+
+@pytest.fixture
+def url(redis: Redis) -> str:
+    return f"redis://127.0.0.1:{redis.port}"
+
+
+@pytest.fixture
+def spawn(url: str, tmp: str, closing: Closing) -> Spawn:
+    def start(verb: str, script: str, *options: str, wrapper: Sequence[str] = ()) -> Command:
+        command: Command = closing(Command([*CALLS[verb], "--store", url, *options], script, tmp, wrapper))
+        return command
+    return start
+
+
+def quiet(done: Done, status: int = 0) -> str:
+    assert (done.returncode, done.stderr) == (status, ""), done
+    return done.stdout
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_every_command(store: str, folder: str, tmp: str, closing: Closing) -> None:
+    crew = Crew(store, folder, closing, ttl_s=5)
+    if isinstance(crew.store, LeaseStore):
+        crew.store.server.account()
+
+    def gavel(verb: str, *arguments: str) -> Done:
+        done: Done = run(GAVEL, verb, "--store", crew.route.url, "--ttl", "5s", *AT_ONCE, *arguments,
+                         env={**crew.route.env, "TMPDIR": tmp}, timeout=PATIENCE_S)
+        return done
+
+    assert "replies" in quiet(gavel("status"))
+    assert quiet(gavel("exec", "a", "--", "sh", "-c", f"{GAVELCTL} check; exit 7"), 7).startswith("leader ")
+    assert json.loads(quiet(gavel("status", "--json", "a")))["holder"] == ""  # it was released
+    if store != "redlock":
+        job = ("nightly", "--election", "a", "--once-per", "1d", "--", "echo", "ran")
+        assert [quiet(gavel("job", *job)) for _ in range(2)] == ["ran\n", ""]
+        assert "succeeded" in quiet(gavel("jobs", "a"))
+        assert quiet(gavel("lock", "x", "-c", "echo $GAVEL_SLOT; exit 3"), 3) == "0\n"
+        assert json.loads(quiet(gavel("locks", "--json")))["locks"] == []
+
+    host = socket.gethostname()  # the identity that the commands have, too
+    first = crew.add(host, *AT_ONCE)
+    crew.leader()
+    second = crew.add("other", *AT_ONCE)
+    crew.wait_acquainted()
+    status = json.loads(quiet(gavel("status", "--json", "--election", "a")))
+    assert (status["holder"], status["standbys"], status["competes"]) == (host, 1, False)
+    listed = json.loads(quiet(gavel("members", "--json", "a")))["members"]
+    assert {m["identity"]: m["role"] for m in listed} == {host: "leader", "other": "follower"}
+    assert gavel("transfer", "other", "--election", "a").returncode == 0 and second.check().token
+    assert "other" in quiet(gavel("history", "a"))
+    assert gavel("pause", host, "--election", "a").returncode == 0 and first.status()["sits_out"] == "paused"
+    assert "last member" in gavel("pause", "other", "--election", "a").stderr
+    assert gavel("resume", host, "--election", "a").returncode == 0 and first.status()["competes"]
+    assert os.listdir(tmp) == []
+
+
+def test_only_exec_competes(redis: Redis, url: str) -> None:
+    """Not even with the environment of a real sidecar, whose port is taken."""
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        env = {"GAVEL_STORE": url, "GAVEL_ELECTION": "a", "GAVEL_MODE": "efficiency", "GAVEL_TTL": "2s",
+               "GAVEL_PRIORITY": "5",
+               "GAVEL_REQUIRE_APP": "never", "GAVEL_SOCKET": "/nowhere/gavel.sock", "GAVEL_LOG_FORMAT": "json",
+               "GAVEL_HTTP": f"127.0.0.1:{taken.getsockname()[1]}"}
+        for verb in "status", "members", "history", "jobs", "locks":
+            quiet(run(GAVEL, verb, "--standalone", env=env))
+        assert not redis.cli("KEYS", "*")
+        look = f"sleep 0.5; {GAVELCTL} members --json; {GAVELCTL} check"
+        seen = quiet(run(GAVEL, "job", "j", "--standalone", "--once-per", "1d", "-c", look, env=env), 1).splitlines()
+        assert json.loads(seen[0])["members"] == [] and seen[1] == "follower -"
+        quiet(run(GAVEL, "lock", "--standalone", "--wait", "30", "x", "--", "true", env=env))
+    assert "/nowhere/gavel.sock" in run(GAVEL, "status", env=env).stderr  # GAVEL_STORE alone changes nothing
+
+
+@pytest.mark.parametrize("program, line, cure", [
+    (GAVELCTL, "exec a -- true", "use `gavel exec`"),
+    (GAVEL, "check", "gavel run"),
+    (GAVEL, "resign", "gavel run"),
+    (GAVEL, "exec -- true", "add --election NAME"),
+    (GAVEL, "pause --election a", "identity is missing"),
+    (GAVEL, "members a --priority 1", "only for exec"),
+    (GAVEL, "lock --election a x -- true", "named locks need none"),
+    (GAVEL, "status --store-password " + PASSWORD, "--store-password-file"),
+])
+def test_refusals(program: str, line: str, cure: str) -> None:
+    verb, *rest = line.split()
+    done = run(program, verb, "--store", "redis://127.0.0.1:1", *rest)
+    assert done.returncode == 64 and cure in done.stderr and PASSWORD not in done.stderr
+
+
+def test_ports_and_log_on_request(url: str, folder: str) -> None:
+    port = free_port()
+    done = run(GAVEL, "exec", "--spread", "a", f"--store={url}", *AT_ONCE, "--health", f"127.0.0.1:{port}", "--socket",
+               folder + "/s", "--log-level", "info", "--log-format", "json", "--", "sh", "-c", "echo $GAVEL_SOCKET")
+    log = [json.loads(line) for line in done.stderr.splitlines()]
+    assert done.stdout == folder + "/s\n"
+    assert sorted(line["listener"] for line in log if line["event"] == "listening") == ["health", "socket"]
+    with socket.create_server(("127.0.0.1", port)):
+        done = run(GAVEL, "exec", "a", "--store", url, "--health", f"127.0.0.1:{port}", "--", "true")
+    assert done.returncode == 125 and "another process is using this port" in done.stderr
+
+
+@pytest.mark.parametrize("line, status", [
+    ("status", 2), ("members a", 2), ("locks", 2), ("lock --timeout 1s x -- true", 125),
+    ("job j --election a --once-per 1d --timeout 3s -- true", 125)])
+def test_a_store_that_fails(line: str, status: int, redis: Redis, url: str) -> None:
+    verb, *rest = line.split()
+    redis.cli("CONFIG", "SET", "requirepass", "another")
+    for store, problem in (f"redis://127.0.0.1:{free_port()}", "refused"), (url, "WRONGPASS"):
+        done = run(GAVEL, verb, "--store", store, *rest, env={"GAVEL_STORE_PASSWORD": PASSWORD}, timeout=PATIENCE_S)
+        assert (done.returncode, done.stdout) == (status, "") and problem in done.stderr, done
+    done = run(GAVEL, verb, "--store", "reddis://host", *rest)
+    assert done.returncode == 78 and "unsupported URL" in done.stderr
+
+
+def test_exec_says_once_why_it_waits(redis: Redis, spawn: Spawn) -> None:
+    redis.cli("ACL", "SETUSER", "default", "-eval", "-evalsha")
+    command = spawn("exec", "true", "--ttl", "2s", *AT_ONCE)
+    assert "NOPERM" in command.line(errors=True)
+    redis.cli("ACL", "SETUSER", "default", "+eval", "+evalsha")
+    assert command.end() == (0, "")
+
+
+@pytest.mark.parametrize("verb", CALLS)
+def test_the_sidecar_dies(verb: str, spawn: Spawn, tmp: str) -> None:
+    command = spawn(verb, "trap '' TERM; " + LOOP, "--ttl", "3s", *AT_ONCE)
+    child = int(command.line())
+    os.kill(command.sidecar(), signal.SIGKILL)
+    status, errors = command.end()
+    assert status == (124 if verb == "lock" else 125) and "the private sidecar has died" in errors
+    assert not is_running(child) and os.listdir(tmp) == []
+
+
+@pytest.mark.parametrize("verb", CALLS)
+@pytest.mark.parametrize("victim", ["guard", "supervisor", "group"])
+def test_the_command_is_killed(verb: str, victim: str, spawn: Spawn, tmp: str) -> None:
+    command = spawn(verb, LOOP, "--ttl", "2s", *AT_ONCE)
+    child = int(command.line())
+    sidecar, supervisor = children_of(command.process.pid)
+    os.kill({"guard": command.process.pid, "supervisor": supervisor, "group": -command.process.pid}[victim], 9)
+    if verb == "job":  # gavel never stops a job, so the sidecar stays for as long as that runs
+        assert is_running(sidecar)
+        os.kill(child, signal.SIGTERM)
+    command.end()
+    wait_until(lambda: not is_running(sidecar), PATIENCE_S)
+    assert os.listdir(tmp) == []
+
+
+@pytest.mark.parametrize("verb", ["exec", "lock"])
+def test_a_signal_to_all_processes(verb: str, spawn: Spawn, folder: str) -> None:
+    """As from systemd. The second command starts only when the first has ended."""
+    first = spawn(verb, f"trap 'trap \"\" INT TERM; sleep 1; {GAVELCTL} locks && touch {folder}/end; exit 0' INT TERM; "
+                  + LOOP, *AT_ONCE)
+    first.line()
+    second = spawn(verb, f"test -e {folder}/end", *AT_ONCE)
+    for number in signal.SIGTERM, signal.SIGINT:
+        os.kill(first.sidecar(), number)
+    os.killpg(first.process.pid, signal.SIGTERM)
+    assert (first.end()[0], second.end()) == (0, (0, ""))
+
+
+def test_several_on_one_host(spawn: Spawn, start: Callable[..., object], tmp: str) -> None:
+    host = socket.gethostname()
+    namespace = ("--namespace", os.path.basename(os.path.dirname(tmp)))  # other tests run on this host, too
+    real = start(host, *namespace, "--require-app")
+    for _ in range(2):
+        spawn("exec", LOOP, *namespace)
+    wait_until(lambda: set(members_of(real)) == {host, host + "-exec", host + "-exec2"}, PATIENCE_S, poll=0.05)
+
+
+SPY = "env; cat /proc/$PPID/cmdline /proc/$PPID/environ; for fd in 3 4 5 6 7 8 9; do cat /dev/fd/$fd; done; echo spied"
+
+
+@pytest.mark.parametrize("way", ["flag", "variable", "password", "descriptor"])
+def test_the_command_gets_no_password(way: str, redis: Redis, url: str, folder: str) -> None:
+    redis.cli("CONFIG", "SET", "requirepass", PASSWORD)
+    full = url.replace("//", f"//:{PASSWORD}@")
+    with open(folder + "/url", "w", encoding="ascii") as f:
+        f.write(full)
+    options, env = {"flag": (["--store", full], {}), "variable": (["--standalone"], {"GAVEL_STORE": full}),
+                    "password": (["--store", url], {"GAVEL_STORE_PASSWORD": PASSWORD}),
+                    "descriptor": (["--store-file", "/dev/fd/9"], {})}[way]
+    opening = f"9<{folder}/url" if way == "descriptor" else ""
+    done = run("sh", "-c", f'exec "$@" {opening}', "sh", GAVEL, "exec", "a", *options, *AT_ONCE, "--", "sh", "-c",
+               f"({SPY}) 2>&1", env={**env, "PGPASSWORD": "for-the-command"})
+    seen = quiet(done)
+    assert "spied" in seen and "PGPASSWORD=for-the-command" in seen and PASSWORD not in seen
+
+
+def test_pgpassword_is_withheld_if_gavel_uses_it(folder: str, closing: Closing) -> None:
+    url = Crew("postgres", folder, closing).route.url
+    for env, passed in ({}, False), ({"GAVEL_STORE_PASSWORD": "own"}, True):
+        done = run(GAVEL, "lock", "--store", url, *AT_ONCE, "x", "-c", SPY, env={**env, "PGPASSWORD": PASSWORD})
+        assert done.returncode == 0 and (PASSWORD in done.stdout) == passed
+
+
+def test_as_process_1(spawn: Spawn, timely: object) -> None:
+    """With the default settings only in the long run, because a new store makes them wait for 10 s."""
+    wrapper = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
+    if subprocess.run([*wrapper, "true"], check=False, capture_output=True).returncode != 0:
+        pytest.skip("needs user and PID namespaces")
+    script = f"trap '{GAVELCTL} check >/dev/null; date +%s%N; exit 0' TERM; (sleep 0.1 &); sleep 0.3; " + LOOP
+    mode = () if LONG else AT_ONCE
+    first = spawn("exec", script, *mode, wrapper=wrapper)
+    first.line()
+    second = spawn("exec", "date +%s%N", *mode, "--log-level", "info")
+    while "follower" not in second.line(errors=True):
+        pass
+    init = children_of(first.process.pid)[0]
+    wait_until(lambda: len(children_of(children_of(init)[1])) == 1, PATIENCE_S, "the orphan is reaped")
+    began = boottime_ns()
+    os.kill(init, signal.SIGTERM)
+    ended = int(first.line())
+    gap_ns = int(second.line()) - ended
+    print(f"handover: {gap_ns / MS:.0f} ms")
+    assert first.end()[0] == 0 and boottime_ns() - began < 30 * S
+    assert 0 < gap_ns < (500 if LONG else 1500) * MS  # the answer to `check` is valid for 2 s
