@@ -1246,16 +1246,18 @@ func (s *locks) talk(link *lockLink, worked func()) error {
 			if errors.Is(err, os.ErrDeadlineExceeded) && len(part) <= reader.Size() {
 				break
 			}
-			if err == nil {
-				s.mutex.Lock()
-				err = s.handle(string(part[:len(part)-1]))
-				link.write("")
-				s.mutex.Unlock()
-			}
 			if err != nil {
 				return err
 			}
-			if part = part[:0]; link.hasWorked {
+			s.mutex.Lock()
+			err = s.handle(string(part[:len(part)-1]))
+			link.write("")
+			hasWorked := link.hasWorked
+			s.mutex.Unlock()
+			if err != nil {
+				return err
+			}
+			if part = part[:0]; hasWorked {
 				worked()
 			}
 		}
