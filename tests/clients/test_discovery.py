@@ -17,7 +17,6 @@ from kit.netns import can_mount_privately
 
 pytestmark = pytest.mark.skipif(not can_mount_privately(), reason="needs root, and / as a mount point")
 
-FINDING = tuple(x for x in LANGUAGES if x in ("python", "go", "node", "java"))
 NOBODY = 65534
 STAFF = grp.getgrnam("staff").gr_gid
 JOINED, NAMELESS = 54320, 54321  # groups; the clients are in the first
@@ -50,9 +49,10 @@ class Host:
     def start(self, **env: str) -> None:
         prefix = ("unshare", "-m", "sh", "-ec", MOUNT, str(self.run), ROOT, BIN,
                   "setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", f"--groups={JOINED}")
-        env = {**UNSET, "HOME": "/tmp", "GAVEL_CLIENTS": inside(CLIENTS), "GAVELCTL": inside(GAVELCTL), **env}
+        env = {**UNSET, "HOME": "/tmp", "GAVEL_CLIENTS": inside(CLIENTS), "GAVELCTL": inside(GAVELCTL),
+               "GAVEL_TIMEOUT": "30s", **env}
         self.clients = {x: self._closing(Program(x, "", "a", env, prefix, [inside(word) for word in COMMANDS[x]]))
-                        for x in FINDING}
+                        for x in LANGUAGES}
 
     def folder(self, name: str, owner: int = 0, mode: int = 0o755) -> Path:
         (self.run / name).mkdir()
@@ -66,7 +66,7 @@ class Host:
         os.chmod(fake.path, 0o666)
         return str(token)
 
-    def assert_token(self, token: str, languages: Iterable[str] = FINDING) -> None:
+    def assert_token(self, token: str, languages: Iterable[str] = LANGUAGES) -> None:
         for language in languages:
             client = self.clients[language]
             # On a loaded machine, a request may time out.
@@ -90,7 +90,7 @@ def set_rights(path: Path, owner: int, group: int, mode: int) -> Path:
 @pytest.fixture
 def host(folder: str, closing: Callable) -> Host:
     for language, build in (("go", build_go), ("java", build_java)):
-        if language in FINDING:
+        if language in LANGUAGES:
             build()
     return Host(folder, closing)
 
@@ -107,7 +107,7 @@ def test_the_order_of_the_places(host: Host) -> None:
     host.folder("gavel")
     # gavelctl, and so the shell client, has always preferred $RUNTIME_DIRECTORY.
     for place in (host.folder("gavel/app"), host.run / "gavel"):
-        host.assert_token(host.listen(place), [x for x in FINDING if x != "sh"])
+        host.assert_token(host.listen(place), [x for x in LANGUAGES if x != "sh"])
 
 
 def test_the_folder_among_temporary_files_must_be_the_users_own(host: Host) -> None:
