@@ -222,6 +222,10 @@ def test_the_other_python_examples(start, folder, closing) -> None:
     closing(Example([sys.executable, CLIENTS + "/python/example_asyncio.py"], folder, sidecar)).wait_for("write with")
 
 
+def test_the_example_of_a_fake() -> None:
+    subprocess.run([sys.executable, "-B", CLIENTS + "/python/example_fake.py"], check=True, timeout=60)
+
+
 def test_one_transaction(postgres):
     postgres.sql("CREATE TABLE job (id int PRIMARY KEY, done_at timestamptz)")
     postgres.sql("CREATE TABLE outbox (job_id int)")

@@ -79,7 +79,8 @@ def test_python(new_project: Callable[[str], Project]) -> None:
     project.assert_works("python main.py")
     mypy = "mypy --strict --python-version 3.9 --python-executable venv/bin/python"
     project.sh(f"{mypy} main.py")
-    sources = ("gavel", "gavel_fake", "build_backend", "example_asyncio", "example_check", "example_run")
+    sources = ("gavel", "gavel_fake", "build_backend", "example_asyncio", "example_check", "example_fake",
+               "example_run")
     project.sh(mypy + "".join(f' "$CLIENTS/python/{name}.py"' for name in sources))
 
     project.sh('sh "$CLIENTS/package.sh" dist python; mkdir -p git/sidecar; cp -R "$CLIENTS" git/sidecar; cd git;'
