@@ -1,9 +1,9 @@
 #!/bin/sh
 # sh deploy/try.sh [--once] [redis://HOST:PORT | postgres://USER@HOST:PORT/DB]
 #
-# Installs the packages needed to build gavel, builds it and starts three sidecars. Then it kills the
-# leader and shows which one takes over, with which token. Runs until Ctrl-C. With --once it exits
-# after the takeover, with status 0 if everything worked.
+# Installs the packages needed to build gavel, builds it and starts two replicas. Then it kills the
+# leader and shows how the other takes over. Both then run until Ctrl-C, for you to try commands. With
+# --once it exits after the takeover, with status 0 if everything worked.
 set -eu
 cd "$(dirname "$0")/.."
 . deploy/packages.sh
@@ -43,88 +43,66 @@ fi
 gavel=build/release/gavel
 
 [ -n "$store" ] || store=local:$work/state
-election=try
-ids="pod-1 pod-2 pod-3"
 
 now_ms() {
     echo $(($(date +%s%N) / 1000000))
 }
 
-# Asks one sidecar: "leader TOKEN VALID_MS DEADLINE_NS" or "follower HOLDER".
-ask() {
-    $gavel check --socket "$work/$1.sock" $election 2>/dev/null || :
+# start IDENTITY: starts a sidecar and sets `pid`.
+start() {
+    $gavel run --store "$store" --namespace try --election try --identity "$1" --ttl 2s --log-format json \
+        --http localhost:0 --health off --socket "$work/$1.sock" --page-dir off \
+        2>"$work/$1.log" </dev/null >/dev/null &
+    pid=$!
+    pids="$pids $pid"
 }
 
-# Waits for a leader and sets `leader` and `token`.
-wait_for_leader() {
-    until_ms=$(($(now_ms) + 15000))
-    while [ "$(now_ms)" -lt $until_ms ]; do
-        for id in $ids; do
-            # shellcheck disable=SC2046
-            set -- $(ask "$id")
-            if [ "${1:-}" = leader ]; then
-                leader=$id token=$2
-                return 0
-            fi
-        done
-        sleep 0.02
-    done
-    echo "No leader after 15 seconds. The last log lines of each sidecar:" >&2
-    tail -n 5 "$work"/*.log >&2
-    return 1
-}
-
-show() {
-    for id in $ids; do
-        [ -e "$work/$id.gone" ] && { echo "  $id  (killed)"; continue; }
-        echo "  $id  $(ask "$id" | cut -d ' ' -f 1-2)"
-    done
+# wait_for IDENTITY leader|ready: sets `token` if that replica leads.
+wait_for() {
+    if ! answer=$($gavel wait --socket "$work/$1.sock" --for "$2"); then
+        echo "$1 did not become $2. The last log lines of each sidecar:" >&2
+        tail -n 5 "$work"/*.log >&2
+        return 1
+    fi
+    token=$(echo "$answer" | cut -d ' ' -f 2)
 }
 
 mkdir -p "$work/state"
-started=$(now_ms)
-echo "Starting three sidecars on $store, ttl 2 s..."
-for id in $ids; do
-    $gavel run --store "$store" --namespace try --election $election --identity "$id" --ttl 2s \
-        --http localhost:0 --health off --socket "$work/$id.sock" --page-dir off \
-        2>"$work/$id.log" </dev/null >/dev/null &
-    pids="$pids $!"
-    eval "pid_$(echo "$id" | tr - _)=$!"
-done
+echo "Starting two replicas on $store, with a lease of 2 s..."
+start pod-1
+first_pid=$pid
+wait_for pod-1 leader
+first_token=$token
+start pod-2
+wait_for pod-2 ready
+echo "pod-1 leads, with token $first_token. pod-2 stands by."
 
-wait_for_leader
-first=$leader first_token=$token
-echo "$first became leader after $(($(now_ms) - started)) ms:"
-show
-
-echo "Killing $first (kill -9)..."
-eval "pid=\$pid_$(echo "$first" | tr - _)"
-kill -9 "$pid"
-wait "$pid" 2>/dev/null || :
+echo "Killing pod-1 (kill -9)..."
 killed=$(now_ms)
-: >"$work/$first.gone"
-ids=$(echo "$ids" | sed "s/$first//")
-wait_for_leader
-took=$(($(now_ms) - killed))
-ids="pod-1 pod-2 pod-3"
-echo "$leader took over after $took ms:"
-show
+kill -9 "$first_pid"
+wait "$first_pid" 2>/dev/null || :
+pids=$pid
+wait_for pod-2 leader
+echo "pod-2 took over after $(($(now_ms) - killed)) ms, with token $token."
 if [ "$token" -le "$first_token" ]; then
-    echo "The token did not increase: it was $first_token and is now $token." >&2
+    echo "The token did not increase." >&2
     exit 1
 fi
-echo "The token increased from $first_token to $token, so a database can refuse writes of the old leader."
+echo "The token increased, so a database can refuse late writes of pod-1."
 [ $once = no ] || exit 0
 
-port=$(sed -n 's/.*"listener":"http".*"port":\([0-9]*\).*/\1/p' "$work/$leader.log" | head -n 1)
+start pod-1
+wait_for pod-1 ready
+port=$(sed -n 's/.*"listener":"http".*"port":\([0-9]*\).*/\1/p' "$work/pod-2.log" | head -n 1)
 cat <<END
 
-The sidecars keep running. Query them from another terminal:
-  curl -s http://localhost:$port/v1/leader
-  $gavel check --socket $work/$leader.sock
-  $gavel status --socket $work/$leader.sock
-Hand over to the other sidecar:
-  $gavel resign --socket $work/$leader.sock
+pod-1 is back, as a follower. The status page is at http://localhost:$port/ui
+Try these in another terminal, in $PWD:
+  export GAVEL_SOCKET=$work/pod-2.sock
+  $gavel members
+  $gavel transfer pod-1
+  $gavel job hello --once-per 1m -- echo "once a minute"
+  $gavel history
 Press Ctrl-C to stop everything.
 END
 wait

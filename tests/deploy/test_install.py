@@ -132,7 +132,7 @@ def test_links_between_installed_pages_work(destination):
     assert len(pages) >= 10
     for page in pages:
         with open(os.path.join(manual, page), encoding="utf-8") as f:
-            links = re.findall(r"\]\((?!https?:)([^)#\s]+\.md)", f.read())
+            links = re.findall(r"\]\((?!https?:)([^)#\s]+\.(?:md|png))", f.read())
         missing = [x for x in links if not os.path.exists(os.path.join(manual, os.path.dirname(page), x))]
         assert not missing, (page, missing)
 

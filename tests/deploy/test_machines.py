@@ -2,6 +2,7 @@
 
 import os
 import re
+import shlex
 import shutil
 import tempfile
 import textwrap
@@ -14,7 +15,7 @@ import pytest
 
 from deploy.machine import Machine, exclusive, output, skip_reason
 from kit.clock import boottime_ns, wait_until
-from kit.readme import ROOT, commands, text_of
+from kit.readme import ROOT, as_one_script, assert_each_prints, blocks_in, commands, text_of
 from kit.sampler import Sampler
 from kit.sidecar import LONG
 
@@ -57,10 +58,28 @@ def install_from_git(machine: Machine, package: Path, revision: str, build: str)
 
 
 def run_the_readme(machine: Machine) -> None:
-    """Its first example, as an ordinary user with a runtime directory, as after a login."""
-    example = next(text for kind, text in commands("README.md") if kind == "run").replace("build/release/", "")
-    printed = machine.sh(f"export XDG_RUNTIME_DIR=$(mktemp -d); trap 'kill $!; wait' EXIT\n{example}", "app")
+    """The start of its sidecar, as an ordinary user with a runtime directory, as after a login."""
+    start = next(text for kind, text in commands("README.md") if kind == "run").splitlines()[0]
+    printed = machine.sh(f"""export XDG_RUNTIME_DIR=$(mktemp -d); mkdir -p build; trap 'kill $!; wait' EXIT
+        {start}
+        gavelctl exec -- sh -c 'echo "working with token $GAVEL_TOKEN"'""", "app")
     assert re.search(r"^working with token [1-9]\d*$", printed, re.M), printed
+
+
+def test_an_ordinary_user_follows_the_readme(tmp_path: Path) -> None:
+    """Every block but the test command. The user has a clone, and may use sudo only for apt-get."""
+    blocks = [block for block in blocks_in(text_of("README.md")) if block.kind != "self"]
+    to_build = output("sh", "-c", '. deploy/packages.sh; PATH=; need_to_build; echo "$missing"', cwd=ROOT).split()
+    with exclusive(), closing(Machine("bookworm", tmp_path / "machine")) as machine:
+        output("git", "clone", "-q", "--depth=1", f"file://{ROOT}", machine.root / "srv/gavel")
+        machine.download("git", "sudo", *to_build, "libc6-dev", "dpkg-dev", "procps", "curl", "python3")
+        machine.boot()
+        machine.sh(f"""{INSTALL} git sudo
+            useradd --create-home app && mv /srv/gavel ~app && chown -R app: ~app
+            echo 'app ALL=NOPASSWD: /usr/bin/apt-get, /usr/bin/env DEBIAN_FRONTEND=noninteractive apt-get *' \\
+                >/etc/sudoers.d/app""")
+        assert_each_prints(blocks, machine.sh(f"cd gavel; bash -c {shlex.quote(as_one_script(blocks))}", "app"))
+        assert machine.sh("git -C gavel status --porcelain", "app") == ""
 
 
 def from_the_manual(words: str) -> str:

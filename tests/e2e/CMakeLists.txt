@@ -141,7 +141,8 @@ if(gavel_timing)
     # A second thread computes here, and the bound of 5 ms holds only if it has a processor.
     gavel_e2e(pauses.reload 120 e2e/test_pauses.py -k reload TIMED)
     set_tests_properties(e2e.pauses.reload.${gavel_build_name} PROPERTIES RUN_SERIAL ON)
-    gavel_e2e(readme 300 e2e/test_readme.py)
+    gavel_e2e(readme 600 e2e/test_readme.py)
+    gavel_e2e(recipes 900 e2e/test_recipes.py)
     gavel_e2e(members.stores 3600 e2e/test_members_stores.py TIMED) # 50 transfers each with GAVEL_LONG
     gavel_e2e(slow_store 900 e2e/test_slow_store.py TIMED)
     gavel_e2e(rolling_update 600 e2e/test_rolling_update.py) # needs GAVEL_OLD_BIN

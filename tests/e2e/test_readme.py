@@ -1,24 +1,29 @@
 """Runs the commands of the manual as they are printed there.
 
 A comment before a block of commands marks it. `run` is run by a shell, in one folder with the page's
-other blocks, in their order. `once` is run with --once added. `self` is what is running now. `build` is run
+other blocks, in their order. `once` is the demonstration. `self` is what is running now. `build` is run
 in a copy of the source, without the test tools. `long` takes hours as printed, so the test shortens it. The tests
 of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `kubernetes`
-(deploy/test_kubernetes.py) and `cluster` (deploy/test_lease.py).
+(deploy/test_kubernetes.py) and `cluster` (deploy/test_lease.py). test_recipes.py runs `recipe`. `install` needs
+a machine of its own (deploy/test_machines.py).
 """
 
 import os
+import pwd
 import re
 import shutil
 import subprocess
+import sys
+from pathlib import Path
 
 import pytest
 
+from kit.netns import can_mount_privately
 from kit.ports import free_port
-from kit.readme import PAGES, README, ROOT, commands, text_of
-from kit.sidecar import BIN, LONG, clean_env
+from kit.readme import PAGES, README, ROOT, as_one_script, assert_each_prints, blocks_in, commands, text_of
+from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
-KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build"}
+KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe"}
 # What the README has started by the time a reader opens another page.
 STARTED = """build/release/gavel run --store "local:$PWD/state" --election billing --mode efficiency &
 build/release/gavelctl wait --for leader --timeout 10s
@@ -38,6 +43,12 @@ def test_every_link_leads_somewhere():
                 headings = re.findall(r"^#+ (.*)$", text_of(path), re.MULTILINE)
                 anchors = {re.sub(r"[^\w -]", "", h.lower()).replace(" ", "-") for h in headings}
                 assert anchor in anchors, f"{page}: {target}#{anchor}"
+
+
+def test_the_manual_stays_short() -> None:
+    pages = subprocess.check_output(["git", "ls-files", "*.md", ":!.github"], cwd=ROOT, text=True).split()
+    words = {page: len(text_of(page).split()) for page in pages}
+    assert sum(words.values()) <= 30_000, words
 
 
 def test_the_source_guide_names_what_exists():
@@ -64,16 +75,6 @@ def test_what_is_running_just_now():
                 words = command.split("#")[0].split()
                 assert words[0] == "sh" and os.path.exists(os.path.join(ROOT, words[1])), command
                 assert subprocess.run(["sh", "-n", words[1]], cwd=ROOT).returncode == 0
-
-
-@pytest.mark.parametrize("text", [t for k, t in commands() if k == "once"])
-def test_commands_that_stay_in_the_foreground(text):
-    for command in text.strip().splitlines():
-        done = subprocess.run(["sh", "-c", command.split("#")[0] + " --once"], cwd=ROOT,
-                              env=clean_env(), stdin=subprocess.DEVNULL, capture_output=True,
-                              text=True, timeout=240)
-        assert done.returncode == 0, done.stdout + done.stderr
-        assert "took over after" in done.stdout and "The token increased" in done.stdout
 
 
 # What a command that takes long is shortened by.
@@ -127,6 +128,62 @@ sys.stdout.write(reply.read().decode())
 """
 
 
+def write_program(path: Path, text: str) -> None:
+    path.write_text(text)
+    path.chmod(0o755)
+
+
+def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
+    """In a checkout where gavel is already built and installed. Only --long sits out the wait of the first leader."""
+    checkout, programs = Path(folder, "gavel"), Path(folder, "gavel/build/release")
+    for name in ("deploy", "sidecar/clients/python"):
+        shutil.copytree(Path(ROOT, name), checkout / name, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copy(Path(ROOT, ".gitignore"), checkout)
+    programs.mkdir(parents=True)
+    for program in (GAVEL, GAVELCTL):
+        shutil.copy(program, programs)
+    write_program(programs / "cmake", "#!/bin/sh\n")
+    write_program(programs / "curl", CURL)
+
+    command = ["bash", "-c"]
+    if os.geteuid() == 0:
+        user = pwd.getpwnam("nobody")
+        subprocess.run(["chown", "-R", f"{user.pw_uid}:{user.pw_gid}", folder], check=True)
+        command = ["setpriv", f"--reuid={user.pw_uid}", f"--regid={user.pw_gid}", "--clear-groups", *command]
+    if can_mount_privately():  # hides any other sidecar in /run/gavel
+        command = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs -o mode=755 tmpfs /run && exec "$@"', "sh", *command]
+    http = free_port()
+    env = {"HOME": folder, "TMPDIR": folder, "PATH": f"{programs}:/usr/bin:/bin:{os.environ['PATH']}",
+           "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": "localhost:0",
+           **({} if LONG else {"GAVEL_MODE": "efficiency"})}
+
+    def shell(script: str) -> str:
+        done = subprocess.run([*command, script], cwd=checkout, env=env, stdin=subprocess.DEVNULL,
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=200)
+        assert done.returncode == 0, done.stdout
+        return done.stdout
+    shell("git init -q && git add -A")
+    before = shell("git status --porcelain")
+    blocks = [block for block in blocks_in(text_of("README.md")) if block.kind not in ("self", "install")]
+    assert_each_prints(blocks, shell(as_one_script(blocks).replace(":4040", f":{http}")))
+    assert shell("git status --porcelain") == before
+
+
+def test_the_install_lines_are_those_of_the_clients() -> None:
+    """clients/test_packages.py runs them."""
+    lines = re.findall(r"^- \w+: (`.*?`)(?:.*(`.*`))?$", text_of("README.md"), re.MULTILINE)
+    assert len(lines) == 5
+    for quoted in (part for line in lines for part in line):
+        assert quoted in text_of("sidecar/clients/README.md")
+
+
+@pytest.mark.skipif(not LONG, reason="only with --long")
+def test_the_picture_can_be_made_again(folder: str) -> None:
+    subprocess.run([sys.executable, "-m", "deploy.screenshot", f"{folder}/new.png"], cwd=f"{ROOT}/tests", check=True,
+                   env={**os.environ, "GAVEL_BIN": BIN}, timeout=200)
+    assert Path(folder, "new.png").read_bytes().startswith(b"\x89PNG")
+
+
 def test_a_plain_build_needs_no_test_tools(folder):
     """Without cmocka, as pkg-config sees it."""
     (text,) = [t for k, t in commands() if k == "build"]
@@ -144,11 +201,10 @@ def test_a_plain_build_needs_no_test_tools(folder):
         assert subprocess.run([folder + "/gavel/build/gavel", "--version"], check=True, capture_output=True).stdout
 
 
-@pytest.mark.parametrize("page", [p for p in PAGES if any(k == "run" for k, _ in commands(p))])
+@pytest.mark.parametrize("page", [p for p in PAGES[1:] if any(k == "run" for k, _ in commands(p))])
 def test_commands_one_after_the_other(folder, redis, page):
     text = "\n".join(t for k, t in commands(page) if k == "run")
-    if page != "README.md":
-        text = STARTED + text
+    text = STARTED + text
     http, health = free_port(), free_port()
     text = re.sub(r"\b4040\b", str(http), text)
     text = re.sub(r"\b4041\b", str(health), text)
@@ -165,7 +221,7 @@ def test_commands_one_after_the_other(folder, redis, page):
     done = subprocess.run(
         ["bash", "-c", script], cwd=folder, text=True, timeout=120, stdin=subprocess.DEVNULL,
         capture_output=True, env=clean_env({
-            "HOME": folder, "PATH": f"{folder}/bin:" + os.environ["PATH"],
+            "HOME": folder, "PATH": f"{folder}/bin:{BIN}:" + os.environ["PATH"],
             "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": f":{health}",
             "XDG_RUNTIME_DIR": folder, "RUNTIME_DIRECTORY": folder + "/run"}))
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
+from typing import NamedTuple
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 README = os.path.join(ROOT, "README.md")
 PAGES = ("README.md", "deploy/install.md", "deploy/stores.md", "deploy/jobs.md", "deploy/operations.md",
          "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/members.md",
-         "deploy/locks.md")
+         "deploy/locks.md", "deploy/recipes.md")
 
 
 def text_of(page: str) -> str:
@@ -26,6 +28,68 @@ def commands(*pages: str) -> list[tuple[str, str]]:
         assert len(re.findall("^```sh", text, re.MULTILINE)) == len(blocks), page
         found += blocks
     return found
+
+
+class Block(NamedTuple):
+    kind: str
+    text: str
+    output: str  # what the page says that it prints
+
+
+def blocks_in(text: str) -> list[Block]:
+    """The marked blocks of commands, each with the block of text that directly follows it."""
+    pattern = r"<!-- test: (\w+) -->\n```sh\n(.*?)```\n(?:```text\n(.*?)```)?"
+    return [Block(*found) for found in re.findall(pattern, text, re.DOTALL)]
+
+
+def assert_prints(shown: str, printed: str) -> None:
+    """Compares all but tokens, times and the widths of columns. A first line `...` stands for any lines."""
+    def lines(text: str) -> list[str]:
+        text = re.sub(r"\b\d{13}\b", "TOKEN", text)
+        text = re.sub(r'\d+ ms\b|\d+s ago|(?<=_ms":)\d+|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d', "TIME", text)
+        return [" ".join(line.split()) for line in text.splitlines()]
+    expected, actual = lines(shown), lines(printed)
+    if expected[:1] == ["..."]:
+        expected = expected[1:]
+        actual = actual[-len(expected):]
+    assert actual == expected, f"the manual shows:\n{shown}\nbut this was printed:\n{printed}"
+
+
+END_OF_BLOCK = "-- end of block --\n"
+# interrupt LINES COMMAND: stands in for a reader who presses Ctrl-C after so many lines.
+INTERRUPT = """interrupt() {
+    output=$(mktemp)
+    sh -c "exec $2" >"$output" 2>&1 &
+    for _ in $(seq 600); do
+        [ "$(wc -l <"$output")" -lt "$1" ] && kill -0 $! || break
+        sleep 0.1
+    done
+    kill $! || { cat "$output"; return 1; }
+    wait $! || :
+    head -n "$1" "$output"
+}
+"""
+
+
+def as_one_script(blocks: list[Block]) -> str:
+    """A bash script that runs the blocks in one shell, as a reader would, and stops at the first failure."""
+    script = f"exec 2>&1\nset -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || :; wait' EXIT\n{INTERRUPT}"
+    for block in blocks:
+        if "# Ctrl-C" in block.text:
+            script += f"interrupt {len(block.output.splitlines())} {shlex.quote(block.text)}\n"
+        else:
+            script += block.text
+        script += f"printf %s {shlex.quote(END_OF_BLOCK)}\n"
+    return script
+
+
+def assert_each_prints(blocks: list[Block], printed: str) -> None:
+    """Checks the output of as_one_script(). Only an installation may print what the page doesn't show."""
+    parts = (printed.rstrip("\n") + "\n").split(END_OF_BLOCK)
+    assert len(parts) == len(blocks) + 1, printed[-3000:]
+    for block, part in zip(blocks, parts):
+        if block.kind != "install":
+            assert_prints(block.output, part)
 
 
 def sql(mark: str) -> str:
