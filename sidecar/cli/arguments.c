@@ -66,19 +66,22 @@ static void usage_error(struct parser *parser, const char *format, ...) {
 }
 
 static void print_private_help(const struct arguments *arguments) {
-    (void)printf("  --store URL     need no sidecar: start a private one for this store, and stop "
-                 "it at the\n"
-                 "                  end. It takes the options and variables of `gavel run`, but "
-                 "has no ports\n"
-                 "                  and no log unless they ask for it, and listens on --socket\n"
-                 "  --store-file PATH\n"
-                 "                  the same, with the URL in a file\n"
-                 "  --standalone    the same, with the store in GAVEL_STORE or GAVEL_STORE_FILE\n"
-                 "  --namespace NAME\n"
-                 "                  with a private sidecar: as for `gavel run`\n");
+    (void)printf(
+        "  --store URL     work without a running sidecar: start a private one for this store,\n"
+        "                  and stop it at the end. It takes the options and variables of\n"
+        "                  `gavel run`, but has no ports and no log unless you ask for them.\n"
+        "                  --socket then says where it listens\n"
+        "  --store-file PATH\n"
+        "                  the same, with the URL in a file\n"
+        "  --standalone    the same, with the store in GAVEL_STORE or GAVEL_STORE_FILE\n"
+        "  --store-password-file PATH\n"
+        "                  for a private sidecar: the file with the store's password\n"
+        "  --namespace NAME\n"
+        "                  for a private sidecar: the namespace of the elections and locks\n"
+        "  --ttl TIME      for a private sidecar: how long its leases last\n");
     if (arguments->private_use != PRIVATE_LOCKS && !arguments->takes_election &&
         !arguments->takes_job) {
-        (void)printf("  --election NAME with a private sidecar: the same as NAME\n");
+        (void)printf("  --election NAME for a private sidecar: the same as NAME\n");
     }
 }
 
@@ -427,14 +430,16 @@ static int parse_unknown(struct parser *parser, int argc, char **argv, int at) {
     if (count > 0) {
         return count;
     }
-    bool needs_store = cli_private != NULL && arguments->private_use != PRIVATE_NEVER &&
-                       cli_private->option_length(argv[at], NULL) > 0;
+    if (cli_private != NULL && arguments->private_use != PRIVATE_NEVER) {
+        count = cli_private->option_length(argv[at], at + 1 < argc ? argv[at + 1] : NULL);
+    }
+    bool needs_store = count > 0;
     bool hides = needs_store || arguments->is_private; /* the value may be a password */
     (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(argv[at], hides ? "=" : ""), argv[at]);
     usage_error(parser, "unknown option %s%s", text_quote(name, quoted, sizeof quoted),
                 needs_store ? "; it is for a private sidecar, so add --store URL or --standalone"
                             : "");
-    return 1;
+    return needs_store ? count : 1;
 }
 
 /* Returns the number of arguments used. */

@@ -43,8 +43,8 @@ static void print_help(FILE *out, const struct cli_command *own) {
     print_commands(out, own);
     print_commands(out, client_commands);
     if (own != NULL) {
-        (void)fprintf(out, "\nWith --store URL, a command needs no running sidecar; except check, "
-                           "wait, watch and resign.\n");
+        (void)fprintf(out, "\nWith --store URL, all but check, wait, watch and resign work "
+                           "without a running sidecar.\n");
     }
     (void)fprintf(out,
                   "\n"

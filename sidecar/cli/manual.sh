@@ -123,7 +123,14 @@ own=$(commands "$gavel" | grep -vxF "$shared")
 # shellcheck disable=SC2086
 {
     page "$gavel" gavel "leader-election sidecar" $own
-    printf '.PP\nThe commands of\n.BR gavelctl (1)\nwork here too.\n.SH SEE ALSO\n.BR gavelctl (1)\n'
+    printf '.PP\nThe commands of\n.BR gavelctl (1)\nwork here too. These can start a sidecar of their own:\n'
+    for command in $shared; do
+        if run "$gavel" "$command" --help | grep -q '^  --standalone'; then
+            run "$gavel" "$command" --help
+            echo
+        fi
+    done | subsections
+    printf '.SH SEE ALSO\n.BR gavelctl (1)\n'
 } >"$folder/gavel.1"
 # shellcheck disable=SC2086
 {

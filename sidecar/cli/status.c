@@ -136,15 +136,27 @@ static void print_elections(const json_t *elections) {
         {"STANDBYS", "standbys", NULL},      {"REASON", "reason", NULL},
         {"DETAIL", "detail", format_detail},
     };
+    static const struct column observed[] = {
+        {"ELECTION", "election", NULL},
+        {"HOLDER", "holder", NULL},
+        {"STANDBYS", "standbys", NULL},
+        {"DETAIL", "detail", format_detail},
+    };
+    const json_t *first = json_array_get(elections, 0);
     json_t *head = json_object();
     for (size_t i = 0; i < sizeof common / sizeof common[0]; i++) {
-        (void)json_object_set(head, common[i],
-                              json_object_get(json_array_get(elections, 0), common[i]));
+        if (!is_hidden(first, common[i])) {
+            (void)json_object_set(head, common[i], json_object_get(first, common[i]));
+        }
     }
     print_table(head, true);
     json_decref(head);
     (void)putchar('\n');
-    table_print(elections, columns, sizeof columns / sizeof columns[0]);
+    if (summary_is_observer(first)) {
+        table_print(elections, observed, sizeof observed / sizeof observed[0]);
+    } else {
+        table_print(elections, columns, sizeof columns / sizeof columns[0]);
+    }
 }
 
 static void print_for_people(const json_t *elections, const json_t *members) {
@@ -239,22 +251,24 @@ static bool print_overview(const struct arguments *arguments, int *status) {
     return result != GAVEL_OK || count > 0;
 }
 
+static const char help[] =
+    "Prints the status of an election. On a terminal it first says who leads and\n"
+    "whether all is well, and without NAME it has a row for each of several elections.\n"
+    "Otherwise NAME is required if there are several. A sidecar with --no-election\n"
+    "shows its calls for named locks.\n"
+    "\n"
+    "`gavel status --store URL` tests the connection to a store, also without NAME.\n"
+    "\n"
+    "  --election NAME  the same as NAME\n"
+    "  --json           print one line of JSON instead of a table\n"
+    "\n"
+    "Exit status: 0 for success, 2 if there was no reply, 64 for a usage error.";
+
 int cli_status(int argc, char **argv) {
     struct arguments arguments = {
         .command = "status",
         .synopsis = "[--json] [NAME]",
-        .help =
-            "Prints the status of an election. On a terminal it first says who leads and\n"
-            "whether all is well, and without NAME it has a row for each of several elections.\n"
-            "Otherwise NAME is required if there are several. A sidecar with --no-election\n"
-            "shows its calls for named locks.\n"
-            "\n"
-            "`gavel status --store URL` tests the connection to a store, also without NAME.\n"
-            "\n"
-            "  --election NAME  the same as NAME\n"
-            "  --json           print one line of JSON instead of a table\n"
-            "\n"
-            "Exit status: 0 for success, 2 if there was no reply, 64 for a usage error.",
+        .help = help,
         .timeout_ns = 2 * NS_PER_S,
         .takes_json = true,
         .private_use = PRIVATE_OBSERVES,

@@ -2,7 +2,9 @@
 
 import os
 import re
+import select
 import subprocess
+import time
 from pathlib import Path
 
 import pytest
@@ -11,8 +13,10 @@ from deploy import containers
 from deploy.containers import BRIDGE, inspect, memory_kib, output, podman, process_of
 from e2e.conftest import *  # noqa: F401,F403 pylint: disable=wildcard-import,unused-wildcard-import
 from kit.clock import wait_until
+from kit.private import Command, children_of
 from kit.readme import ROOT
 from kit.redis_server import Redis
+from kit.sidecar import LONG
 
 pytestmark = [pytest.mark.skipif(containers.skip_reason() is not None, reason=str(containers.skip_reason())),
               pytest.mark.usefixtures("own_network")]
@@ -129,3 +133,27 @@ def test_it_leads_with_compose_s_restrictions(image, folder, closing):
     finally:
         subprocess.run(["podman", "rm", "-f", "-t", "0", name], env=containers.environment(),
                        capture_output=True, check=False)
+
+
+def test_exec_as_process_1_hands_over(image, folder, closing):
+    """With the default settings, and nothing writable but /dev/shm. The image has no other command to run."""
+    redis = closing(Redis(folder + "/redis", ["--bind", "0.0.0.0", "--protected-mode", "no"]))
+    name = f"gavel-test-exec-{os.getpid()}"
+    podman("run", "-d", "--name", name, "--read-only", "--read-only-tmpfs=false", "--cap-drop", "ALL", image,
+           "exec", "--store", f"redis://{BRIDGE}:{redis.port}", "a", "--", "gavelctl", "watch")
+    try:
+        wait_until(lambda: output("logs", name).startswith("leader"), 60, "the command runs", poll=0.5)
+        successor = closing(Command(["exec", "a", "--store", f"redis://127.0.0.1:{redis.port}", "--log-level", "info"],
+                                    "date +%s%N", folder))
+        successor.wait_logged("follower")
+        command = os.pidfd_open(children_of(children_of(process_of(name))[1])[0])
+        with subprocess.Popen(["podman", "stop", name], env=containers.environment(), stdout=subprocess.DEVNULL):
+            assert select.select([command], [], [], 60)[0]
+            ended_ns = time.time_ns()
+            gap_ms = (int(successor.line()) - ended_ns) / 1e6
+        os.close(command)
+        print(f"image: handover {gap_ms:.0f} ms after the command's end")
+        assert gap_ms < (500 if LONG else 2000)
+        assert inspect("container", name)["State"]["ExitCode"] == 0 and not podman("logs", name).stderr
+    finally:
+        podman("rm", "-f", "-t", "0", name, check=False)

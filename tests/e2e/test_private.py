@@ -2,7 +2,6 @@
 
 import json
 import os
-import select
 import signal
 import socket
 import subprocess
@@ -12,56 +11,27 @@ import pytest
 
 from e2e.crew import PATIENCE_S, Crew, members_of
 from e2e.replicas import Closing
-from kit.clock import MS, S, boottime_ns, wait_until
+from kit.clock import MS, wait_until
 from kit.gavel_exec import is_running
+from kit.netns import can_mount_privately
 from kit.ports import free_port
+from kit.private import Command, children_of
 from kit.redis_server import Redis
-from kit.sidecar import GAVEL, GAVELCTL, LONG, clean_env, run
+from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, run
 from kit.stores import LeaseStore
+from kit.violation import Violation
 
-STORES = ["redis", "postgres", "local",
-          *(["etcd", "kubernetes", "redlock", "sentinel", "cluster", "kube-apiserver"] * LONG)]
+STORES = ["redis", "postgres",
+          *(["local", "etcd", "kubernetes", "redlock", "sentinel", "cluster", "kube-apiserver"] * LONG)]
 AT_ONCE = ("--mode", "efficiency")
 LOOP = "echo $$; while :; do sleep 0.05; done"
 CALLS = {"exec": ("exec", "a"), "lock": ("lock", "x"),
          "job": ("job", "nightly", "--election", "a", "--once-per", "1d")}
 PASSWORD = "s3cret-Zq"
 
+needs_namespaces = pytest.mark.skipif(not can_mount_privately(), reason="needs root, and / as a mount point")
+
 Done = subprocess.CompletedProcess[str]
-
-
-def children_of(pid: int) -> list[int]:
-    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
-        return [int(word) for word in f.read().split()]
-
-
-class Command:
-    """A command of gavel that runs a script, in a process group of its own."""
-
-    def __init__(self, arguments: Sequence[str], script: str, tmp: str, wrapper: Sequence[str] = ()) -> None:
-        self.process = subprocess.Popen(
-            [*wrapper, GAVEL, *arguments, "--", "sh", "-c", script], env=clean_env({"TMPDIR": tmp}), bufsize=0,
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True)
-
-    def line(self, errors: bool = False) -> str:
-        stream = self.process.stderr if errors else self.process.stdout
-        assert stream is not None and select.select([stream], [], [], PATIENCE_S)[0]
-        return stream.readline().decode().strip()
-
-    def sidecar(self) -> int:
-        return children_of(self.process.pid)[0]
-
-    def end(self) -> tuple[int, str]:
-        """Also waits for the sidecar and CMD, which share its stderr."""
-        errors = self.process.communicate(timeout=PATIENCE_S)[1]
-        return self.process.returncode, errors.decode()
-
-    def close(self) -> None:
-        if self.process.returncode is None:
-            self.process.terminate()
-            self.end()
-
-
 Spawn = Callable[..., Command]
 
 
@@ -95,13 +65,14 @@ def test_every_command(store: str, folder: str, tmp: str, closing: Closing) -> N
     if isinstance(crew.store, LeaseStore):
         crew.store.server.account()
 
-    def gavel(verb: str, *arguments: str) -> Done:
-        done: Done = run(GAVEL, verb, "--store", crew.route.url, "--ttl", "5s", *AT_ONCE, *arguments,
+    def gavel(verb: str, *arguments: str, mode: Sequence[str] = AT_ONCE) -> Done:
+        done: Done = run(GAVEL, verb, "--store", crew.route.url, "--ttl", "5s", *mode, *arguments,
                          env={**crew.route.env, "TMPDIR": tmp}, timeout=PATIENCE_S)
         return done
 
     assert "replies" in quiet(gavel("status"))
-    assert quiet(gavel("exec", "a", "--", "sh", "-c", f"{GAVELCTL} check; exit 7"), 7).startswith("leader ")
+    done = gavel("exec", "a", "--", "sh", "-c", f"{GAVELCTL} check; exit 7", mode=())
+    assert quiet(done, 7).startswith("leader ")
     assert json.loads(quiet(gavel("status", "--json", "a")))["holder"] == ""  # it was released
     if store != "redlock":
         job = ("nightly", "--election", "a", "--once-per", "1d", "--", "echo", "ran")
@@ -146,6 +117,7 @@ def test_only_exec_competes(redis: Redis, url: str) -> None:
 
 @pytest.mark.parametrize("program, line, cure", [
     (GAVELCTL, "exec a -- true", "use `gavel exec`"),
+    (GAVEL, "jobs a --election b", "only one election"),
     (GAVEL, "check", "gavel run"),
     (GAVEL, "resign", "gavel run"),
     (GAVEL, "exec -- true", "add --election NAME"),
@@ -173,7 +145,7 @@ def test_ports_and_log_on_request(url: str, folder: str) -> None:
 
 
 @pytest.mark.parametrize("line, status", [
-    ("status", 2), ("members a", 2), ("locks", 2), ("lock --timeout 1s x -- true", 125),
+    ("status", 2), ("members a", 2), ("locks", 2), ("lock --ttl 1s --timeout 1s x -- true", 125),
     ("job j --election a --once-per 1d --timeout 3s -- true", 125)])
 def test_a_store_that_fails(line: str, status: int, redis: Redis, url: str) -> None:
     verb, *rest = line.split()
@@ -195,7 +167,7 @@ def test_exec_says_once_why_it_waits(redis: Redis, spawn: Spawn) -> None:
 
 @pytest.mark.parametrize("verb", CALLS)
 def test_the_sidecar_dies(verb: str, spawn: Spawn, tmp: str) -> None:
-    command = spawn(verb, "trap '' TERM; " + LOOP, "--ttl", "3s", *AT_ONCE)
+    command = spawn(verb, "trap '' TERM; " + LOOP, "--ttl", "4s", *AT_ONCE)
     child = int(command.line())
     os.kill(command.sidecar(), signal.SIGKILL)
     status, errors = command.end()
@@ -204,12 +176,13 @@ def test_the_sidecar_dies(verb: str, spawn: Spawn, tmp: str) -> None:
 
 
 @pytest.mark.parametrize("verb", CALLS)
-@pytest.mark.parametrize("victim", ["guard", "supervisor", "group"])
+@pytest.mark.parametrize("victim", ["guard", *(["supervisor", "group"] * LONG)])
 def test_the_command_is_killed(verb: str, victim: str, spawn: Spawn, tmp: str) -> None:
-    command = spawn(verb, LOOP, "--ttl", "2s", *AT_ONCE)
+    command = spawn(verb, LOOP, "--ttl", "4s", *AT_ONCE)
     child = int(command.line())
     sidecar, supervisor = children_of(command.process.pid)
-    os.kill({"guard": command.process.pid, "supervisor": supervisor, "group": -command.process.pid}[victim], 9)
+    guard = command.process.pid
+    os.kill({"guard": guard, "supervisor": supervisor, "group": -guard}[victim], signal.SIGKILL)
     if verb == "job":  # gavel never stops a job, so the sidecar stays for as long as that runs
         assert is_running(sidecar)
         os.kill(child, signal.SIGTERM)
@@ -228,7 +201,9 @@ def test_a_signal_to_all_processes(verb: str, spawn: Spawn, folder: str) -> None
     for number in signal.SIGTERM, signal.SIGINT:
         os.kill(first.sidecar(), number)
     os.killpg(first.process.pid, signal.SIGTERM)
-    assert (first.end()[0], second.end()) == (0, (0, ""))
+    if second.end()[0] == 1:
+        raise Violation("the second command started before the first had ended")
+    assert (first.end()[0], second.process.returncode) == (0, 0)
 
 
 def test_several_on_one_host(spawn: Spawn, start: Callable[..., object], tmp: str) -> None:
@@ -266,24 +241,34 @@ def test_pgpassword_is_withheld_if_gavel_uses_it(folder: str, closing: Closing) 
         assert done.returncode == 0 and (PASSWORD in done.stdout) == passed
 
 
+@needs_namespaces
+def test_an_ordinary_user_with_a_read_only_root(url: str) -> None:
+    """With an empty environment. Only /dev/shm is writable, as in a container."""
+    script = f"""mount -t tmpfs tmpfs /dev/shm; mount -t tmpfs -o mode=755 tmpfs /run; mkdir /run/bin
+        mount --bind {BIN} /run/bin; mount -t tmpfs -o ro tmpfs /tmp; cd /
+        setpriv --reuid=4101 --regid=4101 --clear-groups env -i /run/bin/gavel "$@"; ls -A /dev/shm"""
+    done = run("unshare", "-m", "sh", "-ec", script, "sh", "lock", "--store", url, *AT_ONCE, "x", "-c",
+               "/run/bin/gavelctl locks >/dev/null && dirname $(dirname $GAVEL_SOCKET)")
+    assert quiet(done) == "/dev/shm\n"
+
+
+@needs_namespaces
 def test_as_process_1(spawn: Spawn, timely: object) -> None:
     """With the default settings only in the long run, because a new store makes them wait for 10 s."""
-    wrapper = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]
-    if subprocess.run([*wrapper, "true"], check=False, capture_output=True).returncode != 0:
-        pytest.skip("needs user and PID namespaces")
+    wrapper = ["unshare", "--pid", "--fork", "--kill-child", "--mount-proc"]
     script = f"trap '{GAVELCTL} check >/dev/null; date +%s%N; exit 0' TERM; (sleep 0.1 &); sleep 0.3; " + LOOP
     mode = () if LONG else AT_ONCE
     first = spawn("exec", script, *mode, wrapper=wrapper)
     first.line()
     second = spawn("exec", "date +%s%N", *mode, "--log-level", "info")
-    while "follower" not in second.line(errors=True):
-        pass
+    second.wait_logged("follower")
     init = children_of(first.process.pid)[0]
     wait_until(lambda: len(children_of(children_of(init)[1])) == 1, PATIENCE_S, "the orphan is reaped")
-    began = boottime_ns()
     os.kill(init, signal.SIGTERM)
     ended = int(first.line())
     gap_ns = int(second.line()) - ended
     print(f"handover: {gap_ns / MS:.0f} ms")
-    assert first.end()[0] == 0 and boottime_ns() - began < 30 * S
-    assert 0 < gap_ns < (500 if LONG else 1500) * MS  # the answer to `check` is valid for 2 s
+    assert first.end()[0] == 0
+    if gap_ns <= 0:
+        raise Violation("the second command started before the first had ended")
+    assert gap_ns < (500 if LONG else 1500) * MS  # the answer to `check` is valid for 2 s

@@ -51,7 +51,7 @@ USES = {
 LIBRARIES = {
     "uv.h": ("sidecar/sidecar", "sidecar/access", "sidecar/candidate", "sidecar/application", "sidecar/jobs",
              "sidecar/base", "sidecar/net", "sidecar/config", "sidecar/store", "sidecar/publish", "health",
-             "sidecar/kubernetes", "sidecar/members/members", "sidecar/locks/locks"),
+             "sidecar/kubernetes", "sidecar/members/members", "sidecar/locks/locks", "sidecar/owner"),
     "libpq-fe.h": ("sidecar/store/postgres",),
     "hiredis": ("sidecar/store/redis",),
     "openssl": ("sidecar/net", "sidecar/store/postgres", "sidecar/store/etcd", "sidecar/jobs/key",

@@ -1,0 +1,45 @@
+"""Runs a command of gavel that has a private sidecar."""
+
+import select
+import subprocess
+from collections.abc import Sequence
+
+from kit.sidecar import GAVEL, clean_env
+
+PATIENCE_S = 60
+
+
+def children_of(pid: int) -> list[int]:
+    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
+        return [int(word) for word in f.read().split()]
+
+
+class Command:
+    """A command of gavel that runs a script, in a process group of its own."""
+
+    def __init__(self, arguments: Sequence[str], script: str, tmp: str, wrapper: Sequence[str] = ()) -> None:
+        self.process = subprocess.Popen(
+            [*wrapper, GAVEL, *arguments, "--", "sh", "-c", script], env=clean_env({"TMPDIR": tmp}), bufsize=0,
+            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, start_new_session=True)
+
+    def line(self, errors: bool = False) -> str:
+        stream = self.process.stderr if errors else self.process.stdout
+        assert stream is not None and select.select([stream], [], [], PATIENCE_S)[0]
+        return stream.readline().decode().strip()
+
+    def wait_logged(self, text: str) -> None:
+        while text not in (line := self.line(errors=True)):
+            assert line, "the command has ended"
+
+    def sidecar(self) -> int:
+        return children_of(self.process.pid)[0]
+
+    def end(self) -> tuple[int, str]:
+        """Also waits for the sidecar and CMD, which share its stderr."""
+        errors = self.process.communicate(timeout=PATIENCE_S)[1]
+        return self.process.returncode, errors.decode()
+
+    def close(self) -> None:
+        if self.process.returncode is None:
+            self.process.terminate()
+            self.end()
