@@ -32,7 +32,7 @@ new false false         # is_leader; holder is self
 lead true true true     # lead(): is_leader; holder is self; token is the result of lead()
 follow false            # follow(): is_leader
 again true              # lead() returns a larger token
-changes true false      # on_change, follow(): whether each of the first two calls says leader
+changes 1 0 1 0 1 0     # on_change, then at once follow(), lead(), lead(), follow(): 1 if a call says leader
 run true true           # start run, lead(): is_leader; the work gets that token
 cancelled true false    # follow(): the work is cancelled; is_leader
 rerun true              # lead(): the work gets the new token, and returns; so does run

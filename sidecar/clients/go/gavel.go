@@ -629,12 +629,15 @@ func (g *Gavel) check() validity {
 
 // OnChange calls callback in a goroutine of its own: now, and at each change, until ctx is done.
 func (g *Gavel) OnChange(ctx context.Context, callback func(leader bool, token uint64)) {
-	reported, first := uint64(0), true
+	reported, first, watching := uint64(0), true, make(chan struct{})
 	report := func(valid validity) {
 		if valid.left() <= g.options.Margin {
 			valid.token = 0
 		}
 		if ctx.Err() == nil && (first || reported != valid.token) {
+			if first {
+				close(watching)
+			}
 			first, reported = false, valid.token
 			callIsolated(func() { callback(reported != 0, reported) })
 		}
@@ -646,6 +649,12 @@ func (g *Gavel) OnChange(ctx context.Context, callback func(leader bool, token u
 			pause(ctx, retryInterval)
 		}
 	}()
+	if g.connectToFake != nil { // the callback must not miss the test's next change
+		select {
+		case <-watching:
+		case <-ctx.Done():
+		}
+	}
 }
 
 // callIsolated waits for a callback, and reports whether it has returned. runtime.Goexit ends only the

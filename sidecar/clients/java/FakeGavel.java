@@ -52,8 +52,12 @@ public final class FakeGavel extends Gavel {
         this.sidecar = sidecar;
     }
 
-    /** Makes this replica the leader, with a new and greater token. Returns the token. */
+    /**
+     * Makes this replica leader with a new, larger token, and returns that. A leader first steps
+     * down.
+     */
     public long lead() {
+        follow();
         return setRole(true);
     }
 

@@ -10,7 +10,7 @@ export class FakeGavel extends Gavel {
   /** Takes the options of Gavel, so that it can replace that class. It never opens the path. */
   constructor (options?: Options)
 
-  /** Makes this replica the leader, with a new and greater token. Returns the token. */
+  /** Makes this replica leader with a new, larger token, and returns that. A leader first steps down. */
   lead (): number
 
   /** Ends leadership: checks say no, and the work of run() is cancelled. */

@@ -9,7 +9,8 @@
  *     gavel.follow()
  *
  * This is the real client, connected to a sidecar in memory. A job runs at each call, whatever its period, and a
- * free lock is granted at once.
+ * free lock is granted at once. Leases last 23 days. If a test moves the date further, it must do that before
+ * run(), attach() or lock().
  *
  * It need not be closed: it keeps the process alive only during a wait for a lock that has waitMs.
  */
@@ -184,9 +185,9 @@ export class FakeGavel extends Gavel {
     this.#sidecar = sidecar
   }
 
-  /** Makes this replica the leader, with a new and greater token. Returns the token. */
+  /** Makes this replica leader with a new, larger token, and returns that. A leader first steps down. */
   lead () {
-    this.#sidecar.catchUp()
+    this.follow()
     return this.#sidecar.setRole(true)
   }
 

@@ -8,6 +8,7 @@
     gavel.lose_lock("orders:42")        # takes it from its holder
 
 The code of the real client runs on top. Only its connections are replaced, by objects that answer like a sidecar.
+Leases last 46 days. If a test moves the date further, it must do that before run(), attach() or lock().
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from gavel import AsyncGavel, Gavel, Holder, _LockLink, _now
+from gavel import AsyncGavel, Gavel, Holder, _LockLink, _now, _Validity
 
 __all__ = ["FakeAsyncGavel", "FakeGavel"]
 
@@ -142,6 +143,12 @@ class FakeGavel(Gavel):
             super().attach(on_revoke)
             self._push_lease()  # a test must not have to wait for it
 
+    def _start_watch(self, callback: Callable[[_Validity | None], object]) -> None:
+        """Waits for the connection, so that the callback does not miss the test's next change."""
+        with self._condition:
+            super()._start_watch(callback)
+            self._condition.wait_for(lambda: self._closed or len(self._watchers) >= len(self._watches))
+
     def _connect(self) -> _Link:
         return _Link(self)
 
@@ -156,6 +163,7 @@ class FakeGavel(Gavel):
             verb = words[0]
             if verb == "watch":
                 self._watchers.append(link)
+                self._condition.notify_all()
             if verb in ("check", "watch"):
                 link.replies.put(self._state())
             elif verb == "status":

@@ -58,10 +58,14 @@ public class Fakes {
         fake.follow();
         say("follow", fake.isLeader());
         say("again", fake.lead() > first);
-        BlockingQueue<Boolean> changes = new LinkedBlockingQueue<>();
-        fake.onChange((leader, token) -> changes.add(leader));
+        BlockingQueue<Integer> changes = new LinkedBlockingQueue<>();
+        fake.onChange((leader, token) -> changes.add(leader ? 1 : 0));
         fake.follow();
-        say("changes", changes.take(), changes.take());
+        fake.lead();
+        fake.lead();
+        fake.follow();
+        say("changes", changes.take(), changes.take(), changes.take(), changes.take(), changes.take(),
+            changes.take());
 
         BlockingQueue<Gavel.Leadership> works = new LinkedBlockingQueue<>();
         int[] runs = {0};

@@ -37,9 +37,12 @@ func leadership(fake *gavelfake.Fake) {
 	fmt.Println("again", fake.Lead() > first)
 	changes := make(chan bool, 100)
 	g.OnChange(background, func(leader bool, _ uint64) { changes <- leader })
-	before := <-changes
 	fake.Follow()
-	fmt.Println("changes", before, <-changes)
+	fake.Lead()
+	fake.Lead()
+	fake.Follow()
+	next := func() int { return map[bool]int{true: 1}[<-changes] }
+	fmt.Println("changes", next(), next(), next(), next(), next(), next())
 
 	tokens, contexts, ended := make(chan uint64), make(chan context.Context), make(chan error)
 	go func() {
@@ -61,7 +64,7 @@ func leadership(fake *gavelfake.Fake) {
 	token = fake.Lead()
 	fmt.Println("rerun", <-tokens == token && <-ended == nil)
 	g.Attach(func(token uint64) { tokens <- token })
-	before = g.IsLeader()
+	before := g.IsLeader()
 	fake.Follow()
 	fmt.Println("revoked", before, <-tokens == token)
 	g.Detach()

@@ -34,8 +34,10 @@ async function leadership (fake) {
   say('again', fake.lead() > first)
   const [changes, events] = [new Queue(), new Queue()]
   fake.onChange(changes.put)
-  fake.follow()
-  say('changes', await changes.get(), await changes.get())
+  for (const change of ['follow', 'lead', 'lead', 'follow']) fake[change]()
+  const told = []
+  while (told.length < 6) told.push(Number(await changes.get()))
+  say('changes', ...told)
 
   let runs = 0
   const running = fake.run(async (current) => {

@@ -39,9 +39,9 @@ def leadership(fake: FakeGavel) -> None:
     say("again", fake.lead() > first)
     changes, events = queue.Queue(), queue.Queue()
     fake.on_change(lambda leader, token: changes.put(leader))
-    before = changes.get()
-    fake.follow()
-    say("changes", before, changes.get())
+    for change in (fake.follow, fake.lead, fake.lead, fake.follow):
+        change()
+    say("changes", *[int(changes.get()) for _ in range(6)])
 
     def work(leadership: Leadership) -> None:
         events.put(leadership)

@@ -37,9 +37,9 @@ async def leadership(fake: FakeAsyncGavel) -> None:
     say("again", fake.lead() > first)
     changes, events = asyncio.Queue(), asyncio.Queue()
     fake.on_change(lambda leader, token: changes.put_nowait(leader))
-    before = await changes.get()
-    fake.follow()
-    say("changes", before, await changes.get())
+    for change in (fake.follow, fake.lead, fake.lead, fake.follow):
+        change()
+    say("changes", *[int(await changes.get()) for _ in range(6)])
 
     async def work(leadership: Leadership) -> None:
         events.put_nowait(leadership)

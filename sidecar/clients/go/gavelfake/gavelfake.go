@@ -11,7 +11,7 @@
 // The code of the real client runs on top. Only its connections are replaced, by objects that answer like a
 // sidecar.
 //
-// All methods are safe for concurrent use.
+// All methods are safe for concurrent use. If you have copied gavel.go, change the import "gavel" to its path.
 package gavelfake
 
 import (
