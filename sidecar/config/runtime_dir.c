@@ -67,7 +67,8 @@ bool runtime_directory(const struct runtime_places *places, enum runtime_role ro
     }
     bool system_exists = role == RUNTIME_CLIENT && is_directory(path);
     if (is_absolute(user) && join(path, size, user, strlen(user), "gavel") &&
-        (system_exists ? is_directory(path) : is_usable(user, path))) {
+        ((role == RUNTIME_CLIENT && is_directory(path)) ||
+         (!system_exists && is_usable(user, path)))) {
         return true;
     }
     if (system_exists) {

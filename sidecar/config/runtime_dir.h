@@ -10,8 +10,7 @@
  *   1. $RUNTIME_DIRECTORY as set by systemd (the first entry)
  *   2. /run/gavel, if it can be created or written
  *   3. $XDG_RUNTIME_DIR/gavel, likewise: after su, the variable may be another user's
- *   4. the fallback, gavel-UID in $TMPDIR or /tmp, which the caller must refuse unless it is
- * private
+ *   4. the fallback, gavel-UID in $TMPDIR or /tmp; the caller must check that it is private
  *
  * gavelctl looks there first. It may run as another user and be unable to write where the sidecar
  * can. It uses /run/gavel if that exists, unless a sidecar of its own user has created the third

@@ -126,6 +126,20 @@ def test_the_folder_among_temporary_files_must_be_the_users_own(host: Host) -> N
     host.problems("no-socket")
 
 
+def test_the_folder_of_a_session_must_be_the_users_own(host: Host) -> None:
+    """After su, XDG_RUNTIME_DIR is another user's. gavelctl has always looked there, and still does."""
+    libraries = [x for x in LANGUAGES if x != "sh"]
+    host.folder("user")
+    folder = host.folder("user/gavel", NOBODY)
+    token = host.listen(folder)
+    host.start(XDG_RUNTIME_DIR="/run/user")
+    host.assert_token(token)
+    for owner, mode in ((NOBODY - 1, 0o755), (NOBODY, 0o757)):
+        set_rights(folder, owner, 0, mode)
+        host.assert_token("-", libraries)
+        host.assert_token(token, set(LANGUAGES) - set(libraries))
+
+
 def test_a_denial_names_the_group_if_joining_it_helps(host: Host) -> None:
     folder = host.folder("gavel")
     token = host.listen(folder)

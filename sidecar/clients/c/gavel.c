@@ -174,44 +174,18 @@ static void note_reply(struct gavel *gavel, bool attaching, enum gavel_result re
 }
 
 enum gavel_problem gavel_problem(struct gavel *gavel, char *text, size_t size) {
-    /* Before the socket, after it, and after the detail (the election or the error). */
-    static const char *const texts[][3] = {
-        [GAVEL_PROBLEM_NO_SOCKET] = {"there is no socket ",
-                                     "; start the sidecar, or set GAVEL_SOCKET to its socket"},
-        [GAVEL_PROBLEM_NO_PERMISSION] = {"no permission for ", ": ", ""},
-        [GAVEL_PROBLEM_SEVERAL_SOCKETS] = {"found several sidecars; set GAVEL_SOCKET to one: ", ""},
-        [GAVEL_PROBLEM_NO_REPLY] = {"no answer at ", " (", "); check that the sidecar runs"},
-        [GAVEL_PROBLEM_UNKNOWN_ELECTION] = {"the sidecar at ", " has no election ",
-                                            "; `gavelctl status` lists them"},
-        [GAVEL_PROBLEM_NAME_NEEDED] = {"the sidecar at ", " has several elections; name one that "
-                                                          "`gavelctl status` lists"},
-        [GAVEL_PROBLEM_BUSY] = {"another process is attached at ",
-                                "; end it, or ask without attaching"},
-        [GAVEL_PROBLEM_SHUTTING_DOWN] = {"the sidecar at ", " is shutting down; start it again"},
-        [GAVEL_PROBLEM_NOT_READY] = {"the sidecar at ",
-                                     " knows no leader yet; `gavelctl status` says why"},
-    };
-    char path[300], why[300];
+    char path[300];
     int noted = atomic_load(&gavel->problem);
     enum gavel_problem problem = (enum gavel_problem)(noted % 256);
     if (size > 0) {
         text[0] = '\0';
     }
     if (problem != GAVEL_PROBLEM_NONE && size > 0) {
-        const char *const *parts = texts[problem];
         const char *detail =
             problem == GAVEL_PROBLEM_NO_REPLY ? strerror(noted / 256) : gavel->election;
+        const struct gavel_places *searched = gavel->path[0] == '\0' ? &gavel->places : NULL;
         (void)gavel_socket(gavel, path, sizeof path);
-        if (problem == GAVEL_PROBLEM_NO_PERMISSION) {
-            gavel_explain_denial(path, why, sizeof why);
-            detail = why;
-        } else if (problem == GAVEL_PROBLEM_NO_SOCKET && gavel->path[0] == '\0' &&
-                   gavel_explain_fallback(&gavel->places, why, sizeof why)) {
-            (void)snprintf(text, size, "%s%s; %s", parts[0], path, why);
-            return problem;
-        }
-        (void)snprintf(text, size, "%s%s%s%s%s", parts[0], path, parts[1],
-                       parts[2] != NULL ? detail : "", parts[2] != NULL ? parts[2] : "");
+        gavel_explain_problem(problem, path, detail, searched, text, size);
     }
     return problem;
 }

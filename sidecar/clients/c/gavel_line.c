@@ -11,6 +11,7 @@
 #pragma weak gavel_deadline_ns
 #pragma weak gavel_explain_denial
 #pragma weak gavel_explain_fallback
+#pragma weak gavel_explain_problem
 #pragma weak gavel_find_socket
 #pragma weak gavel_lease_left_ns
 #pragma weak gavel_lease_since

@@ -122,7 +122,8 @@ struct gavel_places gavel_read_places(void) {
     return places;
 }
 
-/* Anybody can create the fallback directory, and could then answer in the name of a sidecar. */
+/* Anyone can create a directory in /tmp and answer yes in it. After su, $XDG_RUNTIME_DIR is another
+ * user's. */
 static bool is_private(const char *directory) {
     struct stat status;
     return lstat(directory, &status) == 0 && S_ISDIR(status.st_mode) &&
@@ -137,13 +138,14 @@ static bool fallback_of(const struct gavel_places *places, char path[GAVEL_PATH_
 
 size_t gavel_search(const struct gavel_places *places, char path[GAVEL_PATH_BYTES], char *list,
                     size_t size) {
-    char fallback[GAVEL_PATH_BYTES];
+    char session[GAVEL_PATH_BYTES + sizeof "/gavel"], fallback[GAVEL_PATH_BYTES];
     size_t count = gavel_find_socket(places->system, path, list, size);
     if (count > 0) {
         return count;
     }
+    (void)snprintf(session, sizeof session, "%s/gavel", places->user);
     if ((places->runtime[0] != '\0' && socket_exists(places->runtime, "", path)) ||
-        (places->user[0] != '\0' && socket_exists(places->user, "gavel", path)) ||
+        (places->user[0] != '\0' && is_private(session) && socket_exists(session, "", path)) ||
         (fallback_of(places, fallback) && is_private(fallback) &&
          socket_exists(fallback, "", path))) {
         return 1;
@@ -243,6 +245,41 @@ void gavel_explain_denial(const char *path, char *text, size_t size) {
     (void)snprintf(text, size, "%s%s has the group %s and the mode %04o; %s",
                    folder ? "the folder " : "the socket", folder ? obstacle : "", group,
                    (unsigned)(status.st_mode & 0777), cure);
+}
+
+void gavel_explain_problem(enum gavel_problem problem, const char *path, const char *detail,
+                           const struct gavel_places *searched, char *text, size_t size) {
+    /* Before the socket, after it, and after the detail (the election or the error). */
+    static const char *const texts[][3] = {
+        [GAVEL_PROBLEM_NO_SOCKET] = {"there is no socket ",
+                                     "; start the sidecar, or set GAVEL_SOCKET to its socket"},
+        [GAVEL_PROBLEM_NO_PERMISSION] = {"no permission for ", ": ", ""},
+        [GAVEL_PROBLEM_SEVERAL_SOCKETS] = {"found several sidecars; set GAVEL_SOCKET to one: ", ""},
+        [GAVEL_PROBLEM_NO_REPLY] = {"no answer at ", " (", "); check that the sidecar runs"},
+        [GAVEL_PROBLEM_UNKNOWN_ELECTION] = {"the sidecar at ", " has no election ",
+                                            "; `gavelctl status` lists them"},
+        [GAVEL_PROBLEM_NAME_NEEDED] = {"the sidecar at ", " has several elections; name one that "
+                                                          "`gavelctl status` lists"},
+        [GAVEL_PROBLEM_BUSY] = {"another process is attached at ",
+                                "; end it, or ask without attaching"},
+        [GAVEL_PROBLEM_SHUTTING_DOWN] = {"the sidecar at ", " is shutting down; start it again"},
+        [GAVEL_PROBLEM_NOT_READY] = {"the sidecar at ",
+                                     " knows no leader yet; `gavelctl status` says why"},
+    };
+    const char *const *parts = texts[problem];
+    char why[300];
+    assert(problem != GAVEL_PROBLEM_NONE);
+    if (problem == GAVEL_PROBLEM_NO_SOCKET && searched != NULL &&
+        gavel_explain_fallback(searched, why, sizeof why)) {
+        (void)snprintf(text, size, "%s%s; %s", parts[0], path, why);
+        return;
+    }
+    if (problem == GAVEL_PROBLEM_NO_PERMISSION) {
+        gavel_explain_denial(path, why, sizeof why);
+        detail = why;
+    }
+    (void)snprintf(text, size, "%s%s%s%s%s", parts[0], path, parts[1],
+                   parts[2] != NULL ? detail : "", parts[2] != NULL ? parts[2] : "");
 }
 
 /* --- connection ----------------------------------------------------------------------------- */

@@ -72,6 +72,11 @@ bool gavel_explain_fallback(const struct gavel_places *places, char *text, size_
 /* Writes why connecting to `path` is denied, and what to do about it. */
 void gavel_explain_denial(const char *path, char *text, size_t size);
 
+/* Writes the text for gavel_problem(). `detail` is the election, or the error of NO_REPLY.
+ * `searched` is NULL if the path was given. */
+void gavel_explain_problem(enum gavel_problem problem, const char *path, const char *detail,
+                           const struct gavel_places *searched, char *text, size_t size);
+
 struct gavel_connection {
     int fd;      /* -1: closed */
     int wake;    /* a descriptor that ends all waiting once it is readable; -1: none */

@@ -329,21 +329,28 @@ func userFolders() (folders []string) {
 	if folder, _, _ := strings.Cut(os.Getenv("RUNTIME_DIRECTORY"), ":"); filepath.IsAbs(folder) {
 		folders = append(folders, folder)
 	}
-	if folder := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(folder) {
+	if folder := os.Getenv("XDG_RUNTIME_DIR"); filepath.IsAbs(folder) && isPrivate(folder+"/gavel") {
 		folders = append(folders, folder+"/gavel")
 	}
 	temporary := os.Getenv("TMPDIR")
 	if !filepath.IsAbs(temporary) {
 		temporary = "/tmp"
 	}
-	// Anyone can create this folder, and answer yes in it.
-	folder := fmt.Sprintf("%s/gavel-%d", strings.TrimRight(temporary, "/"), os.Geteuid())
-	if info, err := os.Lstat(folder); err == nil && info.IsDir() && info.Mode()&0o022 == 0 {
-		if user, _ := owners(info); user == os.Geteuid() {
-			folders = append(folders, folder)
-		}
+	if folder := fmt.Sprintf("%s/gavel-%d", strings.TrimRight(temporary, "/"), os.Geteuid()); isPrivate(folder) {
+		folders = append(folders, folder)
 	}
 	return folders
+}
+
+// isPrivate reports whether the folder is this user's alone. Anyone can create a folder in /tmp and answer yes
+// in it. After su, $XDG_RUNTIME_DIR is another user's.
+func isPrivate(folder string) bool {
+	info, err := os.Lstat(folder)
+	if err != nil || !info.IsDir() || info.Mode()&0o022 != 0 {
+		return false
+	}
+	user, _ := owners(info)
+	return user == os.Geteuid()
 }
 
 // owners reads a syscall.Stat_t, which Windows does not have.

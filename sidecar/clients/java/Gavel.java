@@ -446,8 +446,15 @@ public class Gavel implements Closeable {
         String service = variables.getOrDefault("RUNTIME_DIRECTORY", "").split(":", 2)[0];
         String session = variables.getOrDefault("XDG_RUNTIME_DIR", "");
         String tmp = variables.getOrDefault("TMPDIR", "");
-        return socketIn(service).or(() -> socketIn(session.isEmpty() ? "" : session + "/gavel"))
-            .or(() -> temporarySocket(tmp.startsWith("/") ? tmp : "/tmp"));
+        try {
+            String uid = effectiveUid();
+            String fallback = (tmp.startsWith("/") ? tmp : "/tmp") + "/gavel-" + uid;
+            return socketIn(service)
+                .or(() -> privateSocketIn(session.isEmpty() ? "" : session + "/gavel", uid))
+                .or(() -> privateSocketIn(fallback, uid));
+        } catch (IOException | RuntimeException e) {
+            return socketIn(service);
+        }
     }
 
     private static Optional<Path> socketIn(String folder) {
@@ -459,16 +466,17 @@ public class Gavel implements Closeable {
         }
     }
 
-    /** Anyone can create a folder among the temporary files, and a socket that always says yes. */
-    private static Optional<Path> temporarySocket(String tmp) {
+    /**
+     * Anyone can create a folder in /tmp and answer yes in it. After su, $XDG_RUNTIME_DIR is another
+     * user's.
+     */
+    private static Optional<Path> privateSocketIn(String folder, String uid) {
         try {
-            String uid = effectiveUid();
-            Path folder = Path.of(tmp, "gavel-" + uid);
-            Map<String, Object> stat =
-                Files.readAttributes(folder, "unix:isDirectory,uid,mode", LinkOption.NOFOLLOW_LINKS);
+            Map<String, Object> stat = Files.readAttributes(Path.of(folder),
+                "unix:isDirectory,uid,mode", LinkOption.NOFOLLOW_LINKS);
             boolean isPrivate = (Boolean) stat.get("isDirectory")
                 && unsigned(stat.get("uid")).equals(uid) && ((Integer) stat.get("mode") & 0022) == 0;
-            return isPrivate ? socketIn(folder.toString()) : Optional.empty();
+            return isPrivate ? socketIn(folder) : Optional.empty();
         } catch (IOException | RuntimeException e) {
             return Optional.empty();
         }

@@ -142,11 +142,11 @@ function unitSockets () {
 function userSocket () {
   const { RUNTIME_DIRECTORY: service = '', XDG_RUNTIME_DIR: session = '', TMPDIR: tmp = '' } = process.env
   const temporary = `${tmp.startsWith('/') ? tmp : '/tmp'}/gavel-${process.geteuid?.()}`
-  return [service.split(':')[0], session && `${session}/gavel`, isPrivate(temporary) ? temporary : '']
+  return [service.split(':')[0], ...[session && `${session}/gavel`, temporary].filter(isPrivate)]
     .filter((folder) => folder.startsWith('/')).map((folder) => `${folder}/gavel.sock`).find(existsSync)
 }
 
-/** Anyone can create a folder among the temporary files, and a socket in it that always says yes. */
+/** Anyone can create a folder in /tmp and answer yes in it. After su, $XDG_RUNTIME_DIR is another user's. */
 function isPrivate (folder) {
   try {
     const stat = lstatSync(folder)

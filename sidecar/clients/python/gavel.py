@@ -192,19 +192,23 @@ def _find_sockets(path: str | None) -> list[str]:
 
 
 def _find_user_socket() -> str | None:
-    for folder in (os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0],
-                   (runtime := os.environ.get("XDG_RUNTIME_DIR", "")) and f"{runtime}/gavel"):
-        if folder.startswith("/") and os.path.exists(f"{folder}/gavel.sock"):
+    service = os.environ.get("RUNTIME_DIRECTORY", "").partition(":")[0]
+    session, temporary = os.environ.get("XDG_RUNTIME_DIR", ""), os.environ.get("TMPDIR", "")
+    fallback = os.path.join(temporary if temporary.startswith("/") else "/tmp", f"gavel-{os.geteuid()}")
+    for folder in (service, os.path.join(session, "gavel"), fallback):
+        if folder.startswith("/") and (folder == service or _is_private(folder)) and \
+                os.path.exists(f"{folder}/gavel.sock"):
             return f"{folder}/gavel.sock"
-    temporary = os.environ.get("TMPDIR", "")
-    folder = os.path.join(temporary if temporary.startswith("/") else "/tmp", f"gavel-{os.geteuid()}")
+    return None
+
+
+def _is_private(folder: str) -> bool:
+    """Anyone can create a folder in /tmp and answer yes in it. After su, $XDG_RUNTIME_DIR is another user's."""
     try:
         info = os.lstat(folder)
     except OSError:
-        return None
-    # Anyone can create this folder, and answer yes in it.
-    is_own = stat.S_ISDIR(info.st_mode) and info.st_uid == os.geteuid() and not info.st_mode & 0o022
-    return f"{folder}/gavel.sock" if is_own and os.path.exists(f"{folder}/gavel.sock") else None
+        return False
+    return stat.S_ISDIR(info.st_mode) and info.st_uid == os.geteuid() and not info.st_mode & 0o022
 
 
 def _explain_denial(path: str) -> str:
