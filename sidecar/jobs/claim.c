@@ -119,7 +119,12 @@ void job_remember(struct job_memory *memory, const struct job_record *stored, ui
     const struct job_record *newest = memory->known ? &memory->newest : NULL;
     assert(sent_ns >= memory->read_ns);
     if (stored != NULL && newest != NULL && is_void_of(stored, newest->token)) {
-        newest = NULL; /* it has never been a run */
+        /* It has never been a run, and may have hidden one that the store has lost. */
+        bool hid = memory->former.token > stored->token;
+        memory->newest = hid ? memory->former : memory->newest;
+        memory->alive_at_ns = 0;
+        memory->former.token = 0;
+        newest = hid ? newest : NULL;
     }
     remember_doubt(memory, stored, server_mark, sent_ns);
     if (stored != NULL && job_is_newer(stored, newest)) {
@@ -127,6 +132,9 @@ void job_remember(struct job_memory *memory, const struct job_record *stored, ui
         bool beaten = memory->known && server_mark == memory->server_mark &&
                       (job_is_sure(stored, server_mark) || stored->token == memory->newest.token);
         memory->alive_at_ns = beaten ? memory->read_ns : 0;
+        if (newest != NULL && stored->token > newest->token) {
+            memory->former = *newest;
+        }
         memory->newest = *stored;
         memory->known = true;
         memory->still_since_ns = sent_ns;

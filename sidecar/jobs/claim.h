@@ -108,6 +108,7 @@ uint32_t job_loss_mark(const char *identity, int64_t now_ns);
 struct job_memory {
     bool known;
     struct job_record newest; /* the newest record seen; the store may have lost it since */
+    struct job_record former; /* the newest of an earlier run, in case `newest` is made void */
     int64_t read_ns;          /* when the last request was sent that the store has answered */
     int64_t still_since_ns;   /* `newest` hasn't changed since, while the store answered */
     int64_t alive_at_ns;      /* the run has beaten after this; 0: never seen */

@@ -31,12 +31,22 @@ static uint64_t stored_token(void) {
     return valid ? record.token : 0;
 }
 
+/* If a forgotten claim comes back later than others could wait, it hides the runs since. */
+static void note_return(const struct claim *claim) {
+    for (int i = 0; i < world.claim_count && claim->forgotten; i++) {
+        world.claims[i].forgotten |= world.claims[i].token < claim->token;
+    }
+}
+
 /* The store has lost a claim. Excuses it if no living sidecar can write it back, or if others
  * cannot notice, because the server is hidden. */
 void check_lost(void) {
     uint64_t stored = stored_token();
     for (int i = 0; i < world.claim_count; i++) {
         const struct claim *claim = &world.claims[i];
+        if (claim->token == stored) {
+            note_return(claim); /* with an old replica */
+        }
         if (claim->token > stored && !claim->forgotten && claim->token > world.lost) {
             world.lost = claim->token;
         }
@@ -130,10 +140,7 @@ void check_written(const struct job_record *record) {
         world.changed_ns = world.now_ns; /* written back, so the others watch it again */
     }
     world.stored = record->token;
-    /* Written back later than others could wait, it hides the runs since. */
-    for (int i = 0; i < world.claim_count && claim->forgotten; i++) {
-        world.claims[i].forgotten |= world.claims[i].token < claim->token;
-    }
+    note_return(claim);
     claim->touched_ns = world.now_ns;
     claim->beaten |= record->beats > 0 && record->state == JOB_RUNNING;
     if (claim->start_ns == NEVER_NS) {
