@@ -260,6 +260,8 @@ static void check_change(const struct packet *packet, const struct lock_change *
     int name = NAME_OF(change->name);
     const struct lock_entry *entry = entry_of(name);
     bool grants = (change->held & ~change->keep) != 0;
+    /* A brief sidecar stays when it is refused, but has no place among the waiters. */
+    bool fair = !world.brief || (world.items_max == 0 && !world.mixed_slots);
     check_allow(packet->host, change->result == LOCK_HELD_BACK && !polls(packet->host));
     LIST_EACH (caller, &world.callers, caller, link) {
         if (caller->name != name || !caller_waits(caller)) {
@@ -278,7 +280,8 @@ static void check_change(const struct packet *packet, const struct lock_change *
             caller->crowded |= users >= caller->call.slots;
             caller->overtaken *= !grants;
             caller->served_ns = grants ? world.now_ns : caller->served_ns;
-        } else if (grants && is_healthy() && world.now_ns > caller->served_ns + world.grace_ns &&
+        } else if (grants && fair && is_healthy() &&
+                   world.now_ns > caller->served_ns + world.grace_ns &&
                    world.now_ns < due_ns(caller) && caller->call.slots == entry->slots &&
                    users_before(entry, caller->host->session.id) >= entry->slots &&
                    ++caller->overtaken >= world.host_count) {
