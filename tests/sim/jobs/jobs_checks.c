@@ -115,6 +115,11 @@ void check_written(const struct job_record *record) {
     struct claim *claim = NULL;
     int serial = atoi(record->id);
     if (record->state == JOB_VOID) {
+        for (int i = 0; i < world.claim_count; i++) {
+            if (world.claims[i].token == record->token) {
+                note_return(&world.claims[i]);
+            }
+        }
         world.changed_ns =
             world.now_ns; /* a claim is taken back, so the others wait for the next */
         return;

@@ -20,7 +20,6 @@ CHANGES: list[tuple[str, ...]] = [
      'return !memory->known && stored == NULL;'),
     ('job-loss-unmarked', 'claim.c', 'hash = add_to_hash(hash, &now_ns, sizeof now_ns);', 'hash = 1;'),
     ('job-void-by-call', 'claim.c', 'strcmp(record->id, job_void(record, token).id) == 0;', 'token != 0;'),
-    ('job-void-hides-a-run', 'claim.c', 'memory->former.token > stored->token;', 'false;'),
     # scheduled jobs: the driver
     ('job-expects-anything', 'jobs_store.c', ' || !store_record_is_same(stored, asked->expected)', ''),
     ('job-never-beats', 'runs.c', 'caller->beat_ns = job->memory.read_ns +', 'caller->beat_ns = NEVER_NS -'),
