@@ -79,6 +79,10 @@ int cli_jobs(int argc, char **argv) {
     if (!arguments_parse(&arguments, argc, argv, &status)) {
         return status;
     }
+    if (arguments.is_private && arguments.action == JOBS_FORGET &&
+        arguments.timeout_ns == STORE_TIMEOUT_NS) {
+        arguments.timeout_ns = 120 * NS_PER_S; /* it may have to watch a dead run for a minute */
+    }
     char words[ARGUMENT_NAME_BYTES + 16];
     struct gavel_line reply;
     (void)snprintf(words, sizeof words, "%s%s%s", actions[arguments.action].verb,

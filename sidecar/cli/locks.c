@@ -64,6 +64,9 @@ static void print_listing(const json_t *listing, const struct arguments *argumen
                    "or at once with --mode efficiency.");
     }
     if (arguments->is_private) {
+        if (json_array_size(locks) > 0) {
+            print_line("Some of these may have died. The next call for their lock finds that out.");
+        }
         return;
     }
     print_line("All calls of this sidecar: %" JSON_INTEGER_FORMAT " held, %" JSON_INTEGER_FORMAT

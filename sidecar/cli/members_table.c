@@ -78,6 +78,17 @@ static void print_pause(const json_t *pause, const json_t *members) {
         ends ? when_format_span(until - time(NULL), span) : "");
 }
 
+static void print_unknown(const json_t *members) {
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        if (strcmp(text_of(member, "condition"), "unknown") == 0) {
+            print_line(
+                "%s has not beaten in time: it is gone, or its clock differs from this host's.",
+                text_of(member, "identity"));
+        }
+    }
+}
+
 static void print_notes(const json_t *reply, size_t held) {
     const json_t *pauses = json_object_get(reply, "pauses");
     const json_t *transfer = json_object_get(reply, "transfer");
@@ -114,6 +125,7 @@ void members_print(const struct json_t *reply) {
         held += json_array_size(json_object_get(json_array_get(members, i), "leads"));
     }
     table_print(members, columns, sizeof columns / sizeof columns[0] - (held > 1 ? 0 : 1));
+    print_unknown(members);
     print_notes(reply, held);
 }
 
