@@ -101,6 +101,8 @@ else()
     gavel_e2e(etcd 240 e2e/test_etcd.py)
     gavel_e2e(kubernetes 600 e2e/test_kubernetes.py)
     gavel_e2e(kubernetes.faults 240 e2e/test_kubernetes_faults.py)
+    gavel_e2e(brief 600 e2e/test_brief.py)
+    gavel_e2e(cron 600 e2e/test_cron.py)
     gavel_e2e(member_records 300 e2e/test_member_records.py)
 endif()
 # Redlock tests run in one build each.

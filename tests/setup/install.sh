@@ -117,6 +117,7 @@ fetch_conda actionlint actionlint
 [ -z "${GAVEL_LONG:-}" ] ||
     fetch_conda kubernetes-server=1.34 kube-controller-manager kube-apiserver kube-proxy kube-scheduler kubelet
 [ -n "${GAVEL_LONG:-}" ] || exit 0
+fetch_program cron cron sbin
 [ "$(uname -m)" != x86_64 ] || fetch_conda qemu-execve-aarch64 qemu-execve-aarch64
 for package in redis-server valkey-server postgresql; do
     fetch_newest $package

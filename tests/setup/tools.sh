@@ -63,8 +63,8 @@ install_without_services() {
     [ $installed = yes ]
 }
 
-# fetch_program PROGRAM PACKAGE: extracts a program from a Debian package whose installation would
-# start a server.
+# fetch_program PROGRAM PACKAGE [sbin]: extracts a program from a Debian package whose installation
+# would start a server.
 fetch_program() {
     command -v "$1" >/dev/null 2>&1 && return 0
     echo "Downloading $1 (into build/tools)"
@@ -73,8 +73,8 @@ fetch_program() {
         cd "$tools/fetch" &&
             { apt-get -qq download "$2" 2>/dev/null ||
                 { as_root apt-get -qq update && apt-get -qq download "$2"; }; } &&
-            dpkg-deb --fsys-tarfile "$2"_*.deb | tar -xf - "./usr/bin/$1" &&
-            mv "usr/bin/$1" "$tools/$1"
+            dpkg-deb --fsys-tarfile "$2"_*.deb | tar -xf - "./usr/${3:-bin}/$1" &&
+            mv "usr/${3:-bin}/$1" "$tools/$1"
     ) || return 1
     rm -rf "$tools/fetch"
 }
