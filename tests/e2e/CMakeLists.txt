@@ -134,6 +134,7 @@ gavel_e2e(exec 2400 e2e/test_exec.py TIMED)
 if(NOT gavel_timing)
     gavel_e2e(page 180 e2e/test_page.py)
     gavel_e2e(exec.guard 180 e2e/test_exec_guard.py)
+    gavel_e2e(private 900 e2e/test_private.py TIMED)
 endif()
 if(gavel_timing)
     # 50 restarts instead of 5 with GAVEL_LONG.
