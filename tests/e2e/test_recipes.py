@@ -11,13 +11,14 @@ import re
 import signal
 import socket
 import sys
+import time
 from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from e2e.replicas import Closing
-from kit.clock import wait_until
+from kit.clock import S, boottime_ns, wait_until
 from kit.daemon import Daemon
 from kit.ports import free_port
 from kit.readme import ROOT, Block, assert_prints, blocks_in, text_of
@@ -93,10 +94,15 @@ class Hosts:
         return (self.folder / "output").read_text()
 
     def wait_prints(self, block: Block) -> None:
-        """Members and history appear a moment after the event."""
-        lines = len(block.output.splitlines())
-        self.wait(lambda: len(self.run(block.text).splitlines()) >= lines)
-        assert_prints(block.output, self.run(block.text))
+        """Members and history are up to date only a moment after an event."""
+        deadline = boottime_ns() + PATIENCE * S
+        while True:
+            try:
+                return assert_prints(block.output, self.run(block.text))
+            except AssertionError:
+                if boottime_ns() > deadline:
+                    raise
+            time.sleep(0.3)
 
     def events(self, *names: str) -> list[list[str]]:
         lines = [line.split() for line in (self.folder / "events").read_text().splitlines()]
@@ -144,6 +150,7 @@ def test_the_connection_test_and_the_three_lines_of_the_readme(hosts: Hosts) -> 
 
 
 def test_a_single_worker_with_maintenance_a_crash_and_its_history(hosts: Hosts) -> None:
+    """A leader that has skipped its first wait marks no release as clean, so this needs the default mode."""
     worker, members = recipe("A single worker")
     first = hosts.start("host-a", worker.text, GAVEL_IDENTITY="host-a-exec", GAVEL_MODE="correctness")
     hosts.wait_for("start host-a")
@@ -240,7 +247,7 @@ def test_a_rate_limited_api(hosts: Hosts) -> None:
     (hosts.folder / "events").write_text("")
     callers = [hosts.start(f"host-{n}", per_second.text) for n in range(5)]
     assert [caller.status() for caller in callers] == [0] * 5
-    times = sorted(float(time) for _, _, time in hosts.events("start"))
+    times = sorted(float(when) for _, _, when in hosts.events("start"))
     assert len(times) == 5 and all(fourth - first >= 1 for first, fourth in zip(times, times[3:])), times
 
 
