@@ -119,7 +119,10 @@ def test_a_grant_that_nobody_waits_for_is_released(start: Start, connect: Connec
 def test_a_poll_covers_a_lost_message(start: Start, connect: Connect, redis: Redis) -> None:
     redis.cli("ACL", "SETUSER", "default", "-publish")
     a, b = (connect(start(name, *AT_ONCE, *SHORT)) for name in "ab")
-    grant, call = a.lock("x"), b.ask("x")
+    grant = a.lock("x")
+    # Open the table now, because waiters also poll when it opens.
+    redis.cli("HSET", TABLE, "table", redis.cli("HGET", TABLE, "table").replace(" 0 ", " 1 ", 1))
+    call = b.ask("x")
     wait_until(lambda: redis.cli("PUBSUB", "NUMSUB", TABLE)[1] == 1, PATIENCE_S)
     for name in "yz":  # after two more steps, the poll that follows a new subscription is over
         b.lock(name)
