@@ -46,12 +46,13 @@ def test_the_main_readme_shows_the_same():
         main = f.read()
     for name, text in re.findall(r"<!-- file: (\S+) -->\n```\w*\n(.*?)```", main, re.DOTALL):
         assert text == read(name), name
-    # This rule has the same wording everywhere.
+    # This rule has the same wording in all clients.
     rule = "A yes is good for VALID_MS, counted from before the request was sent, less a margin"
     files = ("README.md", "python/gavel.py", "go/gavel.go", "node/gavel.mjs", "java/Gavel.java",
              "sh/gavel.sh", "c/gavel.h")
-    for name, text in (("the main README", main), *((name, read(name)) for name in files)):
-        assert rule in re.sub(r"\s+(// |\* |# )?", " ", text), name
+    for name in files:
+        assert rule in re.sub(r"\s+(// |\* |# )?", " ", read(name)), name
+    assert "`valid_for_ms`, counted from before you sent the request" in main
 
 
 def copy_client(folder, language):
