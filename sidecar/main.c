@@ -13,7 +13,7 @@ static const struct cli_command own_commands[] = {
 };
 
 int main(int argc, char **argv) {
-    /* Not for `exec`: the command that it runs would inherit the setting. */
+    /* `exec` has no passwords, unless it starts a private sidecar. */
     if (argc < 2 || strcmp(argv[1], "exec") != 0) {
         dump_exclude_memory();
     }

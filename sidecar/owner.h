@@ -8,7 +8,7 @@
 /*
  * A private sidecar's side of the link to the command that owns it; cli/private.h has the other.
  * The link is a pair of sockets. The sidecar sends one byte when it listens, and drains when it
- * reads a byte or the end. It ignores SIGTERM and SIGINT, which may reach it before CMD has ended.
+ * reads a byte or the end. It ignores signals that would end it, because CMD may still run.
  */
 struct owner {
     int link;

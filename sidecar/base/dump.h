@@ -7,9 +7,12 @@
  * Children inherit the setting.
  */
 
-/* Call this first in main(). If the filter cannot be set, core dumps are disabled altogether
- * (PR_SET_DUMPABLE). */
+/* Call this before reading passwords. If the filter cannot be set, core dumps are disabled
+ * altogether (PR_SET_DUMPABLE). */
 void dump_exclude_memory(void);
+
+/* Undoes that, in a child that is about to execute another program. */
+void dump_restore(void);
 
 /* Why the filter could not be set, or NULL. */
 const char *dump_problem(void);

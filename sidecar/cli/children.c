@@ -1,5 +1,6 @@
 #include "cli/children.h"
 
+#include "base/dump.h"
 #include "cli/arguments.h"
 
 #include <assert.h>
@@ -72,6 +73,7 @@ static void run_child(const char *caller, char *const *command, uint64_t token,
     if (setenv("GAVEL_TOKEN", text, 1) != 0) {
         _exit(125);
     }
+    dump_restore();
     (void)signal(SIGPIPE, SIG_DFL);
     (void)signal(SIGTTOU, SIG_DFL);
     (void)sigprocmask(SIG_SETMASK, mask, NULL);

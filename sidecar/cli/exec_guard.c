@@ -35,6 +35,7 @@ struct watch {
     struct exec_shared *shared;
     int signals; /* signalfd */
     int channel;
+    const int *fuse;
     int attachment;    /* copy of its descriptor; -1: none */
     int kill_retry_ms; /* until the next SIGKILL; 0: none was sent */
 };
@@ -152,8 +153,11 @@ static int enforce_deadline(struct watch *watch) {
     return watch->kill_retry_ms;
 }
 
-/* exit() waits for a private sidecar, and that waits for the end of the attachment. */
+/* exit() waits for a private sidecar, and that waits for the end of the attachment. The fuse goes
+ * first: without /proc we can't tell that sidecar from what is left of the command. */
 static _Noreturn void leave(const struct watch *watch, int status) {
+    (void)close(watch->fuse[0]);
+    (void)close(watch->fuse[1]);
     if (watch->attachment >= 0) {
         (void)close(watch->attachment);
     }
@@ -265,6 +269,7 @@ bool exec_guard_start(struct exec_guard *guard, const char *command, sigset_t *m
                               .shared = shared,
                               .signals = signals,
                               .channel = ends[1],
+                              .fuse = guard->fuse,
                               .attachment = -1};
         run_guard(&watch);
     }

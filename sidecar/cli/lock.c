@@ -219,6 +219,9 @@ static bool store_is_in_time(struct locker *locker) {
         return true;
     }
     json_t *overview = request_json(locker->arguments, "overview", NS_PER_S);
+    if (overview == NULL) {
+        return true; /* the sidecar is slow; ask again in the next round */
+    }
     const char *problem = text_of(json_object_get(overview, "locks"), "problem");
     bool works = problem[0] == '\0';
     if (!works) {

@@ -105,6 +105,19 @@ static void start_log(const struct private_config *loaded) {
     }
 }
 
+/* These are meant for CMD, but systemd sends them to all processes of a unit. The sidecar installs
+ * its own handler for SIGHUP later. */
+static void ignore_signals(void) {
+    static const int numbers[] = {SIGTERM, SIGINT, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2};
+    sigset_t none;
+    (void)setsid(); /* away from the terminal's signals, and from those to the command's group */
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
+        (void)signal(numbers[i], SIG_IGN);
+    }
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
 static _Noreturn void run_sidecar(struct private_config *loaded, enum private_use use, int link) {
     const struct config *config = &loaded->config;
     struct owner owner = {.link = link,
@@ -112,17 +125,10 @@ static _Noreturn void run_sidecar(struct private_config *loaded, enum private_us
                           .competes = use == PRIVATE_COMPETES,
                           .has_log = loaded->has_log,
                           .alone = sidecar.folder[0] != '\0' && config->http.off &&
-                                   config->page_dir_off};
-    sigset_t none;
-    (void)setsid(); /* away from the terminal's signals, and from those to the command's group */
-    (void)signal(SIGTERM, SIG_IGN);
-    (void)signal(SIGINT, SIG_IGN);
-    (void)signal(SIGHUP, SIG_IGN); /* until the sidecar handles it */
-    (void)sigemptyset(&none);
-    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+                                   config->health.off && config->page_dir_off};
+    ignore_signals();
     (void)prctl(PR_SET_NAME, "gavel-sidecar", 0, 0, 0);
     (void)unsetenv("NOTIFY_SOCKET"); /* that is for CMD */
-    dump_exclude_memory();
     start_log(loaded);
     int status = sidecar_run(&loaded->config, &owner);
     remove_folder();
@@ -216,6 +222,7 @@ static bool start(struct arguments *arguments, int *status) {
     struct private_config loaded;
     (void)snprintf(sidecar.name, sizeof sidecar.name, "%s %s", cli_program, arguments->command);
     streams_open_missing();
+    dump_exclude_memory(); /* `exec` reads passwords only now */
     *status = private_config_load(&loaded, arguments, sidecar.name);
     if (*status == 0 && !launch(arguments, &loaded)) {
         *status = arguments->takes_command ? EXIT_GAVEL : EXIT_NO_ANSWER;

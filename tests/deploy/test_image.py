@@ -13,7 +13,8 @@ from deploy import containers
 from deploy.containers import BRIDGE, inspect, memory_kib, output, podman, process_of
 from e2e.conftest import *  # noqa: F401,F403 pylint: disable=wildcard-import,unused-wildcard-import
 from kit.clock import wait_until
-from kit.private import Command, children_of
+from kit.gavel_exec import children_of
+from kit.private import Command
 from kit.readme import ROOT
 from kit.redis_server import Redis
 from kit.sidecar import LONG

@@ -14,6 +14,7 @@ import pytest
 
 from kit.clock import boottime_ns, wait_until
 from kit.netns import can_mount_privately
+from kit.private import coredump_filter
 from kit.redis_server import Redis
 from kit.sidecar import GAVEL, clean_env, run
 
@@ -60,11 +61,6 @@ def test_leads_on_without_free_descriptors(start, redis, timely):
     assert check.token == led.token
     assert a.probe("/livez").status == 200
     assert a.request("/v1/leader").json()["token"] == led.token
-
-
-def coredump_filter(pid):
-    with open(f"/proc/{pid}/coredump_filter", encoding="ascii") as f:
-        return int(f.read(), 16)
 
 
 def crash(process, dumps):

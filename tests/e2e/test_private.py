@@ -1,10 +1,13 @@
 """Commands with --store, which start a sidecar of their own."""
 
+import contextlib
+import http.client
 import json
 import os
 import signal
 import socket
 import subprocess
+import time
 from collections.abc import Callable, Sequence
 
 import pytest
@@ -12,10 +15,10 @@ import pytest
 from e2e.crew import PATIENCE_S, Crew, members_of
 from e2e.replicas import Closing
 from kit.clock import MS, wait_until
-from kit.gavel_exec import is_running
+from kit.gavel_exec import children_of, is_running
 from kit.netns import can_mount_privately
 from kit.ports import free_port
-from kit.private import Command, children_of
+from kit.private import Command, coredump_filter
 from kit.redis_server import Redis
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, run
 from kit.stores import LeaseStore
@@ -198,12 +201,44 @@ def test_a_signal_to_all_processes(verb: str, spawn: Spawn, folder: str) -> None
                   + LOOP, *AT_ONCE)
     first.line()
     second = spawn(verb, f"test -e {folder}/end", *AT_ONCE)
-    for number in signal.SIGTERM, signal.SIGINT:
+    for number in signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGUSR1, signal.SIGUSR2:
         os.kill(first.sidecar(), number)
     os.killpg(first.process.pid, signal.SIGTERM)
     if second.end()[0] == 1:
         raise Violation("the second command started before the first had ended")
     assert (first.end()[0], second.process.returncode) == (0, 0)
+
+
+@pytest.mark.parametrize("option, path", [("--health", "/leader"), ("--http", "/v1/leader")])
+def test_a_yes_from_a_port_is_honored(option: str, path: str, spawn: Spawn) -> None:
+    port = free_port()
+    first = spawn("exec", LOOP, option, f"127.0.0.1:{port}", "--valid-for", "2s", *AT_ONCE)
+    first.line()
+    second = spawn("exec", "echo started", *AT_ONCE, "--log-level", "info")
+    second.wait_logged("follower")
+    asked = time.monotonic()
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
+        connection.request("GET", path)
+        assert connection.getresponse().status == 200
+    first.process.terminate()
+    assert second.line() == "started"
+    if time.monotonic() - asked < 2:
+        raise Violation("the second command started while a yes to the first was valid")
+
+
+@needs_namespaces
+def test_the_supervisor_is_killed_without_proc(spawn: Spawn) -> None:
+    """The command's group must be gone before the sidecar is asked to release."""
+    command = spawn("exec", "sleep 600 & echo $!; wait", *AT_ONCE,
+                    wrapper=["unshare", "-m", "sh", "-c", 'mount -t tmpfs none /proc && exec "$@"', "sh"])
+    grandchild = int(command.line())
+    sidecar, supervisor = children_of(command.process.pid)
+    os.kill(sidecar, signal.SIGSTOP)
+    os.kill(supervisor, signal.SIGKILL)
+    wait_until(lambda: not is_running(grandchild), PATIENCE_S)
+    assert is_running(sidecar)
+    os.kill(sidecar, signal.SIGCONT)
+    command.end()
 
 
 def test_several_on_one_host(spawn: Spawn, start: Callable[..., object], tmp: str) -> None:
@@ -232,6 +267,15 @@ def test_the_command_gets_no_password(way: str, redis: Redis, url: str, folder: 
                f"({SPY}) 2>&1", env={**env, "PGPASSWORD": "for-the-command"})
     seen = quiet(done)
     assert "spied" in seen and "PGPASSWORD=for-the-command" in seen and PASSWORD not in seen
+
+
+@pytest.mark.parametrize("verb", CALLS)
+def test_only_the_commands_core_dump_has_memory(verb: str, spawn: Spawn) -> None:
+    command = spawn(verb, LOOP, "--ttl", "4s", *AT_ONCE)
+    child = int(command.line())
+    ours = [command.process.pid, *children_of(command.process.pid)]
+    assert [coredump_filter(pid) for pid in ours] == [0x10] * 3
+    assert coredump_filter(child) == coredump_filter(os.getpid())
 
 
 def test_pgpassword_is_withheld_if_gavel_uses_it(folder: str, closing: Closing) -> None:

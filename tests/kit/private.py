@@ -4,14 +4,15 @@ import select
 import subprocess
 from collections.abc import Sequence
 
+from kit.gavel_exec import children_of
 from kit.sidecar import GAVEL, clean_env
 
 PATIENCE_S = 60
 
 
-def children_of(pid: int) -> list[int]:
-    with open(f"/proc/{pid}/task/{pid}/children", encoding="ascii") as f:
-        return [int(word) for word in f.read().split()]
+def coredump_filter(pid: int) -> int:
+    with open(f"/proc/{pid}/coredump_filter", encoding="ascii") as f:
+        return int(f.read(), 16)
 
 
 class Command:
@@ -32,7 +33,7 @@ class Command:
             assert line, "the command has ended"
 
     def sidecar(self) -> int:
-        return children_of(self.process.pid)[0]
+        return int(children_of(self.process.pid)[0])
 
     def end(self) -> tuple[int, str]:
         """Also waits for the sidecar and CMD, which share its stderr."""
