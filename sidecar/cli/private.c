@@ -73,6 +73,11 @@ static bool make_folder(void) {
     return false;
 }
 
+/* With --socket-mode, that alone decides who may connect. */
+static bool is_shared(const struct config *config) {
+    return config->settings[OPTION_SOCKET_MODE].level == LEVEL_FLAGS;
+}
+
 static bool place_socket(struct arguments *arguments, struct config *config) {
     if (!arguments->socket_named) {
         if (!make_folder()) {
@@ -80,9 +85,7 @@ static bool place_socket(struct arguments *arguments, struct config *config) {
                      "set TMPDIR to a writable folder, or use --socket PATH");
             return false;
         }
-        /* With --socket-mode, that alone decides who may connect. */
-        bool shared = config->settings[OPTION_SOCKET_MODE].level == LEVEL_FLAGS;
-        (void)chmod(sidecar.folder, shared ? 0711 : 0700);
+        (void)chmod(sidecar.folder, is_shared(config) ? 0711 : 0700);
         (void)stpcpy(stpcpy(arguments->socket, sidecar.folder), SOCKET_NAME);
         arguments->socket_named = true;
     }
@@ -124,8 +127,8 @@ static _Noreturn void run_sidecar(struct private_config *loaded, enum private_us
                           .name = sidecar.name,
                           .competes = use == PRIVATE_COMPETES,
                           .has_log = loaded->has_log,
-                          .alone = sidecar.folder[0] != '\0' && config->http.off &&
-                                   config->health.off && config->page_dir_off};
+                          .alone = sidecar.folder[0] != '\0' && !is_shared(config) &&
+                                   config->http.off && config->health.off && config->page_dir_off};
     ignore_signals();
     (void)prctl(PR_SET_NAME, "gavel-sidecar", 0, 0, 0);
     (void)unsetenv("NOTIFY_SOCKET"); /* that is for CMD */

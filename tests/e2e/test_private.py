@@ -209,17 +209,21 @@ def test_a_signal_to_all_processes(verb: str, spawn: Spawn, folder: str) -> None
     assert (first.end()[0], second.process.returncode) == (0, 0)
 
 
-@pytest.mark.parametrize("option, path", [("--health", "/leader"), ("--http", "/v1/leader")])
-def test_a_yes_from_a_port_is_honored(option: str, path: str, spawn: Spawn) -> None:
+@pytest.mark.parametrize("option, path", [("--health", "/leader"), ("--http", "/v1/leader"), ("--socket-mode", "")])
+def test_a_yes_to_others_is_honored(option: str, path: str, spawn: Spawn) -> None:
     port = free_port()
-    first = spawn("exec", LOOP, option, f"127.0.0.1:{port}", "--valid-for", "2s", *AT_ONCE)
-    first.line()
+    first = spawn("exec", "echo $GAVEL_SOCKET; exec sleep 600", option, f"127.0.0.1:{port}" if path else "0666",
+                  "--valid-for", "2s", *AT_ONCE)
+    socket_path = first.line()
     second = spawn("exec", "echo started", *AT_ONCE, "--log-level", "info")
     second.wait_logged("follower")
     asked = time.monotonic()
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
-        connection.request("GET", path)
-        assert connection.getresponse().status == 200
+    if path:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S)) as connection:
+            connection.request("GET", path)
+            assert connection.getresponse().status == 200
+    else:
+        assert run(GAVELCTL, "check", "--socket", socket_path).returncode == 0
     first.process.terminate()
     assert second.line() == "started"
     if time.monotonic() - asked < 2:
