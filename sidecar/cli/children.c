@@ -2,6 +2,7 @@
 
 #include "base/dump.h"
 #include "cli/arguments.h"
+#include "cli/terminal.h"
 
 #include <assert.h>
 #include <dirent.h>
@@ -31,18 +32,6 @@ void children_set_aside(pid_t child) {
 
 bool children_aside_is_alive(void) {
     return aside != 0 && aside_parent == getpid();
-}
-
-static pid_t left_group; /* 0: none */
-
-bool children_leave_group(void) {
-    left_group = getpgrp();
-    (void)signal(SIGTTOU, SIG_IGN); /* messages now come from the background */
-    return setpgid(0, 0) == 0;
-}
-
-static pid_t callers_group(void) {
-    return left_group != 0 ? left_group : getpgrp();
 }
 
 /* One end is closed first, and the other reports that as input: with SIGKILL instead of SIGIO. */
@@ -86,11 +75,12 @@ static void run_child(const char *caller, char *const *command, uint64_t token,
     _exit(exec_errno == ENOENT ? 127 : 126);
 }
 
-/* Puts the command in the foreground, so that it can read from the terminal. */
-static void give_terminal(struct children *children) {
-    if (isatty(STDIN_FILENO) && tcgetpgrp(STDIN_FILENO) == callers_group()) {
-        (void)signal(SIGTTOU, SIG_IGN);
-        children->terminal = tcsetpgrp(STDIN_FILENO, children->group) == 0;
+/* Waits until the parent has written to the pipe, or has ended. */
+static void pass_gate(const int gate[2]) {
+    char byte;
+    (void)close(gate[1]);
+    if (read(gate[0], &byte, 1) != 1) {
+        _exit(125);
     }
 }
 
@@ -100,20 +90,34 @@ bool children_start(struct children *children, const char *caller, char *const *
     pid_t parent = getpid();
     assert(children->group == 0);
     assert(command[0] != NULL && token != 0);
-    (void)fflush(NULL);
-    pid_t child = fork();
-    if (child < 0) {
+    int gate[2]; /* the command must not use the terminal before that is prepared */
+    bool gated = terminal_is_open();
+    if (gated && pipe2(gate, O_CLOEXEC) != 0) {
         return false;
     }
+    (void)fflush(NULL);
+    pid_t child = fork();
     if (child == 0) {
         (void)setpgid(0, 0);
         children_aim_fuse(fuse, getpid());
+        if (gated) {
+            pass_gate(gate);
+        }
         run_child(caller, command, token, kill_at, mask, parent);
     }
-    (void)setpgid(child, child); /* also called in the child, because either may run first */
-    *children = (struct children){.main = child, .group = child};
-    give_terminal(children);
-    return true;
+    if (child > 0) {
+        (void)setpgid(child, child); /* also called in the child, because either may run first */
+        *children = (struct children){.main = child, .group = child};
+    }
+    if (gated) {
+        if (child > 0) {
+            terminal_share(child);
+            (void)!write(gate[1], "", 1);
+        }
+        (void)close(gate[0]);
+        (void)close(gate[1]);
+    }
+    return child > 0;
 }
 
 void children_signal(const struct children *children, int number) {
@@ -243,7 +247,12 @@ void children_kill(const struct children *children) {
 bool children_reap(struct children *children) {
     int status;
     pid_t ended;
-    while ((ended = waitpid(-1, &status, WNOHANG)) > 0) {
+    while ((ended = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
+        if (WIFSTOPPED(status)) {
+            terminal_child_stopped(WSTOPSIG(status));
+            continue;
+        }
+        terminal_child_ended(ended);
         aside = ended == aside ? 0 : aside;
         if (ended == children->main) {
             children->main = 0;
@@ -256,9 +265,7 @@ bool children_reap(struct children *children) {
                                 signal_below(getpid(), 0) == 0;
     if (none && children->group != 0) {
         children->group = 0;
-        if (children->terminal) {
-            (void)tcsetpgrp(STDIN_FILENO, callers_group());
-        }
+        terminal_end_sharing();
     }
     return children->group == 0;
 }

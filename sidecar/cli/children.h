@@ -13,20 +13,15 @@
  * their subreaper (PR_SET_CHILD_SUBREAPER) and adopts orphans. libc only; one command at a time.
  */
 struct children {
-    pid_t main;    /* the command; 0: not running */
-    pid_t group;   /* process group; 0: no descendant is left */
-    int status;    /* exit status of the command as in a shell, once it has ended */
-    int signal;    /* signal that ended it; 0: none */
-    bool terminal; /* the group is in the foreground of the terminal */
+    pid_t main;  /* the command; 0: not running */
+    pid_t group; /* process group; 0: no descendant is left */
+    int status;  /* exit status of the command as in a shell, once it has ended */
+    int signal;  /* signal that ended it; 0: none */
 };
 
 /* From now on, this process adopts its orphaned descendants. Returns false and sets errno on
  * failure. */
 bool children_adopt(void);
-
-/* Moves this process into a group of its own. The command still borrows the terminal from the group
- * that it has left. Returns false and sets errno on failure. */
-bool children_leave_group(void);
 
 /* A fuse is a pair of sockets that carries no data. When the last process that holds it is gone,
  * the kernel kills `group`; 0: none. Best effort, because a sandbox may lack F_SETSIG. */

@@ -4,9 +4,11 @@
 #include "base/text.h"
 #include "cli/arguments.h"
 #include "cli/signals.h"
+#include "cli/terminal.h"
 
 #include <stdbool.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 static const struct cli_command client_commands[] = {
@@ -89,6 +91,7 @@ int cli_main(const char *program, const char *libraries, const struct cli_comman
     static char help_flag[] = "--help";
     cli_program = program;
     signals_reset();
+    (void)atexit(terminal_pass_interrupt); /* runs after a private sidecar has stopped */
     if (argc < 2) {
         print_help(stderr, own);
         return EXIT_USAGE;

@@ -3,6 +3,7 @@
 #include "cli/arguments.h"
 #include "cli/children.h"
 #include "cli/streams.h"
+#include "cli/terminal.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -99,7 +100,7 @@ static void forward_signals(const struct watch *watch) {
     struct signalfd_siginfo info;
     while (read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
         unsigned char number = (unsigned char)info.ssi_signo;
-        if (number != SIGCHLD) {
+        if (number != SIGCHLD && !terminal_takes_signal(number, info.ssi_code == SI_KERNEL)) {
             (void)send(watch->channel, &number, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
         }
     }
@@ -161,6 +162,7 @@ static _Noreturn void leave(const struct watch *watch, int status) {
     if (watch->attachment >= 0) {
         (void)close(watch->attachment);
     }
+    terminal_leave(status);
     exit(status);
 }
 
@@ -198,13 +200,13 @@ static _Noreturn void finish_spared(struct watch *watch) {
         }
         (void)poll(&wanted, 1, SLEEP_MAX_MS);
         while (read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
+            (void)terminal_takes_signal((int)info.ssi_signo, info.ssi_code == SI_KERNEL);
         }
     }
     leave(watch, EXIT_GUARD);
 }
 
 static _Noreturn void run_guard(struct watch *watch) {
-    (void)signal(SIGTTOU, SIG_IGN); /* the final message may come from the background */
     for (;;) {
         forward_signals(watch);
         receive_descriptors(watch);
@@ -223,10 +225,10 @@ static _Noreturn void run_guard(struct watch *watch) {
 
 /* --- start ---------------------------------------------------------------------------------- */
 
-/* Returns a signalfd, or -1 with errno set. */
+/* Job control must stop neither process. Returns a signalfd, or -1 with errno set. */
 static int block_signals(sigset_t *mask) {
-    static const int numbers[] = {SIGCHLD, SIGTERM, SIGINT,  SIGHUP,  SIGQUIT,
-                                  SIGUSR1, SIGUSR2, SIGCONT, SIGTSTP, SIGWINCH};
+    static const int numbers[] = {SIGCHLD, SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,
+                                  SIGUSR2, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGWINCH};
     sigset_t blocked;
     (void)sigemptyset(&blocked);
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
@@ -257,6 +259,7 @@ bool exec_guard_start(struct exec_guard *guard, const char *command, sigset_t *m
     atomic_init(&shared->real_ns, NEVER_NS);
     atomic_init(&shared->killed, false);
     atomic_init(&shared->spares, false);
+    terminal_open();
     (void)fflush(NULL);
     pid_t child = fork();
     if (child < 0) {

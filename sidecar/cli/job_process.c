@@ -21,7 +21,7 @@ bool job_process_prepare(struct job_process *process) {
     (void)sigaddset(&sigchld, SIGCHLD);
     process->sigchld = signalfd(-1, &sigchld, SFD_CLOEXEC | SFD_NONBLOCK);
     /* Wrappers such as `timeout -s KILL` kill the guard's whole group. */
-    return process->sigchld >= 0 && children_leave_group();
+    return process->sigchld >= 0 && setpgid(0, 0) == 0;
 }
 
 bool job_process_start(struct job_process *process, char *const *command, uint64_t token,

@@ -271,6 +271,8 @@ static const char help[] =
     "namespace share it. CMD gets the fencing token in GAVEL_TOKEN, and its slot in GAVEL_SLOT. "
     "If\n"
     "the lock is lost, CMD is stopped as by `exec`, before anybody else can hold it.\n"
+    "When CMD ends, its background processes are killed. Unless lock runs as root, sudo and su\n"
+    "don't work in CMD.\n"
     "\n"
     "Exit status: that of CMD, 1 if the lock is busy, 124 if it was lost, 125 if gavel or the "
     "store\n"

@@ -3,6 +3,7 @@
 #include "cli/reach.h"
 #include "cli/request.h"
 #include "cli/signals.h"
+#include "cli/terminal.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -112,7 +113,7 @@ void supervised_stop(struct supervised *command) {
 /* The guard was killed. The connection ends with this process, so kill everything first. Nobody
  * waits for our exit status. */
 static _Noreturn void kill_all_and_exit(struct children *children) {
-    children->terminal = false; /* the shell that started the guard has it back */
+    terminal_abandon();
     while (!children_reap(children)) {
         children_kill(children);
         (void)poll(NULL, 0, 2);
