@@ -38,5 +38,7 @@ int main(int count, char **arguments) {
         failed += contract_named_locks();
     }
     contract_subject.stop(&contract_space);
+    /* OpenSSL frees a thread's data only if the thread ends before OpenSSL's own cleanup. */
+    uv_library_shutdown();
     return failed == 0 ? 0 : 1;
 }

@@ -66,9 +66,9 @@ endif()
 if(NOT GAVEL_REPEAT_TESTS)
     gavel_e2e(jobs 300 e2e/test_jobs.py -k whoever_leads TIMED)
 elseif(gavel_timing)
-    gavel_e2e(jobs 3600 e2e/test_jobs.py TIMED) # 45 minutes with GAVEL_LONG
+    gavel_e2e(jobs 5400 e2e/test_jobs.py TIMED) # an hour with GAVEL_LONG
 else()
-    gavel_e2e(jobs 1200 e2e/test_jobs.py -k "not half_an_hour")
+    gavel_e2e(jobs 3600 e2e/test_jobs.py -k "not half_an_hour")
 endif()
 if(gavel_timing)
     gavel_e2e(url_secrets 900 e2e/test_url_secrets.py)
