@@ -11,6 +11,7 @@
 #include "store/lock_step.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -49,6 +50,7 @@ struct parser {
     bool seen[VALUE_OPTIONS];
     size_t private_words;
     bool seen_name;
+    bool skipped_word; /* it may have been the name */
     bool failed;
 };
 
@@ -111,7 +113,7 @@ static int64_t parse_time(struct parser *parser, const char *value, int64_t max_
     char quoted[80];
     int64_t ns = 0;
     const char *problem = duration_parse(value, &ns);
-    (void)text_quote(value, quoted, sizeof quoted);
+    (void)text_quote_argument(value, quoted, sizeof quoted);
     if (problem != NULL) {
         usage_error(parser, "%s %s: %s", parser->option, quoted, problem);
     } else if (ns < NS_PER_MS || ns > max_ns) {
@@ -138,7 +140,7 @@ static void parse_for(struct parser *parser, const char *value) {
     parser->arguments->ready = strcmp(value, "ready") == 0;
     if (!parser->arguments->ready && strcmp(value, "leader") != 0) {
         usage_error(parser, "--for %s: is not valid; use leader or ready",
-                    text_quote(value, quoted, sizeof quoted));
+                    text_quote_argument(value, quoted, sizeof quoted));
     }
 }
 
@@ -171,7 +173,8 @@ static void parse_wait(struct parser *parser, const char *value) {
     (void)snprintf(seconds, sizeof seconds, "0%.29ss", value);
     const char *problem = duration_parse(plain ? seconds : value, &parser->arguments->wait_ns);
     if (problem != NULL) {
-        usage_error(parser, "-w %s: %s", text_quote(value, quoted, sizeof quoted), problem);
+        usage_error(parser, "-w %s: %s", text_quote_argument(value, quoted, sizeof quoted),
+                    problem);
     }
 }
 
@@ -180,7 +183,7 @@ static unsigned parse_count(struct parser *parser, const char *value, unsigned m
     uint64_t number = 0;
     if (!parse_whole(value, strlen(value), max, &number) || number < min) {
         usage_error(parser, "%s %s: is not valid; use a number from %u to %u", parser->option,
-                    text_quote(value, quoted, sizeof quoted), min, max);
+                    text_quote_argument(value, quoted, sizeof quoted), min, max);
     }
     return (unsigned)number;
 }
@@ -195,7 +198,7 @@ static void parse_slots(struct parser *parser, const char *value) {
 
 static void parse_lock_name(struct parser *parser, const char *name) {
     char quoted[80];
-    (void)text_quote(name, quoted, sizeof quoted);
+    (void)text_quote_argument(name, quoted, sizeof quoted);
     if (parser->seen_name) {
         usage_error(parser, "%s: only one lock can be named%s", quoted,
                     parser->arguments->takes_lock ? "; the command comes after --" : "");
@@ -227,7 +230,7 @@ static void parse_election(struct parser *parser, const char *name) {
     copy_name(parser->arguments->name, name);
     if (!name_is_valid(parser->arguments->name)) {
         usage_error(parser, "--election %s: is not a valid election name; use " NAME_SHAPE,
-                    text_quote(name, quoted, sizeof quoted));
+                    text_quote_argument(name, quoted, sizeof quoted));
     }
 }
 
@@ -236,7 +239,7 @@ static void copy_job_name(struct parser *parser, const char *name) {
     copy_name(parser->arguments->job, name);
     if (!job_name_is_valid(parser->arguments->job)) {
         usage_error(parser, "%s: is not a valid job name; use " JOB_NAME_SHAPE,
-                    text_quote(name, quoted, sizeof quoted));
+                    text_quote_argument(name, quoted, sizeof quoted));
     }
 }
 
@@ -244,7 +247,7 @@ static void parse_job_name(struct parser *parser, const char *name) {
     char quoted[80];
     if (parser->seen_name) {
         usage_error(parser, "%s: only one job can be named; %s",
-                    text_quote(name, quoted, sizeof quoted),
+                    text_quote_argument(name, quoted, sizeof quoted),
                     parser->seen[VALUE_LINE] ? "put the whole line after -c in quotes"
                                              : "the command comes after --");
     } else {
@@ -265,7 +268,7 @@ static void parse_forget(struct parser *parser, const char *name) {
 
 static void parse_name(struct parser *parser, const char *name) {
     char quoted[80];
-    (void)text_quote(name, quoted, sizeof quoted);
+    (void)text_quote_argument(name, quoted, sizeof quoted);
     copy_name(parser->arguments->name, name);
     if (!name_is_valid(parser->arguments->name)) {
         usage_error(parser, "%s: is not a valid election name; use " NAME_SHAPE, quoted);
@@ -277,7 +280,7 @@ static void parse_name(struct parser *parser, const char *name) {
 
 static void parse_identity(struct parser *parser, const char *identity) {
     char quoted[80];
-    (void)text_quote(identity, quoted, sizeof quoted);
+    (void)text_quote_argument(identity, quoted, sizeof quoted);
     copy_name(parser->arguments->identity, identity);
     if (!name_is_identity(parser->arguments->identity)) {
         usage_error(parser, "%s: is not a valid identity; `%s members` lists them", quoted,
@@ -290,7 +293,15 @@ static void parse_identity(struct parser *parser, const char *identity) {
 }
 
 static void parse_operand(struct parser *parser, const char *operand) {
-    if (parser->arguments->takes_job) {
+    const struct arguments *arguments = parser->arguments;
+    bool is_election =
+        !arguments->takes_job && !arguments->names_lock && !arguments->takes_identity;
+    if (strstr(operand, "://") != NULL && (is_election || text_may_have_password(operand))) {
+        bool takes_store = cli_private != NULL && arguments->private_use != PRIVATE_NEVER;
+        usage_error(parser, "a URL is not a name; %s",
+                    takes_store ? "write --store before it" : "this command takes no --store");
+        parser->skipped_word = true;
+    } else if (parser->arguments->takes_job) {
         parse_job_name(parser, operand);
     } else if (parser->arguments->names_lock) {
         parse_lock_name(parser, operand);
@@ -436,9 +447,14 @@ static int parse_unknown(struct parser *parser, int argc, char **argv, int at) {
     bool needs_store = count > 0;
     bool hides = needs_store || arguments->is_private; /* the value may be a password */
     (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(argv[at], hides ? "=" : ""), argv[at]);
-    usage_error(parser, "unknown option %s%s", text_quote(name, quoted, sizeof quoted),
+    usage_error(parser, "unknown option %s%s", text_quote_argument(name, quoted, sizeof quoted),
                 needs_store ? "; it is for a private sidecar, so add --store URL or --standalone"
                             : "");
+    if (!needs_store && argv[at][1] == '-' && strchr(argv[at], '=') == NULL && at + 1 < argc &&
+        argv[at + 1][0] != '-') {
+        parser->skipped_word = true; /* probably the option's value */
+        return 2;
+    }
     return needs_store ? count : 1;
 }
 
@@ -480,7 +496,14 @@ static void use_default(struct parser *parser) {
 
 enum gavel_result arguments_connect(const struct arguments *arguments,
                                     struct gavel_connection *connection, int64_t deadline_ns) {
-    return reach_connect(connection, arguments->socket, arguments->socket_named, deadline_ns);
+    enum gavel_result result =
+        reach_connect(connection, arguments->socket, arguments->socket_named, deadline_ns);
+    if (result == GAVEL_ABSENT && errno == ENOENT && cli_private != NULL &&
+        !arguments->is_private && arguments->private_use != PRIVATE_NEVER &&
+        (getenv("GAVEL_STORE") != NULL || getenv("GAVEL_STORE_FILE") != NULL)) {
+        reach_suggest("start a sidecar, or add --standalone to use the store directly");
+    }
+    return result;
 }
 
 /* Finds the socket: --socket, else GAVEL_SOCKET, else the default. */
@@ -495,7 +518,7 @@ static void find_socket(struct parser *parser) {
         parser->socket_key = "GAVEL_SOCKET";
     }
     char quoted[160];
-    (void)text_quote(path != NULL ? path : "", quoted, sizeof quoted);
+    (void)text_quote_argument(path != NULL ? path : "", quoted, sizeof quoted);
     bool fits = gavel_copy_path(arguments->socket, path);
     arguments->socket_named = !fits || arguments->socket[0] != '\0';
     if (!arguments->socket_named) {
@@ -521,7 +544,7 @@ static void check_job(struct parser *parser) {
                     "success, so use more than the longest time between two due times",
                     duration_format(arguments->overdue_ns, overdue, sizeof overdue));
     }
-    if (!parser->seen_name) {
+    if (!parser->seen_name && !parser->skipped_word) {
         usage_error(parser, "the job's name is missing");
     }
     if (!parser->seen[VALUE_ONCE_PER]) {
@@ -532,7 +555,7 @@ static void check_job(struct parser *parser) {
 
 static void check_lock(struct parser *parser) {
     struct arguments *arguments = parser->arguments;
-    if (!parser->seen_name) {
+    if (!parser->seen_name && !parser->skipped_word) {
         usage_error(parser, "the lock's name is missing");
     }
     if (arguments->no_wait && parser->seen[VALUE_WAIT]) {
@@ -547,7 +570,7 @@ static void check_names(struct parser *parser) {
         usage_error(parser, "there are two commands; use either -c 'LINE' or -- CMD...");
     }
     bool has_no_self = arguments->is_private && arguments->takes_identity;
-    if ((arguments->needs_identity || has_no_self) && !parser->seen_name) {
+    if ((arguments->needs_identity || has_no_self) && !parser->seen_name && !parser->skipped_word) {
         usage_error(parser, "the replica's identity is missing; `%s members` lists them",
                     cli_program);
     }

@@ -84,6 +84,7 @@ struct arguments {
     int busy_status;
     bool timeout_given;
     bool is_private;
+    bool private_has_log;
     char *private_argv[PRIVATE_WORDS_MAX + 1]; /* the sidecar's options, NULL-terminated */
     int private_link;                          /* readable once it has ended */
     int64_t private_ttl_ns;

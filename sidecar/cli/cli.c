@@ -76,7 +76,7 @@ static int unknown_command(const char *name, const struct cli_command *own) {
                       cli_program, cli_program, own != NULL ? own->name : "check");
     } else {
         (void)fprintf(stderr, "%s: unknown command %s\n", cli_program,
-                      text_quote(name, quoted, sizeof quoted));
+                      text_quote_argument(name, quoted, sizeof quoted));
     }
     print_help(stderr, own);
     return EXIT_USAGE;
@@ -84,6 +84,21 @@ static int unknown_command(const char *name, const struct cli_command *own) {
 
 static bool is_either(const char *text, const char *a, const char *b) {
     return strcmp(text, a) == 0 || strcmp(text, b) == 0;
+}
+
+/* Finds a command among options, as in `--store URL lock`. The value of an option is none. */
+static const struct cli_command *find_late_command(const struct cli_command *own, int argc,
+                                                   char **argv) {
+    for (int at = 2; at < argc && strcmp(argv[at], "--") != 0; at++) {
+        const char *before = argv[at - 1];
+        bool is_value =
+            before[0] == '-' && strchr(before, '=') == NULL && strcmp(before, "--standalone") != 0;
+        const struct cli_command *command = is_value ? NULL : find_command(own, argv[at]);
+        if (command != NULL) {
+            return command;
+        }
+    }
+    return NULL;
 }
 
 int cli_main(const char *program, const char *libraries, const struct cli_command *own, int argc,
@@ -110,6 +125,12 @@ int cli_main(const char *program, const char *libraries, const struct cli_comman
     }
     /* The old leader-elector was started with flags alone. */
     if (own != NULL && strncmp(name, "--", 2) == 0) {
+        const struct cli_command *late = find_late_command(own, argc, argv);
+        if (late != NULL) {
+            (void)fprintf(stderr, "%s: the command comes first, as in: %s %s OPTIONS...\n", program,
+                          program, late->name);
+            return EXIT_USAGE;
+        }
         return own->run(argc - 1, argv + 1);
     }
     const struct cli_command *command = find_command(own, help ? argv[2] : name);

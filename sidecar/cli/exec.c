@@ -2,8 +2,10 @@
 #include "cli/notice.h"
 #include "cli/request.h"
 #include "cli/supervised.h"
+#include "cli/table.h"
 
 #include <inttypes.h>
+#include <jansson.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
@@ -198,6 +200,32 @@ static void beat_if_due(struct supervisor *supervisor) {
 
 /* --- command -------------------------------------------------------------------------------- */
 
+static bool is_failure(const char *reason) {
+    static const char *const failures[] = {"renewal-refused",   "foreign-value", "deadline",
+                                           "store-unreachable", "store-refused", "clock-step"};
+    for (size_t i = 0; i < sizeof failures / sizeof failures[0]; i++) {
+        if (strcmp(reason, failures[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A private sidecar without a log leaves no other record of the loss. */
+static void print_loss(const struct supervisor *supervisor) {
+    const struct arguments *arguments = supervisor->arguments;
+    if (!arguments->is_private || arguments->private_has_log || !supervisor->connected) {
+        return;
+    }
+    json_t *status = request_json(arguments, "status", NS_PER_S);
+    const char *reason = text_of(status, "reason");
+    if (is_failure(reason) || supervisor->revoked == 0) {
+        supervised_error(&supervisor->command, "leadership was lost, so the command was stopped",
+                         is_failure(reason) ? reason : "the lease was not renewed in time");
+    }
+    json_decref(status);
+}
+
 /* Returns false to exit with *status. */
 static bool watch_command(struct supervisor *supervisor, int *status) {
     const struct supervised *command = &supervisor->command;
@@ -209,6 +237,7 @@ static bool watch_command(struct supervisor *supervisor, int *status) {
         *status = command->children.status;
         return false;
     }
+    print_loss(supervisor);
     if (command->stop_requested || supervisor->arguments->once) {
         *status = EXIT_LOST;
         return false;
@@ -284,9 +313,10 @@ static const char help[] =
     "\n"
     "Exit status: that of CMD, 124 if leadership was lost and CMD stopped, 125 if gavel failed, "
     "126 if\n"
-    "CMD cannot be run, 127 if it is not found, 64 for a usage error. --timeout limits the wait "
-    "for a\n"
-    "sidecar at the start, and for another process that is attached to it.";
+    "CMD cannot be run, 127 if it is not found, 64 for a usage error, 78 for a wrong setting of a\n"
+    "private sidecar. --timeout limits the wait for a sidecar at the start, and for another "
+    "process\n"
+    "that is attached to it.";
 
 int cli_exec(int argc, char **argv) {
     struct arguments arguments = {

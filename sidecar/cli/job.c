@@ -25,7 +25,8 @@
  */
 
 #define RECONNECT_NS (200 * NS_PER_MS)
-#define REPORT_NS (10 * NS_PER_S) /* how long to try to report the end */
+#define REPORT_NS (10 * NS_PER_S)        /* how long to try to report the end */
+#define HURRIED_REPORT_NS (2 * NS_PER_S) /* the same after a signal */
 #define EXIT_GAVEL 125
 
 enum stage { ASKING, RUNNING, REPORTING };
@@ -170,6 +171,10 @@ static bool handle_error(struct runner *runner, const struct gavel_line *line, i
     char text[GAVEL_TEXT_MAX + 20];
     if (old) {
         (void)snprintf(text, sizeof text, "this sidecar is too old for %s; upgrade it", missing);
+    } else if (name_is_refused(line) && strstr(line->text, "--no-election") != NULL) {
+        (void)snprintf(text, sizeof text,
+                       "this sidecar has no elections, only named locks (as under `gavel lock "
+                       "--store`); use `gavel job --store URL --election NAME`");
     } else {
         (void)snprintf(text, sizeof text, "%s%s", name_is_refused(line) ? "--election: " : "",
                        verb_is_refused(line) ? "this sidecar is too old to run jobs; upgrade it"
@@ -264,6 +269,10 @@ static bool forward_signals(struct runner *runner, int *status) {
         } else if (runner->stage == ASKING && signal_is_fatal(number)) {
             *status = 128 + number;
             return false;
+        } else if (runner->arguments->is_private && signal_is_fatal(number)) {
+            /* The same signal may have ended the command, so a working store still gets time. */
+            int64_t soon_ns = gavel_deadline_ns(HURRIED_REPORT_NS);
+            runner->give_up_ns = soon_ns < runner->give_up_ns ? soon_ns : runner->give_up_ns;
         }
     }
     /* Without the guard, nobody waits for the command to start. */
@@ -301,7 +310,13 @@ static bool check_time(struct runner *runner, int *status) {
     }
     if (runner->stage == REPORTING) {
         *status = runner->process.children.status;
-        return !runner->superseded && gavel_now_ns() < runner->give_up_ns;
+        bool late = gavel_now_ns() >= runner->give_up_ns;
+        if (late && !runner->superseded && runner->arguments->is_private) {
+            print_line(
+                runner,
+                "the command has ended, but its result was not recorded: the store does not reply");
+        }
+        return !runner->superseded && !late;
     }
     if (gavel_now_ns() >= runner->give_up_ns) {
         char text[GAVEL_TEXT_MAX + 80];
@@ -382,7 +397,7 @@ static const char help[] =
     "\n"
     "Exit status: that of CMD, 0 if it isn't due here, 124 after --max-time, 125 if nobody can\n"
     "tell within --timeout, 126 if CMD cannot be run, 127 if it is not found, 64 for a usage\n"
-    "error.";
+    "error, 78 for a wrong setting of a private sidecar.";
 
 int cli_job(int argc, char **argv) {
     struct arguments arguments = {

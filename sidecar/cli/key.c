@@ -23,7 +23,8 @@ static const char usage[] =
     "run`. Exit status: 0, 64 for a usage error, 78 for a wrong environment.\n";
 
 static int usage_error(const char *key, const char *what) {
-    (void)fprintf(stderr, "gavel key: %s%s%s\n%s", key, key[0] != '\0' ? " " : "", what, usage);
+    (void)fprintf(stderr, "gavel key: %.*s%s%s\n%s", (int)strcspn(key, "=:"), key,
+                  key[0] != '\0' ? " " : "", what, usage);
     return EX_USAGE;
 }
 

@@ -27,6 +27,9 @@ static int print_reply(const struct arguments *arguments, enum gavel_result resu
         (void)puts(reply->raw);
     } else if (valid) {
         print(json);
+        if (print == members_print && json_array_size(json_object_get(json, member)) == 0) {
+            (void)puts("No replica is known. Check the election's name and --namespace.");
+        }
     }
     json_decref(json);
     return valid ? 0 : print_no_reply(arguments, GAVEL_INVALID);

@@ -17,6 +17,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -25,7 +26,8 @@
 /* Start reading at start(), at the end of this file. */
 
 #define START_NS (30 * NS_PER_S)
-#define EXIT_NS (5 * NS_PER_S) /* beyond --drain */
+#define EXIT_NS (5 * NS_PER_S)   /* beyond --drain */
+#define HURRIED_EXIT_NS NS_PER_S /* after a signal; enough for a store that works */
 /* Not gavel.sock, which clients would find below /run/gavel. */
 #define SOCKET_NAME "/socket"
 
@@ -153,12 +155,30 @@ static void reap(void) {
     remove_folder();
 }
 
+/* SIGTERM and SIGINT cut the wait short. One that is pending already was meant for CMD. */
+static bool await_exit(void) {
+    sigset_t set;
+    struct signalfd_siginfo old[2];
+    (void)sigemptyset(&set);
+    (void)sigaddset(&set, SIGTERM);
+    (void)sigaddset(&set, SIGINT);
+    int signals = signalfd(-1, &set, SFD_CLOEXEC | SFD_NONBLOCK);
+    while (read(signals, old, sizeof old) > 0) {
+    }
+    enum gavel_result result =
+        gavel_wait(sidecar.link, signals, gavel_deadline_ns(sidecar.stop_ns));
+    if (signals >= 0) {
+        (void)close(signals);
+    }
+    return result == GAVEL_OK || (result == GAVEL_STOPPED && link_is_readable(HURRIED_EXIT_NS));
+}
+
 /* By now CMD has ended, and the connections to the sidecar are closed. */
 static void stop(void) {
     (void)fflush(stdout);
     if (send(sidecar.link, "", 1, MSG_NOSIGNAL) != 1) {
         complain("the private sidecar has died", "--log-level info may show why");
-    } else if (!link_is_readable(sidecar.stop_ns)) {
+    } else if (!await_exit()) {
         complain("the private sidecar did not stop in time", "what it holds is left to expire");
     }
     reap();
@@ -205,6 +225,7 @@ static bool spawn(struct arguments *arguments, struct private_config *loaded) {
     children_set_aside(sidecar.process);
     sidecar.link = arguments->private_link = ends[0];
     sidecar.stop_ns = loaded->config.drain_ns + EXIT_NS;
+    arguments->private_has_log = loaded->has_log;
     arguments->private_ttl_ns = loaded->config.ttl_ns;
     return await_start() && atexit(stop) == 0;
 }

@@ -220,13 +220,23 @@ static int copy_flags(const struct arguments *arguments, char **flags) {
 
 static int print_errors(const struct config_report *report, const char *name) {
     static const char ours[] = "GAVEL_NO_ELECTION \"true\": "; /* the user has never set that */
+    static const char no_store[] = "--store: is required";
+    bool nested = false;
     for (size_t i = 0; i < report->errors.count; i++) {
         char *line = report->errors.lines[i];
+        nested |= strncmp(line, no_store, strlen(no_store)) == 0 && getenv("GAVEL_SOCKET") != NULL;
         if (strncmp(line, ours, strlen(ours)) == 0) {
             memmove(line, line + strlen(ours), strlen(line) - strlen(ours) + 1);
         }
     }
-    return config_report_print(report, name, stderr);
+    int status = config_report_print(report, name, stderr);
+    if (nested) {
+        (void)fprintf(stderr,
+                      "%s: inside another gavel command, omit --standalone to use its sidecar; it "
+                      "does not pass on the store's password\n",
+                      name);
+    }
+    return status;
 }
 
 static int load(struct private_config *loaded, const struct arguments *arguments,
@@ -250,6 +260,8 @@ static int load(struct private_config *loaded, const struct arguments *arguments
     }
     if (arguments->private_use == PRIVATE_COMPETES) {
         private_identity_choose(&loaded->config);
+    } else if (arguments->takes_lock) {
+        private_identity_add_process(&loaded->config);
     }
     return 0;
 }

@@ -43,3 +43,12 @@ void private_identity_choose(struct config *config) {
     free(config->identity);
     config->identity = memory_text(identity);
 }
+
+void private_identity_add_process(struct config *config) {
+    if (config->settings[OPTION_IDENTITY].key == NULL) {
+        char identity[128];
+        (void)snprintf(identity, sizeof identity, "%.100s-%d", config->identity, (int)getpid());
+        free(config->identity);
+        config->identity = memory_text(identity);
+    }
+}

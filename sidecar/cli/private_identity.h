@@ -8,4 +8,7 @@
  * pause lasts. The name is taken until this process and its forks have ended. */
 void private_identity_choose(struct config *config);
 
+/* Appends the process id to the default identity, to tell the lock holders of a host apart. */
+void private_identity_add_process(struct config *config);
+
 #endif

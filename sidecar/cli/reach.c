@@ -67,6 +67,12 @@ const char *reach_failure(void) {
     return text;
 }
 
+void reach_suggest(const char *text) {
+    if (!reach_knows_remedy()) {
+        *stpncpy(remedy, text, sizeof remedy - 1) = '\0';
+    }
+}
+
 bool reach_knows_remedy(void) {
     return remedy[0] != '\0';
 }

@@ -20,4 +20,7 @@ const char *reach_failure(void);
 /* Whether that text has the remedy. Otherwise the sidecar probably does not run. */
 bool reach_knows_remedy(void);
 
+/* Sets the remedy for the last attempt, unless one is known. Preserves errno. */
+void reach_suggest(const char *text);
+
 #endif

@@ -63,6 +63,11 @@ int print_refusal(const struct arguments *arguments, const struct gavel_line *re
     const char *whole = reply->raw + strlen("error ") + strlen(reply->word) + 1;
     text_copy_printable(text, sizeof text, whole, strlen(whole));
     (void)fprintf(stderr, "%s %s: %s: %s\n", cli_program, arguments->command, reply->word, text);
+    if (arguments->is_private && strcmp(reply->word, "name-needed") == 0 &&
+        !arguments->takes_identity && !arguments->takes_job) {
+        (void)fprintf(stderr, "Add its name as an argument, as in: %s %s NAME --election A,B ...\n",
+                      cli_program, arguments->command);
+    }
     return name_is_refused(reply) ? EXIT_USAGE : EXIT_NO_ANSWER;
 }
 

@@ -95,7 +95,7 @@ static char *format_input(const struct input *input) {
     const char *value = input->value;
     if (input->id == OPTION_STORE && !input->file) {
         value = store_show_url(value, &url);
-    } else if (is_hidden(input)) {
+    } else if (is_hidden(input) || text_may_have_password(value)) {
         return memory_text("(hidden)");
     }
     return memory_text(value[0] == '(' ? value : text_quote(value, quoted, sizeof quoted));

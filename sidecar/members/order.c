@@ -63,6 +63,15 @@ void order_fail_absent(struct group *group, struct order *order, const char *cur
             return;
         }
     }
+    for (size_t i = 0; i < group->roster.other_count; i++) {
+        const char *other = group->roster.others[i]->record.identity;
+        if (strncmp(other, identity, strlen(identity)) == 0) {
+            order_fail(group, order, "unknown-member",
+                       "%s is not a member; did you mean %s? gavelctl members lists them%s",
+                       identity, other, cure);
+            return;
+        }
+    }
     order_fail(group, order, "unknown-member", "%s is not a member; gavelctl members lists them%s",
                identity, cure);
 }

@@ -223,7 +223,11 @@ static void step_resume(struct group *group, struct order *order) {
     if (order->phase != ORDER_WAITING) {
         return;
     }
-    if (confirms(group, order, false) || group_reached(group, order->deadline_ns)) {
+    if (confirms(group, order, false)) {
+        order_succeed(group, order);
+    } else if (group_reached(group, order->deadline_ns)) {
+        order_report(group, order, "the pause is deleted, but %s did not answer; it may be down",
+                     order->request.identity);
         order_succeed(group, order);
     } else {
         order_report(group, order, "the pause is deleted; %s will confirm it",

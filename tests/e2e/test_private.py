@@ -96,6 +96,7 @@ def test_every_command(store: str, folder: str, tmp: str, closing: Closing) -> N
     assert gavel("transfer", "other", "--election", "a").returncode == 0 and second.check().token
     assert "other" in quiet(gavel("history", "a"))
     assert gavel("pause", host, "--election", "a").returncode == 0 and first.status()["sits_out"] == "paused"
+    assert "did you mean other?" in gavel("pause", "oth", "--election", "a").stderr
     assert "last member" in gavel("pause", "other", "--election", "a").stderr
     assert gavel("resume", host, "--election", "a").returncode == 0 and first.status()["competes"]
     assert os.listdir(tmp) == []
@@ -133,6 +134,58 @@ def test_refusals(program: str, line: str, cure: str) -> None:
     verb, *rest = line.split()
     done = run(program, verb, "--store", "redis://127.0.0.1:1", *rest)
     assert done.returncode == 64 and cure in done.stderr and PASSWORD not in done.stderr
+
+
+@pytest.mark.parametrize("line, status, cure", [
+    ("status URL", 64, "write --store before it"), ("lock URL x -- true", 64, "write --store before it"),
+    ("pause URL", 64, "write --store before it"), ("URL", 64, "unknown command"),
+    ("status --stor=URL", 64, "unknown option"), ("status --timeout URL", 64, "--timeout"),
+    ("jobs --election URL", 64, "--election"), ("key --store=URL", 64, "not an option"),
+    ("--store URL lock a -- true", 64, "the command comes first"), ("lock --tll 5s a -- true", 64, "--tll"),
+    ("members --json a", 2, "add --standalone")])
+def test_one_error_without_the_password(line: str, status: int, cure: str, url: str, folder: str) -> None:
+    words = line.replace("URL", url.replace("//", f"//:{PASSWORD}@")).split()
+    done = run(GAVEL, *words, env={"GAVEL_STORE": url, "GAVEL_SOCKET": folder + "/none"})
+    assert done.returncode == status and cure in done.stderr and PASSWORD not in done.stderr
+    assert sum(text.startswith("gavel") for text in done.stderr.splitlines()) == 1
+
+
+@pytest.mark.parametrize("line, cure", [
+    ("members unused --store URL", "Check the election's name"),
+    ("status --store URL --election a,b", "Add its name"),
+    ("lock x --store URL -- GAVEL job j --once-per 1d -- true", "only named locks"),
+    ("lock x --store URL -- GAVEL lock y --standalone -- true", "omit --standalone")])
+def test_hints(line: str, cure: str, url: str) -> None:
+    verb, *rest = line.replace("URL", url).replace("GAVEL", GAVEL).split()
+    done = run(GAVEL, verb, *AT_ONCE, *rest, timeout=PATIENCE_S)
+    assert cure in done.stdout + done.stderr
+
+
+def test_a_lock_holder_is_named_by_its_process(spawn: Spawn, url: str) -> None:
+    command = spawn("lock", LOOP, *AT_ONCE)
+    command.line()
+    assert f"{socket.gethostname()}-{command.process.pid}" in run(GAVEL, "locks", "--store", url).stdout
+
+
+def test_exec_reports_lost_leadership(redis: Redis, spawn: Spawn) -> None:
+    command = spawn("exec", LOOP, "--ttl", "4s", *AT_ONCE)
+    command.line()
+    redis.cli("ACL", "SETUSER", "default", "-eval", "-evalsha")
+    command.wait_logged("leadership was lost")
+
+
+def test_job_reports_a_lost_result(redis: Redis, spawn: Spawn) -> None:
+    """The signals only shorten the waits."""
+    command = spawn("job", LOOP, *AT_ONCE)
+    script = int(command.line())
+    redis.cli("ACL", "SETUSER", "default", "-eval", "-evalsha")
+    os.kill(script, signal.SIGKILL)
+
+    def has_ended() -> bool:
+        command.process.terminate()
+        return command.process.poll() is not None
+    wait_until(has_ended, PATIENCE_S, poll=0.2)
+    assert "result was not recorded" in command.end()[1]
 
 
 def test_ports_and_log_on_request(url: str, folder: str) -> None:

@@ -61,9 +61,8 @@ static enum redis_handshake_result fail_without_login(struct redis_handshake *ha
     char text[REDIS_HANDSHAKE_TEXT];
     char *shown = copy_error(handshake, error->str);
     snprintf(text, sizeof text, "%.60s (%s)", shown,
-             handshake->setup.sentinel
-                 ? "set GAVEL_SENTINEL_PASSWORD"
-                 : "set GAVEL_STORE_PASSWORD, or write the password in the URL");
+             handshake->setup.sentinel ? "set GAVEL_SENTINEL_PASSWORD"
+                                       : "set GAVEL_STORE_PASSWORD or --store-password-file");
     memory_free_secret(shown);
     return fail(handshake, REDIS_CONNECTOR_AUTH, text);
 }
