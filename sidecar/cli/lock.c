@@ -63,8 +63,9 @@ static void ask(struct locker *locker) {
     }
     /* The last space is dropped, and not one that belongs to the name. */
     gavel_send(locker->connection.fd, "lock 1 %s %u %s ", wait, arguments->slots, arguments->lock);
-    notice_set(&locker->notice, "waiting for the lock %s; `%s locks` shows who holds it",
-               text_quote(arguments->lock, quoted, sizeof quoted), cli_program);
+    notice_set(&locker->notice, "waiting for the lock %s; `%s locks%s` shows who holds it",
+               text_quote(arguments->lock, quoted, sizeof quoted), cli_program,
+               arguments->is_private ? " --store ..." : "");
 }
 
 /* Returns false to exit with 125. */

@@ -44,7 +44,8 @@ static void handle_line(struct notice *notice, const struct gavel_line *line) {
     } else if (line->kind == GAVEL_LINE_FOLLOWER && strcmp(line->word, "-") != 0) {
         notice_set(notice, "waiting: %s leads", line->word);
     } else if (line->kind == GAVEL_LINE_FOLLOWER) {
-        notice_set(notice, "waiting: no replica leads yet; `%s status` explains it", cli_program);
+        notice_set(notice, "waiting: no replica leads yet; `%s status%s` explains it", cli_program,
+                   notice->arguments->is_private ? " --store ..." : "");
     }
 }
 

@@ -84,8 +84,10 @@ static bool is_hidden(const struct input *input) {
     if (input->file && (input->id == OPTION_STORE || option_at(input->id)->secret)) {
         return value[0] != '/' && strncmp(value, "./", 2) != 0 && strncmp(value, "../", 3) != 0;
     }
-    return option_at(input->id)->secret ||
-           (strstr(value, "://") != NULL && strchr(value, '@') != NULL);
+    if (input->id == OPTION_APP_CHECK || input->id == OPTION_ADDRESS) { /* may have a query */
+        return strchr(value, '@') != NULL || strcasestr(value, "password=") != NULL;
+    }
+    return option_at(input->id)->secret || text_may_have_password(value);
 }
 
 /* Formats a value for messages: quoted, shortened, without secrets. Heap memory. */
@@ -95,7 +97,7 @@ static char *format_input(const struct input *input) {
     const char *value = input->value;
     if (input->id == OPTION_STORE && !input->file) {
         value = store_show_url(value, &url);
-    } else if (is_hidden(input) || text_may_have_password(value)) {
+    } else if (is_hidden(input)) {
         return memory_text("(hidden)");
     }
     return memory_text(value[0] == '(' ? value : text_quote(value, quoted, sizeof quoted));

@@ -123,6 +123,8 @@ def test_empty_values(option):
     ("HTTP", ("false", "False", "OFF"), "off"),
     ("PAGE_DIR", ("false", "no", "Off"), "off"),
     ("TTL", ('"15s"', " 15s", "15s\r"), "15s"),
+    ("APP_CHECK", ("http://localhost/health?ready=1",), "http://localhost/health?ready=1"),
+    ("ADDRESS", ("http://a/?site=1",), "http://a/?site=1"),
 ])
 def test_values_as_platforms_write_them(variable, values, shown):
     for value in values:
