@@ -111,12 +111,12 @@ def read_runs(path):
 
 
 def check_runs(paths):
-    """Waits for some ten due times. Each must have one run. The first run of a job starts a ttl late, so it
-    doesn't count."""
+    """Waits for some ten due times. Each must have one run. The first run of a job starts a ttl late, and a
+    scheduler may then catch up between two due times. So the first two don't count."""
     for path in paths:
-        wait_until(lambda x=path: len(read_runs(x)) >= 12, 60, f"{path} has 12 runs")
+        wait_until(lambda x=path: len(read_runs(x)) >= 13, 60, f"{path} has 13 runs")
     for path in paths:
-        due, tokens = zip(*read_runs(path)[1:])
+        due, tokens = zip(*read_runs(path)[2:])
         assert list(due) == list(range(due[0], due[0] + len(due))), (path, due)
         assert list(tokens) == sorted(set(tokens)), (path, tokens)
 

@@ -23,9 +23,11 @@ KILLS = (100 if LONG else 12) if TIMING else 4
 def pair(start, closing):
     """pair(*options, beat_ms=...): two sidecars with attached applications. The first one leads."""
     def make(*options, beat_ms=0, done_ms=0, ttl="1s"):
-        pods = [start(f"pod-{n}", "--ttl", ttl, *options) for n in "ab"]
+        pods = [start("pod-a", "--ttl", ttl, *options)]
         apps = [closing(Application(pods[0], beat_ms, done_ms))]
         apps[0].wait_for("attached")
+        wait_until(lambda: any(e["to"] in ("pending", "leader") for e in pods[0].event("state")), 10, "pod-a wins")
+        pods.append(start("pod-b", "--ttl", ttl, *options))
         apps[0].wait_leader()
         apps.append(closing(Application(pods[1], beat_ms, done_ms)))
         apps[1].wait_for("attached")

@@ -135,10 +135,10 @@ def test_the_command_borrows_the_terminal(pod: Sidecar) -> None:
     foreground = "import os\nwhile os.tcgetpgrp(0) != os.getpgrp(): pass"
     script = '"$0" job x --once-per 1h --max-time 10s --socket "$1" -- "$2" -c "$3" && read line'
     master, slave = os.openpty()
-    with open(master, "wb", buffering=0) as keys, open(slave, "rb") as terminal:
+    with open(master, "wb", buffering=0) as keys, open(slave, "r+b", buffering=0) as terminal:
         keys.write(b"typed\n")
         subprocess.run(["setsid", "-wc", "sh", "-c", script, GAVELCTL, pod.socket_path, sys.executable, foreground],
-                       stdin=terminal, env=clean_env(), timeout=30, check=True)
+                       stdin=terminal, stdout=terminal, stderr=terminal, env=clean_env(), timeout=30, check=True)
 
 
 @contextlib.contextmanager

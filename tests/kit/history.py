@@ -67,7 +67,7 @@ class History:
 
     def stop_readers(self, replica: str, at: int) -> None:
         """The application beside this replica has stopped. Earlier answers no longer count, and
-        later ones count only at the moment they are received."""
+        later ones count only at the moment they are composed, which may be as early as `send`."""
         self._now = max(self._now, at)
         self._stopped.add(replica)
         self._live[replica].clear()
@@ -94,7 +94,7 @@ class History:
 
     def check_overlap(self, answer: Answer) -> None:
         if answer.replica in self._stopped:
-            answer = dataclasses.replace(answer, deadline=min(answer.deadline, answer.receive))
+            answer = dataclasses.replace(answer, deadline=min(answer.deadline, answer.send))
         for replica, live in self._live.items():
             while live and live[0].deadline <= answer.receive:
                 live.popleft()

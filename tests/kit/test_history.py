@@ -95,6 +95,7 @@ def test_answers_to_a_stopped_application_do_not_count():
     history.stop_readers("a", 20)
     history.add(leader("a", 15, 25, 5, 500))
     history.add(leader("b", 30, 40, 6, 500))
+    history.add(leader("a", 25, 45, 5, 500))  # it may have been on its way since before b led
     assert history.violations == []
     history.add(leader("a", 50, 60, 5, 700))  # b has led since
     assert history.violations
