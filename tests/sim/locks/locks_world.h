@@ -142,10 +142,10 @@ struct world {
     uint64_t epochs;
     struct sim_clock clock;
     struct sim_clock high_clock; /* the same, but it never steps back */
-    unsigned harms;              /* how often the table has lost something */
     int64_t harmed_ns, epoch_ns, opened_ns;
     uint64_t blind_epoch; /* the table has gone back in this epoch, and nobody has said so */
     bool set_back;        /* ... on the same server */
+    unsigned harms;       /* how often the table has lost something */
     int64_t healthy_ns;   /* from when on all faults so far are over, with their effects */
 
     int64_t dead_ns; /* when the table was last seen with a session that has no sidecar */
