@@ -4,6 +4,7 @@ import base64
 import json
 import os
 import re
+import resource
 
 import pytest
 
@@ -12,7 +13,7 @@ from e2e.replicas import Closing
 from e2e.test_locks_stores import AT_ONCE, crew_of
 from kit.clock import wait_until
 from kit.locker import Locker
-from kit.sidecar import LONG, Sidecar
+from kit.sidecar import LONG, TIMING, Sidecar
 from kit.stores import EtcdStore, LeaseStore, PostgresStore, RedisStore
 
 # Names, and how many of them at a time.
@@ -75,6 +76,8 @@ def test_calls_past_the_limit_are_refused_at_once(folder: str, closing: Closing,
     assert crew.store
     route = crew.store.route()
     pod = crew.add("a", *AT_ONCE, route=route)
+    if TIMING:  # sanitizers need more
+        resource.prlimit(pod.pid, resource.RLIMIT_DATA, (64 << 20, 64 << 20))
     holder, waiter, late = (closing(Locker(pod.socket_path)) for _ in range(3))
     names = [f"{number:0200}" for number in range(CALLS_MAX // 2)]
     held = holder.ask_all(names)
