@@ -14,7 +14,7 @@ struct owner {
     int link;
     const char *name; /* "gavel exec", for messages */
     bool competes;    /* otherwise it only reads its elections, and is no member */
-    bool has_log;     /* otherwise the little that must be said goes to stderr as plain lines */
+    bool has_log;     /* otherwise problems go to stderr as plain lines */
     bool alone;       /* only the command and its descendants can ask who leads */
 
     /* The rest is private. */
@@ -32,7 +32,7 @@ bool owner_watch(struct owner *owner, uv_loop_t *loop,
 void owner_ready(const struct owner *owner);
 /* Prints a line for the user, unless there is a log. */
 void owner_tell(const struct owner *owner, const char *text);
-/* Tells once for each outage why the store can't be used. Call it before each attempt. */
+/* Prints once for each outage why the store can't be used. Call it before each attempt. */
 void owner_check_store(struct owner *owner, const struct board *board, int64_t now_ns);
 /* The link stays open until the process ends, because the command waits for that. */
 void owner_close(struct owner *owner);

@@ -32,6 +32,7 @@ done
 
 passed=
 if [ -n "$resume" ]; then
+    [ "$what" = all ] || { echo "tests/run.sh: --resume is for the whole run; omit it with $what" >&2; exit 64; }
     [ -z "$(git status --porcelain)" ] || { echo "tests/run.sh: --resume needs a clean checkout; commit first" >&2; exit 64; }
     passed=$PWD/build/passed${GAVEL_LONG:+-long}/$(git rev-parse HEAD)
     mkdir -p "$passed"

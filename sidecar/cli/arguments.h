@@ -94,7 +94,7 @@ struct arguments {
  * printed to stderr. Starts a private sidecar if it is asked for, which may fail with others. */
 bool arguments_parse(struct arguments *arguments, int argc, char **argv, int *status);
 
-/* Whether the sidecar is private and has ended, so that no other will come. exit() says so. */
+/* Whether a private sidecar has ended. None will replace it. The error is printed at exit. */
 bool arguments_sidecar_has_died(const struct arguments *arguments);
 
 /* Connects to the socket, as gavel_connect(). If nobody has named it, looks for it again, because

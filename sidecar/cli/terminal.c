@@ -49,7 +49,7 @@ bool terminal_is_open(void) {
     return shared != NULL;
 }
 
-/* --- Who has the terminal --------------------------------------------------------------------- */
+/* --- The foreground group --------------------------------------------------------------------- */
 
 static void continue_group(pid_t group) {
     if (group > 1) { /* kill(-1) would mean all processes */
