@@ -88,7 +88,9 @@ bool rank_awaits(const struct group *group, const struct seat *seat, const struc
            competes(group, seat, member, &state);
 }
 
-/* The target must have seen the request, or it may be dead. Others get one interval for that. */
+/* The target must have seen the request, or it may be dead. Others would race with it, so we wait
+ * for them until they are gone or the request is about to expire. Being late says nothing, because
+ * one slow request makes a member put off its beat. */
 static const struct member *transfer_successor(struct group *group, const struct seat *seat) {
     const struct cell *cell = rank_transfer(group, seat);
     /* If we could not read for a while, the command may have reported the expiry already. */
@@ -102,11 +104,11 @@ static const struct member *transfer_successor(struct group *group, const struct
         !competes(group, seat, target, &state)) {
         return NULL;
     }
+    int64_t begin_ns = cell->transfer.begin_ms * NS_PER_MS;
     int64_t known_ns = 0;
     for (size_t i = 0; i < group->known; i++) {
-        const struct member *member = group->roster.others[i];
-        if (!member->late && rank_awaits(group, seat, member, &cell->transfer)) {
-            known_ns = later(known_ns, cell->changed_ns + member->record.interval_ms * NS_PER_MS);
+        if (rank_awaits(group, seat, group->roster.others[i], &cell->transfer)) {
+            known_ns = cell->unseen_ns + begin_ns - begin_ns / 8;
         }
     }
     return group_reached(group, known_ns) ? target : NULL;

@@ -209,6 +209,49 @@ static void target_confirms_a_transfer_that_it_reads_after_its_grant(void **stat
     }
 }
 
+static void put_member(struct rig *rig, const char *name, const char *identity, uint64_t transfer) {
+    struct member_record record = {.id = record_hash(identity),
+                                   .beat = (uint64_t)(rig->now.boot_ns / S),
+                                   .interval_ms = 10 * S / MS,
+                                   .transfer = transfer};
+    (void)snprintf(record.identity, sizeof record.identity, "%s", identity);
+    member_record_format(&record, stored_text(rig, name));
+}
+
+enum bystander { BEATS_LATE, IS_DEAD, NEVER_CONFIRMS };
+
+/* The request is for pod-b, and good for 40 s. Returns the seconds until we step down. */
+static unsigned transfer_beside(enum bystander pod_c) {
+    struct rig *rig = start(1, "pod-a", NULL);
+    unsigned second = 0;
+    (void)count_requests(rig, 21 * S);
+    put(rig, "transfer", "gavel1 00000000000000c3 open e0 pod-b 1 40000 60000");
+    for (; second < 60 && rig->group.seats[0].advice.step_down_token == 0; second++) {
+        put_member(rig, "member.1", "pod-b", 0xc3);
+        if (second == 0 || pod_c == NEVER_CONFIRMS) {
+            put_member(rig, "member.2", "pod-c", 0);
+        } else if (second == 28 && pod_c == BEATS_LATE) {
+            put_member(rig, "member.2", "pod-c", 0xc3);
+        }
+        (void)count_requests(rig, S);
+    }
+    finish(rig);
+    return second;
+}
+
+/* After one slow request, a member may beat 2.75 intervals after its last beat. Until then it would
+ * race with the target. */
+static void transfer_waits_for_a_member_that_beats_late(void **state) {
+    (void)state;
+    assert_int_equal(transfer_beside(BEATS_LATE), 29);
+}
+
+static void transfer_begins_in_time_without_a_member_that_stays_silent(void **state) {
+    (void)state;
+    assert_in_range(transfer_beside(IS_DEAD), 30, 36);
+    assert_in_range(transfer_beside(NEVER_CONFIRMS), 30, 36);
+}
+
 /* It takes 10 s. Returns the number of requests. */
 static unsigned move_all_elections(const char *holder, const char *address) {
     struct rig *rig = start(ELECTIONS, "pod-b", address);
@@ -255,6 +298,8 @@ int main(void) {
         cmocka_unit_test(refusals_are_retried_rarely_until_the_lock_recovers),
         cmocka_unit_test(change_while_joining_is_written_soon),
         cmocka_unit_test(target_confirms_a_transfer_that_it_reads_after_its_grant),
+        cmocka_unit_test(transfer_waits_for_a_member_that_beats_late),
+        cmocka_unit_test(transfer_begins_in_time_without_a_member_that_stays_silent),
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
         cmocka_unit_test(addresses_of_many_grants_are_read_in_few_requests),
     };
