@@ -161,9 +161,15 @@ static unsigned char count_graces(const struct group *group, const struct seat *
     return (unsigned char)(above < GRACES_MAX ? above : GRACES_MAX);
 }
 
+/* Redlock shows a new holder's name before its token, so the request may still look open. */
+static bool target_has_had_its_turn(const struct seat *seat,
+                                    const struct transfer_record *transfer) {
+    return seat->holder == record_hash(transfer->target) && seat->token == transfer->token;
+}
+
 static unsigned char graces_for(struct group *group, const struct seat *seat) {
     const struct cell *cell = rank_transfer(group, seat);
-    if (cell == NULL) {
+    if (cell == NULL || target_has_had_its_turn(seat, &cell->transfer)) {
         return count_graces(group, seat);
     }
     group_wake_at(group, cell->changed_ns + cell->transfer.end_ms * NS_PER_MS);

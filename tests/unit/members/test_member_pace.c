@@ -252,6 +252,22 @@ static void transfer_begins_in_time_without_a_member_that_stays_silent(void **st
     assert_in_range(transfer_beside(NEVER_CONFIRMS), 30, 36);
 }
 
+/* On Redlock, a look during the target's acquire shows its name, but not yet its token. */
+static void ranks_count_again_once_the_target_has_had_the_lock(void **state) {
+    (void)state;
+    struct rig *rig = start(1, "pod-c", NULL);
+    put(rig, "transfer", "gavel1 00000000000000c3 open e0 pod-c 2 40000 60000");
+    (void)count_requests(rig, S);
+    assert_int_equal(rig->group.seats[0].advice.graces, GRACES_MAX); /* that was an older grant */
+    see(rig, 0, "pod-b", 2);
+    see(rig, 0, "", 2);
+    assert_int_equal(rig->group.seats[0].advice.graces, GRACES_MAX);
+    see(rig, 0, "pod-c", 2);
+    see(rig, 0, "", 3);
+    assert_int_equal(rig->group.seats[0].advice.graces, 0);
+    finish(rig);
+}
+
 /* It takes 10 s. Returns the number of requests. */
 static unsigned move_all_elections(const char *holder, const char *address) {
     struct rig *rig = start(ELECTIONS, "pod-b", address);
@@ -300,6 +316,7 @@ int main(void) {
         cmocka_unit_test(target_confirms_a_transfer_that_it_reads_after_its_grant),
         cmocka_unit_test(transfer_waits_for_a_member_that_beats_late),
         cmocka_unit_test(transfer_begins_in_time_without_a_member_that_stays_silent),
+        cmocka_unit_test(ranks_count_again_once_the_target_has_had_the_lock),
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
         cmocka_unit_test(addresses_of_many_grants_are_read_in_few_requests),
     };
