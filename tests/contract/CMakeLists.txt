@@ -24,7 +24,7 @@ function(gavel_contract name source)
             valgrind --quiet --error-exitcode=9 --leak-check=full
             --errors-for-leak-kinds=definite --trace-children=no $<TARGET_FILE:contract_${name}>)
         set_tests_properties(contract.valgrind.${name} PROPERTIES LABELS contract TIMEOUT 1800
-            SKIP_RETURN_CODE 77)
+            SKIP_RETURN_CODE 77 ENVIRONMENT GAVEL_VALGRIND=1)
     endif()
 endfunction()
 

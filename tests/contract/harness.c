@@ -232,6 +232,10 @@ void client_close(struct client *client) {
     }
 }
 
+unsigned harness_slowdown(void) {
+    return getenv("GAVEL_VALGRIND") != NULL ? 6 : 1;
+}
+
 static void on_watchdog(uv_timer_t *timer) {
     struct harness *harness = timer->data;
     harness->late = true;
@@ -375,7 +379,7 @@ void client_wait(struct client *client) {
     struct harness *harness = client->harness;
     harness->late = false;
     uv_update_time(&harness->loop);
-    uv_timer_start(&harness->watchdog, on_watchdog, 20000, 0);
+    uv_timer_start(&harness->watchdog, on_watchdog, UINT64_C(20000) * harness_slowdown(), 0);
     while (client->pending_count > 0 && !harness->late) {
         uv_run(&harness->loop, UV_RUN_ONCE);
     }

@@ -25,6 +25,9 @@
 
 struct harness;
 
+/* A factor for time limits. Under valgrind, dozens of TLS handshakes at once take many seconds. */
+unsigned harness_slowdown(void);
+
 /* A batch of small records. What the store was given is freed at the reply, so that the sanitizer
  * notices any later use. */
 struct batch_call {

@@ -4,7 +4,7 @@
 #include <string.h>
 
 /* Slow disks need time for that many files. */
-#define MANY_TIMEOUT_NS (18 * NS_PER_S)
+#define MANY_TIMEOUT_NS (18 * NS_PER_S * harness_slowdown())
 
 static const enum store_op operations[] = {OP_ACQUIRE, OP_RENEW, OP_RELEASE};
 #define OPERATION_COUNT (sizeof operations / sizeof operations[0])
