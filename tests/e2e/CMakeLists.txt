@@ -26,6 +26,20 @@ function(gavel_e2e group seconds)
     endif()
 endfunction()
 
+# gavel_e2e_parts(GROUP SECONDS FILE [PART CASES]...): splits a TIMED file that takes long with
+# GAVEL_LONG, so that a stopped or failed run loses less. CASES is for pytest's -k. A case belongs
+# to the first part that it matches, or else to GROUP itself.
+function(gavel_e2e_parts group seconds file)
+    set(parts ${ARGN})
+    set(rest "test_") # matches every case
+    while(parts)
+        list(POP_FRONT parts part cases)
+        gavel_e2e(${group}.${part} ${seconds} ${file} -k "${rest} and (${cases})" TIMED)
+        string(APPEND rest " and not (${cases})")
+    endwhile()
+    gavel_e2e(${group} ${seconds} ${file} -k "${rest}" TIMED)
+endfunction()
+
 # These assert the same in every build.
 if(GAVEL_REPEAT_TESTS)
     gavel_e2e(kit 60 kit/test_servers.py kit/test_fake_redis.py kit/test_sampler.py)
@@ -66,7 +80,10 @@ endif()
 if(NOT GAVEL_REPEAT_TESTS)
     gavel_e2e(jobs 300 e2e/test_jobs.py -k whoever_leads TIMED)
 elseif(gavel_timing)
-    gavel_e2e(jobs 5400 e2e/test_jobs.py TIMED) # an hour with GAVEL_LONG
+    gavel_e2e_parts(jobs 3600 e2e/test_jobs.py
+        half_hour half_an_hour
+        races.consensus "same_millisecond and (etcd or kubernetes)"
+        races same_millisecond)
 else()
     gavel_e2e(jobs 3600 e2e/test_jobs.py -k "not half_an_hour")
 endif()
@@ -146,7 +163,14 @@ if(gavel_timing)
     set_tests_properties(e2e.pauses.reload.${gavel_build_name} PROPERTIES RUN_SERIAL ON)
     gavel_e2e(readme 600 e2e/test_readme.py)
     gavel_e2e(recipes 900 e2e/test_recipes.py)
-    gavel_e2e(members.stores 3600 e2e/test_members_stores.py TIMED) # 50 transfers each with GAVEL_LONG
+    if(GAVEL_REPEAT_TESTS)
+        gavel_e2e_parts(members.stores 1800 e2e/test_members_stores.py
+            transfers.redis "transfer and (redis or redlock or sentinel or cluster)"
+            transfers transfer
+            priorities priority)
+    else()
+        gavel_e2e(members.stores 3600 e2e/test_members_stores.py TIMED)
+    endif()
     gavel_e2e(slow_store 900 e2e/test_slow_store.py TIMED)
     gavel_e2e(rolling_update 600 e2e/test_rolling_update.py) # needs GAVEL_OLD_BIN
 endif()
