@@ -165,6 +165,12 @@ static void on_timer(struct timer *timer) {
     locks_wake(timer->context);
 }
 
+static bool on_renewed(struct lock_step *step, struct instant sent) {
+    struct locks *locks = step->context;
+    locks_wake(locks);
+    return !locks->closed && session_renewed(&locks->session, step, sent, clock_now());
+}
+
 static void on_stepped(struct lock_step *step, const struct store_event *event) {
     struct locks *locks = step->context;
     struct counters *counters = locks->setup.counters;
@@ -240,7 +246,7 @@ struct locks *locks_create(const struct locks_setup *setup) {
     uint64_t random;
     random_bytes(&random, sizeof random);
     locks->setup = *setup;
-    locks->step = (struct lock_step){.done = on_stepped, .context = locks};
+    locks->step = (struct lock_step){.done = on_stepped, .renewed = on_renewed, .context = locks};
     locks->drain_by_ns = NEVER_NS;
     session_init(&locks->session, &config, random);
     uv_prepare_init(setup->loop, &locks->turn_end);

@@ -12,6 +12,7 @@
 #define RETRY_NS (5 * NS_PER_MS)
 #define REPEATS_AT_ONCE 3
 #define REPEATS_MAX 12 /* then something is wrong with the store */
+#define STEP_LEASES_MAX 8
 
 static int64_t earlier(int64_t one, int64_t other) {
     return one < other ? one : other;
@@ -176,6 +177,12 @@ static void add_table_work(struct session *session, struct lock_step *step, int6
     }
 }
 
+static void add_attempt(struct session *session, struct lock_step *step, struct instant now) {
+    step->attempt = ++session->attempt;
+    step->confirmed = session->confirmed;
+    step->timeout_ns = lease_remaining_ns(&session->lease, now);
+}
+
 static void add_session_work(struct session *session, struct lock_step *step, struct instant now) {
     size_t size = session->queues.count < session->config.changes_max ? session->queues.count
                                                                       : session->config.changes_max;
@@ -192,12 +199,10 @@ static void add_session_work(struct session *session, struct lock_step *step, st
         return;
     }
     step->session = session->id;
-    step->attempt = ++session->attempt;
-    step->confirmed = session->confirmed;
     step->lease_ms = (session->lease_ns + NS_PER_MS - 1) / NS_PER_MS;
     step->even_if_closed = session->config.efficiency;
     step->seen_token = session->seen_token;
-    step->timeout_ns = lease_remaining_ns(&session->lease, now);
+    add_attempt(session, step, now);
 }
 
 /* Returns whether there is a session to delete. If that fails, others remove it. */
@@ -238,6 +243,7 @@ bool session_step(struct session *session, struct lock_step *step, struct instan
         return false;
     }
     *step = (struct lock_step){.done = step->done,
+                               .renewed = step->renewed,
                                .context = step->context,
                                .timeout_ns = good_for_ns(session),
                                .patience_ns = session->lease_ns / 6};
@@ -341,12 +347,16 @@ static bool has_kept_slots(const struct lock_step *step) {
     return true;
 }
 
+static void confirm(struct session *session, const struct lock_step *step, struct instant sent) {
+    session->confirmed = step->attempt;
+    session->confirmed_epoch = session->epoch;
+    lease_extend(&session->lease, sent, good_for_ns(session));
+}
+
 static void step_done(struct session *session, const struct lock_step *step,
                       const struct store_event *event, int64_t now_ns) {
     uint64_t grants = session->queues.ended[CALL_HELD];
-    session->confirmed = step->attempt;
-    session->confirmed_epoch = session->epoch;
-    lease_extend(&session->lease, event->reply.sent, good_for_ns(session));
+    confirm(session, step, event->reply.sent);
     if (queues_answered(&session->queues, step)) {
         repeat_step(session, "the store's clock stands still, so it makes no tokens", now_ns);
     } else {
@@ -380,6 +390,26 @@ static void handle_verdict(struct session *session, const struct lock_step *step
     } else {
         step_done(session, step, event, now_ns);
     }
+}
+
+/* Calls that can't wait get their answer when they would without renewals. */
+bool session_renewed(struct session *session, struct lock_step *step, struct instant sent,
+                     struct instant now) {
+    assert(session->in_flight && step->session != 0 && !step->leave);
+    int64_t taken_ns = now.boot_ns - session->sent_ns;
+    check_lease(session, now);
+    if (step->session != session->id) {
+        return false;
+    }
+    confirm(session, step, sent);
+    if (taken_ns >= good_for_ns(session)) {
+        session->failures = 2;
+        error_set(&session->problem,
+                  "the store is slow, and other sidecars keep changing the same locks");
+        queues_trouble(&session->queues);
+    }
+    add_attempt(session, step, now);
+    return taken_ns < STEP_LEASES_MAX * session->lease_ns;
 }
 
 void session_stepped(struct session *session, const struct lock_step *step,

@@ -27,6 +27,8 @@
  *   keep and take, so repeating it does no harm. Each attempt has a higher number, which is also
  *   the beat. The table refuses any other, or a late take would hold a lock that nobody owns. Only
  *   a step with a change, and before any was confirmed, creates the session.
+ *   Where writers can conflict, a step may last longer than a lease. The store then renews the
+ *   session in between, each time with a new attempt.
  * - Going back. A step also names the last confirmed number. If the table has a lower one or no
  *   such session while the lease still runs, the sidecar ends its locks and closes the table.
  * - Dead sessions. Each renewal reads all sessions. A sidecar that has seen a beat stand still for
@@ -109,9 +111,12 @@ struct lock_call *session_next_news(struct session *session);
 /* How long all held calls can be trusted; 0: not at all. */
 int64_t session_valid_ns(const struct session *session, struct instant now);
 
-/* Returns true if it has filled in the step, apart from `done` and `context`. Submit it then, and
- * pass its reply to session_stepped(). There is one at a time. */
+/* Returns true if it has filled in the step, apart from the callbacks and `context`. Submit it
+ * then, and pass its reply to session_stepped(). There is one at a time. */
 bool session_step(struct session *session, struct lock_step *step, struct instant now);
+/* lock_step.renewed */
+bool session_renewed(struct session *session, struct lock_step *step, struct instant sent,
+                     struct instant now);
 void session_stepped(struct session *session, const struct lock_step *step,
                      const struct store_event *event, struct instant now);
 /* BOOTTIME; NEVER_NS: it has nothing to do. */

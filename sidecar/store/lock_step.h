@@ -69,6 +69,10 @@ struct lock_table;
 struct lock_step {
     int64_t timeout_ns, patience_ns; /* as in store_request */
     void (*done)(struct lock_step *step, const struct store_event *event);
+    /* If a step has to wait for other writers, the store may make its beat alone, and report that
+     * here. `sent` is before any request with this attempt. True: go on, with a new `attempt`,
+     * `confirmed` and `timeout_ns`. False: fail the step. May be NULL. */
+    bool (*renewed)(struct lock_step *step, struct instant sent);
     void *context;
 
     /* A listing only reads, and ignores the rest. A missing table is empty and has epoch 0. */

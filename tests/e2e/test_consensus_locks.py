@@ -2,6 +2,7 @@
 
 import base64
 import hashlib
+import itertools
 import json
 import threading
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 
 from e2e.replicas import API_SERVERS, Closing, seconds_since, wait_renewed
-from kit.clock import boottime_ns, wait_until
+from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.etcd import Etcd, encode
 from kit.kubernetes import FakeKubernetes, Kubernetes, lease_path, lease_rules
@@ -19,6 +20,7 @@ from kit.sidecar import LONG, Sidecar
 
 ROOT = "gavel/default/_locks/"
 LEASE = "gavel-locks"
+SLOW_TURN_S = 180
 RANGE = {"key": encode(ROOT), "range_end": encode(ROOT[:-1] + "0")}
 
 only_kubernetes = pytest.mark.parametrize("server", API_SERVERS, indirect=True)
@@ -146,7 +148,7 @@ class Busy:
 
     def _run(self, locker: Locker, name: str, slots: int) -> None:
         while not self._stopping:
-            self.grants.append(locker.lock(name, slots=slots))
+            self.grants.append(locker.granted(locker.ask(name, slots=slots), SLOW_TURN_S))
             locker.unlock(self.grants[-1].call)
 
     def close(self) -> None:
@@ -174,6 +176,39 @@ def test_a_far_sidecar_gets_its_turn_beside_busy_near_ones(site: Site, closing: 
     for slot in range(slots):
         tokens = [grant.token for grant in grants if grant.slot == slot]
         assert tokens == sorted(set(tokens))
+
+
+def test_rivals_on_a_slow_server_get_their_turns_and_keep_their_locks(site: Site, closing: Closing) -> None:
+    """It can take longer than a lease to get a write past the others."""
+    pods = [site.add(ttl="4s") for _ in range(4)]
+    kept = [pod.locker.lock(f"kept {i}") for i, pod in enumerate(pods)]
+    for pod in pods:
+        pod.relay.slow(4 / (6 if isinstance(site.server, Etcd) else 8), 0.5 if LONG else 0.2)
+    rivals = [closing(Busy(pod, f"{slots} slots", slots)) for pod in pods for slots in (1, 2, 3)]
+    wait_until(lambda: all(len(rival.grants) >= (4 if LONG else 1) for rival in rivals), SLOW_TURN_S, "all had turns")
+    assert not any(pod.locker.has(grant.call, "lost") for pod, grant in zip(pods, kept))
+    for pod in pods:
+        pod.relay.slow(0, 0)
+
+
+def test_a_step_that_waits_for_other_writers_renews_the_session(site: Site) -> None:
+    pod = site.add(ttl="3s")
+    kept = pod.locker.lock("kept")
+    claims = (f"09000 {number:016x}" for number in itertools.count())
+    site.put("claim", "x", next(claims))
+    patient, hasty = pod.locker.ask("x"), pod.locker.ask("x", 0)
+    until_ns = pod.locker.deadline_ns + 3 * S
+
+    def renewed() -> bool:
+        site.put("claim", "x", next(claims))
+        return pod.locker.deadline_ns > until_ns and pod.locker.has(patient, "wait")
+
+    wait_until(renewed, 30, "two leases have passed", poll=0.1)
+    assert "keep changing the same locks" in pod.locker.told(patient, "wait")
+    assert pod.locker.told(hasty).startswith("failed store-unavailable")
+    assert not pod.locker.has(patient, "locked")
+    pod.locker.granted(patient)
+    assert not pod.locker.has(kept.call, "lost")
 
 
 def test_tokens_rise_although_a_clock_is_behind(site: Site, folder: str) -> None:
@@ -245,7 +280,7 @@ def test_a_copy_of_an_open_table_is_closed(site: Site) -> None:
 def test_foreign_values_and_an_abandoned_claim(site: Site) -> None:
     pod = site.add()
     cycle(site, pod, "x")
-    site.put("claim", "x", "0300 0123456789abcdef")
+    site.put("claim", "x", "00300 0123456789abcdef")
     cycle(site, pod, "x")
     assert "claim" not in site.kinds()
     site.put("lock", "x", "not ours")
@@ -258,7 +293,7 @@ def test_foreign_values_and_an_abandoned_claim(site: Site) -> None:
 def test_claims_on_unused_names_go_with_a_session(site: Site) -> None:
     pod = site.add()
     cycle(site, pod, "x")
-    site.put("claim", "never again", "0300 0123456789abcdef")
+    site.put("claim", "never again", "00300 0123456789abcdef")
     site.put("session", "0123456789abcdef", "1 100 dead")
     wait_until(lambda: "session/0123456789abcdef" not in site.items(), 30, "the dead session is removed", poll=0.05)
     assert "claim" not in site.kinds()

@@ -19,8 +19,10 @@
  *
  * They are keys in etcd, and annotations on Kubernetes. A free name, a release and a renewal each
  * take one request; after a conflict, named_locks.c plans again.
- * - A writer that keeps losing leaves a claim on the lock, and the others wait for it, a sixth of
+ * - A writer that keeps losing leaves a claim on the lock, and the others wait for it, half of
  *   their lease at most.
+ * - A turn can take longer than a lease. So a writer that loses or waits renews its session in the
+ *   request that reads the table again.
  * - The epoch includes the cluster's id and the head's create revision, or the Lease's UID. No late
  *   write or copy can bring it back.
  * - A step has 32 changes at most. On etcd, a key for each session and lock leads to the locks of a

@@ -12,9 +12,10 @@
 
 #define REFUSALS_MAX 8
 #define CLAIM_AFTER_NS (10 * NS_PER_MS)
-#define CLAIM_DIGITS 4
-#define CLAIM_MAX_MS 2000
+#define CLAIM_DIGITS 5
+#define CLAIM_MAX_MS 99999
 #define CLAIM_POLL_MAX_NS (50 * NS_PER_MS)
+#define OUTRUN "timeout while other sidecars kept changing the same locks"
 
 static int64_t min_ns(int64_t a, int64_t b) {
     return a < b ? a : b;
@@ -28,6 +29,15 @@ static uint64_t random_id(void) {
 
 static bool is_whole(const struct cas_run *run) {
     return run->locks->backend->layout.whole;
+}
+
+static void begin_attempt(struct cas_run *run, struct instant now) {
+    run->attempted = now;
+    run->deadline_ns = now.boot_ns + run->step->timeout_ns;
+}
+
+static bool can_renew(const struct lock_step *step) {
+    return step->renewed != NULL && step->session != 0 && !step->leave;
 }
 
 /* --- The end of a run ------------------------------------------------------------------------- */
@@ -69,7 +79,7 @@ static void end_run(struct cas_run *run, struct store_event *event) {
     struct lock_step *step = run->step;
     event->type = STORE_REPLY;
     event->op = OP_LOCKS;
-    event->reply.sent = run->called;
+    event->reply.sent = run->attempted;
     memcpy(event->reply.server, run->locks->store->server, SERVER_ID_MAX);
     if (step->listing) {
         cas_items_finish(&run->view.items);
@@ -126,7 +136,7 @@ static bool is_ours(const struct cas_run *run, const char *claim) {
     return claim != NULL && strcmp(claim, run->claim) == 0;
 }
 
-/* A step yields for its patience at most, since it also renews the session. */
+/* The claim's owner may be dead. And a step that can't renew must keep time for its write. */
 static int64_t yield_until_ns(struct cas_run *run, const char *claim, int64_t now_ns) {
     uint64_t pause_ms;
     if (claim == NULL || is_ours(run, claim) || strlen(claim) < CLAIM_DIGITS ||
@@ -137,11 +147,11 @@ static int64_t yield_until_ns(struct cas_run *run, const char *claim, int64_t no
         run->yields = json_object();
     }
     if (json_object_get(run->yields, claim) == NULL) {
-        (void)json_object_set_new_nocheck(run->yields, claim,
-                                          json_integer(now_ns + (int64_t)pause_ms * NS_PER_MS));
+        int64_t pause_ns = min_ns((int64_t)pause_ms * NS_PER_MS, 3 * run->step->patience_ns);
+        (void)json_object_set_new_nocheck(run->yields, claim, json_integer(now_ns + pause_ns));
     }
     return min_ns(json_integer_value(json_object_get(run->yields, claim)),
-                  run->called.boot_ns + min_ns(run->step->patience_ns, run->step->timeout_ns / 2));
+                  can_renew(run->step) ? NEVER_NS : run->deadline_ns - run->step->timeout_ns / 2);
 }
 
 /* Turns the write into a later read if another writer is to go first. */
@@ -172,7 +182,7 @@ static void on_pause(struct timer *timer) {
  * writers could outbid each other for ever. */
 static void add_claims(struct cas_run *run, int64_t now_ns) {
     struct cas_exchange *exchange = &run->exchange;
-    int64_t taken_ns = now_ns - run->called.boot_ns;
+    int64_t taken_ns = now_ns - run->called_ns;
     bool standing = false;
     const char *name;
     json_t *value;
@@ -214,9 +224,16 @@ static struct cas_plan plan_of(struct cas_run *run) {
                                       .items_max = locks->backend->layout.items_max}};
 }
 
+/* A new lease has 0.8 of its length. A renewal makes a conflict dearer, so a fast store is spared.
+ */
+static int64_t renew_below_ns(const struct lock_step *step) {
+    return step->lease_ms * NS_PER_MS / 100 * 78;
+}
+
 static void advance(struct cas_run *run) {
     struct cas_plan plan = plan_of(run);
     int64_t now_ns = clock_now().boot_ns;
+    plan.renews = can_renew(run->step) && run->deadline_ns - now_ns < renew_below_ns(run->step);
     cas_exchange_finish(&run->exchange);
     run->raising = false;
     enum cas_next next = cas_plan_step(&plan, &run->exchange);
@@ -224,8 +241,8 @@ static void advance(struct cas_run *run) {
         succeed(run);
     } else if (next == CAS_NEXT_DAMAGED) {
         refuse(run, run->locks->backend->damaged, true);
-    } else if (run->conflicts > 0 && now_ns - run->called.boot_ns >= run->step->timeout_ns) {
-        refuse(run, "timeout while other sidecars kept changing the same locks", false);
+    } else if (run->conflicts > 0 && now_ns >= run->deadline_ns) {
+        refuse(run, OUTRUN, false);
     } else if (!yields(run, now_ns)) {
         if (next == CAS_NEXT_WRITE) {
             add_claims(run, now_ns);
@@ -272,6 +289,14 @@ static void check_read(struct cas_run *run, const char *refusal) {
     if (run->refusals == REFUSALS_MAX) {
         refuse(run, refusal != NULL ? refusal : "the store refuses a write for no reason", false);
         return;
+    }
+    if (can_renew(run->step) && cas_view_has_beat(&run->view, run->step)) {
+        struct instant now = clock_now();
+        if (!run->step->renewed(run->step, run->attempted)) {
+            refuse(run, OUTRUN, false);
+            return;
+        }
+        begin_attempt(run, now);
     }
     /* Locks of a dead session that were read before may not be asked for again. */
     const char *name;
@@ -364,9 +389,14 @@ void cas_run_answered(struct cas_run *run, struct cas_answer *answer) {
     }
 }
 
+void cas_run_renewed(struct cas_run *run, struct instant sent) {
+    assert(!cas_items_are_empty(&run->exchange.renewal.changes));
+    run->attempted = sent;
+}
+
 struct rest_request cas_run_request(struct cas_run *run,
                                     void (*done)(void *run, const struct rest_reply *reply)) {
-    return (struct rest_request){.deadline_ns = run->called.boot_ns + run->step->timeout_ns,
+    return (struct rest_request){.deadline_ns = run->deadline_ns,
                                  .patience_ns = run->step->patience_ns,
                                  .urgent = !run->step->listing,
                                  .done = done,
@@ -377,7 +407,8 @@ void cas_locks_submit(struct cas_locks *locks, struct lock_step *step) {
     struct cas_run *run = step->listing ? &locks->listing : &locks->stepping;
     assert(!locks->store->handles.closing && run->step == NULL);
     run->step = step;
-    run->called = clock_now();
+    begin_attempt(run, clock_now());
+    run->called_ns = run->attempted.boot_ns;
     if (step->listing) {
         start_listing(run);
         return;

@@ -18,9 +18,11 @@ struct cas_run {
     struct cas_view view; /* that of steps is kept for the next one */
 
     struct lock_step *step; /* NULL: none */
-    struct instant called;
-    struct cas_items fresh; /* what the last reply has read */
-    bool raising;           /* this is the second write */
+    int64_t called_ns;
+    int64_t deadline_ns;
+    struct instant attempted; /* the session has not had the step's beat before this */
+    struct cas_items fresh;   /* what the last reply has read */
+    bool raising;             /* this is the second write */
     unsigned conflicts;
     unsigned refusals;            /* in a row, although all was as expected */
     char claim[32];               /* ours; empty: none yet */
@@ -68,6 +70,8 @@ struct rest_request cas_run_request(struct cas_run *run,
                                     void (*done)(void *run, const struct rest_reply *reply));
 /* Frees the answer's items. */
 void cas_run_answered(struct cas_run *run, struct cas_answer *answer);
+/* Before cas_run_answered(), if a request of its own has made the exchange's renewal. */
+void cas_run_renewed(struct cas_run *run, struct instant sent);
 /* A reply without a problem is one that the backend did not understand. */
 void cas_run_failed(struct cas_run *run, const struct rest_reply *reply);
 

@@ -26,7 +26,19 @@ bool cas_view_has_user(const struct cas_view *view, const char *name, uint64_t s
     return names_session(cas_item_text(&view->items, ITEM_LOCK, name), session);
 }
 
+bool cas_view_has_beat(const struct cas_view *view, const struct lock_step *step) {
+    struct lock_table table = {.epoch = 0};
+    cas_view_load_sessions(view, &table);
+    const struct lock_session *session = lock_table_session(&table, step->session);
+    bool has = session != NULL && session->lease_ms != 0 && session->beat == step->attempt &&
+               cas_view_load_head(view, 0, &table) && table.epoch == step->epoch;
+    lock_table_finish(&table);
+    return has;
+}
+
 void cas_exchange_finish(struct cas_exchange *exchange) {
+    cas_items_finish(&exchange->renewal.expected);
+    cas_items_finish(&exchange->renewal.changes);
     cas_items_finish(&exchange->expected);
     cas_items_finish(&exchange->changes);
     cas_items_finish(&exchange->claims);
@@ -101,14 +113,14 @@ static void load_named_locks(struct work *work) {
 
 /* --- What to write ---------------------------------------------------------------------------- */
 
-static void expect(const struct cas_items *known, struct cas_exchange *exchange, enum cas_kind kind,
+static void expect(const struct cas_items *known, struct cas_items *expected, enum cas_kind kind,
                    const char *name) {
-    cas_items_put(&exchange->expected, kind, name, json_incref(cas_item(known, kind, name)));
+    cas_items_put(expected, kind, name, json_incref(cas_item(known, kind, name)));
 }
 
 /* Frees `text`; NULL deletes the item. */
 static void replace(struct work *work, enum cas_kind kind, const char *name, char *text) {
-    expect(work->known, work->exchange, kind, name);
+    expect(work->known, &work->exchange->expected, kind, name);
     cas_items_put_text(&work->exchange->changes, kind, name, text);
     free(text);
 }
@@ -133,7 +145,7 @@ static void fold_bid(struct work *work, const char *id) {
         (void)cas_token_raise(&token, bid);
         (void)cas_token_raise(&token, cas_item(work->known, ITEM_HEAD, HEAD_TOKEN));
         (void)cas_token_raise(&token, cas_item(changes, ITEM_HEAD, HEAD_TOKEN));
-        expect(work->known, work->exchange, ITEM_HEAD, HEAD_TOKEN);
+        expect(work->known, &work->exchange->expected, ITEM_HEAD, HEAD_TOKEN);
         cas_items_put_text(changes, ITEM_HEAD, HEAD_TOKEN, cas_token_format(token, text));
     }
 }
@@ -141,7 +153,7 @@ static void fold_bid(struct work *work, const char *id) {
 static void write_session(struct work *work, const struct lock_session *session) {
     char id[LOCK_ID_DIGITS + 1];
     if (cas_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
-        expect(work->known, work->exchange, ITEM_HEAD, HEAD_LEFT);
+        expect(work->known, &work->exchange->expected, ITEM_HEAD, HEAD_LEFT);
     }
     replace(work, ITEM_SESSION, id, session->deleted ? NULL : lock_session_format(session));
     if (!session->deleted) {
@@ -165,7 +177,7 @@ static void write_lock(struct work *work, const struct lock_entry *entry) {
         cas_items_put_text(&work->exchange->changes, ITEM_USE, use, uses ? "" : NULL);
     }
     replace(work, ITEM_LOCK, entry->name, text);
-    expect(work->known, work->exchange, ITEM_CLAIM, entry->name);
+    expect(work->known, &work->exchange->expected, ITEM_CLAIM, entry->name);
 }
 
 static void write_items(struct work *work) {
@@ -187,8 +199,24 @@ static void write_items(struct work *work) {
     }
     /* A lock that stays as it is needs no condition once it has been read during the step. */
     for (size_t i = 0; work->plan->fresh == NULL && i < step->change_count; i++) {
-        expect(work->known, work->exchange, ITEM_LOCK, step->changes[i].name);
+        expect(work->known, &work->exchange->expected, ITEM_LOCK, step->changes[i].name);
     }
+}
+
+/* The part of the step that is only about its session. It has the same conditions. */
+static void write_renewal(struct work *work) {
+    struct cas_renewal *renewal = &work->exchange->renewal;
+    const struct lock_session *session =
+        lock_table_session(&work->table, work->plan->step->session);
+    char id[LOCK_ID_DIGITS + 1];
+    char *text = lock_session_format(session);
+    if (cas_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
+        expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_LEFT);
+    }
+    expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_TABLE);
+    expect(work->known, &renewal->expected, ITEM_SESSION, id);
+    cas_items_put_text(&renewal->changes, ITEM_SESSION, id, text);
+    free(text);
 }
 
 /* --- A step ----------------------------------------------------------------------------------- */
@@ -222,6 +250,9 @@ static enum cas_next plan_write(struct work *work) {
     uint64_t epoch = table->epoch, token = table->token;
     lock_table_step(table, plan->step, &plan->site);
     plan->step->result.table = NULL;
+    if (plan->renews && plan->step->result.verdict == LOCK_STEP_DONE) {
+        write_renewal(work);
+    }
     if (work->unread || (plan->fresh == NULL && !may_guess(work))) {
         return CAS_NEXT_READ;
     }
@@ -238,12 +269,13 @@ static enum cas_next plan_write(struct work *work) {
     if (cas_items_are_empty(&exchange->changes)) {
         return CAS_NEXT_DONE;
     }
-    expect(work->known, exchange, ITEM_HEAD, HEAD_TABLE);
+    expect(work->known, &exchange->expected, ITEM_HEAD, HEAD_TABLE);
     return CAS_NEXT_WRITE;
 }
 
 enum cas_next cas_plan_step(const struct cas_plan *plan, struct cas_exchange *exchange) {
     struct work work = {.plan = plan, .known = &plan->view->items, .exchange = exchange};
+    assert(!plan->renews || (plan->step->session != 0 && !plan->step->leave));
     read_step(plan->step, exchange);
     enum cas_next next = plan_write(&work);
     assert(next != CAS_NEXT_DONE || plan->fresh != NULL);
@@ -255,7 +287,8 @@ enum cas_next cas_plan_step(const struct cas_plan *plan, struct cas_exchange *ex
 void cas_plan_raise(const struct cas_plan *plan, uint64_t token, struct cas_exchange *exchange) {
     char id[LOCK_ID_DIGITS + 1];
     read_step(plan->step, exchange);
-    expect(&plan->view->items, exchange, ITEM_HEAD, HEAD_TABLE);
-    expect(&plan->view->items, exchange, ITEM_SESSION, lock_id_format(plan->step->session, id));
+    expect(&plan->view->items, &exchange->expected, ITEM_HEAD, HEAD_TABLE);
+    expect(&plan->view->items, &exchange->expected, ITEM_SESSION,
+           lock_id_format(plan->step->session, id));
     add_bid(plan, token, exchange);
 }

@@ -34,8 +34,11 @@ struct cas_exchange {
     struct cas_items expected, changes;
     uint64_t bid; /* then read HEAD_TOKEN and raise it to this, unless `whole`; 0: none */
 
-    /* Otherwise, or if nothing is expected: set the claims unless they have stronger ones, whose
-     * text is greater, and read. */
+    /* Otherwise, or if nothing is expected: make the renewal if its items and the birth are as
+     * expected, set the claims unless they have stronger ones, whose text is greater, and read. */
+    struct cas_renewal {
+        struct cas_items expected, changes;
+    } renewal;
     struct cas_items claims, reads;
     bool sessions; /* read them all, also after the changes */
     /* Read more than names_max uses of each of these sessions, if they have so many. */
@@ -52,6 +55,7 @@ struct cas_plan {
     const struct cas_items *fresh;
     struct lock_step *step;
     struct lock_site site;
+    bool renews; /* the session's beat is wanted even if the step doesn't get through */
 };
 
 enum cas_next {
@@ -65,6 +69,8 @@ enum cas_next {
 enum cas_next cas_plan_step(const struct cas_plan *plan, struct cas_exchange *exchange);
 /* The second write of a step whose bid was too low. */
 void cas_plan_raise(const struct cas_plan *plan, uint64_t token, struct cas_exchange *exchange);
+/* Whether the table has the step's epoch, and its attempt as the session's beat. */
+bool cas_view_has_beat(const struct cas_view *view, const struct lock_step *step);
 /* Whether the session holds the lock or waits for it. */
 bool cas_view_has_user(const struct cas_view *view, const char *name, uint64_t session);
 /* Leaves it zeroed. */

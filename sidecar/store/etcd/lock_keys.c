@@ -81,12 +81,12 @@ static json_t *get_sessions(const char *root) {
     return get_range(root, ITEM_SESSION, "", "", LOCK_SESSIONS_MAX + LOCK_SESSIONS_MAX / 5);
 }
 
-static json_t *changes_of(const char *root, const struct cas_exchange *exchange) {
+static json_t *writes_of(const char *root, const struct cas_items *changes) {
     json_t *operations = json_array();
     const char *name;
     json_t *value;
     for (enum cas_kind kind = 0; kind < ITEM_KINDS; kind++) {
-        json_object_foreach(exchange->changes.of[kind], name, value) {
+        json_object_foreach(changes->of[kind], name, value) {
             json_t *key = key_of(root, kind, name);
             append(operations, json_is_null(value) ? etcd_set(key, NULL)
                                                    : json_pack("{s{sO so}}", "request_put", "key",
@@ -94,6 +94,11 @@ static json_t *changes_of(const char *root, const struct cas_exchange *exchange)
             json_decref(key);
         }
     }
+    return operations;
+}
+
+static json_t *changes_of(const char *root, const struct cas_exchange *exchange) {
+    json_t *operations = writes_of(root, &exchange->changes);
     /* When a session goes, so do claims that it may have left. Nobody may read those again. */
     if (cas_item(&exchange->changes, ITEM_HEAD, HEAD_LEFT) != NULL) {
         append(operations,
@@ -113,11 +118,18 @@ static json_t *changes_of(const char *root, const struct cas_exchange *exchange)
     return operations;
 }
 
-static json_t *reads_of(const char *root, const struct cas_exchange *exchange) {
+static json_t *reads_of(const char *root, const struct cas_exchange *exchange, const char *birth) {
+    const struct cas_renewal *renewal = &exchange->renewal;
     json_t *operations = json_array();
     char id[LOCK_ID_DIGITS + 1], first[NAME_SIZE];
     const char *name;
     json_t *value;
+    if (!cas_items_are_empty(&renewal->changes)) {
+        append(operations,
+               json_pack("{so}", "request_txn",
+                         etcd_transaction(conditions_of(root, &renewal->expected, birth),
+                                          writes_of(root, &renewal->changes), json_array())));
+    }
     json_object_foreach(exchange->claims.of[ITEM_CLAIM], name, value) {
         append(operations, set_at_least(root, ITEM_CLAIM, name, json_string_value(value)));
     }
@@ -143,10 +155,10 @@ static json_t *reads_of(const char *root, const struct cas_exchange *exchange) {
 json_t *etcd_locks_transaction(const char *root, const struct cas_exchange *exchange,
                                const char *birth) {
     if (cas_items_are_empty(&exchange->expected)) {
-        return etcd_transaction(json_array(), reads_of(root, exchange), json_array());
+        return etcd_transaction(json_array(), reads_of(root, exchange, birth), json_array());
     }
     return etcd_transaction(conditions_of(root, &exchange->expected, birth),
-                            changes_of(root, exchange), reads_of(root, exchange));
+                            changes_of(root, exchange), reads_of(root, exchange, birth));
 }
 
 json_t *etcd_locks_watch(const char *root) {

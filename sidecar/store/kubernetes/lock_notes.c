@@ -49,19 +49,26 @@ static void add_items(json_t *patch, const struct cas_items *items,
     }
 }
 
-json_t *kube_locks_patch(const struct cas_exchange *exchange, const char *birth) {
+static json_t *patch_of(const struct cas_items *expected, const struct cas_items *changes,
+                        const char *birth) {
     json_t *patch =
         json_pack("[{ss ss ss}]", "op", "test", "path", "/metadata/uid", "value", birth);
-    add_items(patch, &exchange->expected, leases_add_test);
-    add_items(patch, &exchange->changes, leases_add_change);
+    add_items(patch, expected, leases_add_test);
+    add_items(patch, changes, leases_add_change);
     return patch;
 }
 
-json_t *kube_locks_claim(const struct cas_exchange *exchange) {
-    json_t *patch = json_array();
-    struct cas_items seen = {{[ITEM_CLAIM] = exchange->expected.of[ITEM_CLAIM]}};
-    add_items(patch, &seen, leases_add_test);
-    add_items(patch, &exchange->claims, leases_add_change);
+json_t *kube_locks_patch(const struct cas_exchange *exchange, const char *birth) {
+    return patch_of(&exchange->expected, &exchange->changes, birth);
+}
+
+json_t *kube_locks_fallback(const struct cas_exchange *exchange, const char *birth) {
+    json_t *patch = patch_of(&exchange->renewal.expected, &exchange->renewal.changes, birth);
+    if (!cas_items_are_empty(&exchange->claims)) {
+        struct cas_items seen = {{[ITEM_CLAIM] = exchange->expected.of[ITEM_CLAIM]}};
+        add_items(patch, &seen, leases_add_test);
+        add_items(patch, &exchange->claims, leases_add_change);
+    }
     return patch;
 }
 

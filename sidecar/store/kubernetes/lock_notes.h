@@ -14,8 +14,8 @@
 
 /* The patch for a write. */
 json_t *kube_locks_patch(const struct cas_exchange *exchange, const char *birth);
-/* The patch that sets the claims, if there are no newer ones. */
-json_t *kube_locks_claim(const struct cas_exchange *exchange);
+/* The patch that makes the renewal and sets the claims, if there are no newer ones. */
+json_t *kube_locks_fallback(const struct cas_exchange *exchange, const char *birth);
 /* The changes for leases_write() that make a table. */
 json_t *kube_locks_creation(const struct cas_exchange *exchange);
 

@@ -1,5 +1,6 @@
 #include "store/kubernetes/named_locks.h"
 
+#include "base/clock.h"
 #include "store/kubernetes/lock_notes.h"
 
 #include <string.h>
@@ -62,16 +63,35 @@ static void on_read(void *run, const struct rest_reply *reply) {
     report(run, reply, false);
 }
 
-static void read_lease(struct cas_run *run) {
-    leases_get(locks_of(run)->leases, KUBE_LOCKS_LEASE, cas_run_request(run, on_read));
+static void on_fallback(void *context, const struct rest_reply *reply);
+
+/* Each reply to a patch has the whole Lease, so that saves the read. */
+static void fall_back(struct cas_run *run) {
+    const struct leases *leases = locks_of(run)->leases;
+    const struct cas_exchange *exchange = &run->exchange;
+    if (cas_items_are_empty(&exchange->claims) && cas_items_are_empty(&exchange->renewal.changes)) {
+        leases_get(leases, KUBE_LOCKS_LEASE, cas_run_request(run, on_read));
+    } else {
+        locks_of(run)->fallback_sent = clock_now();
+        leases_patch(leases, KUBE_LOCKS_LEASE, kube_locks_fallback(exchange, run->view.birth),
+                     cas_run_request(run, on_fallback));
+    }
 }
 
-static void on_claimed(void *run, const struct rest_reply *reply) {
+static void on_fallback(void *context, const struct rest_reply *reply) {
+    struct cas_run *run = context;
+    struct cas_exchange *exchange = &run->exchange;
     if (leases_patch_refused(reply)) {
-        read_lease(run);
-    } else {
-        report(run, reply, false);
+        /* The server doesn't say which test has failed. One of a claim is more likely. */
+        cas_items_finish(cas_items_are_empty(&exchange->claims) ? &exchange->renewal.changes
+                                                                : &exchange->claims);
+        fall_back(run);
+        return;
     }
+    if (!rest_failed(reply) && !cas_items_are_empty(&exchange->renewal.changes)) {
+        cas_run_renewed(run, locks_of(run)->fallback_sent);
+    }
+    report(run, reply, false);
 }
 
 static void on_written(void *context, const struct rest_reply *reply) {
@@ -81,18 +101,13 @@ static void on_written(void *context, const struct rest_reply *reply) {
         return;
     }
     locks_of(run)->refusal = reply->problem;
-    if (cas_items_are_empty(&run->exchange.claims)) {
-        read_lease(run);
-    } else {
-        leases_patch(locks_of(run)->leases, KUBE_LOCKS_LEASE, kube_locks_claim(&run->exchange),
-                     cas_run_request(run, on_claimed));
-    }
+    fall_back(run);
 }
 
 static void exchange(struct cas_run *run) {
     const struct leases *leases = locks_of(run)->leases;
     if (cas_items_are_empty(&run->exchange.expected)) {
-        read_lease(run);
+        fall_back(run);
     } else if (cas_item(&run->exchange.expected, ITEM_HEAD, HEAD_TABLE) == NULL) {
         leases_write(leases, KUBE_LOCKS_LEASE, run->view.version,
                      kube_locks_creation(&run->exchange), cas_run_request(run, on_written));

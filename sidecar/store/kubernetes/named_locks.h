@@ -15,6 +15,7 @@
 struct kube_locks {
     struct cas_locks cas;
     const struct leases *leases;
+    struct instant fallback_sent;
     struct error refusal; /* of the last write */
 };
 
