@@ -83,9 +83,11 @@ def shell(request: pytest.FixtureRequest, start: Callable[..., Sidecar], folder:
 
 
 def test_a_pager_and_the_command_take_turns(shell: Shell, folder: str) -> None:
-    os.mkfifo(f"{folder}/turn")
-    Path(folder, "pager").write_text('read x; read x </dev/tty; echo "pager got $x"; echo >turn\n' * 2)
-    Path(folder, "command").write_text('echo; read x <turn; read x; echo "command got $x" >&2\n' * 2)
+    os.mkfifo(f"{folder}/turn")  # opened once: a second reader could get the first writer's end of file
+    pager = 'read x; read x </dev/tty; echo "pager got $x"; echo >&3\n'
+    command = 'echo; read x <&3; read x; echo "command got $x" >&2\n'
+    Path(folder, "pager").write_text("exec 3>turn\n" + pager * 2)
+    Path(folder, "command").write_text("exec 3<turn\n" + command * 2)
     shell.type("$G sh command | sh pager\n")
     for word, reader in enumerate(["pager", "command"] * 2):
         shell.type(f"{word}\n")
