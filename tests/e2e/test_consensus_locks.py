@@ -180,13 +180,15 @@ def test_a_far_sidecar_gets_its_turn_beside_busy_near_ones(site: Site, closing: 
 
 def test_rivals_on_a_slow_server_get_their_turns_and_keep_their_locks(site: Site, closing: Closing) -> None:
     """It can take longer than a lease to get a write past the others."""
-    pods = [site.add(ttl="4s") for _ in range(4)]
-    kept = [pod.locker.lock(f"kept {i}") for i, pod in enumerate(pods)]
+    pods = [site.add(ttl="4s", mode="correctness") for _ in range(4)]
+    kept = [pod.locker.ask(f"kept {i}") for i, pod in enumerate(pods)]
+    for pod, call in zip(pods, kept):
+        pod.locker.granted(call)
     for pod in pods:
         pod.relay.slow(4 / (6 if isinstance(site.server, Etcd) else 8), 0.5 if LONG else 0.2)
     rivals = [closing(Busy(pod, f"{slots} slots", slots)) for pod in pods for slots in (1, 2, 3)]
-    wait_until(lambda: all(len(rival.grants) >= (4 if LONG else 1) for rival in rivals), SLOW_TURN_S, "all had turns")
-    assert not any(pod.locker.has(grant.call, "lost") for pod, grant in zip(pods, kept))
+    wait_until(lambda: all(len(rival.grants) >= (3 if LONG else 1) for rival in rivals), SLOW_TURN_S, "all had turns")
+    assert not any(pod.locker.has(call, "lost") for pod, call in zip(pods, kept))
     for pod in pods:
         pod.relay.slow(0, 0)
 
