@@ -2,6 +2,7 @@
 
 #include "base/dump.h"
 #include "cli/arguments.h"
+#include "cli/descriptor.h"
 #include "cli/terminal.h"
 
 #include <assert.h>
@@ -13,6 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/socket.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -34,8 +36,20 @@ bool children_aside_is_alive(void) {
     return aside != 0 && aside_parent == getpid();
 }
 
+/* Two processes that die together may each close one end at the same moment, and then neither end
+ * reports it. So the first end is sent to the second, where it stays open until that is closed. */
+static void order_ends(const int fuse[2]) {
+    char byte;
+    if (recv(fuse[1], &byte, 1, MSG_PEEK | MSG_DONTWAIT) < 0) {
+        (void)descriptor_send(fuse[0], fuse[0]);
+    }
+}
+
 /* One end is closed first, and the other reports that as input: with SIGKILL instead of SIGIO. */
 void children_aim_fuse(const int fuse[2], pid_t group) {
+    if (group != 0) {
+        order_ends(fuse);
+    }
     for (size_t i = 0; i < 2; i++) {
         if (fcntl(fuse[i], F_SETSIG, SIGKILL) == 0) {
             (void)fcntl(fuse[i], F_SETOWN, -group);

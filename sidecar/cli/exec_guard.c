@@ -2,6 +2,7 @@
 
 #include "cli/arguments.h"
 #include "cli/children.h"
+#include "cli/descriptor.h"
 #include "cli/streams.h"
 #include "cli/terminal.h"
 
@@ -43,29 +44,9 @@ struct watch {
 
 /* --- called by the supervisor --------------------------------------------------------------- */
 
-static bool send_to_guard(const struct exec_guard *guard, int fd) {
-    char byte = 0;
-    union {
-        char bytes[CMSG_SPACE(sizeof(int))];
-        struct cmsghdr aligned;
-    } control = {.bytes = {0}};
-    struct iovec part = {.iov_base = &byte, .iov_len = 1};
-    struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1};
-    if (fd >= 0) {
-        message.msg_control = control.bytes;
-        message.msg_controllen = sizeof control.bytes;
-        struct cmsghdr *header = CMSG_FIRSTHDR(&message);
-        header->cmsg_level = SOL_SOCKET;
-        header->cmsg_type = SCM_RIGHTS;
-        header->cmsg_len = CMSG_LEN(sizeof fd);
-        memcpy(CMSG_DATA(header), &fd, sizeof fd);
-    }
-    return sendmsg(guard->channel, &message, MSG_NOSIGNAL | MSG_DONTWAIT) == 1;
-}
-
 bool exec_guard_hold(struct exec_guard *guard, int fd) {
     assert(fd >= 0);
-    return send_to_guard(guard, fd);
+    return descriptor_send(guard->channel, fd);
 }
 
 void exec_guard_kill_at(struct exec_guard *guard, struct gavel_instant when) {
@@ -73,7 +54,8 @@ void exec_guard_kill_at(struct exec_guard *guard, struct gavel_instant when) {
     bool sooner = when.real_ns < atomic_exchange(&shared->real_ns, when.real_ns);
     sooner = when.boot_ns < atomic_exchange(&shared->boot_ns, when.boot_ns) || sooner;
     if (sooner) {
-        (void)send_to_guard(guard, -1); /* wake it up: it sleeps until the old deadline */
+        (void)descriptor_send(guard->channel,
+                              -1); /* wake it up: it sleeps until the old deadline */
     }
 }
 
