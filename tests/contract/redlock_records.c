@@ -8,11 +8,19 @@
 /* SKIP_RETURN_CODE in CMakeLists.txt */
 #define EXIT_SKIPPED 77
 #define NODES 3
+#define LINGER_NS (200 * NS_PER_MS) /* as in batches.c */
 
 const struct contract_subject contract_subject = {.name = "redlock", .ops = &redlock_store_ops};
 
 static struct redis_server *servers[NODES];
 static const struct store_record read_a = {.name = "a"};
+
+/* Until late replies have arrived, and the repairs are done. */
+static void await_idle(struct harness *harness) {
+    while (!redlock_is_idle(harness->clients[0].store)) {
+        harness_run(harness, NS_PER_MS, NULL);
+    }
+}
 
 /* NULL: no record. */
 static void set_texts(const struct harness *harness, const char *const texts[NODES]) {
@@ -48,17 +56,46 @@ static void expect(struct harness *harness, struct store_record record,
     assert_true(store_record_is_same(call->results->record.found, found));
 }
 
+/* Sets the texts, reads them a number of times, and expects `found`. A read that had to wait for a
+ * node decides without it, so then everything is repeated. */
+static void read_texts(struct harness *harness, const char *const texts[NODES], int reads,
+                       const char *found) {
+    for (int i = 0, quick = 0; quick < reads; i++) {
+        assert_true(i < 100);
+        if (quick == 0) {
+            await_idle(harness);
+            client_close(&harness->clients[0]); /* it remembers differences */
+            client_open(harness, 0, NULL);
+            set_texts(harness, texts);
+        }
+        int64_t start_ns = clock_now().boot_ns;
+        const struct batch_call *call = client_do_record(&harness->clients[0], 0, read_a);
+        quick = clock_now().boot_ns - start_ns < LINGER_NS ? quick + 1 : 0;
+        assert_int_equal(call->results->record.result, RECORD_FOUND);
+        assert_true(quick == 0 || store_record_is_same(call->results->record.found, found));
+        await_idle(harness);
+    }
+}
+
 static void most_nodes_decide_and_the_rest_is_repaired(void **state) {
     static const char *const cases[][NODES + 1] = {
         {NULL, "kept", "kept", "kept"}, {"stale", NULL, NULL, NULL}, {"new", "old", "new", "new"}};
     struct harness *harness = *state;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
-        set_texts(harness, cases[i]);
-        expect(harness, read_a, RECORD_FOUND, cases[i][NODES]);
+        read_texts(harness, cases[i], cases[i][0] == NULL ? 1 : 2, cases[i][NODES]);
         for (size_t node = 0; node < NODES; node++) {
-            await_text(harness, node, cases[i][NODES]);
+            assert_true(node_has(harness, node, cases[i][NODES]));
         }
     }
+}
+
+/* The change has reached only the first node so far. */
+static void a_reader_leaves_a_change_on_its_way_alone(void **state) {
+    struct harness *harness = *state;
+    read_texts(harness, (const char *[]){"new", "old", "old"}, 1, "old");
+    assert_true(node_has(harness, 0, "new"));
+    read_texts(harness, (const char *[]){"new", NULL, NULL}, 1, NULL);
+    assert_true(node_has(harness, 0, "new"));
 }
 
 static void a_refused_change_is_undone(void **state) {
@@ -128,6 +165,7 @@ static int thaw_and_tear_down(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         HARNESS_TEST(most_nodes_decide_and_the_rest_is_repaired),
+        HARNESS_TEST(a_reader_leaves_a_change_on_its_way_alone),
         HARNESS_TEST(a_refused_change_is_undone),
         cmocka_unit_test_setup_teardown(a_late_node_is_repaired, harness_setup, thaw_and_tear_down),
         cmocka_unit_test_setup_teardown(ties, harness_setup, thaw_and_tear_down),

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "store/redis/batch.h"
+#include "store/redlock/digest.h"
 #include "store/redlock/tally.h"
 
 #include <assert.h>
@@ -152,6 +153,27 @@ static void on_repaired(struct store_batch *batch, const struct store_event *eve
     timer_start(&part->ballot->batches->timer, 0);
 }
 
+/* Whether this node differed in the same way before the batch was sent. Otherwise notes it. */
+static bool differs_again(const struct part *part, const struct store_record *has,
+                          const char *model) {
+    struct redlock_batches *batches = part->ballot->batches;
+    char text[STORE_RECORD_NAME_MAX + 2 * STORE_RECORD_TEXT_MAX + 64];
+    (void)snprintf(text, sizeof text, "%td %zu %s\n%s\n%s", part - part->ballot->parts,
+                   part->batch.election, has->name, has->found, model != NULL ? model : "\n");
+    uint64_t digest = redlock_digest(text);
+    for (size_t i = 0; i < REDLOCK_DIFFERENCES_MAX; i++) {
+        struct redlock_difference *known = &batches->differences[i];
+        if (known->seen_ns != 0 && known->digest == digest) {
+            bool again = known->seen_ns <= part->batch.called.boot_ns;
+            known->seen_ns = again ? 0 : known->seen_ns;
+            return again;
+        }
+    }
+    batches->differences[batches->next_difference++ % REDLOCK_DIFFERENCES_MAX] =
+        (struct redlock_difference){.digest = digest, .seen_ns = clock_now().boot_ns};
+    return false;
+}
+
 static void repair(struct part *part) {
     const struct ballot *ballot = part->ballot;
     struct store_record *records = memory_zeroed(ballot->count, sizeof *records);
@@ -160,7 +182,8 @@ static void repair(struct part *part) {
         const struct store_record *has = &part->batch.records[i];
         const struct store_record *model = ballot->models[i];
         if (model != NULL && has->result != RECORD_DAMAGED &&
-            !store_record_is_same(tally_text(has), tally_text(model))) {
+            !store_record_is_same(tally_text(has), tally_text(model)) &&
+            (has->replace || has->found == NULL || differs_again(part, has, tally_text(model)))) {
             records[count++] = (struct store_record){.name = has->name,
                                                      .replace = true,
                                                      .expected = tally_text(has),

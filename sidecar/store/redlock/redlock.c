@@ -7,6 +7,7 @@
 #include "store/redis/redis.h"
 #include "store/redis/requests.h"
 #include "store/redlock/batches.h"
+#include "store/redlock/digest.h"
 #include "store/redlock/list.h"
 #include "store/redlock/round.h"
 #include "store/url_text.h"
@@ -280,13 +281,16 @@ static void redlock_submit_batch(struct store *base, struct store_batch *batch) 
     redlock_batches_submit(&of(base)->batches, batch);
 }
 
-/* FNV-1a, http://www.isthe.com/chongo/tech/comp/fnv/ */
-static uint64_t digest(const char *text) {
-    uint64_t hash = UINT64_C(14695981039346656037);
-    for (; *text != '\0'; text++) {
-        hash = (hash ^ (unsigned char)*text) * UINT64_C(1099511628211);
+bool redlock_is_idle(const struct store *base) {
+    const struct redlock_store *store = (const struct redlock_store *)base;
+    for (size_t i = 0; i < store->setup.election_count; i++) {
+        for (size_t node = 0; node < store->list.count; node++) {
+            if (store->rounds[i].nodes[node].pending.op != OP_NONE) {
+                return false;
+            }
+        }
     }
-    return hash;
+    return list_is_empty(&store->batches.ballots);
 }
 
 static void redlock_lock_space(const struct store *base, size_t election, char *text, size_t size) {
@@ -295,7 +299,7 @@ static void redlock_lock_space(const struct store *base, size_t election, char *
     redis_names_space(space, sizeof space, store->setup.namespace_,
                       store->setup.elections[election]);
     snprintf(text, size, "redlock-%zu-%016" PRIx64 "/%s", store->list.count,
-             digest(store->list.all), space);
+             redlock_digest(store->list.all), space);
 }
 
 static bool redlock_parse(const char *url, struct store_url *parsed, struct error *error) {

@@ -13,4 +13,7 @@
  */
 extern const struct store_ops redlock_store_ops;
 
+/* Whether no node has a request in flight. A reply needs only a majority, so it may come sooner. */
+bool redlock_is_idle(const struct store *base);
+
 #endif
