@@ -46,6 +46,8 @@ struct contract_subject {
     /* Moves BOOTTIME forward. For stores that measure leases on this clock, and leave a lock to
      * expire when it is released without the clean mark. NULL: each release frees the lock. */
     void (*skip_time)(int64_t time_ns);
+    /* For stores that reply before all their servers have: whether the rest is done too. */
+    bool (*is_idle)(const struct store *store);
 
     bool wakes;          /* a clean release sends a WAKE to the others */
     bool expires;        /* a lock that is not renewed expires after its ttl */

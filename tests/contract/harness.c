@@ -239,6 +239,7 @@ unsigned harness_slowdown(void) {
 static void on_watchdog(uv_timer_t *timer) {
     struct harness *harness = timer->data;
     harness->late = true;
+    uv_stop(&harness->loop); /* as in on_event() */
 }
 
 bool harness_run(struct harness *harness, int64_t time_ns, const bool *until) {
@@ -375,6 +376,19 @@ const struct batch_call *client_send_batch(struct client *client, size_t electio
     return call;
 }
 
+/* Otherwise the next request could meet a server that has not seen the last one. */
+static void await_idle(struct harness *harness) {
+    int64_t until_ns = clock_now().boot_ns + 20 * NS_PER_S;
+    for (size_t i = 0; i < HARNESS_CLIENTS; i++) {
+        const struct client *client = &harness->clients[i];
+        while (client->store != NULL && !client->closing &&
+               !contract_subject.is_idle(client->store)) {
+            assert_true(clock_now().boot_ns < until_ns);
+            harness_run(harness, NS_PER_MS, NULL);
+        }
+    }
+}
+
 void client_wait(struct client *client) {
     struct harness *harness = client->harness;
     harness->late = false;
@@ -384,6 +398,9 @@ void client_wait(struct client *client) {
         uv_run(&harness->loop, UV_RUN_ONCE);
     }
     uv_timer_stop(&harness->watchdog);
+    if (contract_subject.is_idle != NULL && !harness->frozen) {
+        await_idle(harness);
+    }
     harness_check(harness);
     assert_int_equal(client->pending_count, 0);
 }
@@ -422,6 +439,14 @@ struct store_request client_acquire(struct client *client, size_t election, uint
         *token = reply->token;
     }
     return request;
+}
+
+bool client_try_short(struct client *client, const struct store_request *request) {
+    int64_t start_ns = clock_now().boot_ns;
+    enum outcome outcome = client_do(client, OP_ACQUIRE, request)->reply.outcome;
+    bool slow = clock_now().boot_ns - start_ns > client->setup.ttl_ns / 2;
+    assert_true(outcome == OUTCOME_YES || (outcome == OUTCOME_NO && slow));
+    return outcome == OUTCOME_YES;
 }
 
 static const struct store_reply *look(struct client *client, size_t election) {

@@ -105,7 +105,8 @@ struct store_request request_again(const struct store_request *request);
 
 /* Sends a request without waiting. */
 void client_send(struct client *client, enum store_op op, const struct store_request *request);
-/* Runs the loop until all requests are answered. Fails if that takes too long. */
+/* Runs the loop until all requests are answered and, unless the store is frozen, no server lags
+ * behind. Fails if that takes too long. */
 void client_wait(struct client *client);
 /* Sends a request and waits. The reply stays valid until the next one of the same election. */
 const struct store_event *client_do(struct client *client, enum store_op op,
@@ -116,6 +117,9 @@ const struct store_reply *client_expect(struct client *client, enum store_op op,
 
 /* Acquires with a new nonce and expects a YES. Returns the request, with the token of the grant. */
 struct store_request client_acquire(struct client *client, size_t election, uint64_t *token);
+/* An acquire of a free lock with a short ttl. It may only be refused if it took so long that the
+ * lease was in danger. Returns whether it was granted. */
+bool client_try_short(struct client *client, const struct store_request *request);
 /* After a release by this client: if the store leaves the lock to expire, lets that happen. */
 void client_await_expiry(struct client *client, size_t election);
 /* Releases a lock of client_acquire() and expects a YES. Afterwards it is free. */

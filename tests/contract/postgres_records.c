@@ -115,9 +115,46 @@ static void wait_for(struct harness *harness, const struct batch_call *call) {
     }
 }
 
+static long number(const char *query) {
+    char url[100];
+    const struct postgres_server *server = contract_space.data;
+    snprintf(url, sizeof url, "postgres://super@127.0.0.1:%u/app", server->port);
+    PGconn *connection = PQconnectdb(url);
+    PGresult *result = PQexec(connection, query);
+    assert_int_equal(PQntuples(result), 1);
+    long value = strtol(PQgetvalue(result, 0, 0), NULL, 10);
+    PQclear(result);
+    PQfinish(connection);
+    return value;
+}
+
+#define CONNECTIONS "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'"
+
+/* Only waits for the server. The loop stands still, so no store closes a connection meanwhile. */
+static void await_connections(long count) {
+    int64_t until_ns = clock_now().boot_ns + 2 * HARNESS_TIMEOUT_NS;
+    while (number(CONNECTIONS) != count) {
+        assert_true(clock_now().boot_ns < until_ns);
+        uv_sleep(20);
+    }
+}
+
+/* A stall of the machine looks like the delay that an attempt rules out. But a store that has the
+ * delay has it every time. */
+static void expect_once(struct harness *harness, bool (*attempt)(struct harness *harness)) {
+    for (int i = 0; !attempt(harness); i++) {
+        assert_true(i < 10);
+        for (size_t j = 0; j < HARNESS_CLIENTS; j++) {
+            client_close(&harness->clients[j]);
+        }
+        await_connections(0);
+        sql("DELETE FROM gavel_job");
+        client_open(harness, 0, NULL);
+    }
+}
+
 /* Here each renewal reads the election's row on a second connection. */
-static void blocked_record_delays_no_renewal(void **state) {
-    struct harness *harness = *state;
+static bool renews_beside_a_blocked_record(struct harness *harness) {
     struct client *client = client_open(harness, 2, use_transaction);
     struct store_request taken = client_acquire(client, 0, NULL);
     expect_yes(client, NULL, "text");
@@ -141,13 +178,15 @@ static void blocked_record_delays_no_renewal(void **state) {
         renewals++;
     }
     PQfinish(blocker);
-    assert_true(longest_ns < 400 * NS_PER_MS);
-    assert_true(renewals >= 5); /* the record did wait */
     client_release(client, &taken, true);
+    return longest_ns < 400 * NS_PER_MS && renewals >= 5; /* the record did wait */
 }
 
-static void blocked_record_delays_no_grant(void **state) {
-    struct harness *harness = *state;
+static void blocked_record_delays_no_renewal(void **state) {
+    expect_once(*state, renews_beside_a_blocked_record);
+}
+
+static bool acquires_beside_a_blocked_record(struct harness *harness) {
     struct client *client = &harness->clients[0];
     expect_yes(client, NULL, "text");
     PGconn *blocker = lock_table();
@@ -161,8 +200,12 @@ static void blocked_record_delays_no_grant(void **state) {
     bool was_blocked = call->pending;
     PQfinish(blocker);
     assert_int_equal(client->events[0].reply.outcome, OUTCOME_YES);
-    assert_true(was_blocked);
     wait_for(harness, call);
+    return was_blocked;
+}
+
+static void blocked_record_delays_no_grant(void **state) {
+    expect_once(*state, acquires_beside_a_blocked_record);
 }
 
 /* Two clients insert, then replace, the same records in opposite order. A trigger slows each
@@ -194,28 +237,13 @@ static void batches_do_not_deadlock(void **state) {
     sql("DROP FUNCTION nap CASCADE");
 }
 
-static long number(const char *query) {
-    char url[100];
-    const struct postgres_server *server = contract_space.data;
-    snprintf(url, sizeof url, "postgres://super@127.0.0.1:%u/app", server->port);
-    PGconn *connection = PQconnectdb(url);
-    PGresult *result = PQexec(connection, query);
-    assert_int_equal(PQntuples(result), 1);
-    long value = strtol(PQgetvalue(result, 0, 0), NULL, 10);
-    PQclear(result);
-    PQfinish(connection);
-    return value;
-}
-
-#define CONNECTIONS "SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'"
-
 /* Sooner than an idle connection would close. */
 static void expect_connections(struct harness *harness, long count) {
     int64_t until_ns = clock_now().boot_ns + 900 * NS_PER_MS;
     do {
         harness_run(harness, 50 * NS_PER_MS, NULL);
     } while (number(CONNECTIONS) != count && clock_now().boot_ns < until_ns);
-    assert_int_equal(number(CONNECTIONS), count);
+    await_connections(count);
 }
 
 static void advice_keeps_a_connection_only_if_there_is_room(void **state) {
@@ -265,8 +293,7 @@ static void refused_advice_goes_unnoticed(void **state) {
 }
 
 /* The spare would be refused here. */
-static void blocked_advice_gives_way_to_a_grant(void **state) {
-    struct harness *harness = *state;
+static bool acquires_instead_of_blocked_advice(struct harness *harness) {
     struct client *client = &harness->clients[0];
     client->batch_use = BATCH_FREQUENT;
     expect_yes(client, NULL, "text");
@@ -279,9 +306,16 @@ static void blocked_advice_gives_way_to_a_grant(void **state) {
     int64_t took_ns = clock_now().boot_ns - start_ns;
     PQfinish(blocker);
     sql("ALTER ROLE app CONNECTION LIMIT -1");
+    if (took_ns >= 700 * NS_PER_MS) { /* a job's batch would wait for 833 ms */
+        return false;
+    }
     assert_int_equal(call->event.reply.outcome, OUTCOME_UNSURE);
     assert_int_equal(call->event.reply.reason, REASON_STORE_UNREACHABLE);
-    assert_true(took_ns < 700 * NS_PER_MS); /* a job's batch would wait for 833 ms */
+    return true;
+}
+
+static void blocked_advice_gives_way_to_a_grant(void **state) {
+    expect_once(*state, acquires_instead_of_blocked_advice);
 }
 
 static void only_advice_commits_asynchronously(void **state) {
@@ -318,20 +352,28 @@ static void silent_advice_does_not_hold_up_a_job(void **state) {
     assert_int_equal(call->results->record.result, RECORD_WRITTEN);
 }
 
+/* Some tests count connections, and those of the last test may take a while to end. */
+static int set_up(void **state) {
+    await_connections(0);
+    return harness_setup(state);
+}
+
+#define ALONE_TEST(function) cmocka_unit_test_setup_teardown((function), set_up, harness_teardown)
+
 int main(void) {
     const struct CMUnitTest tests[] = {
-        HARNESS_TEST(missing_privileges_are_named),
-        HARNESS_TEST(dropped_table_is_created_again),
-        HARNESS_TEST(table_is_in_the_schema),
-        HARNESS_TEST(synchronous_needs_a_standby),
-        HARNESS_TEST(blocked_record_delays_no_renewal),
-        HARNESS_TEST(blocked_record_delays_no_grant),
-        HARNESS_TEST(batches_do_not_deadlock),
-        HARNESS_TEST(advice_keeps_a_connection_only_if_there_is_room),
-        HARNESS_TEST(refused_advice_goes_unnoticed),
-        HARNESS_TEST(blocked_advice_gives_way_to_a_grant),
-        HARNESS_TEST(silent_advice_does_not_hold_up_a_job),
-        HARNESS_TEST(only_advice_commits_asynchronously),
+        ALONE_TEST(missing_privileges_are_named),
+        ALONE_TEST(dropped_table_is_created_again),
+        ALONE_TEST(table_is_in_the_schema),
+        ALONE_TEST(synchronous_needs_a_standby),
+        ALONE_TEST(blocked_record_delays_no_renewal),
+        ALONE_TEST(blocked_record_delays_no_grant),
+        ALONE_TEST(batches_do_not_deadlock),
+        ALONE_TEST(advice_keeps_a_connection_only_if_there_is_room),
+        ALONE_TEST(refused_advice_goes_unnoticed),
+        ALONE_TEST(blocked_advice_gives_way_to_a_grant),
+        ALONE_TEST(silent_advice_does_not_hold_up_a_job),
+        ALONE_TEST(only_advice_commits_asynchronously),
     };
     struct postgres_server *server = postgres_server_start();
     if (server == NULL) {

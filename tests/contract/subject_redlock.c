@@ -79,5 +79,6 @@ const struct contract_subject contract_subject = {.name = "redlock",
                                                   .thaw = thaw,
                                                   .disconnect = disconnect,
                                                   .damage = damage,
+                                                  .is_idle = redlock_is_idle,
                                                   .wakes = true,
                                                   .expires = true};

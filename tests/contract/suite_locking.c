@@ -215,9 +215,13 @@ static void lock_is_free_after_it_expires(void **state) {
     struct harness *harness = *state;
     SKIP_UNLESS(contract_subject.expires, "no expiry");
     struct client *holder = client_open(harness, 2, short_ttl);
-    struct store_request taken = request_new(harness, 0);
-    taken.wait_ns = holder->setup.ttl_ns;
-    client_expect(holder, OP_ACQUIRE, &taken, OUTCOME_YES);
+    struct store_request taken;
+    int attempts = 0;
+    do {
+        assert_true(attempts++ < 20);
+        taken = request_new(harness, 0);
+        taken.wait_ns = holder->setup.ttl_ns;
+    } while (!client_try_short(holder, &taken));
     int64_t confirmed_ns = holder->events[0].reply.sent.boot_ns;
     const struct store_event *event = NULL;
     do {

@@ -5,11 +5,16 @@
 
 #define SHORT_TTL_NS (300 * NS_PER_MS)
 
-static const struct store_reply *ask(struct client *client, bool take, enum outcome outcome) {
+static struct store_request request_of(struct client *client, bool take) {
     struct store_request request = request_new(client->harness, 0);
     request.take = take;
     request.wait_ns = client->setup.ttl_ns;
     request.seen_token = client->events[0].reply.token;
+    return request;
+}
+
+static const struct store_reply *ask(struct client *client, bool take, enum outcome outcome) {
+    struct store_request request = request_of(client, take);
     return client_expect(client, OP_ACQUIRE, &request, outcome);
 }
 
@@ -32,6 +37,12 @@ static void short_ttl(struct store_setup *setup) {
     setup->margin_ns = SHORT_TTL_NS / 5;
 }
 
+/* NULL: it took too long. */
+static const struct store_reply *take_short(struct client *client) {
+    struct store_request request = request_of(client, true);
+    return client_try_short(client, &request) ? &client->events[0].reply : NULL;
+}
+
 /* Returns the last reply. */
 static const struct store_reply *keep_looking(struct client *follower, int64_t time_ns) {
     int64_t until_ns = clock_now().boot_ns + time_ns;
@@ -50,13 +61,16 @@ static void a_look_shows_an_expiry_and_leaves_its_proof(void **state) {
     struct client *holder = client_open(harness, 2, short_ttl);
     const struct store_reply *grant = NULL;
     /* Only fast round trips prove anything about a server's clock. */
-    for (int i = 0; i < 20 && (grant == NULL || grant->doubt == DOUBT_CLOCK); i++) {
-        harness_run(harness, grant != NULL ? 2 * SHORT_TTL_NS : 0, NULL);
-        (void)ask(holder, true, OUTCOME_YES);
+    for (int i = 0; grant == NULL || grant->doubt == DOUBT_CLOCK; i++) {
+        assert_true(i < 40);
+        harness_run(harness, i > 0 ? 2 * SHORT_TTL_NS : 0, NULL);
+        if (take_short(holder) == NULL) {
+            continue;
+        }
         (void)ask(follower, false, OUTCOME_NO);
         assert_false(keep_looking(follower, SHORT_TTL_NS + 20 * NS_PER_MS)->held);
         assert_false(keep_looking(follower, SHORT_TTL_NS / 5)->held);
-        grant = ask(follower, true, OUTCOME_YES);
+        grant = take_short(follower);
         (void)ask(holder, false, OUTCOME_NO);
     }
     if (grant->safety == FAILOVER_ACKNOWLEDGED) { /* there, only a clean mark proves anything */
