@@ -3,6 +3,7 @@ parsed. This holds for `gavel config` and for a sidecar that takes a part of it 
 
 import itertools
 import re
+import tempfile
 from urllib.parse import quote
 
 import pytest
@@ -17,10 +18,12 @@ from kit.redis_server import Redis
 from kit.resp import Resp
 from kit.sidecar import GAVEL, LONG, Sidecar, run
 
-# Letter sequences that occur in no other text, and digits that look like a port.
+# Letter sequences that occur in no other text, and digits that look like a port, but are above
+# those that the kernel and the tests hand out.
 SECRETS = [f"Qzxv{c}Vkwj" for c in "@/?#%:[]&=,;+~"] + [
-    "Qzxv@Vkwj/Jqxz", "Qzxv/Vkwj@Jqxz", "48213/Vkwj", "48213/Vkwj@Jqxz", "Qzxv?Vkwj=Jqxz",
-    "Qzxv@Vkwj?sslmode=Jqxz", "Qzxv@Vkwj:48213", "Qzxv,redis://Vkwj", "%51zxv", "Qzxv%2FVkwj"]
+    "Qzxv@Vkwj/Jqxz", "Qzxv/Vkwj@Jqxz", "64213/Vkwj", "64213/Vkwj@Jqxz", "Qzxv?Vkwj=Jqxz",
+    "Qzxv@Vkwj?sslmode=Jqxz", "Qzxv@Vkwj:64213", "Qzxv,redis://Vkwj", "%51zxv", "Qzxv%2FVkwj"]
+RANDOM_FOLDER = re.escape(tempfile.gettempdir()) + r"/gv-(pg-)?\w{8}"
 
 POSTGRES = {
     "password": "postgres://app:{s}@127.0.0.1:{p}/app",
@@ -46,15 +49,18 @@ FORMS = {**{f"postgres-{k}": v for k, v in POSTGRES.items()},
 
 
 def pieces(secret):
-    """All sequences of three letters, and all numbers of three or more digits."""
+    """Patterns for all sequences of three letters, and all numbers of three or more digits. A number
+    must stand alone, because times and tokens may contain any digits."""
     words = re.findall(r"[a-z]{3,}", re.sub("redis|sslmode", " ", secret.lower()))
     threes = {w[i:i + 3] for w in words for i in range(len(w) - 2)}
-    return threes | set(re.findall(r"\d{3,}", re.sub("%..", "", secret)))
+    numbers = re.findall(r"\d{3,}", re.sub("%..", "", secret))
+    return threes | {rf"(?<!\d)(?<!\d\.){number}(?!\d)" for number in numbers}
 
 
 def check_not_shown(secret, shown, url):
     for where, text in shown.items():
-        found = [p for p in pieces(secret) if p in text.lower()]
+        searched = re.sub(RANDOM_FOLDER, "FOLDER", text).lower()
+        found = [p for p in pieces(secret) if re.search(p, searched)]
         assert not found, f"{url}: {where} shows {found}:\n{text[-3000:]}"
 
 
@@ -67,7 +73,7 @@ def configure(folder, url, way):
                     "GAVEL_STORE_FILE": ([], {"GAVEL_STORE_FILE": path}),
                     "no-path": ([], {"GAVEL_STORE_FILE": url})}[way]
     return run(GAVEL, "config", "--election", "a", "--socket", folder + "/x", "--page-dir", "off",
-               *options, env=env)
+               "--identity", "pod", *options, env=env)
 
 
 @pytest.fixture
@@ -163,6 +169,7 @@ def test_a_secret_in_the_wrong_place_is_not_shown(folder, variable, value):
     env = {"GAVEL_STORE": "redis://h", variable: value}
     if variable == "GAVEL_STORE_FILE":
         del env["GAVEL_STORE"]
-    done = run(GAVEL, "config", "--election", "a", "--socket", folder + "/x", "--page-dir", "off", env=env)
+    done = run(GAVEL, "config", "--election", "a", "--socket", folder + "/x", "--page-dir", "off",
+               "--identity", "pod", env=env)
     assert done.returncode == 78 and variable in done.stderr
     check_not_shown("Qzxv/Vkwj", {"stdout": done.stdout, "stderr": done.stderr}, (variable, value))
