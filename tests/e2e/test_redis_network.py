@@ -8,10 +8,10 @@ import pytest
 from e2e.footprint import status_field
 from e2e.faults import (assert_alive, assert_within, connections, pause, requests, start_pair,
                         wait_reason)
-from kit.clock import MS, S, boottime_ns, wait_until
+from kit.clock import MS, boottime_ns, wait_until
 from kit.fake_redis import NO_REPLY, FakeRedis
 from kit.redis_server import Redis
-from kit.sidecar import TIMING
+from kit.sidecar import SLACK_MS, TIMING
 
 
 @pytest.mark.parametrize("ending", ["before the start", "killed", "killed with unread requests"])
@@ -231,18 +231,20 @@ def test_twenty_lost_acquire_replies(redis, relay, start, sample, timely):
 
 
 def test_takeover_needs_no_keyspace_notifications(redis, start, sample, timely):
-    """It is not delayed by 20,000 other keys that expire in the same second, either."""
+    """It is not delayed by 20,000 other keys that expire in the same second, either. The follower
+    leads at once only if the grant's round trip is under margin/4. That must be more than a host that
+    is still timely may add."""
     redis.cli("CONFIG", "SET", "notify-keyspace-events", "")
-    leader, follower = start_pair(start)
-    wait_until(lambda: boottime_ns() - follower.started_ns > 2.3 * S, 10)  # it can vouch now
+    leader, follower = start_pair(start, ttl="3s", env={"GAVEL_MARGIN": "1s"})
+    pause(1.5)  # it has watched the leader's first wait, and can vouch now
     sampler = sample([leader, follower], every_ms=2)
-    redis.cli("EVAL", "for i = 1, 20000 do redis.call('SET', i, i, 'PX', 500 + i % 500) end", 0)
-    wait_until(lambda: redis.cli("PTTL", redis.lease_key("a")) > 900, 5, poll=0.002)
-    since = boottime_ns()
     leader.kill9()
+    since = boottime_ns()
+    left_ms = redis.cli("PTTL", redis.lease_key("a"))
+    redis.cli("EVAL", "for i = 1, 20000 do redis.call('SET', i, i, 'PX', ARGV[1] - i % 500) end", 0, left_ms)
     taken = sampler.wait_for_leader(since, besides=(leader.identity,))
     took = taken.receive - since - sampler.stalled_ns(since, taken.receive)
-    assert not TIMING or took <= 1100 * MS, took / MS
+    assert not TIMING or took <= (left_ms + 100 + SLACK_MS) * MS, (took / MS, left_ms)
     assert not follower.event("state", to="pending"), "it did not lead at once"
     sampler.stop()
 
