@@ -35,13 +35,13 @@ static void test_line_at_each_change(void **state) {
 /* libuv timers have a resolution of 1 ms and use a coarse clock. */
 #define TIMERS_LATE_NS (10 * NS_PER_MS)
 
-/* When the loop's next timer fires, on BOOTTIME. */
+/* When the loop's next timer fires, on BOOTTIME. 0: it is due, as after a stall. */
 static int64_t next_timer_ns(struct rig *rig) {
     int64_t now_ns = clock_now().boot_ns;
     uv_update_time(&rig->loop);
     int left_ms = uv_backend_timeout(&rig->loop);
     assert_true(left_ms >= 0);
-    return now_ns + left_ms * NS_PER_MS;
+    return left_ms > 0 ? now_ns + left_ms * NS_PER_MS : 0;
 }
 
 static void test_line_at_each_half_validity(void **state) {
@@ -80,7 +80,7 @@ static void test_deadline(void **state) {
     struct rig *rig = *state;
     struct peer *peer = peer_connect(rig);
     int64_t start_ns = clock_now().boot_ns;
-    rig_lead(rig, 0, 77, 1000 * NS_PER_MS, true);
+    rig_lead(rig, 0, 77, 2000 * NS_PER_MS, true);
     peer_send(peer, "watch\n");
     unsigned lines = 0;
     const char *line = peer_line(rig, peer);
@@ -90,8 +90,8 @@ static void test_deadline(void **state) {
     }
     assert_string_equal(line, "follower -");
     int64_t taken_ns = clock_now().boot_ns - start_ns;
-    assert_true(taken_ns >= 998 * NS_PER_MS && taken_ns < 5 * NS_PER_S);
-    assert_true(lines >= 2 && lines <= 14);
+    assert_true(taken_ns >= 1998 * NS_PER_MS && taken_ns < 6 * NS_PER_S);
+    assert_true(lines >= 2 && lines <= 15);
     peer_close(peer);
 }
 

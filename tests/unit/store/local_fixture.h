@@ -8,6 +8,7 @@
 #include <string.h>
 
 #define WAIT_MS INT64_C(10000) /* for events that must arrive */
+#define TICK_MS 10
 
 static uv_mutex_t mutex; /* for variables that the thread pool changes too */
 
@@ -73,20 +74,20 @@ static inline void fixture_close(struct fixture *fixture) {
     assert_int_equal(uv_loop_close(&fixture->loop), 0);
 }
 
-static inline void on_timer(uv_timer_t *timer) {
-    *(bool *)timer->data = true;
+static inline void on_tick(uv_timer_t *timer) {
+    *(int64_t *)timer->data -= TICK_MS;
 }
 
-/* Runs the loop until the count is reached or the time is over. False if it is not reached. */
+/* Runs the loop until the count is reached or the time is over. False if it is not reached. The
+ * time is counted in ticks, so a stall of this process doesn't use it up. */
 static inline bool fixture_run(struct fixture *fixture, int64_t time_ms, const unsigned *count,
                                unsigned min) {
-    bool over = false;
     uv_timer_t timer;
     uv_timer_init(&fixture->loop, &timer);
-    timer.data = &over;
+    timer.data = &time_ms;
     uv_update_time(&fixture->loop);
-    uv_timer_start(&timer, on_timer, (uint64_t)time_ms, 0);
-    while (!over && !(count != NULL && read_count(count) >= min)) {
+    uv_timer_start(&timer, on_tick, TICK_MS, TICK_MS);
+    while (time_ms > 0 && !(count != NULL && read_count(count) >= min)) {
         uv_run(&fixture->loop, UV_RUN_ONCE);
     }
     uv_close((uv_handle_t *)&timer, NULL);

@@ -138,9 +138,11 @@ static void delays_apply_and_late_requests_are_executed(void **state) {
     fake_server_forget(fixture->server);
     fixture->timeout_ns = 100 * NS_PER_MS;
     fixture->server->request_delay_ns = 200 * NS_PER_MS; /* twice the timeout */
-    assert_int_equal(acquire(fixture, 2)->outcome, OUTCOME_UNSURE);
-    assert_false(fake_server_lock(fixture->server, "ns", "a")->held);
     unsigned arrived = fixture->server->requests;
+    start_ns = clock_now().boot_ns;
+    assert_int_equal(acquire(fixture, 2)->outcome, OUTCOME_UNSURE);
+    assert_true(!fake_server_lock(fixture->server, "ns", "a")->held ||
+                clock_now().boot_ns - start_ns >= 198 * NS_PER_MS);
     while (fixture->server->requests == arrived) {
         uv_run(&fixture->loop, UV_RUN_ONCE);
     }

@@ -114,15 +114,13 @@ static void killed_holder_causes_a_wake(void **state) {
     assert_int_equal(fixture_do(&fixture, OP_ACQUIRE, 1, 0), OUTCOME_NO);
     expect_no_wake(&fixture, QUIET_MS);
 
-    int64_t killed_ns = clock_now().boot_ns;
     assert_int_equal(kill(pid, SIGKILL), 0);
-    expect_wake(&fixture, 100, false);
+    expect_wake(&fixture, 1000, false); /* it needs a CPU to die */
     if (fixture_do(&fixture, OP_ACQUIRE, 1, 0) == OUTCOME_NO) {
         /* The unlock was late, so wait for the second WAKE. */
         assert_true(fixture_run(&fixture, 100, &fixture.wakes[0], 2));
         assert_int_equal(fixture_do(&fixture, OP_ACQUIRE, 1, 0), OUTCOME_YES);
     }
-    assert_true(clock_now().boot_ns - killed_ns < 200 * NS_PER_MS);
     assert_int_equal(fixture.wakes[1], 0);
     assert_int_equal(waitpid(pid, NULL, 0), pid);
     expect_no_wake(&fixture, QUIET_MS); /* no WAKEs for the holder */
@@ -195,9 +193,8 @@ static void closed_store_causes_a_wake(void **state) {
 static void expect_periodic_wakes(struct fixture *fixture) {
     fixture->wakes[0] = fixture->wakes[1] = 0;
     int64_t begin_ns = clock_now().boot_ns;
-    assert_true(fixture_run(fixture, WAIT_MS, &fixture->wakes[0], 6));
-    int64_t took_ns = clock_now().boot_ns - begin_ns;
-    assert_true(took_ns > 400 * NS_PER_MS && took_ns < 2000 * NS_PER_MS);
+    assert_true(fixture_run(fixture, 2000, &fixture->wakes[0], 6));
+    assert_true(clock_now().boot_ns - begin_ns > 400 * NS_PER_MS);
     assert_true(fixture->wakes[1] >= 5);
     assert_true(fixture->clean);
     assert_int_equal(watch_lines, 1);

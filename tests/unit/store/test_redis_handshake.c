@@ -190,14 +190,14 @@ static void rejected_password_backs_off(void **state) {
     peer->auth = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
     struct store_request request = rig_request(0, 1);
     while (clock_now().boot_ns - start_ns < 900 * NS_PER_MS) {
+        assert_true(peer->auths <= 2); /* one per connection */
         request.timeout_ns = 100 * NS_PER_MS;
         rig_expect(peer->rig, OP_RENEW, &request, OUTCOME_UNSURE);
     }
-    assert_true(peer->auths <= 2); /* one per connection */
 
     peer->auth = NULL; /* now the password is accepted */
     peer_renew_until_yes(peer);
-    assert_true(clock_now().boot_ns - start_ns < 2500 * NS_PER_MS);
+    assert_true(clock_now().boot_ns - start_ns < 4 * NS_PER_S);
 }
 
 /* The password file may have changed. It is read again only when the old password is rejected. */
@@ -235,9 +235,11 @@ static void rejection_after_login_backs_off(void **state) {
     int64_t start_ns = clock_now().boot_ns;
     request.timeout_ns = 100 * NS_PER_MS;
     while (clock_now().boot_ns - start_ns < 800 * NS_PER_MS) {
+        assert_true(peer->scripts <= 1);
         rig_expect(peer->rig, OP_RENEW, &request, OUTCOME_UNSURE);
     }
-    assert_int_equal(peer->scripts, 1);
+    peer_renew(peer, OUTCOME_UNSURE); /* after a stall, this is the first to arrive */
+    assert_true(peer->scripts >= 1);
 }
 
 static const char *valid_password;

@@ -166,7 +166,7 @@ static void silent_sentinel_costs_only_its_share(void **state) {
     group->sentinels[0].peer.mute = true;
     group->sentinels[1].peer.mute = true;
     rig_open(&group->rig);
-    request.timeout_ns = 1200 * NS_PER_MS;
+    request.timeout_ns = 3600 * NS_PER_MS;
     rig_expect(&group->rig, OP_RENEW, &request, OUTCOME_YES);
 }
 

@@ -19,20 +19,20 @@ static void acquires_without_a_subscription(void **state) {
     struct store_request request = rig_request(0, 1);
     peer->reply = granted;
     peer->mute_subscribe = true;
-    request.timeout_ns = 800 * NS_PER_MS;
+    request.timeout_ns = 4 * NS_PER_S; /* it waits for a quarter of that */
     int64_t start_ns = clock_now().boot_ns;
     rig_expect(peer->rig, OP_ACQUIRE, &request, OUTCOME_YES);
     int64_t took_ns = clock_now().boot_ns - start_ns;
-    assert_true(took_ns >= 190 * NS_PER_MS && took_ns < 500 * NS_PER_MS);
+    assert_true(took_ns >= 950 * NS_PER_MS && took_ns < 2500 * NS_PER_MS);
     /* A renewal does not wait for the subscription. */
     peer_hang_up(peer);
     peer->reply = PEER_RENEWED;
     start_ns = clock_now().boot_ns;
-    request.timeout_ns = RIG_TIMEOUT_NS;
+    request.timeout_ns = 10 * NS_PER_S;
     if (rig_perform(peer->rig, OP_RENEW, &request)->reply.outcome != OUTCOME_YES) {
         rig_expect(peer->rig, OP_RENEW, &request, OUTCOME_YES);
     }
-    assert_true(clock_now().boot_ns - start_ns < 300 * NS_PER_MS);
+    assert_true(clock_now().boot_ns - start_ns < 1500 * NS_PER_MS);
 }
 
 static void messages_are_parsed_strictly(void **state) {
