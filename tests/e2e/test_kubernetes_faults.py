@@ -110,8 +110,9 @@ def test_stale_read_of_a_release_takes_nothing(server: FakeKubernetes, replicas:
     leader = replicas.leader()
     server.fault("get", when=about_lock, status=200, body=stale)
     misled = replicas.add()
+    wait_until(lambda: server.requests(name="a", status=409), 30, "it tries to take the Lease")
     wait_renewed(leader)
-    assert 1 <= len(server.requests(name="a", status=409)) < 50 and not misled.event("state", to="leader")
+    assert len(server.requests(name="a", status=409)) < 50 and not misled.event("state", to="leader")
 
 
 def test_garbage_is_no_grant(server: FakeKubernetes, replicas: Replicas) -> None:
