@@ -54,8 +54,7 @@ void exec_guard_kill_at(struct exec_guard *guard, struct gavel_instant when) {
     bool sooner = when.real_ns < atomic_exchange(&shared->real_ns, when.real_ns);
     sooner = when.boot_ns < atomic_exchange(&shared->boot_ns, when.boot_ns) || sooner;
     if (sooner) {
-        (void)descriptor_send(guard->channel,
-                              -1); /* wake it up: it sleeps until the old deadline */
+        (void)descriptor_send(guard->channel, -1); /* it sleeps until the old deadline */
     }
 }
 
