@@ -1,5 +1,5 @@
 /* A table of named locks, in a reply of etcd or in a Lease. A step on whatever it contains must
- * lead to a request that can be sent, and must leave a head that can be read. */
+ * lead to requests that can be sent, and must leave a head that can be read. */
 #include "store/etcd/lock_keys.h"
 #include "store/kubernetes/lock_notes.h"
 
@@ -10,6 +10,22 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 static void check_request(json_t *request) {
     assert(request != NULL);
     json_decref(request);
+}
+
+/* A renewal writes the session's beat alone, and no copy of it can follow. */
+static void check_renewal(const struct cas_view *view, const struct cas_renewal *renewal,
+                          const struct lock_step *step) {
+    struct cas_view after = *view;
+    after.items = (struct cas_items){{NULL}};
+    for (enum cas_kind kind = 0; kind < ITEM_KINDS; kind++) {
+        assert(json_object_size(renewal->changes.of[kind]) == (kind == ITEM_SESSION ? 1 : 0));
+    }
+    assert(cas_item(&renewal->expected, ITEM_HEAD, HEAD_TABLE) != NULL);
+    assert(cas_items_match(&view->items, &renewal->expected) && !cas_view_has_beat(view, step));
+    cas_items_apply(&after.items, &view->items);
+    cas_items_apply(&after.items, &renewal->changes);
+    assert(!cas_items_match(&after.items, &renewal->expected) && cas_view_has_beat(&after, step));
+    cas_items_finish(&after.items);
 }
 
 static void check_step(struct cas_view *view, const struct cas_layout *layout) {
@@ -25,15 +41,22 @@ static void check_step(struct cas_view *view, const struct cas_layout *layout) {
                              .lease_ms = 1000,
                              .changes = &change,
                              .change_count = 1};
-    struct cas_plan plan = {
-        .layout = layout,
-        .view = view,
-        .fresh = &view->items,
-        .step = &step,
-        .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7}};
+    struct cas_plan plan = {.layout = layout,
+                            .view = view,
+                            .fresh = &view->items,
+                            .step = &step,
+                            .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7},
+                            .renews = true};
     struct cas_exchange exchange = {.bid = 0};
     enum cas_next next = cas_plan_step(&plan, &exchange);
     assert(sound == (next != CAS_NEXT_DAMAGED));
+    if (!cas_items_are_empty(&exchange.renewal.changes)) {
+        assert(step.result.verdict == LOCK_STEP_DONE);
+        check_renewal(view, &exchange.renewal, &step);
+        cas_items_put_text(&exchange.claims, ITEM_CLAIM, "x", "00030 0000000000000001");
+        check_request(layout->whole ? kube_locks_fallback(&exchange, view->birth)
+                                    : etcd_locks_transaction(ROOT, &exchange, view->birth));
+    }
     if (next == CAS_NEXT_WRITE) {
         assert(exchange.bid == 0 || exchange.bid > table.token);
         check_request(layout->whole ? kube_locks_patch(&exchange, view->birth)

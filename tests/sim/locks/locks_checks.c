@@ -4,7 +4,9 @@
  * - Tokens of a name and slot rise, and the counter doesn't outrun the clock.
  * - "Busy" is true and not early. Each failure and loss has its reason.
  * - A brief sidecar turns no call away for a session that was dead when it started.
- * - If the store is silent, a timed wait ends within a lease after its time.
+ * - If the store is silent, a timed wait ends within a lease after its time. If it only renews the
+ *   session, within two.
+ * - Conflicts with other writers cost no lease, and each step ends.
  * - Callers in one sidecar are served in their order.
  * - A sidecar sends nothing before the first call, and then few requests.
  * While all faults are over:
@@ -204,8 +206,9 @@ static bool has_reason(const struct caller *caller) {
         return !host->config.efficiency;
     case CALL_CAUSE_STORE:
     case CALL_CAUSE_REFUSED:
-    case CALL_CAUSE_EXPIRED:
         return !is_healthy() || is_unsupported(host);
+    case CALL_CAUSE_EXPIRED:
+        return world.now_ns < world.renewable_ns || is_unsupported(host);
     case CALL_CAUSE_FORGOTTEN:
         return !is_healthy() && world.harms > 0;
     case CALL_CAUSE_UNSUPPORTED:
@@ -307,7 +310,9 @@ void check_step(const struct packet *packet, uint64_t old_token) {
     const struct lock_step *step = &packet->step;
     const struct lock_table *table = &world.table;
     check_counter(packet, old_token);
-    check_allow(packet->host, step->result.verdict == LOCK_STEP_DONE ? 0 : 2);
+    check_allow(packet->host,
+                step->result.verdict == LOCK_STEP_DONE || packet->conflict != CONFLICT_NONE ? 0
+                                                                                            : 2);
     check_allow(packet->host, table->partial ? 1 + world.name_count / 2 : 0);
     if (step->close && world.harms == 0) {
         violate("S%d closes a table that has lost nothing", packet->host->index);
@@ -396,6 +401,10 @@ static void check_silence(const struct caller *caller) {
     int64_t since_ns = latest(due_ns(caller), latest(host->answered_ns, host->paused_ns));
     if (world.now_ns - since_ns > host->lease_ns * 10 / 9 + world.grace_ns) {
         violate("call %" PRIu64 " waits too long for a silent store", caller->serial);
+    }
+    since_ns = latest(due_ns(caller), latest(host->stepped_ns, host->paused_ns));
+    if (world.now_ns - since_ns > 2 * host->lease_ns * 10 / 9 + world.grace_ns) {
+        violate("call %" PRIu64 " waits too long for other writers", caller->serial);
     }
 }
 

@@ -141,7 +141,26 @@ static void on_fault(struct world *unused, const struct message *message) {
     post(next);
 }
 
+/* Other writers win for a while, at times for longer than a step may take. */
+static void on_rivals(struct world *unused, const struct message *message) {
+    (void)unused;
+    struct message next = *message;
+    struct host *host = random_host();
+    if (world.now_ns >= world.end_ns) {
+        return;
+    }
+    host->outrun_ns = world.now_ns + (chance(60) ? 12 * host->lease_ns : random_span_ns());
+    TRACE("S%d loses against other writers until %.3f", host->index, seconds(host->outrun_ns));
+    world.healthy_ns = latest(world.healthy_ns, host->outrun_ns + DOUBT_NS);
+    next.at_ns += random_ns(0, 12000);
+    post(next);
+}
+
 void faults_plan(void) {
+    if (world.renews && chance(800)) {
+        post((struct message){.at_ns = rng_between(&world.rng, 0, world.end_ns / 2),
+                              .call = on_rivals});
+    }
     if (chance(200)) {
         return;
     }

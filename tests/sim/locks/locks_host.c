@@ -88,13 +88,18 @@ static bool has_callers(const struct host *host) {
     return false;
 }
 
+static void begin_attempt(struct host *host, struct instant now) {
+    host->sent = now;
+    host->timeout_ns = sim_clock_reach(&host->boot, now.boot_ns + host->step.timeout_ns);
+}
+
 static void run(struct host *host) {
     struct session *session = &host->session;
     struct instant now = host_now(host);
     if (session_step(session, &host->step, now)) {
-        host->sent = now;
+        begin_attempt(host, now);
         host->step_number++;
-        host->timeout_ns = sim_clock_reach(&host->boot, now.boot_ns + host->step.timeout_ns);
+        host->conflicts = 0;
         check_request(host);
         store_send(host);
     }
@@ -124,10 +129,14 @@ void host_turn(struct host *host) {
     }
 }
 
+static bool is_over(const struct session *session, struct instant now) {
+    return session->id != 0 && lease_remaining_ns(&session->lease, now) == 0;
+}
+
 static void stepped(struct host *host, struct store_event *event) {
     struct session *session = &host->session;
     struct instant now = host_now(host);
-    bool over = session->id != 0 && lease_remaining_ns(&session->lease, now) == 0;
+    bool over = is_over(session, now);
     event->reply.sent = host->sent;
     host->timeout_ns = NEVER_NS;
     session_stepped(session, &host->step, event, now);
@@ -143,6 +152,36 @@ void host_fail_step(struct host *host, bool denied) {
     event.reply.denied = denied;
     host->failing = !host->step.leave; /* that one is not repeated */
     stepped(host, &event);
+}
+
+/* Only a request that is known to have made the beat counts from its own start. */
+static bool renew(struct host *host, const struct packet *packet) {
+    struct session *session = &host->session;
+    struct instant now = host_now(host);
+    struct instant sent = packet->made_beat && chance(500) ? packet->sent : host->sent;
+    bool over = is_over(session, now) || session->id == 0;
+    TRACE("S%d is renewed by step %" PRIu64, host->index, packet->number);
+    world.renewals++;
+    bool goes_on = session_renewed(session, &host->step, sent, now);
+    if (over && (goes_on || session_valid_ns(session, now) > 0)) {
+        violate("S%d renews a session that was over", host->index);
+    } else if (goes_on && now.boot_ns - session->sent_ns > 10 * host->lease_ns) {
+        violate("a step of S%d never ends", host->index);
+    }
+    begin_attempt(host, now);
+    host_wake(host);
+    return goes_on;
+}
+
+void host_conflict(struct host *host, const struct packet *packet) {
+    host->answered_ns = world.now_ns;
+    if (packet->has_beat && !renew(host, packet)) {
+        host_fail_step(host, false);
+        return;
+    }
+    host->step_number++;
+    host->conflicts++;
+    store_send_again(host);
 }
 
 static const struct lock_table *survey_of(const struct packet *packet) {
@@ -175,7 +214,7 @@ void host_reply(struct host *host, const struct packet *packet) {
     }
     event.reply.server[0] = host->hidden || world.one_server ? '\0' : 's';
     host->origin = packet->origin;
-    host->answered_ns = world.now_ns;
+    host->answered_ns = host->stepped_ns = world.now_ns;
     host->failing = host->hidden && !host->config.efficiency;
     host->seen = result->token > host->seen && !host->failing ? result->token : host->seen;
 

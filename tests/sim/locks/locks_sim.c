@@ -8,7 +8,8 @@
  * there is --whole. Exit status: 0 success, 1 violation, 64 usage.
  *
  * Up to four sidecars have different ttls. Steps are lost, late or repeated, and the table is lost,
- * moved or set back. It assumes that:
+ * moved or set back. In a quarter of the schedules, steps also lose against other writers, and the
+ * store renews their sessions meanwhile. It assumes that:
  * - Clock rates are within 10 %. The wall clock isn't set back within a lease of a suspend that
  *   only it counts.
  * - There is one master, and the table is lost whole or not at all.
@@ -61,6 +62,7 @@ void post(struct message message) {
 
 void disturb(int64_t until_ns) {
     world.healthy_ns = latest(world.healthy_ns, until_ns + DOUBT_NS);
+    world.renewable_ns = latest(world.renewable_ns, until_ns + DOUBT_NS);
 }
 
 /* --- The plan --------------------------------------------------------------------------------- */
@@ -115,6 +117,7 @@ static void plan(uint64_t seed, bool tracing) {
     world.trace = tracing;
     world.rng.state = rng_mix(seed + 1);
     world.brief = seed % 5 == 4;
+    world.renews = seed % 4 == 3;
     /* In the long ones, sidecars fall idle between calls. */
     world.end_ns = random_ns(5000, chance(900) ? 40000 : 600000);
     world.idles = chance(100);
@@ -220,7 +223,7 @@ int main(int count, char **words) {
     }
     uint64_t first = strtoull(words[2], NULL, 10);
     uint64_t schedules = strtoull(words[3], NULL, 10);
-    unsigned long steps = 0, grants = 0, busy = 0, lost = 0, excused = 0;
+    unsigned long steps = 0, renewals = 0, grants = 0, busy = 0, lost = 0, excused = 0;
     trap_watch(&seed);
     for (seed = first; seed < first + schedules; seed++) {
         play(seed, tracing);
@@ -232,13 +235,14 @@ int main(int count, char **words) {
             return 1;
         }
         steps += world.steps;
+        renewals += world.renewals;
         grants += world.grants;
         busy += world.busy;
         lost += world.lost;
         excused += world.excused;
     }
-    printf("%" PRIu64 " schedules from seed %" PRIu64 ", %lu steps, %lu grants, %lu busy, "
-           "%lu lost, %lu excused, no violation\n",
-           schedules, first, steps, grants, busy, lost, excused);
+    printf("%" PRIu64 " schedules from seed %" PRIu64 ", %lu steps, %lu renewals in steps, "
+           "%lu grants, %lu busy, %lu lost, %lu excused, no violation\n",
+           schedules, first, steps, renewals, grants, busy, lost, excused);
     return grants < schedules ? 1 : 0; /* else it would not test anything */
 }

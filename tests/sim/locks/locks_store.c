@@ -119,7 +119,11 @@ static void on_reply(struct world *unused, const struct message *message) {
         if (host_puts_off(packet->host, message)) {
             return;
         }
-        host_reply(packet->host, packet);
+        if (packet->conflict != CONFLICT_NONE) {
+            host_conflict(packet->host, packet);
+        } else {
+            host_reply(packet->host, packet);
+        }
     }
     spare[spare_count++] = message->code;
 }
@@ -179,9 +183,52 @@ static void step_table(struct lock_step *step, const struct lock_site *site) {
     }
 }
 
+static bool can_renew(const struct lock_step *step) {
+    return world.renews && step->session != 0 && !step->leave;
+}
+
+/* Makes only the beat, under the conditions of the whole step. Returns false if they don't hold. */
+static bool step_beat(const struct lock_step *step, const struct lock_site *site) {
+    struct lock_change nothing = {.name = lock_names[0], .slots = 1, .keep = UINT64_MAX};
+    bool creates =
+        step->change_count > 0 && lock_table_session(&world.table, step->session) == NULL;
+    struct lock_step beat = {.epoch = step->epoch,
+                             .close = step->close,
+                             .session = step->session,
+                             .attempt = step->attempt,
+                             .confirmed = step->confirmed,
+                             .lease_ms = step->lease_ms,
+                             .changes = &nothing,
+                             .change_count = creates};
+    lock_table_step(&world.table, &beat, site);
+    return beat.result.verdict == LOCK_STEP_DONE;
+}
+
+/* A store that finds the step's own beat can't tell which request has made it. */
+static void step_with_rivals(struct packet *packet, const struct lock_site *site) {
+    struct lock_step *step = &packet->step;
+    step->result = (struct lock_step_result){.verdict = LOCK_STEP_STALE};
+    packet->made_beat = packet->conflict == CONFLICT_RENEWS && step_beat(step, site);
+    if (packet->conflict != CONFLICT_READS && !packet->made_beat) {
+        step_table(step, site);
+    }
+    const struct lock_session *session = lock_table_session(&world.table, step->session);
+    packet->has_beat = session != NULL && session->lease_ms != 0 &&
+                       session->beat == step->attempt && world.table.epoch == step->epoch;
+    if (packet->has_beat && step->result.verdict == LOCK_STEP_STALE) {
+        packet->conflict = CONFLICT_RENEWS;
+    } else if (!packet->has_beat && packet->conflict != CONFLICT_READS) {
+        packet->conflict = CONFLICT_NONE;
+    }
+}
+
 static void trace_step(const struct packet *packet) {
     static const char *const verdicts[] = {"done", "epoch", "gone", "stale", "full"};
     const struct lock_step *step = &packet->step;
+    if (packet->conflict != CONFLICT_NONE) {
+        trace_line("store: step %" PRIu64 " of S%d has conflict %d%s", packet->number,
+                   packet->host->index, packet->conflict, packet->made_beat ? ", and beats" : "");
+    }
     trace_line("store: step %" PRIu64 " of S%d, epoch %" PRIu64 ", session %04x %" PRIu64
                "/%" PRIu64 ", %zu removals%s%s%s: %s, epoch %" PRIu64 " %s",
                packet->number, packet->host->index, step->epoch, (unsigned)step->session & 0xffff,
@@ -213,7 +260,11 @@ static void execute(struct packet *packet) {
     if (packet->warns && host->warns_of == world.harms && packet->step.epoch == world.blind_epoch) {
         world.blind_epoch = 0;
     }
-    step_table(&packet->step, &site);
+    if (can_renew(&packet->step)) {
+        step_with_rivals(packet, &site);
+    } else {
+        step_table(&packet->step, &site);
+    }
     world.steps++;
     if (table->changed) {
         world.opened_ns = world.now_ns;
@@ -261,6 +312,24 @@ static void on_request(struct world *unused, const struct message *message) {
 
 /* --- The way there ---------------------------------------------------------------------------- */
 
+static bool is_near(const struct host *host) {
+    return host->way_ns < host->lease_ns / 30;
+}
+
+/* A single conflict on a fast store is no fault: nobody may notice. */
+static enum conflict next_conflict(const struct host *host) {
+    bool may_read = host->conflicts == 0 && is_near(host);
+    if (!can_renew(&host->step) || host->step.close) {
+        return CONFLICT_NONE;
+    }
+    if (world.now_ns < host->outrun_ns) {
+        return may_read && chance(300) ? CONFLICT_READS
+               : chance(150)           ? CONFLICT_UNSEEN
+                                       : CONFLICT_RENEWS;
+    }
+    return may_read && world.phase == PHASE_CALLS && chance(150) ? CONFLICT_RENEWS : CONFLICT_NONE;
+}
+
 static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
     assert(spare_count > 0 && host->step.change_count <= NAMES_MAX);
     int index = spare[--spare_count];
@@ -269,6 +338,8 @@ static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
     packet->life = host->life;
     packet->number = host->step_number;
     packet->unanswered = unanswered;
+    packet->conflict = next_conflict(host);
+    packet->sent = host_now(host);
     packet->warns = host->sent.boot_ns < host->warns_until_ns;
     packet->origin = (struct origin){.harms = world.harms, .seen = host->seen};
     packet->step = host->step;
@@ -295,8 +366,8 @@ void store_send(struct host *host) {
         fate = chance(80) ? LOST : (enum fate)rng_between(&world.rng, REFUSED, TWICE);
         fate = fate == UNANSWERED && chance(700) ? LATE : fate;
         late_ns = chance(700) ? rng_between(&world.rng, 1, 8 * host->way_ns) : random_ns(1, 15000);
-    } else if (world.hiccups && world.phase == PHASE_CALLS && !host->failing &&
-               host->way_ns < host->lease_ns / 30 && chance(host->step.leave ? 500 : 50)) {
+    } else if (world.hiccups && world.phase == PHASE_CALLS && !host->failing && is_near(host) &&
+               chance(host->step.leave ? 500 : 50)) {
         fate = chance(500) ? REFUSED : BROKEN;
         check_allow(host, 1);
     }
@@ -318,4 +389,21 @@ void store_send(struct host *host) {
     if (fate >= UNANSWERED && fate != LATE) {
         send_copy(host, 0, fate < TWICE || (fate == TWICE && chance(300)));
     }
+}
+
+static void on_pause_over(struct world *unused, const struct message *message) {
+    (void)unused;
+    struct host *host = &world.hosts[message->host];
+    if (is_awaited(host, message->life, message->number) && !host_puts_off(host, message)) {
+        store_send(host);
+    }
+}
+
+void store_send_again(struct host *host) {
+    int64_t pause_ns = world.now_ns < host->outrun_ns ? host->lease_ns / 20 : 0;
+    post((struct message){.at_ns = world.now_ns + rng_between(&world.rng, 0, pause_ns),
+                          .host = host->index,
+                          .life = host->life,
+                          .number = host->step_number,
+                          .call = on_pause_over});
 }

@@ -38,6 +38,7 @@ struct host {
 
     /* Faults, each until this time. */
     int64_t paused_ns, cut_ns, storm_ns;
+    int64_t outrun_ns; /* its steps lose against other writers */
     int64_t no_freeze_ns, no_step_back_ns;
     int cut_kind;
     bool pauses_at_grant;
@@ -46,8 +47,9 @@ struct host {
     unsigned life; /* counts its sidecars */
     struct session session;
     struct lock_step step;
-    uint64_t step_number;
-    struct instant sent;
+    uint64_t step_number; /* rises with each request that the store makes for a step */
+    struct instant sent;  /* when the step got its attempt */
+    unsigned conflicts;   /* of the step */
     int64_t run_ns, timeout_ns;
     int64_t told_boot_ns; /* the deadline that its holders have heard of */
 
@@ -57,6 +59,7 @@ struct host {
     int64_t warns_until_ns; /* it knows that the table has gone back under its holders */
 
     int64_t answered_ns; /* when it last got a reply */
+    int64_t stepped_ns;  /* ... that was more than a renewal */
     bool called, failing;
     int64_t called_ns;                    /* its first call */
     struct lock_removal dead[SURVEY_MAX]; /* the sessions without a sidecar at that time */
@@ -83,12 +86,23 @@ struct caller {
     int64_t served_ns; /* when it came, or its sidecar last got a slot of this lock */
 };
 
+/* What becomes of a step on a store where writers conflict. */
+enum conflict {
+    CONFLICT_NONE,
+    CONFLICT_READS,  /* nothing is written */
+    CONFLICT_RENEWS, /* only the beat is */
+    CONFLICT_UNSEEN, /* a copy has made the whole step, but the reply shows only the beat */
+};
+
 /* A step on its way to the store, and then its reply. */
 struct packet {
     struct host *host;
     uint64_t number;
     unsigned life;
     bool unanswered, warns;
+    enum conflict conflict;
+    struct instant sent;
+    bool has_beat, made_beat; /* the table has the step's attempt; this packet has written it */
     struct lock_step step;
     struct lock_change changes[NAMES_MAX];
     struct origin origin;
@@ -127,6 +141,7 @@ struct world {
     bool wakes, loses_wakes, partial, one_server, own_clocks, mixed_slots, idles;
     bool brief;   /* until end_ns, a sidecar starts for a call and exits after its last one */
     bool hiccups; /* single steps fail at once. That is no fault: nobody may notice */
+    bool renews;  /* writers conflict, and the store renews a session while its step waits */
     size_t items_max;
     int64_t grace_ns; /* enough for a few steps */
 
@@ -147,10 +162,11 @@ struct world {
     bool set_back;        /* ... on the same server */
     unsigned harms;       /* how often the table has lost something */
     int64_t healthy_ns;   /* from when on all faults so far are over, with their effects */
+    int64_t renewable_ns; /* the same, apart from conflicts, which must cost no lease */
 
     int64_t dead_ns; /* when the table was last seen with a session that has no sidecar */
 
-    unsigned long grants, steps, busy, lost, excused;
+    unsigned long grants, steps, renewals, busy, lost, excused;
     struct name names[NAMES_MAX];
 };
 
@@ -202,6 +218,8 @@ bool host_puts_off(const struct host *host, const struct message *message);
 int64_t host_next_ns(const struct host *host);
 void host_turn(struct host *host);
 void host_reply(struct host *host, const struct packet *packet);
+/* The step has lost against another writer. */
+void host_conflict(struct host *host, const struct packet *packet);
 void host_fail_step(struct host *host, bool denied);
 
 /* locks_caller.c */
@@ -217,6 +235,8 @@ void callers_detach(const struct host *host);
 /* locks_store.c */
 void store_plan(void);
 void store_send(struct host *host);
+/* After a conflict. */
+void store_send_again(struct host *host);
 void store_lose(void);
 void store_take_copy(void);
 /* The copy replaces the table, on another server or on the same. */
