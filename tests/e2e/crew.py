@@ -53,6 +53,11 @@ class Crew:
         wait_until(lambda: all(pod.status(self.elections[0])["standbys"] == len(pods) - 1 for pod in pods),
                    PATIENCE_S, "all know each other", poll=0.05)
 
+    def wait_listed(self, leader: Sidecar) -> None:
+        """A leader is no standby, and on a slow store it may write its record long after its grant."""
+        other = next(pod for pod in self.running() if pod is not leader)
+        wait_until(lambda: leader.identity in members_of(other), PATIENCE_S, "the leader is listed", poll=0.2)
+
 
 def ctl(pod: Sidecar, *arguments: str) -> subprocess.CompletedProcess[str]:
     done: subprocess.CompletedProcess[str] = run(GAVELCTL, *arguments, "--socket", pod.socket_path,

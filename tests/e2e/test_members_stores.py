@@ -24,6 +24,7 @@ def test_transfer_reaches_its_target(store: str, folder: str, closing: Closing) 
     closing(Sampler(pods, ways=("socket",), every_ms=20))
     leader = crew.leader()
     crew.wait_acquainted()
+    crew.wait_listed(leader)
     rounds = 50 if LONG else 3
     for i in range(rounds):
         target, third = (pods[(pods.index(leader) + k) % 3] for k in ((1, 2) if i % 2 else (2, 1)))
@@ -81,6 +82,7 @@ def test_pause_outlasts_a_restart(store: str, folder: str, closing: Closing) -> 
     a.wait_leader(PATIENCE_S)
     b = crew.add("b")
     crew.wait_acquainted()
+    crew.wait_listed(a)
     ctl_ok(b, "pause", "a")
     assert not a.leads()
     assert wait_change(a, b.wait_leader(PATIENCE_S).token)["why"] == "paused"
