@@ -392,7 +392,7 @@ static void handle_verdict(struct session *session, const struct lock_step *step
     }
 }
 
-/* Calls that can't wait get their answer when they would without renewals. */
+/* Calls that can't wait get their answer within two leases. */
 bool session_renewed(struct session *session, struct lock_step *step, struct instant sent,
                      struct instant now) {
     assert(session->in_flight && step->session != 0 && !step->leave);

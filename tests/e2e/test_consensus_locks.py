@@ -355,6 +355,18 @@ def test_a_name_that_go_escapes_is_released(site: Site) -> None:
         cycle(site, pod, name)
 
 
+@pytest.mark.parametrize("server", ["etcd"], indirect=True)
+def test_a_slow_newcomer_finds_no_room_among_1000_sessions(site: Site, server: Etcd) -> None:
+    cycle(site, site.add(), "x")
+    for first in range(1, 1000, 111):
+        server.call("kv/txn", {"success": [
+            {"request_put": {"key": encode(f"{ROOT}session/{number:016x}"), "value": encode("1 10000 other")}}
+            for number in range(first, first + 111)]})
+    pod = site.add(ttl="4s")
+    pod.relay.slow(0.2, 0)
+    assert pod.locker.attempt("y").startswith("failed too-many")
+
+
 @only_kubernetes
 def test_the_lease_takes_200_items_of_any_size(site: Site) -> None:
     locker = site.add().locker
@@ -380,9 +392,13 @@ def test_an_election_called_gavel_locks(site: Site, first: str) -> None:
 
 
 @pytest.mark.parametrize("server", ["fake_api"], indirect=True)
-def test_a_patch_that_is_always_refused_is_reported(site: Site, server: FakeKubernetes) -> None:
-    locker = site.add().locker
-    fault = server.fault("patch", when=lambda request: request.name == LEASE, status=422)
+@pytest.mark.parametrize("part", [b"session.gavel", b"lock.gavel"])
+def test_a_patch_that_is_always_refused_is_reported(site: Site, server: FakeKubernetes, part: bytes) -> None:
+    """Also if renewals get through."""
+    pod = site.add(ttl="3s")
+    locker = pod.locker
+    pod.relay.slow(0.03, 0)
+    fault = server.fault("patch", when=lambda request: part in request.body, status=422)
     call = locker.ask("x")
     assert "scripted fault" in locker.told(call, "wait")
     fault.times = 0

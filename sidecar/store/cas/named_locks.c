@@ -281,7 +281,11 @@ static void check_write(struct cas_run *run) {
 
 static void check_read(struct cas_run *run, const char *refusal) {
     struct cas_exchange *exchange = &run->exchange;
+    bool renewed = can_renew(run->step) && cas_view_has_beat(&run->view, run->step);
     if (!cas_items_are_empty(&exchange->expected)) {
+        if (renewed) { /* our own renewal doesn't explain why the write has failed */
+            cas_items_apply(&exchange->expected, &exchange->renewal.changes);
+        }
         run->conflicts++;
         run->refusals =
             cas_items_match(&run->view.items, &exchange->expected) ? run->refusals + 1 : 0;
@@ -290,7 +294,7 @@ static void check_read(struct cas_run *run, const char *refusal) {
         refuse(run, refusal != NULL ? refusal : "the store refuses a write for no reason", false);
         return;
     }
-    if (can_renew(run->step) && cas_view_has_beat(&run->view, run->step)) {
+    if (renewed) {
         struct instant now = clock_now();
         if (!run->step->renewed(run->step, run->attempted)) {
             refuse(run, OUTRUN, false);

@@ -209,10 +209,13 @@ static void write_renewal(struct work *work) {
     const struct lock_session *session =
         lock_table_session(&work->table, work->plan->step->session);
     char id[LOCK_ID_DIGITS + 1];
-    char *text = lock_session_format(session);
     if (cas_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
+        if (work->plan->fresh == NULL) {
+            return; /* a guess doesn't tell whether there is room */
+        }
         expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_LEFT);
     }
+    char *text = lock_session_format(session);
     expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_TABLE);
     expect(work->known, &renewal->expected, ITEM_SESSION, id);
     cas_items_put_text(&renewal->changes, ITEM_SESSION, id, text);
