@@ -17,7 +17,9 @@ static const struct store_record read_a = {.name = "a"};
 
 /* Until late replies have arrived, and the repairs are done. */
 static void await_idle(struct harness *harness) {
+    int64_t until_ns = clock_now().boot_ns + 20 * NS_PER_S;
     while (!redlock_is_idle(harness->clients[0].store)) {
+        assert_true(clock_now().boot_ns < until_ns);
         harness_run(harness, NS_PER_MS, NULL);
     }
 }
@@ -90,7 +92,7 @@ static void most_nodes_decide_and_the_rest_is_repaired(void **state) {
 }
 
 /* The change has reached only the first node so far. */
-static void a_reader_leaves_a_change_on_its_way_alone(void **state) {
+static void a_reader_leaves_a_change_in_flight_alone(void **state) {
     struct harness *harness = *state;
     read_texts(harness, (const char *[]){"new", "old", "old"}, 1, "old");
     assert_true(node_has(harness, 0, "new"));
@@ -165,7 +167,7 @@ static int thaw_and_tear_down(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         HARNESS_TEST(most_nodes_decide_and_the_rest_is_repaired),
-        HARNESS_TEST(a_reader_leaves_a_change_on_its_way_alone),
+        HARNESS_TEST(a_reader_leaves_a_change_in_flight_alone),
         HARNESS_TEST(a_refused_change_is_undone),
         cmocka_unit_test_setup_teardown(a_late_node_is_repaired, harness_setup, thaw_and_tear_down),
         cmocka_unit_test_setup_teardown(ties, harness_setup, thaw_and_tear_down),

@@ -138,7 +138,7 @@ static void refused_connection_and_recovery(void **state) {
     /* After a good connection, the pauses start short again. */
     redis_server_kill(fixture->server);
     int64_t killed_ns = clock_now().boot_ns;
-    for (int i = 0; i < 5; i++) {
+    for (int i = 0; i < 6; i++) {
         acquire(&fixture->rig, OUTCOME_UNSURE);
     }
     assert_true(clock_now().boot_ns - killed_ns < PAUSE_BOUND_NS);

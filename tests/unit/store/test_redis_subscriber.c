@@ -19,11 +19,12 @@ static void acquires_without_a_subscription(void **state) {
     struct store_request request = rig_request(0, 1);
     peer->reply = granted;
     peer->mute_subscribe = true;
-    request.timeout_ns = 4 * NS_PER_S; /* it waits for a quarter of that */
+    /* It waits for a quarter of this. After 1 s, the subscription itself would time out. */
+    request.timeout_ns = 1600 * NS_PER_MS;
     int64_t start_ns = clock_now().boot_ns;
     rig_expect(peer->rig, OP_ACQUIRE, &request, OUTCOME_YES);
     int64_t took_ns = clock_now().boot_ns - start_ns;
-    assert_true(took_ns >= 950 * NS_PER_MS && took_ns < 2500 * NS_PER_MS);
+    assert_true(took_ns >= 390 * NS_PER_MS && took_ns < 950 * NS_PER_MS);
     /* A renewal does not wait for the subscription. */
     peer_hang_up(peer);
     peer->reply = PEER_RENEWED;
@@ -32,7 +33,7 @@ static void acquires_without_a_subscription(void **state) {
     if (rig_perform(peer->rig, OP_RENEW, &request)->reply.outcome != OUTCOME_YES) {
         rig_expect(peer->rig, OP_RENEW, &request, OUTCOME_YES);
     }
-    assert_true(clock_now().boot_ns - start_ns < 1500 * NS_PER_MS);
+    assert_true(clock_now().boot_ns - start_ns < 950 * NS_PER_MS);
 }
 
 static void messages_are_parsed_strictly(void **state) {
