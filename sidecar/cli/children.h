@@ -23,8 +23,8 @@ struct children {
  * failure. */
 bool children_adopt(void);
 
-/* A fuse is a pair of sockets that nobody else writes to. When the last process that holds it is
- * gone, the kernel kills `group`; 0: none. Best effort, because a sandbox may lack F_SETSIG. */
+/* A fuse is a pair of sockets that callers must not write to. When the last process that holds it
+ * is gone, the kernel kills `group`; 0: none. Best effort, because a sandbox may lack F_SETSIG. */
 void children_aim_fuse(const int fuse[2], pid_t group);
 
 /* Starts the command with GAVEL_TOKEN and the signal mask `mask`. If the new process only gets to

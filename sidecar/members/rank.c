@@ -89,8 +89,8 @@ bool rank_awaits(const struct group *group, const struct seat *seat, const struc
 }
 
 /* The target must have seen the request, or it may be dead. Others would race with it, so we wait
- * for them until they are gone or the request is about to expire. Being late says nothing, because
- * one slow request makes a member put off its beat. */
+ * for them until they are gone or the request is about to expire. A late member may be alive:
+ * one slow request delays its beat. */
 static const struct member *transfer_successor(struct group *group, const struct seat *seat) {
     const struct cell *cell = rank_transfer(group, seat);
     /* If we could not read for a while, the command may have reported the expiry already. */

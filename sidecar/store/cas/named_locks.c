@@ -224,7 +224,7 @@ static struct cas_plan plan_of(struct cas_run *run) {
                                       .items_max = locks->backend->layout.items_max}};
 }
 
-/* A new lease has 0.8 of its length. A renewal makes a conflict dearer, so a fast store is spared.
+/* A new lease has 0.8 of its length. A fast store needs no renewal, which would only add work.
  */
 static int64_t renew_below_ns(const struct lock_step *step) {
     return step->lease_ms * NS_PER_MS / 100 * 78;

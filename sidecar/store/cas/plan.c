@@ -211,7 +211,7 @@ static void write_renewal(struct work *work) {
     char id[LOCK_ID_DIGITS + 1];
     if (cas_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
         if (work->plan->fresh == NULL) {
-            return; /* a guess doesn't tell whether there is room */
+            return; /* the cached view may not list all sessions */
         }
         expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_LEFT);
     }

@@ -13,7 +13,7 @@
  * Records have no versions, so a reader can't tell a node that is behind from one that a change has
  * reached first. It therefore overwrites a text only if an earlier batch saw the same difference. A
  * missing record is restored at once, before another node loses its memory too. So readers can
- * still undo a deletion that is on its way to the nodes.
+ * still undo a deletion that is in flight.
  */
 #define REDLOCK_DIFFERENCES_MAX 1024
 

@@ -12,7 +12,7 @@ static void check_request(json_t *request) {
     json_decref(request);
 }
 
-/* A renewal writes the session's beat alone, and no copy of it can follow. */
+/* A renewal writes the session's beat alone, and a duplicate of it fails. */
 static void check_renewal(const struct cas_view *view, const struct cas_renewal *renewal,
                           const struct lock_step *step) {
     struct cas_view after = *view;
