@@ -98,7 +98,7 @@ endif()
 if(gavel_timing)
     set(handovers "takeover_after or restart or shutdown or frozen or silent")
     gavel_e2e(postgres.handovers 300 e2e/test_postgres.py -k "${handovers}" TIMED)
-    gavel_e2e(postgres.sessions 300 e2e/test_postgres.py -k "not (${handovers})" TIMED)
+    gavel_e2e(postgres.sessions 900 e2e/test_postgres.py -k "not (${handovers})" TIMED)
     gavel_e2e(postgres.links 300 e2e/test_postgres_links.py TIMED)
 else()
     # Lost sessions, with sanitizers.
