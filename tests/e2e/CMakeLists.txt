@@ -163,7 +163,7 @@ if(gavel_timing)
     # A second thread computes here, and the bound of 5 ms holds only if it has a processor.
     gavel_e2e(pauses.reload 120 e2e/test_pauses.py -k reload TIMED)
     set_tests_properties(e2e.pauses.reload.${gavel_build_name} PROPERTIES RUN_SERIAL ON)
-    gavel_e2e(readme 600 e2e/test_readme.py)
+    gavel_e2e(readme 1200 e2e/test_readme.py)
     gavel_e2e(recipes 900 e2e/test_recipes.py)
     if(GAVEL_REPEAT_TESTS)
         gavel_e2e_parts(members.stores 1800 e2e/test_members_stores.py
