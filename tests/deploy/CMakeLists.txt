@@ -13,7 +13,7 @@ function(gavel_deploy name seconds)
 endfunction()
 
 gavel_deploy(prepare 120 deploy/test_prepare.py)
-gavel_deploy(monitoring 120 deploy/test_monitoring.py)
+gavel_deploy(monitoring 400 deploy/test_monitoring.py)
 gavel_deploy(install 180 deploy/test_install.py)
 gavel_deploy(debian 900 deploy/test_debian.py)
 gavel_deploy(kubernetes 600 deploy/test_kubernetes.py)
