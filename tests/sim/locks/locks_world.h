@@ -99,10 +99,10 @@ struct packet {
     struct host *host;
     uint64_t number;
     unsigned life;
-    bool unanswered, warns;
     enum conflict conflict;
-    struct instant sent;
+    bool unanswered, warns;
     bool has_beat, made_beat; /* the table has the step's attempt; this packet has written it */
+    struct instant sent;
     struct lock_step step;
     struct lock_change changes[NAMES_MAX];
     struct origin origin;
