@@ -224,8 +224,8 @@ static struct cas_plan plan_of(struct cas_run *run) {
                                       .items_max = locks->backend->layout.items_max}};
 }
 
-/* A new lease has 0.8 of its length. A fast store needs no renewal, which would only add work.
- */
+/* A renewal leaves 80 % of the lease, so this renews once 2 % has passed. On a fast store, most
+ * conflicts are over sooner and need no extra write. */
 static int64_t renew_below_ns(const struct lock_step *step) {
     return step->lease_ms * NS_PER_MS / 100 * 78;
 }

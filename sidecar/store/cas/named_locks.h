@@ -70,7 +70,7 @@ struct rest_request cas_run_request(struct cas_run *run,
                                     void (*done)(void *run, const struct rest_reply *reply));
 /* Frees the answer's items. */
 void cas_run_answered(struct cas_run *run, struct cas_answer *answer);
-/* Before cas_run_answered(), if a request of its own has made the exchange's renewal. */
+/* Call this before cas_run_answered() if a separate request has renewed the session. */
 void cas_run_renewed(struct cas_run *run, struct instant sent);
 /* A reply without a problem is one that the backend did not understand. */
 void cas_run_failed(struct cas_run *run, const struct rest_reply *reply);

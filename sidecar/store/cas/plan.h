@@ -55,7 +55,7 @@ struct cas_plan {
     const struct cas_items *fresh;
     struct lock_step *step;
     struct lock_site site;
-    bool renews; /* the session's beat is wanted even if the step doesn't get through */
+    bool renews; /* renew the session even if the write fails */
 };
 
 enum cas_next {

@@ -82,7 +82,7 @@ static void on_fallback(void *context, const struct rest_reply *reply) {
     struct cas_run *run = context;
     struct cas_exchange *exchange = &run->exchange;
     if (leases_patch_refused(reply)) {
-        /* The server doesn't say which test has failed. One of a claim is more likely. */
+        /* The server doesn't say which test failed. It was probably a claim's. */
         cas_items_finish(cas_items_are_empty(&exchange->claims) ? &exchange->renewal.changes
                                                                 : &exchange->claims);
         fall_back(run);
