@@ -84,10 +84,13 @@ class Machine:
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console)
 
         def has_booted() -> bool:
+            """Asks systemd. The console won't tell on a busy host, because it falls silent when getty starts."""
             assert process.poll() is None, log.read_text()
-            return "multi-user.target" in log.read_text()
+            if "basic.target" not in log.read_text():
+                return False
+            (self.init,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+            return self.sh("systemctl is-active multi-user.target || :") == "active"
         wait_until(has_booted, 120, poll=0.2)
-        (self.init,) = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
 
     def sh(self, script: str, user: str = "root") -> str:
         """Runs a script in the user's home folder, and returns all its output."""
