@@ -4,6 +4,7 @@ import contextlib
 import http.client
 import json
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -350,6 +351,7 @@ def test_an_ordinary_user_with_a_read_only_root(url: str) -> None:
         setpriv --reuid=4101 --regid=4101 --clear-groups env -i /run/bin/gavel "$@"; ls -A /dev/shm"""
     done = run("unshare", "-m", "sh", "-ec", script, "sh", "lock", "--store", url, *AT_ONCE, "x", "-c",
                "/run/bin/gavelctl locks >/dev/null && dirname $(dirname $GAVEL_SOCKET)")
+    done.stderr = re.sub(r"(?m)^profiling:.*\n", "", done.stderr)  # a coverage build can't save its counters
     assert quiet(done) == "/dev/shm\n"
 
 
