@@ -105,7 +105,7 @@ static void the_largest_step_fits_into_a_transaction(void **state) {
         cas_items_put_text(&site.exchange.claims, ITEM_CLAIM, names[i], "00030 0000000000000001");
     }
     json_t *transaction = etcd_locks_transaction("g/", &site.exchange, site.view.birth);
-    assert_in_range(count_operations(transaction), 3 * ETCD_LOCK_NAMES_MAX, MAX_TXN_OPS);
+    assert_int_equal(count_operations(transaction), MAX_TXN_OPS);
     json_decref(transaction);
     cas_exchange_finish(&site.exchange);
     cas_items_finish(&site.view.items);
