@@ -30,7 +30,9 @@ if(GAVEL_SANITIZE)
     set(votes_seeds 150)
 endif()
 add_test(NAME sim.healthy COMMAND sim --seeds 1 ${sim_seeds})
-set_tests_properties(sim.healthy PROPERTIES LABELS sim TIMEOUT 300)
+# A leader with a session lock gets a reply that says nothing about it, and then its application hangs.
+add_test(NAME sim.stray_reply COMMAND sim --seed 1798279071000802)
+set_tests_properties(sim.healthy sim.stray_reply PROPERTIES LABELS sim TIMEOUT 300)
 if(NOT GAVEL_SANITIZE AND NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
     add_test(NAME sim.minute COMMAND sh -c
         "nice -n 10 \"$1\" --seconds 45 --least 750 && nice -n 10 \"$2\" --seconds 15 --least 250"

@@ -187,7 +187,7 @@ void network_host_message(struct world *world, struct host *host, const struct m
     }
     if (host->op == OP_NONE || message->number != host->op_number) {
         if (message->type == MESSAGE_REPLY && world_has_sessions(world)) {
-            session_learn(world, host, message);
+            session_learn(host, message);
         }
         return; /* from an operation that timed out, whose connection is closed */
     }

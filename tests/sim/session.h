@@ -64,7 +64,7 @@ void session_request(struct world *world, const struct message *message);
 bool session_reply(struct world *world, struct host *host, struct message *message);
 
 /* Handles a reply that arrived after the timeout. */
-void session_learn(const struct world *world, struct host *host, const struct message *message);
+void session_learn(struct host *host, const struct message *message);
 
 /* Handles the timeout of the operation. */
 void session_timeout(struct world *world, struct host *host);

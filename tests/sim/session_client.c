@@ -149,14 +149,11 @@ static void tell_grant(const struct sim_seat *seat, struct store_reply *reply) {
 }
 
 /* Learns the state of the lock from any reply on its connection, even a late one. */
-void session_learn(const struct world *world, struct host *host, const struct message *message) {
+void session_learn(struct host *host, const struct message *message) {
     struct sim_seat *seat = &host->seat;
     const struct store_reply *reply = &message->body.reply;
-    /* These say nothing about the lock. Without members, the next try makes up for the mistake,
-     * and the seeds in use depend on it. */
-    if (world->members != NULL &&
-        (message->session != seat->session || reply->outcome == OUTCOME_UNSURE)) {
-        return;
+    if (message->session != seat->session || reply->outcome == OUTCOME_UNSURE) {
+        return; /* it says nothing about the lock */
     }
     if (message->code == STAGE_TRY && reply->outcome == OUTCOME_YES &&
         message->life == seat->session) {
@@ -210,7 +207,7 @@ bool session_reply(struct world *world, struct host *host, struct message *messa
         return true;
     }
     host->seat.silent_since_ns = 0;
-    session_learn(world, host, message);
+    session_learn(host, message);
     if (stage == STAGE_CONFIRM && host->op_request.stage == STAGE_GIVE_UP) {
         return false;
     }
