@@ -103,7 +103,7 @@ def test_resign_of_a_follower(follower, leader):
 
 
 def test_steering_the_members(start):
-    a = start("pod-a", "--ttl", "2s", "--valid-for", "100ms")  # only a leader that has waited can mark its release
+    a = start("pod-a", "--ttl", "2s", "--valid-for", "100ms")  # in efficiency mode, an early release is unclean
     a.wait_leader()
     b = start("pod-b", "--mode", "efficiency", "--ttl", "2s", "--address", "http://b:80")
 

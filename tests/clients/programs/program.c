@@ -46,7 +46,7 @@ static void exit_if(const char *variable) {
 
 /* The leak checker does not work in a child of a process with threads. */
 static void exit_at_once(void) {
-    _Exit(0);
+    _Exit(0); /* a coverage build turns _exit() into exit(), which must not be called here */
 }
 
 static void fork_and_end_thread(void) {
