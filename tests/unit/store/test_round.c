@@ -1053,6 +1053,25 @@ static void marks_of_rivals_do_not_hide_an_expiry(void **state) {
     assert_int_equal(reply.prior, PRIOR_CLEAN);
 }
 
+/* The leader's token is only written to a majority, so a node may keep a smaller one. */
+static void a_record_that_is_behind_hides_no_end(void **state) {
+    (void)state;
+    for (size_t i = 0; i < 6; i++) {
+        size_t behind = i % 3;
+        bool expired = i < 3;
+        struct quorum grant = {.count = 3};
+        struct store_reply reply;
+        for (size_t node = 0; node < 3; node++) {
+            reply = yes(90, node == behind ? PRIOR_NONE : expired ? PRIOR_END : PRIOR_CLEAN);
+            reply.prior_token = node == behind ? 49 : 50;
+            quorum_granted(&grant, node, &reply, reply.doubt, S);
+        }
+        quorum_set_prior(&grant, true, &reply);
+        assert_int_equal(reply.prior, expired ? PRIOR_WATCHED : PRIOR_CLEAN);
+        assert_int_equal(reply.prior_token, 50);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_look_finds_a_free_majority_at_once),
@@ -1105,6 +1124,7 @@ int main(void) {
         cmocka_unit_test(leader_takes_a_node_back_when_a_follower_releases_it),
         cmocka_unit_test(last_holder_is_named_although_its_tokens_differ),
         cmocka_unit_test(marks_of_rivals_do_not_hide_an_expiry),
+        cmocka_unit_test(a_record_that_is_behind_hides_no_end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
