@@ -435,7 +435,11 @@ struct pg_step pg_request_lock_replied(struct pg_election *election, const struc
         return (struct pg_step){.next = PG_NEXT_WAIT};
     }
     if (job->action == PG_UNLOCK) {
-        return after_unlock(&election->op, !election->grant.held);
+        return after_unlock(&election->op, !election->grant.held && !own);
+    }
+    if (own && !election->grant.held && job->action == PG_INSPECT) {
+        /* An error does not undo a session lock, and no further try may come to claim it. */
+        return unlock_and_fail(&election->op, "a statement got the lock and then failed");
     }
     if (has_row(keys, row) && !row_matches_name(election, keys, row)) {
         if (election->grant.held) {
