@@ -379,9 +379,10 @@ def test_a_suspended_host_cancels_the_work(pods, program, folder):
     for client in programs.values():
         client.send("run")
         client.wait_for("started")
+    first.freeze()  # its clocks and /proc/uptime don't jump, so a new `lease` line would be valid
     shim.step(seconds=7200, boot=7200)
     for client in programs.values():
-        client.wait_for("cancelled")  # the next `lease` line would come 20 minutes later
+        client.wait_for("cancelled")
         client.send("finish")
         client.wait_for("stopped")
 

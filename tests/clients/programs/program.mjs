@@ -23,7 +23,7 @@ async function work ({ token, signal }) {
   say('started', token, nowNs())
   if (process.env.EXITS) throw 'not an Error'
   const aborted = new Promise((resolve) => signal.addEventListener('abort', resolve))
-  await Promise.race([aborted, finish.promise])
+  if (!signal.aborted) await Promise.race([aborted, finish.promise])
   if (signal.aborted) say('cancelled', token, nowNs())
   await finish.promise
   renew()
