@@ -220,30 +220,29 @@ enum prior_doubt quorum_doubt(const struct quorum *quorum) {
     return DOUBT_NONE;
 }
 
-/* A record that is behind, or from another server, has a token but does not say how it ended. */
-static bool knows_end(const struct quorum_node *node) {
-    return node->prior_clean || node->prior_expired;
-}
-
 /* Rivals that lose a vote leave clean marks and greater tokens behind. So the node with the least
  * token knows best how the last leader ended. Its release need not have marked every node. */
 static bool knows_better(const struct quorum_node *node, const struct quorum_node *other) {
-    if (knows_end(node) != knows_end(other)) {
-        return knows_end(node);
+    if (!node->prior_clean && !node->prior_expired) {
+        return false; /* its record is behind, or from another server */
     }
-    return node->prior_token < other->prior_token ||
+    return other == NULL || node->prior_token < other->prior_token ||
            (node->prior_token == other->prior_token && node->prior_clean);
 }
 
 void quorum_set_prior(const struct quorum *quorum, bool counting, struct store_reply *reply) {
     const struct quorum_node *best = NULL;
+    reply->prior_token = 0;
     for (size_t i = 0; i < quorum->count; i++) {
         const struct quorum_node *node = &quorum->nodes[i];
-        if (node->held && node->prior_token != 0 && (best == NULL || knows_better(node, best))) {
-            best = node;
+        if (!node->held || node->prior_token == 0) {
+            continue;
         }
+        if (reply->prior_token == 0 || node->prior_token < reply->prior_token) {
+            reply->prior_token = node->prior_token;
+        }
+        best = knows_better(node, best) ? node : best;
     }
-    reply->prior_token = best != NULL ? best->prior_token : 0;
     reply->prior_expired = best != NULL && best->prior_expired;
     enum prior proved = reply->prior_expired ? PRIOR_WATCHED : PRIOR_CLEAN;
     reply->prior = counting ? proved : PRIOR_NONE;

@@ -1068,7 +1068,7 @@ static void a_record_that_is_behind_hides_no_end(void **state) {
         }
         quorum_set_prior(&grant, true, &reply);
         assert_int_equal(reply.prior, expired ? PRIOR_WATCHED : PRIOR_CLEAN);
-        assert_int_equal(reply.prior_token, 50);
+        assert_int_equal(reply.prior_token, 49);
     }
 }
 
