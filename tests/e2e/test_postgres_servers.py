@@ -65,19 +65,22 @@ def test_servers_without_working_locks_are_refused(start, postgres):
 
 def test_a_lock_from_a_failed_statement_is_released(start, postgres):
     """An error does not undo a session lock. The sidecar must free it even if it never tries again."""
-    postgres.sql(REPLACE.format("pg_try_advisory_lock", "pg_catalog.pg_try_advisory_lock_real($1) AND "
-                                "($1 >= 0 OR pg_catalog.pg_sleep(600) IS NULL)"))
-    pod = start("pod-a", "--ttl", "30s", "--require-app", "--pg-lock", "session", store=postgres.url)
+    pod = start("pod-a", "--ttl", "10m", "--mode", "efficiency", "--require-app", "--pg-lock", "session",
+                store=postgres.url, elections=("a", "b"))
     sleeping = "SELECT pid FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
-    with pod.connection() as app:
-        app.sendall(b"attach\n")
-        backend = int(wait_until(lambda: postgres.sql(sleeping), 60, "the statement has the lock"))
-        assert postgres.locks() == [backend]
-    wait_until(lambda: pod.event("application", what="gone"), 30)
-    postgres.sql(f"SELECT pg_cancel_backend({backend})")
-    wait_until(lambda: not postgres.locks(), 30, "the lock is free")
-    # The locks of other elections would end with the session.
-    assert postgres.sql(f"SELECT count(*) FROM pg_stat_activity WHERE pid = {backend}") == "1"
+    with pod.connection() as stays:
+        stays.sendall(b"attach b\n")
+        token = pod.wait_leader(60, election="b").token
+        postgres.sql(REPLACE.format("pg_try_advisory_lock", "pg_catalog.pg_try_advisory_lock_real($1) AND "
+                                    "pg_catalog.pg_sleep(600) IS NULL"))
+        with pod.connection() as leaves:
+            leaves.sendall(b"attach a\n")
+            backend = int(wait_until(lambda: postgres.sql(sleeping), 60, "the statement has the lock"))
+            assert postgres.locks() == [backend, backend]
+        wait_until(lambda: pod.event("application", election="a", what="gone"), 30)
+        postgres.sql(f"SELECT pg_cancel_backend({backend})")
+        wait_until(lambda: postgres.locks() == [backend], 30, "only the lock of b is held")
+        assert pod.check("b").token == token
 
 
 @pytest.fixture

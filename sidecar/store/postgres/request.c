@@ -437,9 +437,10 @@ struct pg_step pg_request_lock_replied(struct pg_election *election, const struc
     if (job->action == PG_UNLOCK) {
         return after_unlock(&election->op, !election->grant.held && !own);
     }
-    if (own && !election->grant.held && job->action == PG_INSPECT) {
-        /* An error does not undo a session lock, and no further try may come to claim it. */
-        return unlock_and_fail(&election->op, "a statement got the lock and then failed");
+    if (job->action == PG_INSPECT && own && !election->grant.held &&
+        !election->params->options->transaction) {
+        /* An error does not undo a session lock, and this sidecar may never try again. */
+        return unlock_and_fail(&election->op, "released a lock that a failed statement had left");
     }
     if (has_row(keys, row) && !row_matches_name(election, keys, row)) {
         if (election->grant.held) {
