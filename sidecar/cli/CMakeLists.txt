@@ -1,10 +1,11 @@
 # The subcommands that talk to the sidecar. gavelctl contains nothing else and is static, so that it runs
 # in any image. "-ljansson" is the static library there, and the shared one in gavel.
 add_library(gavel_client STATIC
-    arguments.c check.c children.c cli.c descriptor.c exec.c exec_guard.c job.c job_command.c
-    job_process.c jobs.c jobs_table.c lock.c locks.c members.c members_table.c notice.c reach.c request.c
-    resign.c signals.c status.c steer.c streams.c summary.c supervised.c table.c terminal.c wait.c watch.c
-    when.c)
+    arguments.c check.c cli.c exec.c job.c job_command.c jobs.c jobs_table.c lock.c locks.c members.c
+    members_table.c reach.c request.c resign.c status.c steer.c summary.c table.c wait.c watch.c when.c)
+set(supervisor_sources children.c descriptor.c guard.c job_process.c notice.c signals.c streams.c supervised.c terminal.c)
+list(TRANSFORM supervisor_sources PREPEND ${CMAKE_SOURCE_DIR}/sidecar/supervisor/)
+target_sources(gavel_client PRIVATE ${supervisor_sources})
 target_compile_options(gavel_client PRIVATE ${JANSSON_CFLAGS})
 target_link_libraries(gavel_client PUBLIC
     gavel_flags gavel_plain gavel_names gavel_claim gavel_application ${JANSSON_LDFLAGS})

@@ -3,8 +3,8 @@
 #include "base/build.h"
 #include "base/text.h"
 #include "cli/arguments.h"
-#include "cli/signals.h"
-#include "cli/terminal.h"
+#include "supervisor/signals.h"
+#include "supervisor/terminal.h"
 
 #include <stdbool.h>
 #include <stdio.h>

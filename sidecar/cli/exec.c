@@ -1,8 +1,8 @@
 #include "cli/cli.h"
-#include "cli/notice.h"
 #include "cli/request.h"
-#include "cli/supervised.h"
 #include "cli/table.h"
+#include "supervisor/notice.h"
+#include "supervisor/supervised.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -151,7 +151,7 @@ static bool attach(struct supervisor *supervisor, int *status) {
         *status = EXIT_GAVEL;
         return false;
     }
-    if (!exec_guard_hold(&supervisor->command.guard, supervisor->connection.fd)) {
+    if (!guard_hold(&supervisor->command.guard, supervisor->connection.fd)) {
         close_lost_connection(supervisor);
         return true;
     }

@@ -1,10 +1,10 @@
 #include "base/duration.h"
 #include "cli/cli.h"
 #include "cli/job_command.h"
-#include "cli/job_process.h"
 #include "cli/reach.h"
 #include "cli/request.h"
-#include "cli/signals.h"
+#include "supervisor/job_process.h"
+#include "supervisor/signals.h"
 
 #include <errno.h>
 #include <inttypes.h>
@@ -113,7 +113,7 @@ static void connect_if_due(struct runner *runner) {
         memcpy(runner->why, why, sizeof why);
         return;
     }
-    if (!exec_guard_hold(&runner->process.guard, runner->connection.fd)) {
+    if (!guard_hold(&runner->process.guard, runner->connection.fd)) {
         tell(runner, "the guard process is gone");
     }
     runner->known = false;
@@ -263,7 +263,7 @@ static bool read_lines(struct runner *runner, int *status) {
  */
 static bool forward_signals(struct runner *runner, int *status) {
     int number;
-    while ((number = exec_guard_signal(&runner->process.guard)) > 0) {
+    while ((number = guard_signal(&runner->process.guard)) > 0) {
         if (runner->stage == RUNNING) {
             job_process_signal(&runner->process, number);
         } else if (runner->stage == ASKING && signal_is_fatal(number)) {
@@ -276,7 +276,7 @@ static bool forward_signals(struct runner *runner, int *status) {
         }
     }
     /* Without the guard, nobody waits for the command to start. */
-    return number != EXEC_GUARD_GONE || runner->stage != ASKING;
+    return number != GUARD_GONE || runner->stage != ASKING;
 }
 
 static void print_timed_out(const struct runner *runner) {

@@ -2,10 +2,10 @@
 #include "base/parse.h"
 #include "base/text.h"
 #include "cli/cli.h"
-#include "cli/notice.h"
 #include "cli/request.h"
-#include "cli/supervised.h"
 #include "cli/table.h"
+#include "supervisor/notice.h"
+#include "supervisor/supervised.h"
 
 #include <inttypes.h>
 #include <jansson.h>
@@ -85,7 +85,7 @@ static bool connect_if_due(struct locker *locker) {
         supervised_describe(result, locker->failure);
     } else if (!supervised_shares_clock(&locker->command, locker->connection.fd)) {
         return false;
-    } else if (exec_guard_hold(&locker->command.guard, locker->connection.fd)) {
+    } else if (guard_hold(&locker->command.guard, locker->connection.fd)) {
         locker->connected = true;
         ask(locker);
         return true;

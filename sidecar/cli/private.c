@@ -3,14 +3,14 @@
 #include "base/dump.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "cli/children.h"
 #include "cli/private_config.h"
 #include "cli/private_secrets.h"
 #include "cli/store_test.h"
-#include "cli/streams.h"
-#include "cli/supervised.h"
 #include "config/options.h"
 #include "sidecar.h"
+#include "supervisor/children.h"
+#include "supervisor/streams.h"
+#include "supervisor/supervised.h"
 
 #include <errno.h>
 #include <poll.h>

@@ -1,7 +1,7 @@
 #include "cli/private_secrets.h"
 
 #include "base/memory.h"
-#include "cli/streams.h"
+#include "supervisor/streams.h"
 
 #include <fcntl.h>
 #include <stdlib.h>

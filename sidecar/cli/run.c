@@ -2,10 +2,10 @@
 #include "base/log.h"
 #include "cli/cli.h"
 #include "cli/private_secrets.h"
-#include "cli/streams.h"
 #include "config/config.h"
 #include "sidecar.h"
 #include "store/store.h"
+#include "supervisor/streams.h"
 
 #include <signal.h>
 #include <stdio.h>

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "cli/children.h"
+#include "supervisor/children.h"
 
 #include <signal.h>
 #include <sys/socket.h>

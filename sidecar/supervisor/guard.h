@@ -1,5 +1,5 @@
-#ifndef GAVEL_CLI_EXEC_GUARD_H
-#define GAVEL_CLI_EXEC_GUARD_H
+#ifndef GAVEL_SUPERVISOR_GUARD_H
+#define GAVEL_SUPERVISOR_GUARD_H
 
 #include "clients/c/protocol.h"
 
@@ -18,40 +18,40 @@
  * The guard forwards signals as messages. A signal sent to the process group reaches both processes
  * but must be delivered once. libc only; one guard per process. Times are in nanoseconds.
  */
-#define EXEC_GUARD_GONE (-1)
+#define GUARD_GONE (-1)
 
-struct exec_shared; /* shared memory */
+struct guard_shared; /* shared memory */
 
-struct exec_guard {
+struct guard {
     /* Set this before the start, or leave it NULL. The guard calls it when the command has ended,
      * before it closes the connection. */
     void (*on_end)(void);
     int channel; /* messages; closed when the guard ends */
-    struct exec_shared *shared;
+    struct guard_shared *shared;
     int fuse[2]; /* both processes hold it; see children_aim_fuse() */
 };
 
 /* Forks and returns true in the supervisor. The guard exits with the supervisor's exit status, or
  * 125 if the supervisor was killed. `mask` receives the signal mask for the command.
  * `command` is the subcommand, for messages. Returns false and sets errno on failure. */
-bool exec_guard_start(struct exec_guard *guard, const char *command, sigset_t *mask);
+bool guard_start(struct guard *guard, const char *command, sigset_t *mask);
 
 /* The guard keeps a copy of this connection instead of the last one, so only shutdown() or the end
  * of both processes closes it. Returns false if the guard did not get it; do not attach then. */
-bool exec_guard_hold(struct exec_guard *guard, int fd);
+bool guard_hold(struct guard *guard, int fd);
 
 /* Sets when the guard kills the command, on the clock that reaches it first. NEVER_NS: never. Call
  * this before the command starts. */
-void exec_guard_kill_at(struct exec_guard *guard, struct gavel_instant when);
+void guard_kill_at(struct guard *guard, struct gavel_instant when);
 
-/* From now on the guard kills the command only for exec_guard_kill_at(). If the supervisor dies,
+/* From now on the guard kills the command only for guard_kill_at(). If the supervisor dies,
  * the guard keeps the connection until the command and its descendants have ended. */
-void exec_guard_spare(struct exec_guard *guard);
+void guard_spare(struct guard *guard);
 
 /* Whether the guard has killed the command since the last call. */
-bool exec_guard_has_killed(struct exec_guard *guard);
+bool guard_has_killed(struct guard *guard);
 
-/* Returns the next signal received by the guard, 0 if there is none, or EXEC_GUARD_GONE. */
-int exec_guard_signal(struct exec_guard *guard);
+/* Returns the next signal received by the guard, 0 if there is none, or GUARD_GONE. */
+int guard_signal(struct guard *guard);
 
 #endif

@@ -1,4 +1,4 @@
-#include "cli/streams.h"
+#include "supervisor/streams.h"
 
 #include <fcntl.h>
 #include <unistd.h>

@@ -1,5 +1,5 @@
-#ifndef GAVEL_CLI_CHILDREN_H
-#define GAVEL_CLI_CHILDREN_H
+#ifndef GAVEL_SUPERVISOR_CHILDREN_H
+#define GAVEL_SUPERVISOR_CHILDREN_H
 
 #include "clients/c/protocol.h"
 

@@ -1,9 +1,9 @@
-#include "cli/children.h"
+#include "supervisor/children.h"
 
 #include "base/dump.h"
 #include "cli/arguments.h"
-#include "cli/descriptor.h"
-#include "cli/terminal.h"
+#include "supervisor/descriptor.h"
+#include "supervisor/terminal.h"
 
 #include <assert.h>
 #include <dirent.h>

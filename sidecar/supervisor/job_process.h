@@ -1,8 +1,8 @@
-#ifndef GAVEL_CLI_JOB_PROCESS_H
-#define GAVEL_CLI_JOB_PROCESS_H
+#ifndef GAVEL_SUPERVISOR_JOB_PROCESS_H
+#define GAVEL_SUPERVISOR_JOB_PROCESS_H
 
-#include "cli/children.h"
-#include "cli/exec_guard.h"
+#include "supervisor/children.h"
+#include "supervisor/guard.h"
 
 /*
  * The command of `job` while it runs. It must not outlive the connection to the sidecar, or the
@@ -10,7 +10,7 @@
  * different process groups. If both are killed, the kernel kills the command's process group.
  */
 struct job_process {
-    struct exec_guard guard;
+    struct guard guard;
     struct children children;
     int sigchld;      /* signalfd; call job_process_has_ended() when it is readable, */
     int64_t check_ns; /* or at this time */

@@ -1,4 +1,4 @@
-#include "cli/signals.h"
+#include "supervisor/signals.h"
 
 #include <signal.h>
 #include <stddef.h>

@@ -1,5 +1,5 @@
-#ifndef GAVEL_CLI_NOTICE_H
-#define GAVEL_CLI_NOTICE_H
+#ifndef GAVEL_SUPERVISOR_NOTICE_H
+#define GAVEL_SUPERVISOR_NOTICE_H
 
 #include "cli/arguments.h"
 #include "clients/c/protocol.h"

@@ -1,4 +1,4 @@
-#include "cli/job_process.h"
+#include "supervisor/job_process.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -13,10 +13,10 @@ static const struct gavel_instant never = {NEVER_NS, NEVER_NS};
 
 bool job_process_prepare(struct job_process *process) {
     sigset_t sigchld;
-    if (!exec_guard_start(&process->guard, "job", &process->mask)) {
+    if (!guard_start(&process->guard, "job", &process->mask)) {
         return false;
     }
-    exec_guard_spare(&process->guard);
+    guard_spare(&process->guard);
     (void)sigemptyset(&sigchld);
     (void)sigaddset(&sigchld, SIGCHLD);
     process->sigchld = signalfd(-1, &sigchld, SFD_CLOEXEC | SFD_NONBLOCK);
@@ -31,7 +31,7 @@ bool job_process_start(struct job_process *process, char *const *command, uint64
         process->check_ns = gavel_deadline_ns(max_time_ns);
         process->kill_ns =
             process->check_ns + (max_time_ns < GRACE_MAX_NS ? max_time_ns : GRACE_MAX_NS);
-        exec_guard_kill_at(&process->guard, (struct gavel_instant){process->kill_ns, NEVER_NS});
+        guard_kill_at(&process->guard, (struct gavel_instant){process->kill_ns, NEVER_NS});
     }
     return children_start(&process->children, "job", command, token, never, &process->mask,
                           process->guard.fuse);
@@ -42,7 +42,7 @@ void job_process_stop(struct job_process *process, int64_t grace_ns) {
     if (kill_ns < process->kill_ns) {
         process->check_ns = gavel_now_ns();
         process->kill_ns = kill_ns;
-        exec_guard_kill_at(&process->guard, (struct gavel_instant){kill_ns, NEVER_NS});
+        guard_kill_at(&process->guard, (struct gavel_instant){kill_ns, NEVER_NS});
     }
 }
 
@@ -84,13 +84,13 @@ bool job_process_has_ended(struct job_process *process) {
     while (read(process->sigchld, &info, sizeof info) == (ssize_t)sizeof info) {
     }
     bool none_left = children_reap(children);
-    process->timed_out |= children->signal == SIGKILL && exec_guard_has_killed(&process->guard);
+    process->timed_out |= children->signal == SIGKILL && guard_has_killed(&process->guard);
     if (!none_left && is_working(process)) {
         enforce_limit(process);
         return false;
     }
     children_aim_fuse(process->guard.fuse, 0); /* what it has left in the background goes on */
-    exec_guard_kill_at(&process->guard, never);
+    guard_kill_at(&process->guard, never);
     children->status = process->timed_out ? EXIT_TIMED_OUT : children->status;
     return true;
 }

@@ -1,5 +1,5 @@
-#ifndef GAVEL_CLI_STREAMS_H
-#define GAVEL_CLI_STREAMS_H
+#ifndef GAVEL_SUPERVISOR_STREAMS_H
+#define GAVEL_SUPERVISOR_STREAMS_H
 
 /* Opens /dev/null for missing standard streams. Otherwise the next file opened could become stderr
  * and receive messages. */

@@ -1,10 +1,10 @@
-#include "cli/exec_guard.h"
+#include "supervisor/guard.h"
 
 #include "cli/arguments.h"
-#include "cli/children.h"
-#include "cli/descriptor.h"
-#include "cli/streams.h"
-#include "cli/terminal.h"
+#include "supervisor/children.h"
+#include "supervisor/descriptor.h"
+#include "supervisor/streams.h"
+#include "supervisor/terminal.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -23,7 +23,7 @@
 #define SLEEP_MAX_MS 1000      /* the wall clock may be set at any time */
 #define EXIT_GUARD 125
 
-struct exec_shared {
+struct guard_shared {
     _Atomic int64_t boot_ns;
     _Atomic int64_t real_ns;
     atomic_bool killed;
@@ -35,7 +35,7 @@ struct watch {
     struct children tree; /* `main` is the supervisor */
     const char *command;
     void (*on_end)(void);
-    struct exec_shared *shared;
+    struct guard_shared *shared;
     int signals; /* signalfd */
     int channel;
     const int *fuse;
@@ -45,13 +45,13 @@ struct watch {
 
 /* --- called by the supervisor --------------------------------------------------------------- */
 
-bool exec_guard_hold(struct exec_guard *guard, int fd) {
+bool guard_hold(struct guard *guard, int fd) {
     assert(fd >= 0);
     return descriptor_send(guard->channel, fd);
 }
 
-void exec_guard_kill_at(struct exec_guard *guard, struct gavel_instant when) {
-    struct exec_shared *shared = guard->shared;
+void guard_kill_at(struct guard *guard, struct gavel_instant when) {
+    struct guard_shared *shared = guard->shared;
     bool sooner = when.real_ns < atomic_exchange(&shared->real_ns, when.real_ns);
     sooner = when.boot_ns < atomic_exchange(&shared->boot_ns, when.boot_ns) || sooner;
     if (sooner) {
@@ -59,21 +59,21 @@ void exec_guard_kill_at(struct exec_guard *guard, struct gavel_instant when) {
     }
 }
 
-void exec_guard_spare(struct exec_guard *guard) {
+void guard_spare(struct guard *guard) {
     atomic_store(&guard->shared->spares, true);
 }
 
-bool exec_guard_has_killed(struct exec_guard *guard) {
+bool guard_has_killed(struct guard *guard) {
     return atomic_exchange(&guard->shared->killed, false);
 }
 
-int exec_guard_signal(struct exec_guard *guard) {
+int guard_signal(struct guard *guard) {
     unsigned char number;
     ssize_t got = recv(guard->channel, &number, 1, MSG_DONTWAIT);
     if (got == 1) {
         return number;
     }
-    return got < 0 && (errno == EAGAIN || errno == EINTR) ? 0 : EXEC_GUARD_GONE;
+    return got < 0 && (errno == EAGAIN || errno == EINTR) ? 0 : GUARD_GONE;
 }
 
 /* --- the guard ------------------------------------------------------------------------------ */
@@ -115,7 +115,7 @@ static void receive_descriptors(struct watch *watch) {
 
 /* Kills the command if the supervisor has missed the deadline. Returns the timeout for poll(2). */
 static int enforce_deadline(struct watch *watch) {
-    struct exec_shared *shared = watch->shared;
+    struct guard_shared *shared = watch->shared;
     assert(watch->tree.main > 0);
     int64_t boot_ns = atomic_load(&shared->boot_ns);
     if (boot_ns == NEVER_NS) {
@@ -226,7 +226,7 @@ static int block_signals(sigset_t *mask) {
                : -1;
 }
 
-bool exec_guard_start(struct exec_guard *guard, const char *command, sigset_t *mask) {
+bool guard_start(struct guard *guard, const char *command, sigset_t *mask) {
     int ends[2];
     streams_open_missing(); /* a message written to the fuse would kill the command */
     int signals = block_signals(mask);
@@ -235,7 +235,7 @@ bool exec_guard_start(struct exec_guard *guard, const char *command, sigset_t *m
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
         return false;
     }
-    struct exec_shared *shared =
+    struct guard_shared *shared =
         mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
     if (shared == MAP_FAILED) {
         return false;

@@ -1,4 +1,4 @@
-#include "cli/terminal.h"
+#include "supervisor/terminal.h"
 
 #include "cli/arguments.h"
 #include "clients/c/protocol.h"

@@ -1,4 +1,4 @@
-#include "cli/notice.h"
+#include "supervisor/notice.h"
 
 #include "base/text.h"
 

@@ -1,5 +1,5 @@
-#ifndef GAVEL_CLI_SIGNALS_H
-#define GAVEL_CLI_SIGNALS_H
+#ifndef GAVEL_SUPERVISOR_SIGNALS_H
+#define GAVEL_SUPERVISOR_SIGNALS_H
 
 #include <stdbool.h>
 

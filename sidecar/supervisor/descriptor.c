@@ -1,4 +1,4 @@
-#include "cli/descriptor.h"
+#include "supervisor/descriptor.h"
 
 #include <string.h>
 #include <sys/socket.h>

@@ -1,14 +1,14 @@
-#ifndef GAVEL_CLI_SUPERVISED_H
-#define GAVEL_CLI_SUPERVISED_H
+#ifndef GAVEL_SUPERVISOR_SUPERVISED_H
+#define GAVEL_SUPERVISOR_SUPERVISED_H
 
 #include "cli/arguments.h"
-#include "cli/children.h"
-#include "cli/exec_guard.h"
+#include "supervisor/children.h"
+#include "supervisor/guard.h"
 
 /*
  * A command that runs only under a lease, for `exec` and `lock`. The sidecar reports the lease, but
  * this process enforces the deadline by its own clock, even if the sidecar is dead or stopped. It
- * is the supervisor process; exec_guard.c is the guard around it.
+ * is the supervisor process; guard.c is the guard around it.
  */
 #define EXIT_LOST 124
 #define EXIT_GAVEL 125
@@ -16,7 +16,7 @@
 struct supervised {
     const struct arguments *arguments;
     sigset_t mask; /* of the command */
-    struct exec_guard guard;
+    struct guard guard;
     int sigchld; /* signalfd for SIGCHLD */
 
     struct children children;

@@ -1,9 +1,9 @@
-#include "cli/supervised.h"
+#include "supervisor/supervised.h"
 
 #include "cli/reach.h"
 #include "cli/request.h"
-#include "cli/signals.h"
-#include "cli/terminal.h"
+#include "supervisor/signals.h"
+#include "supervisor/terminal.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -31,7 +31,7 @@ static struct gavel_instant lease_kill_at(const struct gavel_lease *lease) {
 /* Tells the guard when to kill the command if we do not. */
 static void update_guard(struct supervised *command, bool runs) {
     const struct gavel_instant never = {NEVER_NS, NEVER_NS};
-    exec_guard_kill_at(&command->guard, runs ? lease_kill_at(&command->lease) : never);
+    guard_kill_at(&command->guard, runs ? lease_kill_at(&command->lease) : never);
 }
 
 void supervised_error(const struct supervised *command, const char *what, const char *why) {
@@ -47,7 +47,7 @@ bool supervised_prepare(struct supervised *command, const struct arguments *argu
     if (arguments->is_private && arguments->private_use == PRIVATE_LOCKS) {
         command->guard.on_end = cli_private->stop_early;
     }
-    if (exec_guard_start(&command->guard, arguments->command, &command->mask)) {
+    if (guard_start(&command->guard, arguments->command, &command->mask)) {
         command->sigchld = signalfd(-1, &sigchld, SFD_CLOEXEC | SFD_NONBLOCK);
     }
     if (command->sigchld < 0) {
@@ -126,7 +126,7 @@ static _Noreturn void kill_all_and_exit(struct children *children) {
 
 bool supervised_forward_signals(struct supervised *command, int *status) {
     int number;
-    while ((number = exec_guard_signal(&command->guard)) > 0) {
+    while ((number = guard_signal(&command->guard)) > 0) {
         if (supervised_runs(command)) {
             /* Not SIGHUP: many programs reload their configuration on it. */
             command->stop_requested |= number == SIGTERM || number == SIGINT;
@@ -136,7 +136,7 @@ bool supervised_forward_signals(struct supervised *command, int *status) {
             return false;
         }
     }
-    if (number == EXEC_GUARD_GONE) {
+    if (number == GUARD_GONE) {
         kill_all_and_exit(&command->children);
     }
     struct signalfd_siginfo info; /* only drained: children are always checked */
@@ -151,7 +151,7 @@ static bool enforce(struct supervised *command) {
     bool ran = children->main != 0;
     bool gone = children_reap(children);
     int64_t left = gavel_lease_left_ns(&command->lease);
-    bool over = exec_guard_has_killed(&command->guard) || left <= KILL_BEFORE_NS;
+    bool over = guard_has_killed(&command->guard) || left <= KILL_BEFORE_NS;
     command->lost |= over && ran && children->main == 0 && children->signal == SIGKILL;
     if (gone) {
         return true;

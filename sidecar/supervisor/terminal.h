@@ -1,5 +1,5 @@
-#ifndef GAVEL_CLI_TERMINAL_H
-#define GAVEL_CLI_TERMINAL_H
+#ifndef GAVEL_SUPERVISOR_TERMINAL_H
+#define GAVEL_SUPERVISOR_TERMINAL_H
 
 #include <stdbool.h>
 #include <sys/types.h>
