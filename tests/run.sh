@@ -9,7 +9,7 @@
 #   --long   is --full with more rounds and slow cases. It adds the static programs, valgrind, planted
 #            faults, ThreadSanitizer and coverage.
 #   unit     runs only the unit tests
-#   lint     compiles with clang and runs all linters
+#   lint     runs all linters, and checks clang's warnings
 #   --strict fails on a skip that tests/results/expected.py does not list, and if the machine's
 #            settings have changed during the run
 #   --resume records the tests that pass, and doesn't repeat those that have passed with --resume on
@@ -19,6 +19,7 @@
 set -eu
 cd "$(dirname "$0")/.."
 . tests/setup/tools.sh
+. tests/setup/cache.sh
 
 usage() {
     sed -n '2,/^set /s/^# \{0,1\}//p' "$0" >&2
@@ -83,6 +84,10 @@ build() (
     configure_and_build "$1" $logs/"$1".log -DGAVEL_TESTS=ON ${2:+"$2"}
 )
 
+configure() {
+    cmake --preset "$1" >$logs/"$1".log 2>&1 || { tail -n 30 $logs/"$1".log >&2; return 1; }
+}
+
 # run_tests FOLDER JOBS [CTEST OPTION...]. The summary is printed by `finish`, after the times.
 run_tests() {
     folder=$1 slots=$2
@@ -119,9 +124,10 @@ if [ "$what" = unit ]; then
     exit
 fi
 if [ "$what" = lint ]; then
-    stage "build (clang)" build clang
+    if open_cache; then export GAVEL_CACHE="$cache"; else unset GAVEL_CACHE; fi
+    stage "configure (clang)" configure clang
     stage "linters" run_tests build/clang "$jobs" -L '^lint$'
-    stage_or_continue "clang-tidy" sh tests/lint/tidy.sh build/clang
+    stage_or_continue "clang's warnings and clang-tidy" tests/lint/tidy.py build/clang
     finish
     exit
 fi
@@ -150,10 +156,8 @@ else
     stage "build (asan)" build asan
     stage "build (release)" build release -DGAVEL_REPEAT_TESTS=$repeat
     stage "build (fuzz, with clang's warnings)" build fuzz
-    if [ -z "${GAVEL_OLD_BIN:-}" ]; then
-        stage "build (previous version)" sh tests/setup/build_old.sh
-        [ ! -e build/old/gavel ] || export GAVEL_OLD_BIN="$PWD/build/old"
-    fi
+    stage "build (released versions)" sh tests/setup/build_old.sh
+    [ ! -e build/old/gavel ] || export GAVEL_OLD_BIN="${GAVEL_OLD_BIN:-$PWD/build/old}"
     stage "wait for image and Kubernetes API types" wait $preparing
     preparing=
     [ "$what" != long ] || stage "build (static)" sh deploy/static.sh

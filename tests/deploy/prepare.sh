@@ -6,15 +6,12 @@
 #
 # If something is unavailable, a line beginning with SKIPPED gives the reason, and the tests that need it are
 # skipped with the same reason. The script fails only if one of our images does not build. Each step has a
-# timeout. Downloads are kept in GAVEL_CACHE, by default /var/tmp/gavel-test-cache (with -UID appended unless
-# root), and shared by all working copies.
+# timeout. Downloads are kept in the cache of tests/setup/cache.sh.
 set -u
 cd "$(dirname "$0")/../.." || exit 1
 . deploy/packages.sh
+. tests/setup/cache.sh
 
-cache=/var/tmp/gavel-test-cache
-[ "$(id -u)" = 0 ] || cache=$cache-$(id -u)
-cache=${GAVEL_CACHE:-$cache}
 tools=$PWD/build/tools
 log=$PWD/build/logs/prepare.log
 mkdir -p "$tools" build/logs
@@ -47,7 +44,7 @@ limited() {
     return $code
 }
 
-( umask 077 && mkdir -p "$cache" ) 2>>"$log" && [ -O "$cache" ] || skipped_all "$cache belongs to another user"
+open_cache 2>>"$log" || skipped_all "$cache belongs to another user"
 # Other working copies share the cache, so only one may prepare it at a time.
 exec 9>"$cache/lock"
 flock -w 300 9 || skipped_all "another working copy has been preparing for 5 minutes"

@@ -20,7 +20,8 @@ NO_BUILD = '#!/bin/sh\ncase "$*" in *docker/Dockerfile*) echo "{0}"; exit 1 ;; e
 
 @pytest.fixture
 def prepare(tmp_path):
-    shutil.copytree(os.path.join(ROOT, "tests", "deploy"), tmp_path / "tests" / "deploy")
+    for folder in ("deploy", "setup"):
+        shutil.copytree(os.path.join(ROOT, "tests", folder), tmp_path / "tests" / folder)
     (tmp_path / "deploy").mkdir()
     shutil.copy(os.path.join(ROOT, "deploy", "packages.sh"), tmp_path / "deploy")
     (tmp_path / "bin").mkdir()

@@ -2,8 +2,23 @@
 # Builds released versions for the tests of compatibility: the previous one, which old_commit names, in
 # build/old, and 0.2.0 in build/older. Each folder gets gavel, gavelctl, and the source of the clients and
 # their test programs. In a clone without history these tests are skipped.
+# A released version never changes, so its programs are kept in the cache of tests/setup/cache.sh.
 set -eu
 cd "$(dirname "$0")/../.."
+. tests/setup/cache.sh
+open_cache || cache=$PWD/build
+
+# compile COMMIT LOG: makes gavel and gavelctl from the folder `source`.
+compile() {
+    # Without optimization and debug information, which take most of the compiler's time.
+    {
+        cmake -S source -B objects -G Ninja -DCMAKE_BUILD_TYPE=None -DGAVEL_TESTS=OFF \
+            -DGAVEL_REVISION="$(git rev-parse --short "$1")" &&
+            cmake --build objects -j "$(nproc)" --target gavel gavelctl
+    } >"$2" 2>&1 </dev/null || { tail -n 30 "$2" >&2; exit 1; }
+    mv objects/gavelctl objects/gavel .
+    rm -rf objects
+}
 
 # build COMMIT NAME
 build() (
@@ -16,14 +31,13 @@ build() (
     git archive "$commit" -- . ':!tests' | tar -xC "$folder/source"
     git archive "$commit" tests/clients/programs tests/kit/page_reader.c | tar -xC "$folder/source"
     cd "$folder"
-    # Without optimization and debug information, which take most of the compiler's time.
-    {
-        cmake -S source -B objects -G Ninja -DCMAKE_BUILD_TYPE=None -DGAVEL_TESTS=OFF \
-            -DGAVEL_REVISION="$(git rev-parse --short "$commit")" &&
-            cmake --build objects -j "$(nproc)" --target gavel gavelctl
-    } >"$log" 2>&1 </dev/null || { tail -n 30 "$log" >&2; exit 1; }
-    mv objects/gavelctl objects/gavel .
-    rm -rf objects
+    kept=$cache/gavel-$commit.tar
+    # The programs no longer start if the machine's libraries have changed.
+    if ! { tar -xf "$kept" && ./gavel --version; } >/dev/null 2>&1; then
+        compile "$commit" "$log"
+        tar -cf "$kept.$$" gavel gavelctl
+        mv "$kept.$$" "$kept"
+    fi
     touch "$commit"
 )
 

@@ -10,7 +10,7 @@ need_unit() {
 }
 
 need_linters() {
-    for program in clang flake8 mypy shellcheck; do
+    for program in clang clang-tidy flake8 mypy shellcheck; do
         need_command $program $program
     done
     need_if_packaged clang-format-14
@@ -109,8 +109,7 @@ rest | full | long) need_full ;;
 unit) need_unit ;;
 lint)
     need_to_build_tests
-    need_linters
-    need_command clang-tidy clang-tidy ;;
+    need_linters ;;
 *) exit 64 ;;
 esac
 install_without_services
