@@ -33,8 +33,9 @@ fi
 root=$build/root
 doc=$root/usr/share/doc/gavel
 rm -rf "$root"
+# Without -g, since the package is stripped.
 cmake -B "$build" -DCMAKE_INSTALL_PREFIX=/usr -DGAVEL_ZSH_DIR=share/zsh/vendor-completions \
-    -DCMAKE_INSTALL_LIBDIR="lib/$triplet" -DGAVEL_STATIC_HIREDIS=ON \
+    -DCMAKE_INSTALL_LIBDIR="lib/$triplet" -DGAVEL_STATIC_HIREDIS=ON -DCMAKE_C_FLAGS_RELWITHDEBINFO=-O2 \
     ${sysroot:+--toolchain "$sysroot/toolchain.cmake"} >/dev/null
 cmake --build "$build" -j "$(nproc)" >/dev/null
 DESTDIR=$root cmake --install "$build" --strip >/dev/null

@@ -65,8 +65,7 @@ def problems(objects, folder):
     for i, o in enumerate(objects):
         module, interface = TYPES[(o["apiVersion"], o["kind"])]
         lines.append(f'import {{ {interface} as T{i} }} from "{module}";')
-        lines.append(f"const object{i}: T{i} = {json.dumps(o, indent=1)};")
-        lines.append(f"console.log(object{i});")
+        lines.append(f"export const object{i}: T{i} = {json.dumps(o, indent=1)};")
     with open(os.path.join(folder, "objects.ts"), "w", encoding="utf-8") as f:
         f.write("\n".join(lines))
     if not os.path.exists(os.path.join(folder, "node_modules")):
@@ -74,7 +73,7 @@ def problems(objects, folder):
     with open(os.path.join(folder, "tsconfig.json"), "w", encoding="utf-8") as f:
         json.dump({"files": ["objects.ts"], "compilerOptions": {
             "noEmit": True, "strict": True, "skipLibCheck": True, "types": [], "target": "es2020",
-            "lib": ["es2020", "dom"], "module": "commonjs", "moduleResolution": "node"}}, f)
+            "lib": ["es2020"], "module": "commonjs", "moduleResolution": "node"}}, f)
     done = subprocess.run(["node", TSC, "-p", folder], capture_output=True, text=True, timeout=120,
                           cwd=folder)
     found = [line for line in done.stdout.splitlines() if "error TS" in line]
