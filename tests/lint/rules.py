@@ -29,6 +29,7 @@ USES = {
     "sidecar/kubernetes": {"kubernetes", "net", "base", "election"},
     "sidecar/store": {"store", "net", "base", "election"},
     "sidecar/store/kubernetes": {"store", "kubernetes", "net", "base", "election"},
+    "sidecar/store/kv": {"store", "net/backoff.h", "base", "election"},
     "sidecar/store/cas/lock": {"election", "store/cas/lock.h"},
     "sidecar/store/redlock/quorum": {"election", "store/redlock/quorum.h"},
     "sidecar/store/redlock/round": {"election", "store/redlock/quorum.h", "store/redlock/round.h"},
@@ -63,7 +64,8 @@ LIBRARIES = {
 STORE_LIST = "sidecar/store/store.c"
 # Redlock is made of Redis servers, and two stores share a protocol.
 BUILT_ON = {"sidecar/store/redis": ("sidecar/store/redlock/",),
-            "sidecar/store/cas": ("sidecar/store/etcd/", "sidecar/store/kubernetes/")}
+            "sidecar/store/cas": ("sidecar/store/etcd/", "sidecar/store/kubernetes/"),
+            "sidecar/store/kv": ("sidecar/store/cas/", "sidecar/store/etcd/", "sidecar/store/kubernetes/")}
 INCLUDE = re.compile(r'^\s*#\s*include\s+(["<])([^">]+)[">]', re.MULTILINE)
 
 

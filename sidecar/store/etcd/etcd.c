@@ -131,7 +131,7 @@ static void submit_batch(struct store *base, struct store_batch *batch) {
 }
 
 static void submit_lock_step(struct store *base, struct lock_step *step) {
-    cas_locks_submit(&((struct etcd_store *)base)->locks.cas, step);
+    kv_submit(&((struct etcd_store *)base)->locks.kv, step);
 }
 
 static void on_version(void *context, const struct rest_reply *reply) {
@@ -151,12 +151,12 @@ static void ask_version(struct cas_store *cas, struct rest_request *request) {
 }
 
 static void close_store(struct cas_store *cas) {
-    cas_locks_close(&((struct etcd_store *)cas)->locks.cas);
+    kv_close(&((struct etcd_store *)cas)->locks.kv);
     etcd_gateway_close(&((struct etcd_store *)cas)->gateway);
 }
 
 static void free_store(struct cas_store *cas) {
-    cas_locks_finish(&((struct etcd_store *)cas)->locks.cas);
+    kv_finish(&((struct etcd_store *)cas)->locks.kv);
     etcd_records_finish(&((struct etcd_store *)cas)->records);
     etcd_gateway_finish(&((struct etcd_store *)cas)->gateway);
     free(cas);

@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_ETCD_LOCK_KEYS_H
 #define GAVEL_STORE_ETCD_LOCK_KEYS_H
 
-#include "store/cas/plan.h"
+#include "store/kv/plan.h"
 
 /* Named locks as keys and transactions. The key of an item is ROOT KIND "/" NAME. No I/O. */
 
@@ -11,15 +11,14 @@
 #define ETCD_LOCK_CHANGES_MAX 32
 #define ETCD_LOCK_NAMES_MAX 36
 
-json_t *etcd_locks_transaction(const char *root, const struct cas_exchange *exchange,
-                               const char *birth);
+json_t *etcd_locks_transaction(const char *root, const struct kv_txn *txn, const char *birth);
 /* The create_request of a watch. */
 json_t *etcd_locks_watch(const char *root);
 
 /* Adds a key with its value to the view, unless it is none of ours. */
-void etcd_locks_parse_pair(const char *root, const json_t *pair, struct cas_view *view);
+void etcd_locks_parse_pair(const char *root, const json_t *pair, struct kv_view *view);
 /* The same for all that a transaction has read. Returns how many ranges that were. `more`: it has
  * left out locks. */
-size_t etcd_locks_parse(const char *root, const json_t *reply, struct cas_view *view, bool *more);
+size_t etcd_locks_parse(const char *root, const json_t *reply, struct kv_view *view, bool *more);
 
 #endif

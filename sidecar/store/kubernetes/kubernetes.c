@@ -171,7 +171,7 @@ static void submit_batch(struct store *base, struct store_batch *batch) {
 }
 
 static void submit_lock_step(struct store *base, struct lock_step *step) {
-    cas_locks_submit(&((struct kube_store *)base)->locks.cas, step);
+    kv_submit(&((struct kube_store *)base)->locks.kv, step);
 }
 
 static void on_version(void *context, const struct rest_reply *reply) {
@@ -187,7 +187,7 @@ static void ask_version(struct cas_store *cas, struct rest_request *request) {
 
 static void close_store(struct cas_store *cas) {
     struct kube_store *store = (struct kube_store *)cas;
-    cas_locks_close(&store->locks.cas);
+    kv_close(&store->locks.kv);
     kube_records_close(store->records);
     kube_records_close(store->advice);
     kube_api_close(store->leases.api);
@@ -198,7 +198,7 @@ static void close_store(struct cas_store *cas) {
 
 static void free_store(struct cas_store *cas) {
     struct kube_store *store = (struct kube_store *)cas;
-    cas_locks_finish(&store->locks.cas);
+    kv_finish(&store->locks.kv);
     kube_records_free(store->records);
     kube_records_free(store->advice);
     if (store->advice_leases.api != store->leases.api) {

@@ -13,11 +13,11 @@
 #define HASH_BYTES 16
 #define KEY_SIZE (sizeof "session" DOMAIN + 2 * (size_t)HASH_BYTES)
 
-static bool is_hashed(enum cas_kind kind) {
+static bool is_hashed(enum kv_kind kind) {
     return kind == ITEM_LOCK || kind == ITEM_CLAIM;
 }
 
-static const char *key_of(enum cas_kind kind, const char *name, char key[KEY_SIZE]) {
+static const char *key_of(enum kv_kind kind, const char *name, char key[KEY_SIZE]) {
     unsigned char hash[SHA256_DIGEST_LENGTH];
     char digits[2 * HASH_BYTES + 1];
     if (is_hashed(kind)) {
@@ -25,18 +25,18 @@ static const char *key_of(enum cas_kind kind, const char *name, char key[KEY_SIZ
         format_hex(hash, HASH_BYTES, digits);
         name = digits;
     }
-    (void)snprintf(key, KEY_SIZE, "%s" DOMAIN "%s", cas_kind_name(kind), name);
+    (void)snprintf(key, KEY_SIZE, "%s" DOMAIN "%s", kv_kind_name(kind), name);
     return key;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static void add_items(json_t *patch, const struct cas_items *items,
+static void add_items(json_t *patch, const struct kv_items *items,
                       void (*add)(json_t *patch, const char *key, const char *text)) {
     char key[KEY_SIZE];
     const char *name;
     json_t *value;
-    for (enum cas_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
         json_object_foreach(items->of[kind], name, value) {
             const char *text = json_string_value(value);
             char *named = NULL;
@@ -49,65 +49,50 @@ static void add_items(json_t *patch, const struct cas_items *items,
     }
 }
 
-static json_t *patch_of(const struct cas_items *expected, const struct cas_items *changes,
-                        const char *birth) {
+json_t *kube_locks_patch(const struct kv_txn *txn, const char *birth) {
     json_t *patch =
         json_pack("[{ss ss ss}]", "op", "test", "path", "/metadata/uid", "value", birth);
-    add_items(patch, expected, leases_add_test);
-    add_items(patch, changes, leases_add_change);
+    add_items(patch, &txn->expected, leases_add_test);
+    add_items(patch, &txn->changes, leases_add_change);
     return patch;
 }
 
-json_t *kube_locks_patch(const struct cas_exchange *exchange, const char *birth) {
-    return patch_of(&exchange->expected, &exchange->changes, birth);
-}
-
-json_t *kube_locks_fallback(const struct cas_exchange *exchange, const char *birth) {
-    json_t *patch = patch_of(&exchange->renewal.expected, &exchange->renewal.changes, birth);
-    if (!cas_items_are_empty(&exchange->claims)) {
-        struct cas_items seen = {{[ITEM_CLAIM] = exchange->expected.of[ITEM_CLAIM]}};
-        add_items(patch, &seen, leases_add_test);
-        add_items(patch, &exchange->claims, leases_add_change);
-    }
-    return patch;
-}
-
-json_t *kube_locks_creation(const struct cas_exchange *exchange) {
+json_t *kube_locks_creation(const struct kv_txn *txn) {
     return json_pack("{s{s{sO}}}", "metadata", "annotations", KUBE_LOCKS_NOTE,
-                     cas_item(&exchange->changes, ITEM_HEAD, HEAD_TABLE));
+                     kv_item(&txn->changes, ITEM_HEAD, HEAD_TABLE));
 }
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-static void parse_named(enum cas_kind kind, const char *key, const char *text,
-                        struct cas_items *items) {
+static void parse_named(enum kv_kind kind, const char *key, const char *text,
+                        struct kv_items *items) {
     char name[LOCK_NAME_MAX + 1], proper[KEY_SIZE];
     size_t length = strcspn(text, "\n");
-    if (text[length] == '\n' && cas_name_is_valid(kind, text, length)) {
+    if (text[length] == '\n' && kv_name_is_valid(kind, text, length)) {
         (void)snprintf(name, sizeof name, "%.*s", (int)length, text);
         if (strcmp(key, key_of(kind, name, proper)) == 0) {
-            cas_items_put_text(items, kind, name, text + length + 1);
+            kv_items_put_text(items, kind, name, text + length + 1);
         }
     }
 }
 
-static void parse_note(const char *key, const char *text, struct cas_items *items) {
-    for (enum cas_kind kind = 0; kind < ITEM_USE; kind++) {
-        size_t length = strlen(cas_kind_name(kind));
-        if (strncmp(key, cas_kind_name(kind), length) != 0 ||
+static void parse_note(const char *key, const char *text, struct kv_items *items) {
+    for (enum kv_kind kind = 0; kind < ITEM_USE; kind++) {
+        size_t length = strlen(kv_kind_name(kind));
+        if (strncmp(key, kv_kind_name(kind), length) != 0 ||
             strncmp(key + length, DOMAIN, strlen(DOMAIN)) != 0) {
             continue;
         }
         const char *name = key + length + strlen(DOMAIN);
         if (is_hashed(kind)) {
             parse_named(kind, key, text, items);
-        } else if (cas_name_is_valid(kind, name, strlen(name))) {
-            cas_items_put_text(items, kind, name, text);
+        } else if (kv_name_is_valid(kind, name, strlen(name))) {
+            kv_items_put_text(items, kind, name, text);
         }
     }
 }
 
-bool kube_locks_parse(const json_t *lease, const struct cas_items *asked, struct cas_view *view) {
+bool kube_locks_parse(const json_t *lease, const struct kv_items *asked, struct kv_view *view) {
     const char *version = kube_lease_version(lease);
     const char *uid = rest_text(json_object_get(lease, "metadata"), "uid");
     if (version == NULL || uid[0] == '\0' || strlen(uid) >= sizeof view->birth) {
@@ -124,9 +109,9 @@ bool kube_locks_parse(const json_t *lease, const struct cas_items *asked, struct
         parse_note(name, rest_text(notes, name), &view->items);
     }
     json_object_foreach(names, name, value) {
-        if (cas_item(&view->items, ITEM_LOCK, name) == NULL &&
+        if (kv_item(&view->items, ITEM_LOCK, name) == NULL &&
             json_object_get(notes, key_of(ITEM_LOCK, name, key)) != NULL) {
-            cas_items_put_text(&view->items, ITEM_LOCK, name, "?");
+            kv_items_put_text(&view->items, ITEM_LOCK, name, "?");
         }
     }
     return true;

@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_KUBERNETES_LOCK_NOTES_H
 #define GAVEL_STORE_KUBERNETES_LOCK_NOTES_H
 
-#include "store/cas/plan.h"
+#include "store/kv/plan.h"
 
 /*
  * Named locks as annotations of a Lease, and as JSON patches. The key of an item is
@@ -13,14 +13,12 @@
  */
 
 /* The patch for a write. */
-json_t *kube_locks_patch(const struct cas_exchange *exchange, const char *birth);
-/* The patch that makes the renewal and sets the claims, if there are no newer ones. */
-json_t *kube_locks_fallback(const struct cas_exchange *exchange, const char *birth);
+json_t *kube_locks_patch(const struct kv_txn *txn, const char *birth);
 /* The changes for leases_write() that make a table. */
-json_t *kube_locks_creation(const struct cas_exchange *exchange);
+json_t *kube_locks_creation(const struct kv_txn *txn);
 
 /* Returns false if it is not a Lease. Those of the locks in `asked` that have a foreign value
  * become damaged ones; it may be NULL. */
-bool kube_locks_parse(const json_t *lease, const struct cas_items *asked, struct cas_view *view);
+bool kube_locks_parse(const json_t *lease, const struct kv_items *asked, struct kv_view *view);
 
 #endif

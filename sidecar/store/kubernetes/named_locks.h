@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_KUBERNETES_NAMED_LOCKS_H
 #define GAVEL_STORE_KUBERNETES_NAMED_LOCKS_H
 
-#include "store/cas/named_locks.h"
+#include "store/cas/kv_rest.h"
 #include "store/kubernetes/lease.h"
 
 /* The named locks of a namespace are the annotations of one Lease, so that a Role can name it. */
@@ -13,13 +13,11 @@
 #define KUBE_LOCK_CHANGES_MAX 32
 
 struct kube_locks {
-    struct cas_locks cas;
+    struct kv kv;
     const struct leases *leases;
-    struct instant fallback_sent;
-    struct error refusal; /* of the last write */
 };
 
-/* `locks` is zeroed. The rest is done on `cas`. */
+/* `locks` is zeroed. The rest is done on `kv`. */
 void kube_locks_init(struct kube_locks *locks, struct cas_store *store,
                      const struct leases *leases);
 

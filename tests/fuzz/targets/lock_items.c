@@ -13,24 +13,24 @@ static void check_request(json_t *request) {
 }
 
 /* A renewal writes the session's beat alone, and a duplicate of it fails. */
-static void check_renewal(const struct cas_view *view, const struct cas_renewal *renewal,
+static void check_renewal(const struct kv_view *view, const struct kv_renewal *renewal,
                           const struct lock_step *step) {
-    struct cas_view after = *view;
-    after.items = (struct cas_items){{NULL}};
-    for (enum cas_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    struct kv_view after = *view;
+    after.items = (struct kv_items){{NULL}};
+    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
         assert(json_object_size(renewal->changes.of[kind]) == (kind == ITEM_SESSION ? 1 : 0));
     }
-    assert(cas_item(&renewal->expected, ITEM_HEAD, HEAD_TABLE) != NULL);
-    assert(cas_items_match(&view->items, &renewal->expected) && !cas_view_has_beat(view, step));
-    cas_items_apply(&after.items, &view->items);
-    cas_items_apply(&after.items, &renewal->changes);
-    assert(!cas_items_match(&after.items, &renewal->expected) && cas_view_has_beat(&after, step));
-    cas_items_finish(&after.items);
+    assert(kv_item(&renewal->expected, ITEM_HEAD, HEAD_TABLE) != NULL);
+    assert(kv_items_match(&view->items, &renewal->expected) && !kv_view_has_beat(view, step));
+    kv_items_apply(&after.items, &view->items);
+    kv_items_apply(&after.items, &renewal->changes);
+    assert(!kv_items_match(&after.items, &renewal->expected) && kv_view_has_beat(&after, step));
+    kv_items_finish(&after.items);
 }
 
-static void check_step(struct cas_view *view, const struct cas_layout *layout) {
+static void check_step(struct kv_view *view, const struct kv_layout *layout) {
     struct lock_table table = {.epoch = 0};
-    bool sound = cas_view_load_head(view, 0, &table);
+    bool sound = kv_view_load_head(view, 0, &table);
     struct lock_change change = {.name = "x", .slots = 2, .take = 1, .wait = 1};
     struct lock_step step = {.epoch = table.epoch,
                              .open = true,
@@ -41,41 +41,40 @@ static void check_step(struct cas_view *view, const struct cas_layout *layout) {
                              .lease_ms = 1000,
                              .changes = &change,
                              .change_count = 1};
-    struct cas_plan plan = {.layout = layout,
-                            .view = view,
-                            .fresh = &view->items,
-                            .step = &step,
-                            .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7},
-                            .renews = true};
-    struct cas_exchange exchange = {.bid = 0};
-    enum cas_next next = cas_plan_step(&plan, &exchange);
-    assert(sound == (next != CAS_NEXT_DAMAGED));
-    if (!cas_items_are_empty(&exchange.renewal.changes)) {
+    struct kv_plan plan = {.layout = layout,
+                           .view = view,
+                           .fresh = &view->items,
+                           .step = &step,
+                           .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7},
+                           .renews = true};
+    struct kv_txn txn = {.bid = 0};
+    enum kv_next next = kv_plan_step(&plan, &txn);
+    assert(sound == (next != KV_NEXT_DAMAGED));
+    if (!kv_items_are_empty(&txn.renewal.changes)) {
         assert(step.result.verdict == LOCK_STEP_DONE);
-        check_renewal(view, &exchange.renewal, &step);
-        cas_items_put_text(&exchange.claims, ITEM_CLAIM, "x", "00030 0000000000000001");
-        check_request(layout->whole ? kube_locks_fallback(&exchange, view->birth)
-                                    : etcd_locks_transaction(ROOT, &exchange, view->birth));
+        check_renewal(view, &txn.renewal, &step);
+        kv_items_put_text(&txn.claims, ITEM_CLAIM, "x", "00030 0000000000000001");
+        check_request(etcd_locks_transaction(ROOT, &txn, view->birth));
     }
-    if (next == CAS_NEXT_WRITE) {
-        assert(exchange.bid == 0 || exchange.bid > table.token);
-        check_request(layout->whole ? kube_locks_patch(&exchange, view->birth)
-                                    : etcd_locks_transaction(ROOT, &exchange, view->birth));
-        cas_items_apply(&view->items, &exchange.changes);
-        assert(cas_view_load_head(view, 0, &table) && table.epoch != 0);
+    if (next == KV_NEXT_WRITE) {
+        assert(txn.bid == 0 || txn.bid > table.token);
+        check_request(layout->whole ? kube_locks_patch(&txn, view->birth)
+                                    : etcd_locks_transaction(ROOT, &txn, view->birth));
+        kv_items_apply(&view->items, &txn.changes);
+        assert(kv_view_load_head(view, 0, &table) && table.epoch != 0);
     }
-    cas_exchange_finish(&exchange);
-    cas_items_finish(&view->items);
+    kv_txn_finish(&txn);
+    kv_items_finish(&view->items);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     json_t *json = json_loadb((const char *)data, size, 0, NULL);
-    struct cas_view view = {.birth = ""};
+    struct kv_view view = {.birth = ""};
     bool more = false;
     if (kube_locks_parse(json, NULL, &view)) {
-        check_step(&view, &(struct cas_layout){.whole = true});
+        check_step(&view, &(struct kv_layout){.whole = true});
     } else if (etcd_locks_parse(ROOT, json, &view, &more) > 0) {
-        check_step(&view, &(struct cas_layout){.names_max = 3});
+        check_step(&view, &(struct kv_layout){.names_max = 3});
     }
     json_decref(json);
     return 0;

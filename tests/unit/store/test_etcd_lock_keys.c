@@ -13,28 +13,28 @@
 #include <stdlib.h>
 
 struct site {
-    struct cas_view view;
-    struct cas_exchange exchange;
+    struct kv_view view;
+    struct kv_txn txn;
 };
 
 static void plan_write(struct site *site, struct lock_step step) {
     struct lock_table head = {.epoch = 0};
-    assert_true(cas_view_load_head(&site->view, 0, &head));
+    assert_true(kv_view_load_head(&site->view, 0, &head));
     step.epoch = head.epoch;
     step.lease_ms = 1000;
-    struct cas_plan plan = {.layout = &(struct cas_layout){.names_max = ETCD_LOCK_NAMES_MAX},
-                            .view = &site->view,
-                            .fresh = &site->view.items,
-                            .step = &step,
-                            .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7},
-                            .renews = step.session != 0};
-    cas_exchange_finish(&site->exchange);
-    assert_int_equal(cas_plan_step(&plan, &site->exchange), CAS_NEXT_WRITE);
+    struct kv_plan plan = {.layout = &(struct kv_layout){.names_max = ETCD_LOCK_NAMES_MAX},
+                           .view = &site->view,
+                           .fresh = &site->view.items,
+                           .step = &step,
+                           .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7},
+                           .renews = step.session != 0};
+    kv_txn_finish(&site->txn);
+    assert_int_equal(kv_plan_step(&plan, &site->txn), KV_NEXT_WRITE);
 }
 
 static void write_step(struct site *site, struct lock_step step) {
     plan_write(site, step);
-    cas_items_apply(&site->view.items, &site->exchange.changes);
+    kv_items_apply(&site->view.items, &site->txn.changes);
 }
 
 /* A session with beat 2. It holds the lock, or none. */
@@ -90,12 +90,12 @@ static void the_largest_step_fits_into_a_transaction(void **state) {
         }
     }
     plan_write(&site, step);
-    assert_int_equal(json_object_size(site.exchange.changes.of[ITEM_LOCK]), ETCD_LOCK_NAMES_MAX);
+    assert_int_equal(json_object_size(site.txn.changes.of[ITEM_LOCK]), ETCD_LOCK_NAMES_MAX);
     for (size_t i = 0; i < ETCD_LOCK_NAMES_MAX; i++) {
-        cas_items_put(&site.exchange.changes, ITEM_CLAIM, names[i], NULL);
-        cas_items_put_text(&site.exchange.claims, ITEM_CLAIM, names[i], "00030 0000000000000001");
+        kv_items_put(&site.txn.changes, ITEM_CLAIM, names[i], NULL);
+        kv_items_put_text(&site.txn.claims, ITEM_CLAIM, names[i], "00030 0000000000000001");
     }
-    json_t *transaction = etcd_locks_transaction("g/", &site.exchange, site.view.birth);
+    json_t *transaction = etcd_locks_transaction("g/", &site.txn, site.view.birth);
     assert_true(is_accepted(&etcd, transaction));
     /* It uses the whole limit. Otherwise this test would no longer build the largest step. */
     add_read(transaction, "success");
@@ -103,8 +103,8 @@ static void the_largest_step_fits_into_a_transaction(void **state) {
     assert_false(is_accepted(&etcd, transaction));
     served_stop(&etcd);
     json_decref(transaction);
-    cas_exchange_finish(&site.exchange);
-    cas_items_finish(&site.view.items);
+    kv_txn_finish(&site.txn);
+    kv_items_finish(&site.view.items);
 }
 
 int main(void) {

@@ -1,5 +1,5 @@
-#ifndef GAVEL_STORE_CAS_ITEMS_H
-#define GAVEL_STORE_CAS_ITEMS_H
+#ifndef GAVEL_STORE_KV_ITEMS_H
+#define GAVEL_STORE_KV_ITEMS_H
 
 #include "store/lock_table.h"
 
@@ -18,7 +18,7 @@
  *     use      ID/NAME   empty; if it is not, these lead to the locks of a dead session
  *
  * They are keys in etcd, and annotations on Kubernetes. A free name, a release and a renewal each
- * take one request; after a conflict, named_locks.c plans again.
+ * take one request; after a conflict, kv.c plans again.
  * - A writer that keeps losing leaves a claim on the lock, and the others wait for it, half of
  *   their lease at most.
  * - A turn can take longer than a lease. So a writer that loses or waits renews its session in the
@@ -28,7 +28,7 @@
  * - A step has 32 changes at most. On etcd, a key for each session and lock leads to the locks of a
  *   dead session.
  */
-enum cas_kind {
+enum kv_kind {
     ITEM_HEAD,
     ITEM_SESSION,
     ITEM_LOCK,
@@ -41,55 +41,57 @@ enum cas_kind {
 #define HEAD_TOKEN "token"
 #define HEAD_LEFT "left"
 
-#define CAS_BIRTH_MAX 64
-#define CAS_TOKEN_SIZE 24
+#define KV_BIRTH_MAX 64
+#define KV_TOKEN_SIZE 24
 
 /* Starts zeroed. Each object maps names to strings of any bytes, or to null for "there is none". */
-struct cas_items {
+struct kv_items {
     json_t *of[ITEM_KINDS];
 };
 
 /* What is known of a table, or guessed. */
-struct cas_view {
-    struct cas_items items;
+struct kv_view {
+    struct kv_items items;
     /* Differs if the table is made again, even with the same text: a revision or a UID. */
-    char birth[CAS_BIRTH_MAX];
-    char version[CAS_BIRTH_MAX]; /* for the backend */
+    char birth[KV_BIRTH_MAX];
+    char version[KV_BIRTH_MAX]; /* for the backend */
     char server[SERVER_ID_MAX];
 };
 
-const char *cas_kind_name(enum cas_kind kind);
+const char *kv_kind_name(enum kv_kind kind);
 /* Whether gavel could have chosen this name. It needs no NUL. */
-bool cas_name_is_valid(enum cas_kind kind, const char *name, size_t length);
+bool kv_name_is_valid(enum kv_kind kind, const char *name, size_t length);
 
 /* Borrowed; NULL: there is none. */
-json_t *cas_item(const struct cas_items *items, enum cas_kind kind, const char *name);
-const char *cas_item_text(const struct cas_items *items, enum cas_kind kind, const char *name);
+json_t *kv_item(const struct kv_items *items, enum kv_kind kind, const char *name);
+const char *kv_item_text(const struct kv_items *items, enum kv_kind kind, const char *name);
 /* Takes the reference. NULL stands for null. */
-void cas_items_put(struct cas_items *items, enum cas_kind kind, const char *name, json_t *value);
-void cas_items_put_text(struct cas_items *items, enum cas_kind kind, const char *name,
-                        const char *text);
+void kv_items_put(struct kv_items *items, enum kv_kind kind, const char *name, json_t *value);
+void kv_items_put_text(struct kv_items *items, enum kv_kind kind, const char *name,
+                       const char *text);
 /* Copies the items, and deletes those that are null in `changes`. */
-void cas_items_apply(struct cas_items *items, const struct cas_items *changes);
-bool cas_items_match(const struct cas_items *items, const struct cas_items *expected);
-bool cas_items_are_empty(const struct cas_items *items);
-void cas_items_drop(struct cas_items *items, enum cas_kind kind);
+void kv_items_apply(struct kv_items *items, const struct kv_items *changes);
+/* Copies the items, also those that are null. */
+void kv_items_merge(struct kv_items *items, const struct kv_items *more);
+bool kv_items_match(const struct kv_items *items, const struct kv_items *expected);
+bool kv_items_are_empty(const struct kv_items *items);
+void kv_items_drop(struct kv_items *items, enum kv_kind kind);
 /* Leaves it zeroed. */
-void cas_items_finish(struct cas_items *items);
+void kv_items_finish(struct kv_items *items);
 
 /* Such texts sort like their numbers. Returns `text`. */
-const char *cas_token_format(uint64_t token, char text[CAS_TOKEN_SIZE]);
+const char *kv_token_format(uint64_t token, char text[KV_TOKEN_SIZE]);
 /* Raises *token to the item's number. `item` may be NULL. False: it is damaged. */
-bool cas_token_raise(uint64_t *token, const json_t *item);
+bool kv_token_raise(uint64_t *token, const json_t *item);
 
 /* Sets epoch, open and token. The bid of the session `except` is left out. False: damaged. */
-bool cas_view_load_head(const struct cas_view *view, uint64_t except, struct lock_table *table);
+bool kv_view_load_head(const struct kv_view *view, uint64_t except, struct lock_table *table);
 /* The item HEAD_TABLE for `table`, whose epoch is a new ID unless it is `old_epoch`. */
-json_t *cas_view_format_head(const struct cas_view *view, const struct lock_table *table,
-                             uint64_t old_epoch);
-void cas_view_load_sessions(const struct cas_view *view, struct lock_table *table);
+json_t *kv_view_format_head(const struct kv_view *view, const struct lock_table *table,
+                            uint64_t old_epoch);
+void kv_view_load_sessions(const struct kv_view *view, struct lock_table *table);
 /* Does nothing if there is no such lock. */
-void cas_view_load_lock(const struct cas_view *view, const char *name, struct lock_table *table);
-void cas_view_load_locks(const struct cas_view *view, size_t max, struct lock_table *table);
+void kv_view_load_lock(const struct kv_view *view, const char *name, struct lock_table *table);
+void kv_view_load_locks(const struct kv_view *view, size_t max, struct lock_table *table);
 
 #endif

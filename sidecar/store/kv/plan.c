@@ -1,4 +1,4 @@
-#include "store/cas/plan.h"
+#include "store/kv/plan.h"
 
 #include "store/lock_text.h"
 
@@ -9,12 +9,12 @@
 #define USE_SIZE (LOCK_ID_DIGITS + 1 + LOCK_NAME_MAX + 1)
 
 struct work {
-    const struct cas_plan *plan;
-    const struct cas_items *known;
-    struct cas_exchange *exchange;
+    const struct kv_plan *plan;
+    const struct kv_items *known;
+    struct kv_txn *txn;
     struct lock_table table;
-    struct cas_items uses; /* of dead sessions, which this step deletes */
-    bool unread;           /* a lock that they name */
+    struct kv_items uses; /* of dead sessions, which this step deletes */
+    bool unread;          /* a lock that they name */
 };
 
 static bool names_session(const char *text, uint64_t session) {
@@ -22,52 +22,52 @@ static bool names_session(const char *text, uint64_t session) {
     return text != NULL && strstr(text, lock_id_format(session, id)) != NULL;
 }
 
-bool cas_view_has_user(const struct cas_view *view, const char *name, uint64_t session) {
-    return names_session(cas_item_text(&view->items, ITEM_LOCK, name), session);
+bool kv_view_has_user(const struct kv_view *view, const char *name, uint64_t session) {
+    return names_session(kv_item_text(&view->items, ITEM_LOCK, name), session);
 }
 
-bool cas_view_has_beat(const struct cas_view *view, const struct lock_step *step) {
+bool kv_view_has_beat(const struct kv_view *view, const struct lock_step *step) {
     struct lock_table table = {.epoch = 0};
-    cas_view_load_sessions(view, &table);
+    kv_view_load_sessions(view, &table);
     const struct lock_session *session = lock_table_session(&table, step->session);
     bool has = session != NULL && session->lease_ms != 0 && session->beat == step->attempt &&
-               cas_view_load_head(view, 0, &table) && table.epoch == step->epoch;
+               kv_view_load_head(view, 0, &table) && table.epoch == step->epoch;
     lock_table_finish(&table);
     return has;
 }
 
-void cas_exchange_finish(struct cas_exchange *exchange) {
-    cas_items_finish(&exchange->renewal.expected);
-    cas_items_finish(&exchange->renewal.changes);
-    cas_items_finish(&exchange->expected);
-    cas_items_finish(&exchange->changes);
-    cas_items_finish(&exchange->claims);
-    cas_items_finish(&exchange->reads);
-    *exchange = (struct cas_exchange){.bid = 0};
+void kv_txn_finish(struct kv_txn *txn) {
+    kv_items_finish(&txn->renewal.expected);
+    kv_items_finish(&txn->renewal.changes);
+    kv_items_finish(&txn->expected);
+    kv_items_finish(&txn->changes);
+    kv_items_finish(&txn->claims);
+    kv_items_finish(&txn->reads);
+    *txn = (struct kv_txn){.bid = 0};
 }
 
 /* --- What to read ----------------------------------------------------------------------------- */
 
-static void read_lock(struct cas_exchange *exchange, const char *name) {
-    cas_items_put(&exchange->reads, ITEM_LOCK, name, NULL);
-    cas_items_put(&exchange->reads, ITEM_CLAIM, name, NULL);
+static void read_lock(struct kv_txn *txn, const char *name) {
+    kv_items_put(&txn->reads, ITEM_LOCK, name, NULL);
+    kv_items_put(&txn->reads, ITEM_CLAIM, name, NULL);
 }
 
-static void read_step(const struct lock_step *step, struct cas_exchange *exchange) {
+static void read_step(const struct lock_step *step, struct kv_txn *txn) {
     char id[LOCK_ID_DIGITS + 1];
-    cas_items_put(&exchange->reads, ITEM_HEAD, HEAD_TABLE, NULL);
-    cas_items_put(&exchange->reads, ITEM_HEAD, HEAD_TOKEN, NULL);
-    cas_items_put(&exchange->reads, ITEM_HEAD, HEAD_LEFT, NULL);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TABLE, NULL);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TOKEN, NULL);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_LEFT, NULL);
     if (step->session != 0) {
-        cas_items_put(&exchange->reads, ITEM_SESSION, lock_id_format(step->session, id), NULL);
+        kv_items_put(&txn->reads, ITEM_SESSION, lock_id_format(step->session, id), NULL);
     }
     for (size_t i = 0; i < step->change_count; i++) {
-        read_lock(exchange, step->changes[i].name);
+        read_lock(txn, step->changes[i].name);
     }
-    exchange->sessions =
+    txn->sessions =
         step->survey || step->removal_count > 0 || (step->session != 0 && step->confirmed == 0);
-    exchange->removals = step->removals;
-    exchange->removal_count = step->removal_count;
+    txn->removals = step->removals;
+    txn->removal_count = step->removal_count;
 }
 
 static bool is_being_removed(const struct work *work, const char *use) {
@@ -86,13 +86,13 @@ static bool is_being_removed(const struct work *work, const char *use) {
 
 /* The uses were read together with their session, which can add none without a new beat. */
 static void load_named_locks(struct work *work) {
-    const struct cas_plan *plan = work->plan;
+    const struct kv_plan *plan = work->plan;
     assert(plan->step->change_count < plan->layout->names_max);
     size_t room = plan->layout->names_max - plan->step->change_count;
     const char *use;
     json_t *value;
     for (size_t i = 0; i < plan->step->change_count; i++) {
-        cas_view_load_lock(plan->view, plan->step->changes[i].name, &work->table);
+        kv_view_load_lock(plan->view, plan->step->changes[i].name, &work->table);
     }
     json_object_foreach(work->known->of[ITEM_USE], use, value) {
         const char *name = use + LOCK_ID_DIGITS + 1;
@@ -103,9 +103,9 @@ static void load_named_locks(struct work *work) {
             work->table.partial = true;
             return;
         }
-        cas_items_put(&work->uses, ITEM_USE, use, NULL);
-        read_lock(work->exchange, name);
-        cas_view_load_lock(plan->view, name, &work->table);
+        kv_items_put(&work->uses, ITEM_USE, use, NULL);
+        read_lock(work->txn, name);
+        kv_view_load_lock(plan->view, name, &work->table);
         work->unread |=
             plan->fresh == NULL || json_object_get(plan->fresh->of[ITEM_LOCK], name) == NULL;
     }
@@ -113,47 +113,47 @@ static void load_named_locks(struct work *work) {
 
 /* --- What to write ---------------------------------------------------------------------------- */
 
-static void expect(const struct cas_items *known, struct cas_items *expected, enum cas_kind kind,
+static void expect(const struct kv_items *known, struct kv_items *expected, enum kv_kind kind,
                    const char *name) {
-    cas_items_put(expected, kind, name, json_incref(cas_item(known, kind, name)));
+    kv_items_put(expected, kind, name, json_incref(kv_item(known, kind, name)));
 }
 
 /* Frees `text`; NULL deletes the item. */
-static void replace(struct work *work, enum cas_kind kind, const char *name, char *text) {
-    expect(work->known, &work->exchange->expected, kind, name);
-    cas_items_put_text(&work->exchange->changes, kind, name, text);
+static void replace(struct work *work, enum kv_kind kind, const char *name, char *text) {
+    expect(work->known, &work->txn->expected, kind, name);
+    kv_items_put_text(&work->txn->changes, kind, name, text);
     free(text);
 }
 
-static void add_bid(const struct cas_plan *plan, uint64_t token, struct cas_exchange *exchange) {
-    char id[LOCK_ID_DIGITS + 1], text[CAS_TOKEN_SIZE];
-    exchange->bid = token;
+static void add_bid(const struct kv_plan *plan, uint64_t token, struct kv_txn *txn) {
+    char id[LOCK_ID_DIGITS + 1], text[KV_TOKEN_SIZE];
+    txn->bid = token;
     if (plan->layout->whole) {
-        cas_items_put_text(&exchange->changes, ITEM_BID, lock_id_format(plan->step->session, id),
-                           cas_token_format(token, text));
+        kv_items_put_text(&txn->changes, ITEM_BID, lock_id_format(plan->step->session, id),
+                          kv_token_format(token, text));
     }
 }
 
 /* Moves the bid of a deleted session into the head. */
 static void fold_bid(struct work *work, const char *id) {
-    struct cas_items *changes = &work->exchange->changes;
-    const json_t *bid = cas_item(work->known, ITEM_BID, id);
-    char text[CAS_TOKEN_SIZE];
+    struct kv_items *changes = &work->txn->changes;
+    const json_t *bid = kv_item(work->known, ITEM_BID, id);
+    char text[KV_TOKEN_SIZE];
     uint64_t token = 0;
     replace(work, ITEM_BID, id, NULL);
     if (bid != NULL) {
-        (void)cas_token_raise(&token, bid);
-        (void)cas_token_raise(&token, cas_item(work->known, ITEM_HEAD, HEAD_TOKEN));
-        (void)cas_token_raise(&token, cas_item(changes, ITEM_HEAD, HEAD_TOKEN));
-        expect(work->known, &work->exchange->expected, ITEM_HEAD, HEAD_TOKEN);
-        cas_items_put_text(changes, ITEM_HEAD, HEAD_TOKEN, cas_token_format(token, text));
+        (void)kv_token_raise(&token, bid);
+        (void)kv_token_raise(&token, kv_item(work->known, ITEM_HEAD, HEAD_TOKEN));
+        (void)kv_token_raise(&token, kv_item(changes, ITEM_HEAD, HEAD_TOKEN));
+        expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_TOKEN);
+        kv_items_put_text(changes, ITEM_HEAD, HEAD_TOKEN, kv_token_format(token, text));
     }
 }
 
 static void write_session(struct work *work, const struct lock_session *session) {
     char id[LOCK_ID_DIGITS + 1];
-    if (cas_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
-        expect(work->known, &work->exchange->expected, ITEM_HEAD, HEAD_LEFT);
+    if (kv_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
+        expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_LEFT);
     }
     replace(work, ITEM_SESSION, id, session->deleted ? NULL : lock_session_format(session));
     if (!session->deleted) {
@@ -162,8 +162,8 @@ static void write_session(struct work *work, const struct lock_session *session)
     if (work->plan->layout->whole) {
         fold_bid(work, id);
     }
-    cas_items_put_text(&work->exchange->changes, ITEM_HEAD, HEAD_LEFT,
-                       lock_id_format(work->plan->site.new_epoch, id));
+    kv_items_put_text(&work->txn->changes, ITEM_HEAD, HEAD_LEFT,
+                      lock_id_format(work->plan->site.new_epoch, id));
 }
 
 static void write_lock(struct work *work, const struct lock_entry *entry) {
@@ -171,13 +171,13 @@ static void write_lock(struct work *work, const struct lock_entry *entry) {
     char *text = entry->user_count > 0 ? lock_entry_format(entry) : NULL;
     bool uses = names_session(text, session);
     if (!work->plan->layout->whole &&
-        uses != cas_view_has_user(work->plan->view, entry->name, session)) {
+        uses != kv_view_has_user(work->plan->view, entry->name, session)) {
         char id[LOCK_ID_DIGITS + 1], use[USE_SIZE];
         (void)snprintf(use, sizeof use, "%s/%s", lock_id_format(session, id), entry->name);
-        cas_items_put_text(&work->exchange->changes, ITEM_USE, use, uses ? "" : NULL);
+        kv_items_put_text(&work->txn->changes, ITEM_USE, use, uses ? "" : NULL);
     }
     replace(work, ITEM_LOCK, entry->name, text);
-    expect(work->known, &work->exchange->expected, ITEM_CLAIM, entry->name);
+    expect(work->known, &work->txn->expected, ITEM_CLAIM, entry->name);
 }
 
 static void write_items(struct work *work) {
@@ -195,21 +195,21 @@ static void write_items(struct work *work) {
         }
     }
     json_object_foreach(work->uses.of[ITEM_USE], use, value) {
-        cas_items_put(&work->exchange->changes, ITEM_USE, use, NULL);
+        kv_items_put(&work->txn->changes, ITEM_USE, use, NULL);
     }
     /* A lock that stays as it is needs no condition once it has been read during the step. */
     for (size_t i = 0; work->plan->fresh == NULL && i < step->change_count; i++) {
-        expect(work->known, &work->exchange->expected, ITEM_LOCK, step->changes[i].name);
+        expect(work->known, &work->txn->expected, ITEM_LOCK, step->changes[i].name);
     }
 }
 
 /* The part of the step that is only about its session. It has the same conditions. */
 static void write_renewal(struct work *work) {
-    struct cas_renewal *renewal = &work->exchange->renewal;
+    struct kv_renewal *renewal = &work->txn->renewal;
     const struct lock_session *session =
         lock_table_session(&work->table, work->plan->step->session);
     char id[LOCK_ID_DIGITS + 1];
-    if (cas_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
+    if (kv_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
         if (work->plan->fresh == NULL) {
             return; /* the cached view may not list all sessions */
         }
@@ -218,7 +218,7 @@ static void write_renewal(struct work *work) {
     char *text = lock_session_format(session);
     expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_TABLE);
     expect(work->known, &renewal->expected, ITEM_SESSION, id);
-    cas_items_put_text(&renewal->changes, ITEM_SESSION, id, text);
+    kv_items_put_text(&renewal->changes, ITEM_SESSION, id, text);
     free(text);
 }
 
@@ -237,19 +237,19 @@ static bool may_guess(const struct work *work) {
     return step->result.verdict == LOCK_STEP_DONE && step->removal_count == 0 &&
            step->session != 0 &&
            (work->plan->vacant ||
-            cas_item(work->known, ITEM_SESSION, lock_id_format(step->session, id)) != NULL);
+            kv_item(work->known, ITEM_SESSION, lock_id_format(step->session, id)) != NULL);
 }
 
-static enum cas_next plan_write(struct work *work) {
-    const struct cas_plan *plan = work->plan;
+static enum kv_next plan_write(struct work *work) {
+    const struct kv_plan *plan = work->plan;
     struct lock_table *table = &work->table;
-    struct cas_exchange *exchange = work->exchange;
-    if (!cas_view_load_head(plan->view, 0, table)) {
-        return plan->fresh != NULL ? CAS_NEXT_DAMAGED : CAS_NEXT_READ;
+    struct kv_txn *txn = work->txn;
+    if (!kv_view_load_head(plan->view, 0, table)) {
+        return plan->fresh != NULL ? KV_NEXT_DAMAGED : KV_NEXT_READ;
     }
-    cas_view_load_sessions(plan->view, table);
+    kv_view_load_sessions(plan->view, table);
     if (plan->layout->whole) {
-        cas_view_load_locks(plan->view, SIZE_MAX, table);
+        kv_view_load_locks(plan->view, SIZE_MAX, table);
     } else {
         load_named_locks(work);
     }
@@ -260,41 +260,41 @@ static enum cas_next plan_write(struct work *work) {
         write_renewal(work);
     }
     if (work->unread || (plan->fresh == NULL && !may_guess(work))) {
-        return CAS_NEXT_READ;
+        return KV_NEXT_READ;
     }
     if (table->changed) {
-        cas_items_put(&exchange->changes, ITEM_HEAD, HEAD_TABLE,
-                      cas_view_format_head(plan->view, table, epoch));
+        kv_items_put(&txn->changes, ITEM_HEAD, HEAD_TABLE,
+                     kv_view_format_head(plan->view, table, epoch));
     }
     if (plan->step->result.verdict != LOCK_STEP_EPOCH) {
         write_items(work);
     }
     if (table->token != token) {
-        add_bid(plan, table->token, exchange);
+        add_bid(plan, table->token, txn);
     }
-    if (cas_items_are_empty(&exchange->changes)) {
-        return CAS_NEXT_DONE;
+    if (kv_items_are_empty(&txn->changes)) {
+        return KV_NEXT_DONE;
     }
-    expect(work->known, &exchange->expected, ITEM_HEAD, HEAD_TABLE);
-    return CAS_NEXT_WRITE;
+    expect(work->known, &txn->expected, ITEM_HEAD, HEAD_TABLE);
+    return KV_NEXT_WRITE;
 }
 
-enum cas_next cas_plan_step(const struct cas_plan *plan, struct cas_exchange *exchange) {
-    struct work work = {.plan = plan, .known = &plan->view->items, .exchange = exchange};
+enum kv_next kv_plan_step(const struct kv_plan *plan, struct kv_txn *txn) {
+    struct work work = {.plan = plan, .known = &plan->view->items, .txn = txn};
     assert(!plan->renews || (plan->step->session != 0 && !plan->step->leave));
-    read_step(plan->step, exchange);
-    enum cas_next next = plan_write(&work);
-    assert(next != CAS_NEXT_DONE || plan->fresh != NULL);
+    read_step(plan->step, txn);
+    enum kv_next next = plan_write(&work);
+    assert(next != KV_NEXT_DONE || plan->fresh != NULL);
     lock_table_finish(&work.table);
-    cas_items_finish(&work.uses);
+    kv_items_finish(&work.uses);
     return next;
 }
 
-void cas_plan_raise(const struct cas_plan *plan, uint64_t token, struct cas_exchange *exchange) {
+void kv_plan_raise(const struct kv_plan *plan, uint64_t token, struct kv_txn *txn) {
     char id[LOCK_ID_DIGITS + 1];
-    read_step(plan->step, exchange);
-    expect(&plan->view->items, &exchange->expected, ITEM_HEAD, HEAD_TABLE);
-    expect(&plan->view->items, &exchange->expected, ITEM_SESSION,
+    read_step(plan->step, txn);
+    expect(&plan->view->items, &txn->expected, ITEM_HEAD, HEAD_TABLE);
+    expect(&plan->view->items, &txn->expected, ITEM_SESSION,
            lock_id_format(plan->step->session, id));
-    add_bid(plan, token, exchange);
+    add_bid(plan, token, txn);
 }

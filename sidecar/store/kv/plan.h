@@ -1,7 +1,7 @@
-#ifndef GAVEL_STORE_CAS_PLAN_H
-#define GAVEL_STORE_CAS_PLAN_H
+#ifndef GAVEL_STORE_KV_PLAN_H
+#define GAVEL_STORE_KV_PLAN_H
 
-#include "store/cas/items.h"
+#include "store/kv/items.h"
 
 /*
  * Turns a step on named locks into one conditional write. No I/O.
@@ -20,26 +20,28 @@
  */
 
 /* How a backend keeps the table. */
-struct cas_layout {
-    /* Each reply has all items, and the counter is the largest of HEAD_TOKEN and the bids. If not,
-     * replies have what was asked for, and the server can raise HEAD_TOKEN. */
+struct kv_layout {
+    /* Each reply has all items, and the counter is the largest of HEAD_TOKEN and the bids. A write
+     * that fails reads nothing, so the backend gets neither renewals nor claims: kv.c sends them as
+     * another write. If not whole, replies have what was asked for, and the server can raise
+     * HEAD_TOKEN. */
     bool whole;
     size_t items_max; /* if whole: see lock_site */
     size_t names_max; /* if not: locks in one request; more than a step has changes */
 };
 
 /* One atomic request. Starts zeroed. */
-struct cas_exchange {
+struct kv_txn {
     /* If the view's birth and these items are as expected, make the changes. */
-    struct cas_items expected, changes;
+    struct kv_items expected, changes;
     uint64_t bid; /* then read HEAD_TOKEN and raise it to this, unless `whole`; 0: none */
 
     /* Otherwise, or if nothing is expected: make the renewal if its items and the birth are as
      * expected, set the claims unless they have stronger ones, whose text is greater, and read. */
-    struct cas_renewal {
-        struct cas_items expected, changes;
+    struct kv_renewal {
+        struct kv_items expected, changes;
     } renewal;
-    struct cas_items claims, reads;
+    struct kv_items claims, reads;
     bool sessions; /* read them all, also after the changes */
     /* Read more than names_max uses of each of these sessions, if they have so many. */
     const struct lock_removal *removals;
@@ -48,33 +50,33 @@ struct cas_exchange {
     const char *after;
 };
 
-struct cas_plan {
-    const struct cas_layout *layout;
-    const struct cas_view *view;
+struct kv_plan {
+    const struct kv_layout *layout;
+    const struct kv_view *view;
     /* What was read during this step; NULL: nothing, so the view is a guess. */
-    const struct cas_items *fresh;
+    const struct kv_items *fresh;
     struct lock_step *step;
     struct lock_site site;
     bool vacant; /* the last step found room for a new session, and its locks unused */
     bool renews; /* renew the session even if the write fails */
 };
 
-enum cas_next {
-    CAS_NEXT_READ,
-    CAS_NEXT_WRITE,   /* the step's results hold if it succeeds */
-    CAS_NEXT_DONE,    /* they hold now */
-    CAS_NEXT_DAMAGED, /* gavel has not written this head */
+enum kv_next {
+    KV_NEXT_READ,
+    KV_NEXT_WRITE,   /* the step's results hold if it succeeds */
+    KV_NEXT_DONE,    /* they hold now */
+    KV_NEXT_DAMAGED, /* gavel has not written this head */
 };
 
-/* Sets the step's results, without a table, and fills in the exchange, without claims. */
-enum cas_next cas_plan_step(const struct cas_plan *plan, struct cas_exchange *exchange);
+/* Sets the step's results, without a table, and fills in the transaction, without claims. */
+enum kv_next kv_plan_step(const struct kv_plan *plan, struct kv_txn *txn);
 /* The second write of a step whose bid was too low. */
-void cas_plan_raise(const struct cas_plan *plan, uint64_t token, struct cas_exchange *exchange);
+void kv_plan_raise(const struct kv_plan *plan, uint64_t token, struct kv_txn *txn);
 /* Whether the table has the step's epoch, and its attempt as the session's beat. */
-bool cas_view_has_beat(const struct cas_view *view, const struct lock_step *step);
+bool kv_view_has_beat(const struct kv_view *view, const struct lock_step *step);
 /* Whether the session holds the lock or waits for it. */
-bool cas_view_has_user(const struct cas_view *view, const char *name, uint64_t session);
+bool kv_view_has_user(const struct kv_view *view, const char *name, uint64_t session);
 /* Leaves it zeroed. */
-void cas_exchange_finish(struct cas_exchange *exchange);
+void kv_txn_finish(struct kv_txn *txn);
 
 #endif

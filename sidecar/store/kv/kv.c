@@ -1,0 +1,515 @@
+#include "store/kv/kv.h"
+
+#include "base/clock.h"
+#include "base/parse.h"
+#include "base/random.h"
+#include "net/backoff.h"
+#include "store/lock_text.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#define REFUSALS_MAX 8
+#define CLAIM_AFTER_NS (10 * NS_PER_MS)
+#define CLAIM_DIGITS 5
+#define CLAIM_MAX_MS 99999
+#define CLAIM_POLL_MAX_NS (50 * NS_PER_MS)
+#define OUTRUN "timeout while other sidecars kept changing the same locks"
+
+static int64_t min_ns(int64_t a, int64_t b) {
+    return a < b ? a : b;
+}
+
+static uint64_t random_id(void) {
+    uint64_t id;
+    random_bytes(&id, sizeof id);
+    return id | 1;
+}
+
+static bool is_whole(const struct kv_run *run) {
+    return run->call.kv->ops->layout.whole;
+}
+
+static void begin_attempt(struct kv_run *run, struct instant now) {
+    run->attempted = now;
+    run->call.deadline_ns = now.boot_ns + run->step->timeout_ns;
+}
+
+static bool can_renew(const struct lock_step *step) {
+    return step->renewed != NULL && step->session != 0 && !step->leave;
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+static void transact(struct kv_run *run, const struct kv_txn *txn) {
+    run->sent = clock_now();
+    run->call.txn = txn;
+    run->call.view = &run->view;
+    run->call.patience_ns = run->step->patience_ns;
+    run->call.urgent = !run->step->listing;
+    run->call.kv->ops->transact(&run->call);
+}
+
+/* Sends the renewal and the claims as a write of their own, whose reply has the whole table.
+ * Without them, it is a plain read. */
+static void send_fallback(struct kv_run *run) {
+    const struct kv_txn *txn = &run->txn;
+    struct kv_txn *fallback = &run->fallback;
+    kv_txn_finish(fallback);
+    kv_items_merge(&fallback->reads, &txn->reads);
+    if (!kv_items_are_empty(&txn->renewal.changes)) {
+        kv_items_merge(&fallback->expected, &txn->renewal.expected);
+        kv_items_merge(&fallback->changes, &txn->renewal.changes);
+    }
+    if (!kv_items_are_empty(&txn->claims)) {
+        struct kv_items seen = {{[ITEM_CLAIM] = txn->expected.of[ITEM_CLAIM]}};
+        kv_items_merge(&fallback->expected, &seen);
+        kv_items_merge(&fallback->changes, &txn->claims);
+    }
+    transact(run, fallback);
+}
+
+static void send_txn(struct kv_run *run) {
+    if (is_whole(run) && kv_items_are_empty(&run->txn.expected)) {
+        send_fallback(run);
+    } else {
+        transact(run, &run->txn);
+    }
+}
+
+/* --- The end of a run ------------------------------------------------------------------------- */
+
+static void prune_locks(struct kv_run *run, const struct kv_items *names) {
+    const char *name;
+    json_t *value;
+    json_object_foreach(names->of[ITEM_LOCK], name, value) {
+        if (!kv_view_has_user(&run->view, name, run->call.kv->session)) {
+            (void)json_object_del(run->view.items.of[ITEM_LOCK], name);
+        }
+    }
+}
+
+/* Keeps the head, our session and its locks. Any other lock is guessed to be free. */
+static void prune_view(struct kv_run *run) {
+    struct kv_items *items = &run->view.items;
+    char id[LOCK_ID_DIGITS + 1];
+    prune_locks(run, &run->txn.reads);
+    prune_locks(run, &run->fresh);
+    json_t *value =
+        json_incref(kv_item(items, ITEM_SESSION, lock_id_format(run->call.kv->session, id)));
+    kv_items_drop(items, ITEM_SESSION);
+    if (value != NULL) {
+        kv_items_put(items, ITEM_SESSION, id, value);
+    }
+    kv_items_drop(items, ITEM_CLAIM);
+    kv_items_drop(items, ITEM_USE);
+}
+
+static void clear_run(struct kv_run *run) {
+    kv_txn_finish(&run->txn);
+    kv_txn_finish(&run->fallback);
+    kv_items_finish(&run->fresh);
+    json_decref(run->yields);
+    *run = (struct kv_run){.call.kv = run->call.kv, .view = run->view};
+}
+
+/* A sidecar's first step only learns the epoch. If it also finds room and its locks unused, the
+ * next step writes without reading again. With a lock in use, that write would probably fail, which
+ * costs the server more than a read. */
+static bool is_vacant(const struct kv_run *run) {
+    const struct lock_step *step = run->step;
+    const struct kv_items *items = &run->view.items;
+    bool vacant = step->epoch == 0 && step->result.verdict == LOCK_STEP_EPOCH &&
+                  run->txn.sessions &&
+                  json_object_size(items->of[ITEM_SESSION]) < LOCK_SESSIONS_MAX;
+    for (size_t i = 0; vacant && i < step->change_count; i++) {
+        vacant = kv_item(items, ITEM_LOCK, step->changes[i].name) == NULL;
+    }
+    return vacant;
+}
+
+static void end_run(struct kv_run *run, struct store_event *event) {
+    struct lock_step *step = run->step;
+    event->type = STORE_REPLY;
+    event->op = OP_LOCKS;
+    event->reply.sent = run->attempted;
+    memcpy(event->reply.server, run->call.kv->server, SERVER_ID_MAX);
+    if (step->listing) {
+        kv_items_finish(&run->view.items);
+    } else {
+        run->call.kv->vacant = event->reply.outcome == OUTCOME_YES && is_vacant(run);
+        if (!is_whole(run)) {
+            prune_view(run);
+        }
+    }
+    clear_run(run);
+    step->done(step, event);
+}
+
+void kv_failed(struct kv_call *call, struct store_event *failure) {
+    struct kv_run *run = (struct kv_run *)call;
+    failure->reply.outcome = OUTCOME_UNSURE;
+    if (!run->step->listing && !failure->reply.overloaded) {
+        kv_watch_stop(&call->kv->watch); /* its connection probably has the same trouble */
+    }
+    end_run(run, failure);
+}
+
+static void refuse(struct kv_run *run, const char *text, bool denied) {
+    struct store_event failure = {.reply = {.reason = REASON_STORE_REFUSED, .denied = denied}};
+    text_copy_printable(failure.text, sizeof failure.text, text, strlen(text));
+    kv_failed(&run->call, &failure);
+}
+
+static void succeed(struct kv_run *run) {
+    struct lock_step *step = run->step;
+    struct lock_table table = {.epoch = step->result.epoch, .open = step->result.open};
+    if (step->listing || (step->survey && step->result.verdict != LOCK_STEP_EPOCH)) {
+        kv_view_load_sessions(&run->view, &table);
+        step->result.table = &table;
+    }
+    if (step->listing && step->only != NULL) {
+        kv_view_load_lock(&run->view, step->only, &table);
+    } else if (step->listing) {
+        kv_view_load_locks(&run->view, LOCK_LIST_MAX, &table);
+    } else if (lock_step_waits(step)) {
+        kv_watch_for(&run->call.kv->watch, step->session, run->view.version);
+    }
+    step->result.wakes = run->call.kv->watch.listening;
+    end_run(run, &(struct store_event){.reply.outcome = OUTCOME_YES});
+    lock_table_finish(&table);
+}
+
+/* --- Claims ----------------------------------------------------------------------------------- */
+
+/*
+ * A distant writer would never find a busy lock as it has read it. So from its second conflict on
+ * it leaves a claim, which makes the writes of others fail. They wait until it has gone, or for the
+ * pause that it names. Whoever writes the lock deletes the claim. Safety never depends on one.
+ */
+
+static bool is_ours(const struct kv_run *run, const char *claim) {
+    return claim != NULL && strcmp(claim, run->claim) == 0;
+}
+
+/* The claim's owner may be dead. And a step that can't renew must keep time for its write. */
+static int64_t yield_until_ns(struct kv_run *run, const char *claim, int64_t now_ns) {
+    uint64_t pause_ms;
+    if (claim == NULL || is_ours(run, claim) || strlen(claim) < CLAIM_DIGITS ||
+        !parse_whole(claim, CLAIM_DIGITS, CLAIM_MAX_MS, &pause_ms)) {
+        return 0;
+    }
+    if (run->yields == NULL) {
+        run->yields = json_object();
+    }
+    if (json_object_get(run->yields, claim) == NULL) {
+        int64_t pause_ns = min_ns((int64_t)pause_ms * NS_PER_MS, 3 * run->step->patience_ns);
+        (void)json_object_set_new_nocheck(run->yields, claim, json_integer(now_ns + pause_ns));
+    }
+    return min_ns(json_integer_value(json_object_get(run->yields, claim)),
+                  can_renew(run->step) ? NEVER_NS
+                                       : run->call.deadline_ns - run->step->timeout_ns / 2);
+}
+
+/* Turns the write into a later read if another writer is to go first. */
+static bool yields(struct kv_run *run, int64_t now_ns) {
+    struct kv_txn *txn = &run->txn;
+    const char *name;
+    json_t *claim;
+    json_object_foreach(txn->expected.of[ITEM_CLAIM], name, claim) {
+        int64_t left_ns = yield_until_ns(run, json_string_value(claim), now_ns) - now_ns;
+        if (left_ns > 0) {
+            kv_items_finish(&txn->expected);
+            kv_items_finish(&txn->changes);
+            txn->bid = 0;
+            timer_start_after(&run->call.kv->pause,
+                              backoff_spread(min_ns(left_ns / 2, CLAIM_POLL_MAX_NS)) + 1);
+            return true;
+        }
+    }
+    return false;
+}
+
+static void on_pause(struct timer *timer) {
+    struct kv *kv = timer->context;
+    send_txn(&kv->stepping);
+}
+
+/* The longer a step has taken, the stronger its claim. One that stands is not made stronger, or two
+ * writers could outbid each other for ever. */
+static void add_claims(struct kv_run *run, int64_t now_ns) {
+    struct kv_txn *txn = &run->txn;
+    int64_t taken_ns = now_ns - run->called_ns;
+    bool standing = false;
+    const char *name;
+    json_t *value;
+    json_object_foreach(run->view.items.of[ITEM_CLAIM], name, value) {
+        bool ours = is_ours(run, json_string_value(value));
+        /* When a session goes, so do claims that it may have left. */
+        if (ours || kv_item(&txn->expected, ITEM_CLAIM, name) != NULL ||
+            kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != NULL) {
+            kv_items_put(&txn->changes, ITEM_CLAIM, name, NULL);
+        }
+        standing |= ours;
+    }
+    if (run->conflicts == 0 || taken_ns < CLAIM_AFTER_NS) {
+        return;
+    }
+    if (!standing) {
+        (void)snprintf(run->claim, sizeof run->claim, "%0*d %016" PRIx64, CLAIM_DIGITS,
+                       (int)min_ns(3 * taken_ns / NS_PER_MS, CLAIM_MAX_MS), random_id());
+    }
+    json_object_foreach(txn->expected.of[ITEM_CLAIM], name, value) {
+        if (!is_ours(run, json_string_value(value))) {
+            kv_items_put_text(&txn->claims, ITEM_CLAIM, name, run->claim);
+        }
+    }
+}
+
+/* --- Steps ------------------------------------------------------------------------------------ */
+
+static struct kv_plan plan_of(struct kv_run *run) {
+    const struct kv *kv = run->call.kv;
+    return (struct kv_plan){.layout = &kv->ops->layout,
+                            .view = &run->view,
+                            .fresh = kv_items_are_empty(&run->fresh) ? NULL : &run->fresh,
+                            .step = run->step,
+                            .vacant = kv->vacant,
+                            .site = {.server = "", /* it is part of the epoch */
+                                     .identity = kv->setup->identity,
+                                     .now_us = clock_now().real_ns / NS_PER_US,
+                                     .new_epoch = random_id(),
+                                     .items_max = kv->ops->layout.items_max}};
+}
+
+/* A renewal leaves 80 % of the lease, so this renews once 2 % has passed. On a fast store, most
+ * conflicts are over sooner and need no extra write. */
+static int64_t renew_below_ns(const struct lock_step *step) {
+    return step->lease_ms * NS_PER_MS / 100 * 78;
+}
+
+static void advance(struct kv_run *run) {
+    struct kv_plan plan = plan_of(run);
+    int64_t now_ns = clock_now().boot_ns;
+    plan.renews =
+        can_renew(run->step) && run->call.deadline_ns - now_ns < renew_below_ns(run->step);
+    kv_txn_finish(&run->txn);
+    run->raising = false;
+    enum kv_next next = kv_plan_step(&plan, &run->txn);
+    if (next == KV_NEXT_DONE) {
+        succeed(run);
+    } else if (next == KV_NEXT_DAMAGED) {
+        refuse(run, run->call.kv->ops->damaged, true);
+    } else if (run->conflicts > 0 && now_ns >= run->call.deadline_ns) {
+        refuse(run, OUTRUN, false);
+    } else if (!yields(run, now_ns)) {
+        if (next == KV_NEXT_WRITE) {
+            add_claims(run, now_ns);
+        }
+        send_txn(run);
+    }
+}
+
+/* The view has the counter as it was before our bid. See plan.h. */
+static void check_write(struct kv_run *run) {
+    struct lock_step_result *result = &run->step->result;
+    struct lock_table head = {.epoch = 0};
+    uint64_t bid = run->txn.bid;
+    if (!kv_view_load_head(&run->view, run->step->session, &head) ||
+        (bid != 0 && head.token == TOKEN_MAX)) {
+        refuse(run, run->call.kv->ops->damaged, true);
+        return;
+    }
+    if (result->verdict == LOCK_STEP_EPOCH || head.epoch != result->epoch) {
+        *result = (struct lock_step_result){
+            .verdict = LOCK_STEP_EPOCH, .epoch = head.epoch, .open = head.open};
+    } else if (bid != 0 && bid <= head.token && !run->raising) {
+        struct kv_plan plan = plan_of(run);
+        result->token = head.token + 1;
+        run->raising = true;
+        kv_txn_finish(&run->txn);
+        kv_plan_raise(&plan, result->token, &run->txn);
+        send_txn(run);
+        return;
+    } else if (bid > head.token && !is_whole(run)) {
+        char text[KV_TOKEN_SIZE];
+        kv_items_put_text(&run->view.items, ITEM_HEAD, HEAD_TOKEN, kv_token_format(bid, text));
+    }
+    succeed(run);
+}
+
+static void check_read(struct kv_run *run) {
+    struct kv_txn *txn = &run->txn;
+    bool renewed = can_renew(run->step) && kv_view_has_beat(&run->view, run->step);
+    if (!kv_items_are_empty(&txn->expected)) {
+        if (renewed) { /* our own renewal doesn't explain why the write has failed */
+            kv_items_apply(&txn->expected, &txn->renewal.changes);
+        }
+        run->conflicts++;
+        run->refusals = kv_items_match(&run->view.items, &txn->expected) ? run->refusals + 1 : 0;
+    }
+    if (run->refusals == REFUSALS_MAX) {
+        const char *why = run->refusal.text;
+        refuse(run, why[0] != '\0' ? why : "the store refuses a write for no reason", false);
+        return;
+    }
+    if (renewed) {
+        struct instant now = clock_now();
+        if (!run->step->renewed(run->step, run->attempted)) {
+            refuse(run, OUTRUN, false);
+            return;
+        }
+        begin_attempt(run, now);
+    }
+    /* Locks of a dead session that were read before may not be asked for again. */
+    const char *name;
+    json_t *value;
+    json_object_foreach(run->fresh.of[ITEM_LOCK], name, value) {
+        if (!is_whole(run) && json_object_get(txn->reads.of[ITEM_LOCK], name) == NULL) {
+            (void)json_object_del(run->view.items.of[ITEM_LOCK], name);
+            (void)json_object_del(run->view.items.of[ITEM_CLAIM], name);
+        }
+    }
+    kv_items_finish(&run->fresh);
+    run->fresh = txn->reads;
+    txn->reads = (struct kv_items){{NULL}};
+    advance(run);
+}
+
+/* --- Listings --------------------------------------------------------------------------------- */
+
+static void start_listing(struct kv_run *run) {
+    struct kv_txn *txn = &run->txn;
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TABLE, NULL);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TOKEN, NULL);
+    if (run->step->only != NULL) {
+        kv_items_put(&txn->reads, ITEM_LOCK, run->step->only, NULL);
+    } else {
+        txn->after = run->last;
+    }
+    txn->sessions = true;
+    send_txn(run);
+}
+
+static void continue_listing(struct kv_run *run, bool more) {
+    struct lock_table head = {.epoch = 0};
+    if (more && json_object_size(run->view.items.of[ITEM_LOCK]) < LOCK_LIST_MAX) {
+        run->txn.sessions = false;
+        send_txn(run);
+    } else if (kv_view_load_head(&run->view, 0, &head)) {
+        run->step->result =
+            (struct lock_step_result){.epoch = head.epoch, .open = head.open, .token = head.token};
+        succeed(run);
+    } else {
+        refuse(run, run->call.kv->ops->damaged, true);
+    }
+}
+
+/* Returns whether the listing has got further. */
+static bool note_last(struct kv_run *run, const struct kv_items *found) {
+    bool further = false;
+    const char *name;
+    json_t *value;
+    json_object_foreach(found->of[ITEM_LOCK], name, value) {
+        if (strcmp(name, run->last) > 0) {
+            (void)snprintf(run->last, sizeof run->last, "%s", name);
+            further = true;
+        }
+    }
+    return further;
+}
+
+/* --- Replies ---------------------------------------------------------------------------------- */
+
+static void learn(struct kv_run *run, const struct kv_answer *answer) {
+    const struct kv_txn *txn = &run->txn;
+    struct kv_view *view = &run->view;
+    if (is_whole(run)) {
+        kv_items_finish(&view->items);
+    } else {
+        kv_items_apply(&view->items, answer->written ? &txn->changes : &txn->reads);
+        kv_items_drop(&view->items, ITEM_USE);
+        if (txn->sessions) {
+            kv_items_drop(&view->items, ITEM_SESSION);
+        }
+    }
+    kv_items_apply(&view->items, &answer->found.items);
+    memcpy(view->birth, answer->found.birth, sizeof view->birth);
+    memcpy(view->version, answer->found.version, sizeof view->version);
+    memcpy(view->server, run->call.kv->server, sizeof view->server);
+}
+
+void kv_answered(struct kv_call *call, struct kv_answer *answer) {
+    struct kv_run *run = (struct kv_run *)call;
+    if (call->txn == &run->fallback) {
+        if (answer->written && !kv_items_are_empty(&run->txn.renewal.changes)) {
+            run->attempted = run->sent; /* no earlier request has made this beat */
+        }
+        answer->written = false;
+    }
+    bool more = answer->more && note_last(run, &answer->found.items);
+    learn(run, answer);
+    kv_items_finish(&answer->found.items);
+    if (run->step->listing) {
+        continue_listing(run, more);
+    } else if (answer->written) {
+        check_write(run);
+    } else {
+        check_read(run);
+    }
+}
+
+void kv_refused(struct kv_call *call, const char *why) {
+    struct kv_run *run = (struct kv_run *)call;
+    struct kv_txn *txn = &run->txn;
+    assert(is_whole(run) && !kv_items_are_empty(&call->txn->expected));
+    if (call->txn == txn) {
+        error_set(&run->refusal, "%s", why);
+    } else {
+        /* The server doesn't say which condition failed. It was probably a claim's. */
+        kv_items_finish(kv_items_are_empty(&txn->claims) ? &txn->renewal.changes : &txn->claims);
+    }
+    send_fallback(run);
+}
+
+void kv_submit(struct kv *kv, struct lock_step *step) {
+    struct kv_run *run = step->listing ? &kv->listing : &kv->stepping;
+    assert(!kv->pause.handles->closing && run->step == NULL);
+    run->step = step;
+    begin_attempt(run, clock_now());
+    run->called_ns = run->attempted.boot_ns;
+    if (step->listing) {
+        start_listing(run);
+        return;
+    }
+    if (step->session != 0 && step->session != kv->session) {
+        kv_items_finish(&run->view.items);
+        kv->session = step->session;
+    }
+    advance(run);
+}
+
+/* --- Start and end ---------------------------------------------------------------------------- */
+
+void kv_init(struct kv *kv, const struct kv_ops *ops, const struct store_setup *setup,
+             struct open_handles *handles, const char *server) {
+    kv->ops = ops;
+    kv->setup = setup;
+    kv->server = server;
+    kv->stepping.call.kv = kv->listing.call.kv = kv;
+    timer_init(&kv->pause, setup->loop, handles, on_pause, kv);
+    kv_watch_init(&kv->watch, kv, handles);
+}
+
+void kv_close(struct kv *kv) {
+    timer_close(&kv->pause);
+    kv_watch_close(&kv->watch);
+}
+
+void kv_finish(struct kv *kv) {
+    clear_run(&kv->stepping);
+    clear_run(&kv->listing);
+    kv_items_finish(&kv->stepping.view.items);
+    kv_items_finish(&kv->listing.view.items);
+}
