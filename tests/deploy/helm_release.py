@@ -25,6 +25,7 @@ from kit.violation import Violation
 
 CHART = Path(ROOT, "deploy/helm/gavel")
 WORKER = "localhost/worker:1"
+MIGRATOR = "localhost/migrator:1"  # gavel's image, and the worker
 PATIENCE_S = 180
 
 
@@ -42,6 +43,8 @@ def load_images(cluster: Cluster, folder: Path) -> None:
     subprocess.run(["go", "build", "-o", folder / "worker/worker"], cwd=source, check=True,
                    env={**os.environ, "CGO_ENABLED": "0", "GOCACHE": f"{BIN}/go-cache", "GOPATH": f"{folder}/go"})
     cluster.load(WORKER, folder / "worker", {"Entrypoint": ["/worker"]})
+    shutil.copy(folder / "worker/worker", folder / "gavel")
+    cluster.load(MIGRATOR, folder / "gavel", {"Env": ["PATH=/usr/bin"]})
 
 
 def status_of(host: str, path: str) -> int:
@@ -66,7 +69,7 @@ class Work(NamedTuple):
 
 
 class Release:
-    """Three replicas in a namespace of their own. The containers' logs are kept in the folder `logs`."""
+    """Three replicas, unless `values` say otherwise, in a namespace of their own. `logs` keeps the containers' logs."""
 
     def __init__(self, cluster: Cluster, namespace: str, arguments: list[str], app: Json, values: Json) -> None:
         self.cluster, self.namespace, self.arguments = cluster, namespace, arguments

@@ -14,7 +14,7 @@ from datetime import datetime
 
 import pytest
 
-from deploy.helm_release import PATIENCE_S, Release, is_ready, load_images, status_of
+from deploy.helm_release import MIGRATOR, PATIENCE_S, Release, is_ready, load_images, status_of
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
 from kit.daemon import find_program
@@ -101,6 +101,16 @@ def uninstall(release: Release) -> float:
     return time.time() - began
 
 
+def overlapping_migrations(release: Release) -> float:
+    """Counts those that began before the one with the next lower token had ended."""
+    pods = release.pods()
+    assert not [s for pod in pods.values() for s in pod["status"]["initContainerStatuses"] if s["restartCount"]]
+    runs = sorted([int(word) for word in (release.logs / f"{pod}.migrate.0.log").read_text().split()[-3:]]
+                  for pod in pods)
+    assert len({token for token, _, _ in runs}) == 10
+    return sum(began < ended for (_, _, ended), (_, began, _) in zip(runs, runs[1:]))
+
+
 @dataclasses.dataclass
 class Case:
     event: Callable[[Release], float]
@@ -129,6 +139,9 @@ CASES = {
     **cases("attached", ["-attach"], 1.5),
     "leader-service": Case(closed_service, VALID_FOR_S + 4, [], values={"leaderLabel": "role=leader"}),
     "uninstall": Case(uninstall, 8, [], repetitions=1),
+    "migrations": Case(overlapping_migrations, 0, [], repetitions=1, values={"replicas": 10, "initContainers": [
+        {"name": "migrate", "image": MIGRATOR,
+         "command": ["gavelctl", "lock", "migrate", "--", "/worker", "-migrate=2s"]}]}),
 }
 
 
@@ -137,7 +150,7 @@ def measure(cluster: Cluster, name: str) -> list[float]:
     with closing(Release(cluster, name, case.arguments, case.app, case.values)) as release:
         wait_until(release.leader, PATIENCE_S, "the first leader works", poll=0.5)
         if case.event is not changes_of_leader:
-            release.settle()
+            release.settle(ready=case.values.get("replicas", 3))
         assert not [line for line in release.warnings() if re.search("pod-unknown|not-listening|HTTP 403", line)]
         return [case.event(release) for _ in range(case.repetitions)]
 

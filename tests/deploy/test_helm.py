@@ -107,7 +107,8 @@ def test_a_release_without_an_election() -> None:
 def test_missing_values_mean_their_defaults() -> None:
     """As after `helm upgrade --reuse-values` from a chart that did not have them."""
     newer = ("podSecurityContext openShift serviceAccount networkPolicy.dnsTo gavel.image.pullPolicy gavel.followPod "
-             "gavel.appCheck gavel.requireApp gavel.securityContext")
+             "gavel.appCheck gavel.requireApp gavel.securityContext gavel.env podLabels affinity "
+             "topologySpreadConstraints priorityClassName initContainers extraContainers")
     assert render(",".join(f"{key}=null" for key in newer.split())) == render()
 
 
@@ -119,6 +120,33 @@ def test_an_existing_service_account() -> None:
     objects = render(f"{REDIS},{mine}")
     assert set(objects) == {"Deployment", "NetworkPolicy"}
     assert pod_of(objects)["serviceAccountName"] == "mine" and "automountServiceAccountToken" not in pod_of(objects)
+
+
+def test_annotations_make_a_service_account_also_without_a_lease() -> None:
+    objects = render(REDIS + ",serviceAccount.annotations.role=billing")
+    assert objects["ServiceAccount"]["metadata"]["annotations"] == {"role": "billing"}
+    assert pod_of(objects)["serviceAccountName"] == "app" and "Role" not in objects
+
+
+def test_spread_constraints_select_the_release_unless_they_have_a_selector() -> None:
+    zone, own = {"topologyKey": "zone"}, {"topologyKey": "rack", "labelSelector": {"matchLabels": {"a": "b"}}}
+    assert pod_of(render(values={"topologySpreadConstraints": [zone, own]}))["topologySpreadConstraints"] == [
+        {**zone, "labelSelector": {"matchLabels": {"app.kubernetes.io/name": "app"}}}, own]
+
+
+@pytest.mark.parametrize("native", [True, False])
+def test_more_containers(native: bool) -> None:
+    socket = {"name": "gavel", "mountPath": "/run/gavel"}
+    own = {"name": "own", "image": "i", "securityContext": {"runAsUser": 7}, "volumeMounts": [socket]}
+    pod = pod_of(render(values={
+        "gavel": {"nativeSidecar": native}, "initContainers": [{"name": "migrate", "image": "i"}, own],
+        "extraContainers": [{"name": "proxy", "image": "i"}]}))
+    assert [c["name"] for c in pod["initContainers"]] == ["gavel"] * native + ["migrate", "own"]
+    assert [c["name"] for c in pod["containers"]] == ["gavel"] * (not native) + ["app", "proxy"]
+    named = {c["name"]: c for c in pod["initContainers"] + pod["containers"]}
+    assert named["own"] == own and "volumeMounts" not in named["proxy"]
+    assert named["migrate"].get("volumeMounts") == ([socket] if native else None)
+    assert named["migrate"]["securityContext"] == named["proxy"]["securityContext"] == named["app"]["securityContext"]
 
 
 def test_values_of_the_sidecar() -> None:
@@ -163,15 +191,20 @@ def test_values_reach_the_pod_unchanged() -> None:
     text = 'a: "b"\n{{ .c }} # d'
     mount, volume = {"name": "data", "mountPath": "/data"}, {"name": "data", "emptyDir": {}}
     app = {"image": "mine:1", "args": [text]}
-    fields = {"imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"ssd": "true"}, "tolerations": [{"key": "k"}]}
+    fields = {"imagePullSecrets": [{"name": "pull"}], "nodeSelector": {"ssd": "true"}, "tolerations": [{"key": "k"}],
+              "affinity": {"nodeAffinity": {}}, "priorityClassName": "123"}
+    env = [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}, {"name": "A", "value": text}]
     objects = render(values={
         **fields, "podAnnotations": {"note": text}, "volumes": [volume], "networkPolicy": {"enabled": False},
-        "app": {**app, "volumeMounts": [mount]},
-        "gavel": {"image": {"repository": "r/gavel", "tag": "9"}, "args": ["--tls-ca", text], "volumeMounts": [mount]}})
+        "app": {**app, "volumeMounts": [mount]}, "podLabels": {"team": "true"},
+        "gavel": {"image": {"repository": "r/gavel", "tag": "9"}, "args": ["--tls-ca", text], "volumeMounts": [mount],
+                  "env": env}})
     template = objects["Deployment"]["spec"]["template"]
     pod = template["spec"]
     (sidecar,), (application,) = pod["initContainers"], pod["containers"]
     assert template["metadata"]["annotations"] == {"note": text}
+    assert template["metadata"]["labels"] == {"app.kubernetes.io/name": "app", "team": "true"}
+    assert sidecar["env"][-2:] == env
     assert fields.items() <= pod.items() and volume in pod["volumes"]
     assert app.items() <= application.items() and "command" not in application
     assert (sidecar["image"], sidecar["args"]) == ("r/gavel:9", ["run", "--tls-ca", text])
@@ -213,6 +246,13 @@ def test_the_network_policy_allows_the_ports_of_the_url(url: str, ports: list[in
     ("leaderLabel=app.kubernetes.io/name=leader", "use another key"),
     (r"leaderLabel=role=leader,election=a\,b", "needs a single election"),
     ("gavel.args={--drain,none}", "allows two leaders"),
+    ("gavel.env[0].name=GAVEL_STORE,gavel.env[0].value=redis://:hunter2@r", "GAVEL_STORE, which the chart manages"),
+    ("leaderLabel=role=leader,podLabels.role=web", 'podLabels has "role"'),
+    ("serviceAccount.create=false,serviceAccount.name=a,serviceAccount.annotations.b=c", "annotate the existing"),
+    ("extraContainers[0].name=app,extraContainers[0].image=i", 'two containers are named "app"'),
+    ("initContainers[0].name=m", "image"),
+    ("gavel.nativeSidecar=false,initContainers[0].name=m,initContainers[0].image=i,"
+     "initContainers[0].command={gavelctl,lock,m}", "calls a sidecar that starts after it"),
 ])
 def test_bad_values_are_rejected(settings: str, message: str) -> None:
     done = helm("template", "app", CHART, "--set", settings)

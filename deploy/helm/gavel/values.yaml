@@ -5,9 +5,14 @@ election: ""
 noElection: false
 terminationGracePeriodSeconds: 30
 imagePullSecrets: []
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []
+affinity: {}
+# Default: spread over the nodes where possible. A constraint without a labelSelector gets that of the release's pods.
+topologySpreadConstraints: []
+priorityClassName: ""
 # Fields that replace or extend runAsNonRoot, fsGroup and seccompProfile.
 podSecurityContext: {}
 # true: leaves out the default users and groups, because OpenShift assigns its own. auto: true if the cluster has
@@ -19,6 +24,8 @@ serviceAccount:
   create: true
   # Default: the name of the release.
   name: ""
+  # For example those of a cloud's workload identity.
+  annotations: {}
 
 # Your application: any fields of a container. It gets gavel's socket in /run/gavel.
 # Without an image, an example from gavel's own image runs.
@@ -30,7 +37,12 @@ app:
     readOnlyRootFilesystem: true
     capabilities:
       drop: [ALL]
-# For app.volumeMounts and gavel.volumeMounts.
+# They run before the application. A native sidecar starts first, and they get its socket in /run/gavel.
+# Without a securityContext of their own, they get that of the application.
+initContainers: []
+# They run beside the application, with the same default securityContext. For the socket, mount the volume "gavel".
+extraContainers: []
+# For the volumeMounts of all containers.
 volumes: []
 # The application's port, for the network policy and the leader's Service.
 port: 8080
@@ -53,6 +65,8 @@ gavel:
   requireApp: false
   # More options of `gavel run`, such as [--ttl, 30s].
   args: []
+  # More variables, as in a container's env. For example POD_IP from status.podIP, then GAVEL_ADDRESS.
+  env: []
   # For example the files of --tls-ca.
   volumeMounts: []
   # Fields that replace or extend the default, which has user 65532, a read-only root and no capabilities.

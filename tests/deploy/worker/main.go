@@ -1,6 +1,8 @@
 // The application of test_cluster.py. Its work is a datagram to $REPORT_TO every 100 ms:
 //
 //	POD TOKEN NOW TRUSTED_UNTIL      with times in nanoseconds since 1970
+//
+// As a migration, it only prints TOKEN BEGIN END.
 package main
 
 import (
@@ -28,6 +30,7 @@ var (
 	stopTime   = flag.Duration("stop", 0, "time from SIGTERM to the exit")
 	readyLeads = flag.Bool("ready-if-leading", false, "be ready only while leading")
 	broken     = flag.Bool("broken", false, "exit at once")
+	migrate    = flag.Duration("migrate", 0, "be a migration that takes this long")
 
 	leading atomic.Bool
 )
@@ -84,6 +87,12 @@ func serve(w http.ResponseWriter, request *http.Request) {
 
 func main() {
 	flag.Parse()
+	if *migrate > 0 {
+		began := time.Now()
+		time.Sleep(*migrate)
+		fmt.Println(os.Getenv("GAVEL_TOKEN"), began.UnixNano(), time.Now().UnixNano())
+		return
+	}
 	if _, err := os.Stat(crashed); err == nil || *broken {
 		log.Fatal("broken")
 	}

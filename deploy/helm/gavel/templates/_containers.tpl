@@ -72,6 +72,7 @@ env:
   - name: GAVEL_REQUIRE_APP
     value: {{ quote . }}
   {{- end }}
+  {{- with .Values.gavel.env }}{{ toYaml . | nindent 2 }}{{ end }}
 ports:
   - {name: health, containerPort: 4041}
 startupProbe:
@@ -105,11 +106,23 @@ volumeMounts:
   {{- $app = merge $app (dict "image" (include "gavel.image" .) "command" (list "/usr/bin/gavelctl" "watch" $election)) }}
   {{- with .Values.gavel.image.pullPolicy }}{{ $app = merge $app (dict "imagePullPolicy" .) }}{{ end }}
 {{- end }}
-{{- if and (include "gavel.openShift" .) $app.securityContext }}
+{{- include "gavel.container" (list . $app true) }}
+{{- end }}
+
+{{/* One of the user's containers. Takes the chart's context, the container, and whether it gets the socket. */}}
+{{- define "gavel.container" -}}
+{{- $top := first . }}
+{{- $container := deepCopy (index . 1) }}
+{{- if and (not (hasKey $container "securityContext")) $top.Values.app.securityContext }}
+  {{- $_ := set $container "securityContext" (deepCopy $top.Values.app.securityContext) }}
+{{- end }}
+{{- if and (include "gavel.openShift" $top) $container.securityContext }}
   {{- range $key := list "runAsUser" "runAsGroup" }}
-    {{- if eq (get $app.securityContext $key | int) 10001 }}{{ $_ := unset $app.securityContext $key }}{{ end }}
+    {{- if eq (get $container.securityContext $key | int) 10001 }}{{ $_ := unset $container.securityContext $key }}{{ end }}
   {{- end }}
 {{- end }}
+{{- $mounts := $container.volumeMounts | default list }}
 {{- $socket := dict "name" "gavel" "mountPath" "/run/gavel" }}
-{{- set $app "volumeMounts" (prepend ($app.volumeMounts | default list) $socket) | toYaml }}
+{{- if and (last .) (not (has $socket $mounts)) }}{{ $_ := set $container "volumeMounts" (prepend $mounts $socket) }}{{ end }}
+{{- toYaml $container }}
 {{- end }}

@@ -57,7 +57,8 @@ The helpers from here to "gavel.createsAccount" are empty for false. This one ta
 
 {{/* Empty if the pods need none. */}}
 {{- define "gavel.account" -}}
-{{ get (.Values.serviceAccount | default dict) "name" | default (and (include "gavel.usesApi" .) .Release.Name) }}
+{{- $account := .Values.serviceAccount | default dict -}}
+{{ if $account.name }}{{ $account.name }}{{ else if or (include "gavel.usesApi" .) $account.annotations }}{{ .Release.Name }}{{ end }}
 {{- end }}
 
 {{/* Takes the chart's context, a default security context, and the user's fields. */}}

@@ -75,6 +75,36 @@
 {{- if not (or (include "gavel.createsAccount" .) (get (.Values.serviceAccount | default dict) "name")) }}
   {{- fail "serviceAccount.create is false; set serviceAccount.name to the existing account" }}
 {{- end }}
+{{- if and (not (include "gavel.createsAccount" .)) .Values.serviceAccount.annotations }}
+  {{- fail "serviceAccount.annotations has no effect while serviceAccount.create is false; annotate the existing account" }}
+{{- end }}
+{{- range $key := list "app.kubernetes.io/name" (splitList "=" .Values.leaderLabel | first) }}
+  {{- if hasKey ($.Values.podLabels | default dict) $key }}
+    {{- fail (printf "podLabels has %q, by which the chart selects pods; use another key" $key) }}
+  {{- end }}
+{{- end }}
+{{- $instead := dict "STORE" "store.url" "STORE_FILE" "store.urlSecret" "STORE_PASSWORD_FILE" "store.passwordSecret"
+      "SENTINEL_USER" "store.sentinelUser" "SENTINEL_PASSWORD_FILE" "store.sentinelPasswordSecret" "TLS_VERIFY" "store.tlsVerify"
+      "ELECTION" "election" "NO_ELECTION" "noElection" "LEADER_LABEL" "leaderLabel" "FOLLOW_POD" "gavel.followPod"
+      "APP_CHECK" "gavel.appCheck" "REQUIRE_APP" "gavel.requireApp" "NAMESPACE" "--namespace in gavel.args"
+      "IDENTITY" "--identity in gavel.args" "DRAIN" "--drain in gavel.args" }}
+{{- range .Values.gavel.env }}
+  {{- if and (hasPrefix "GAVEL_" .name) (hasKey $instead (trimPrefix "GAVEL_" .name)) }}
+    {{- fail (printf "gavel.env has %s, which the chart manages; set %s" .name (get $instead (trimPrefix "GAVEL_" .name))) }}
+  {{- end }}
+{{- end }}
+{{- $names := list "gavel" (.Values.app.name | default "app") }}
+{{- range concat (.Values.initContainers | default list) (.Values.extraContainers | default list) }}
+  {{- if has .name $names }}
+    {{- fail (printf "two containers are named %q; rename the one in initContainers or extraContainers" .name) }}
+  {{- end }}
+  {{- $names = append $names .name }}
+{{- end }}
+{{- range .Values.initContainers }}
+  {{- if and (not (include "gavel.native" $)) (regexMatch `gavelctl\W+(lock|job|exec|wait)\b` (toJson (list .command .args))) }}
+    {{- fail (printf "initContainers has %q, which calls a sidecar that starts after it; set gavel.nativeSidecar, or run the command in app" .name) }}
+  {{- end }}
+{{- end }}
 {{- /* If a parent chart's condition names this value, Helm does not get here. */}}
 {{- if eq (toString .Values.enabled) "false" }}
   {{- fail "enabled is false, which only a parent chart can act on; name it in the condition of the dependency" }}

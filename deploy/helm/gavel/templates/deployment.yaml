@@ -13,6 +13,7 @@ spec:
   template:
     metadata:
       labels: {{- include "gavel.selector" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
       {{- with .Values.podAnnotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -26,29 +27,38 @@ spec:
       {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
-      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" }}
+      {{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "affinity" "priorityClassName" }}
       {{- if $value }}
       {{ $key }}: {{- toYaml $value | nindent 8 }}
       {{- end }}
       {{- end }}
       {{- $context := dict "runAsNonRoot" true "fsGroup" 65532 "seccompProfile" (dict "type" "RuntimeDefault") }}
       securityContext: {{- include "gavel.securityContext" (list . $context .Values.podSecurityContext) | nindent 8 }}
+      {{- $spread := dict "maxSkew" 1 "topologyKey" "kubernetes.io/hostname" "whenUnsatisfiable" "ScheduleAnyway" }}
+      {{- $ours := dict "matchLabels" (include "gavel.selector" . | fromYaml) }}
       topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "gavel.selector" . | nindent 14 }}
+        {{- range .Values.topologySpreadConstraints | default (list $spread) }}
+        - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $ours) | toYaml | indent 10 | trim }}
+        {{- end }}
       {{- $sidecar := include "gavel.sidecar" . | indent 10 | trim }}
-      {{- if include "gavel.native" . }}
+      {{- $native := include "gavel.native" . }}
+      {{- if or $native .Values.initContainers }}
       initContainers:
+        {{- if $native }}
         - {{ $sidecar }}
-      containers:
-      {{- else }}
-      containers:
-        - {{ $sidecar }}
+        {{- end }}
+        {{- range .Values.initContainers }}
+        - {{ include "gavel.container" (list $ . $native) | indent 10 | trim }}
+        {{- end }}
       {{- end }}
+      containers:
+        {{- if not $native }}
+        - {{ $sidecar }}
+        {{- end }}
         - {{ include "gavel.application" . | indent 10 | trim }}
+        {{- range .Values.extraContainers }}
+        - {{ include "gavel.container" (list $ . false) | indent 10 | trim }}
+        {{- end }}
       volumes:
         - name: gavel
           emptyDir: {medium: Memory, sizeLimit: 4Mi}

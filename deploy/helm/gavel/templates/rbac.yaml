@@ -4,6 +4,9 @@ kind: ServiceAccount
 metadata:
   name: {{ include "gavel.account" . | quote }}
   {{- include "gavel.metadata" . | nindent 2 }}
+  {{- with get (.Values.serviceAccount | default dict) "annotations" }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 {{- end }}
 {{- if include "gavel.usesApi" . }}
 ---
