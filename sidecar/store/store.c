@@ -54,8 +54,9 @@ const struct store_ops *store_for_url(const char *url, struct error *error) {
     return NULL;
 }
 
-/* Replaces *text with a URL if a store knows its form. Returns false if that store refuses it. */
-static bool convert_paste(char **text, struct error *error) {
+/* Replaces *text with a URL if a store knows its form. Returns false if that store refuses it.
+ * `only` is the one store to ask; NULL: all. */
+static bool convert_paste(char **text, const struct store_ops *only, struct error *error) {
     /* Each byte may be percent-encoded, and names may become longer. */
     size_t size = 4 * strlen(*text) + STORE_FORMS_MAX;
     char *out = memory_zeroed(1, size);
@@ -65,7 +66,7 @@ static bool convert_paste(char **text, struct error *error) {
     for (size_t i = 0; result == PASTE_FOREIGN && stores[i] != NULL; i++) {
         struct url_text url = {.out = out, .size = size};
         explicit_bzero(out, size);
-        if (stores[i]->from_paste != NULL) {
+        if (stores[i]->from_paste != NULL && (only == NULL || only == stores[i])) {
             result = stores[i]->from_paste(&paste, &url, error);
         }
     }
@@ -83,7 +84,9 @@ char *store_url_from_text(const char *text, struct error *error) {
     /* "redis:6379,password=..." only looks like a URL. A real one keeps its store's errors. */
     bool is_url =
         store != NULL && (strstr(url, ":/") != NULL || store->parse(url, &parsed, &ignored));
-    bool valid = is_url || convert_paste(&url, error);
+    /* A store may know a way to write its URL with blanks. */
+    bool valid =
+        (is_url && !paste_has_blanks(url)) || convert_paste(&url, is_url ? store : NULL, error);
     if (valid && paste_has_blanks(url)) {
         paste_explain_blanks(url, store_for_url(url, &ignored) != NULL, error);
         valid = false;

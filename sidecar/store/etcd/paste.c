@@ -1,6 +1,7 @@
 #include "store/etcd/paste.h"
 
 #include "base/memory.h"
+#include "store/etcd/url.h"
 
 #include <string.h>
 
@@ -19,6 +20,21 @@ static const struct paste_option options[] = {
     {"--insecure-skip-tls-verify", false, "--tls-verify none"},
 };
 #define OPTIONS (sizeof options / sizeof options[0])
+
+/* Returns a copy without the spaces that follow commas. A login is left alone. */
+static char *close_up(const char *text) {
+    char *copy = memory_text(text);
+    char *login_end = strrchr(copy, '@');
+    char *start = login_end != NULL ? login_end : copy;
+    char *to = start;
+    for (const char *from = start; *from != '\0'; from++) {
+        if (*from != ' ' || to == start || to[-1] != ',') {
+            *to++ = *from;
+        }
+    }
+    explicit_bzero(to, strlen(to));
+    return copy;
+}
 
 /* As for etcdctl, `user` may be USER:PASSWORD. Both may be NULL. */
 static void add_url(struct url_text *url, const char *endpoints, const char *user,
@@ -61,8 +77,11 @@ static bool add_command(const struct paste *paste, struct url_text *url, struct 
                          "of each endpoint that uses TLS");
         return false;
     }
-    add_url(url, endpoints, values[USER], values[PASSWORD]);
-    return paste_check_hosts(endpoints, strlen(endpoints), error);
+    char *list = close_up(endpoints);
+    add_url(url, list, values[USER], values[PASSWORD]);
+    bool valid = paste_check_hosts(list, strlen(list), error);
+    memory_free_secret(list);
+    return valid;
 }
 
 /* Whether it is a list of addresses that all have etcd's port. */
@@ -73,8 +92,8 @@ static bool is_endpoints(const char *text) {
     }
     for (const char *at = text;; at++) {
         size_t size = strcspn(at, ",");
-        size_t port = strlen(CLIENT_PORT);
-        if (size <= port || strncmp(at + size - port, CLIENT_PORT, port) != 0) {
+        size_t port = strlen(CLIENT_PORT) + (size > 0 && at[size - 1] == '/');
+        if (size <= port || strncmp(at + size - port, CLIENT_PORT, strlen(CLIENT_PORT)) != 0) {
             return false;
         }
         at += size;
@@ -82,6 +101,23 @@ static bool is_endpoints(const char *text) {
             return paste_check_hosts(text, strlen(text), &ignored);
         }
     }
+}
+
+/* Adds a list of endpoints, with or without "etcd:" in front. Returns false if it is none. */
+static bool add_list(struct url_text *url, const char *text) {
+    struct store_url parsed;
+    struct error ignored;
+    char *list = close_up(text);
+    bool is_url = etcd_url_claims(list) &&
+                  (strstr(list, ":/") != NULL || etcd_url_describe(list, &parsed, &ignored));
+    bool is_bare = !is_url && is_endpoints(list);
+    if (is_url) {
+        url_text_add(url, "%s", list);
+    } else if (is_bare) {
+        add_url(url, list, NULL, NULL);
+    }
+    memory_free_secret(list);
+    return is_url || is_bare;
 }
 
 /* Of `etcdctl member list`, `endpoint status` or `endpoint health`. */
@@ -102,8 +138,7 @@ enum paste_result etcd_from_paste(const struct paste *paste, struct url_text *ur
         (paste->command == paste->count && paste_variable(paste, "ETCDCTL_ENDPOINTS") != NULL)) {
         return add_command(paste, url, error) ? PASTE_DONE : PASTE_BAD;
     }
-    if (is_endpoints(paste->text)) {
-        add_url(url, paste->text, NULL, NULL);
+    if (add_list(url, paste->text)) {
         return PASTE_DONE;
     }
     if (strstr(paste->text, "ETCD_INITIAL_CLUSTER") != NULL ||
@@ -114,8 +149,8 @@ enum paste_result etcd_from_paste(const struct paste *paste, struct url_text *ur
         return PASTE_BAD;
     }
     if (is_listing(paste->text)) {
-        error_set(error, "is a listing of etcd's members; keep only their client URLs, without "
-                         "spaces, as in etcd:https://HOST:2379,https://HOST:2379");
+        error_set(error, "is a listing of etcd's members; keep only their client URLs, as in "
+                         "etcd:https://HOST:2379,https://HOST:2379");
         return PASTE_BAD;
     }
     return PASTE_FOREIGN;

@@ -94,14 +94,22 @@ static bool parse_query(const char *query, struct etcd_url *url, struct error *e
     return true;
 }
 
+/* Whether endpoints follow "etcd:" directly. In "etcd:2379" that word is a host, and in
+ * "etcd:PASSWORD@HOST" a user. */
+static bool is_bare_list(const char *text) {
+    char after_digits = text[strspn(text, "0123456789")];
+    bool is_port = after_digits == '\0' || strchr(",/? ", after_digits) != NULL;
+    return !is_port && strchr(text, '@') == NULL && strpbrk(text, ":,") != NULL;
+}
+
 bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error) {
     assert(etcd_url_claims(text));
     const char *at = text + strlen(SCHEME);
     bool tls = false;
     *url = (struct etcd_url){.prefix = DEFAULT_PREFIX};
-    if (strncmp(at, "//", 2) == 0) {
-        at += 2;
-    } else if (!origin_skip_scheme(&at, &tls)) {
+    bool slashes = strncmp(at, "//", 2) == 0;
+    at += slashes ? 2 : 0;
+    if (!origin_skip_scheme(&at, &tls) && !slashes && !is_bare_list(at)) {
         error_set(error, "names no endpoint; use etcd://HOST:2379, or etcd:https://HOST:2379");
         return false;
     }

@@ -15,6 +15,8 @@ static void valid_urls_are_shown_from_their_parts(void **state) {
         {"etcd://a", "etcd:http://a:2379"},
         {"ETCD://a:1/,b,[::1]:3", "etcd:http://a:1,http://b:2379,http://[::1]:3"},
         {"etcd:https://a,https://b:2,c", "etcd:https://a:2379,https://b:2,https://c:2379"},
+        {"etcd://https://a,https://b", "etcd:https://a:2379,https://b:2379"},
+        {"etcd:10.0.0.1:1,b", "etcd:http://10.0.0.1:1,http://b:2379"},
         {"etcd://me:secret@a,b", "etcd:http://me:***@a:2379,http://b:2379"},
         {"etcd:https://me@a", "etcd:https://me@a:2379"},
         {"etcd://a/?prefix=team", "etcd:http://a:2379?prefix=team%2F"},
@@ -42,6 +44,7 @@ static void errors_name_the_part_but_no_secret(void **state) {
     (void)state;
     static const char *const cases[][2] = {
         {"etcd:secret", "no endpoint"},
+        {"etcd:secret@a,b", "no endpoint"},
         {"etcd://", "host"},
         {"etcd://a,", "host"},
         {"etcd://::1", "brackets"},
