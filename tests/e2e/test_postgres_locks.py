@@ -9,6 +9,7 @@ from e2e.test_postgres_web_roles import GRANT, grant_by_default, grantees
 from kit.clock import wait_until
 from kit.locker import Locker
 from kit.pgbouncer import PgBouncer
+from kit.pgpool import Pgpool
 from kit.postgres_server import Postgres, Session, standby_of
 from kit.relay import Relay
 from kit.sidecar import GAVELCTL, run
@@ -69,6 +70,23 @@ def test_behind_a_session_pooler(locker, postgres, folder, closing) -> None:
     wait_for_waiter(postgres)
     b.unlock(second.call)
     assert a.granted(call).token > second.token
+
+
+@pytest.mark.long
+def test_behind_pgpool(start, locker, postgres, folder, closing) -> None:
+    pool = closing(Pgpool(folder + "/pgpool", postgres, closing(standby_of(postgres, folder + "/standby"))))
+    a, b = locker("a", pool.url, *EAGER), locker("b", pool.url, *EAGER)
+    grant, call = a.lock("x"), b.ask("x")
+    wait_for_waiter(postgres)
+    a.unlock(grant.call)
+    assert b.granted(call).token > grant.token
+
+    pod = start("c", *EAGER, store=pool.url)
+    token = pod.wait_leader(60).token
+    backend = postgres.sql("SELECT backend FROM gavel_election")
+    assert closing(Session(pool.port, "super", "app")).ask(f"SELECT pg_terminate_backend({backend})") == ["t"]
+    wait_until(lambda: pod.check().token > token, 60, "a new grant")
+    assert "degeneration" not in pool.log()  # as the manual says
 
 
 def test_a_login_beside_the_url_and_its_successor(start, postgres, folder, closing) -> None:

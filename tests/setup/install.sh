@@ -70,6 +70,7 @@ need_long() {
         need_command aarch64-linux-gnu-gcc gcc-aarch64-linux-gnu
     fi
     need_command qemu-aarch64 qemu-user
+    need_command /usr/sbin/pgpool pgpool2
     need_command chromium chromium
     need_command chromedriver chromium-driver
     [ "$(id -u)" = 0 ] || return 0

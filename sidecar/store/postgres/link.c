@@ -372,6 +372,19 @@ bool pg_link_open(struct pg_link *link, const char *const *names, const char *co
     return true;
 }
 
+/* Without this comment, Pgpool sends a lone SELECT to a standby. */
+static bool send_to_primary(PGconn *conn, const char *sql) {
+    static const char comment[] = "/*NO LOAD BALANCE*/";
+    if (strncmp(sql, "SELECT ", strlen("SELECT ")) != 0) {
+        return PQsendQuery(conn, sql) == 1;
+    }
+    char *text = memory_grow(NULL, sizeof comment + strlen(sql), 1);
+    (void)stpcpy(stpcpy(text, comment), sql);
+    bool sent = PQsendQuery(conn, text) == 1;
+    free(text);
+    return sent;
+}
+
 bool pg_link_send(struct pg_link *link, const char *sql) {
     if (link->state != PG_LINK_READY) {
         return false;
@@ -379,7 +392,7 @@ bool pg_link_send(struct pg_link *link, const char *sql) {
     clear_results(link);
     link->sent = clock_now();
     link->state = PG_LINK_BUSY;
-    if (PQsendQuery(link->conn, sql) != 1) {
+    if (!send_to_primary(link->conn, sql)) {
         return false;
     }
     int left = PQflush(link->conn);

@@ -299,7 +299,7 @@ static void report_foreign_holder(struct pg_election *election, int pid, const c
     (void)snprintf(event->reply.holder, sizeof event->reply.holder, "session-%d", pid);
     (void)snprintf(event->text, sizeof event->text,
                    "lock %s is held by backend %d (%.16s), not a sidecar of this "
-                   "election: SELECT pg_terminate_backend(%d)",
+                   "election: SELECT pg_terminate_backend(%d); if you use Pgpool, only through it",
                    election->name.key.text, pid, application[0] != '\0' ? application : "unknown",
                    pid);
 }
