@@ -315,6 +315,22 @@ def test_virtual_node_proves_nothing(closing: Closing, start: Start, host: str, 
     assert (first["to"] == "pending") == waits
 
 
+def test_real_nodes_that_share_a_host_name_serve_locks(folder: str, closing: Closing, start: Start) -> None:
+    names = ["--cluster-announce-hostname", "localhost", "--cluster-preferred-endpoint-type", "hostname"]
+    shard = closing(RedisCluster(folder + "/cluster", masters=1, options=names))
+    wait_until(lambda: [node[0] for node in shard.nodes[0].cli("CLUSTER", "SLOTS")[0][2:]] == ["localhost"] * 2,
+               PATIENCE_S, "the map has both nodes")
+    locker = closing(Locker(start("pod-a", store=shard.url).socket_path))
+    assert "table-new" in locker.told(locker.ask("x"), "wait", "failed")
+
+
+def test_a_map_that_is_refused_in_any_words_is_not_needed(closing: Closing, start: Start) -> None:
+    fake = fake_cluster(closing, "127.0.0.1")
+    fake.set_reply("CLUSTER", error("unsupported command 'CLUSTER'"))
+    a = start("pod-a", *eager(), store=fake.url)
+    assert leader([a]).event("store-limited", refused="CLUSTER SLOTS")
+
+
 def test_channels_of_several_slots_are_refused(closing: Closing, start: Start) -> None:
     fake = fake_cluster(closing, "127.0.0.1")
     fake.set_reply("SUBSCRIBE", lambda args: error("CROSSSLOT Keys don't hash to one slot") if len(args) > 2 else None)

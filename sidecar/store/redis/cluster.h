@@ -57,7 +57,7 @@ const struct redis_pipeline *redis_cluster_pipeline(const struct redis_cluster *
 const struct redis_endpoint *redis_cluster_good_node(const struct redis_cluster *cluster,
                                                      const struct redis_endpoint *preferred,
                                                      const struct redis_endpoint *except);
-/* Whether one node stands for servers that may change unnoticed. */
+/* Whether the map suggests that one node stands for servers that may change unnoticed. */
 bool redis_cluster_is_virtual(const struct redis_cluster *cluster);
 
 /* As redis_pipeline_reload(). */

@@ -307,10 +307,10 @@ static enum redis_handshake_result check_role(struct redis_handshake *handshake,
         return fail(handshake, REDIS_CONNECTOR_AUTH, handshake->auth_problem);
     }
     if (error) {
-        enum redis_failure failure = redis_failure_of(reply->str);
-        if (failure == REDIS_FAILURE_DENIED) {
+        if (redis_failure_is_refusal(reply->str)) {
             return REDIS_HANDSHAKE_DONE; /* the scripts check the role as well */
         }
+        enum redis_failure failure = redis_failure_of(reply->str);
         return failure == REDIS_FAILURE_AUTH ? fail_without_login(handshake, reply)
                                              : fail_with(handshake, REDIS_CONNECTOR_REFUSED, reply);
     }
@@ -379,6 +379,7 @@ static enum redis_handshake_result check_server(struct redis_handshake *handshak
         return REDIS_HANDSHAKE_FAILED;
     }
     (void)find_line(reply, "\nrun_id:", handshake->run_id, sizeof handshake->run_id);
+    handshake->is_process = find_line(reply, "\nexecutable:/", text, sizeof text);
     bool known = find_line(reply, "\nredis_version:", version, sizeof version);
     if (known && strtol(version, NULL, 10) < VERSION_MIN) {
         snprintf(text, sizeof text, "Redis %s is too old; gavel needs version %d or later", version,

@@ -57,6 +57,7 @@ struct redis_handshake {
     char auth_problem[REDIS_HANDSHAKE_TEXT];
     uint32_t warnings;
     bool cluster;                       /* the server is a node of Redis Cluster */
+    bool is_process;                    /* INFO has the path of its program */
     bool replica;                       /* an error, unless it is a cluster node */
     char version[REDIS_VERSION_TEXT];   /* "redis 7.0.15"; empty: unknown */
     char run_id[REDIS_RUN_ID_TEXT];     /* of this run of the server; empty: unknown */

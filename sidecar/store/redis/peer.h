@@ -17,6 +17,7 @@ struct redis_clock {
 struct redis_peer {
     struct redis_clock clock;
     char server[SERVER_ID_MAX]; /* identity from the last reply */
+    bool is_process;            /* as in the handshake; a virtual node is not */
 };
 
 #endif

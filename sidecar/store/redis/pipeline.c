@@ -214,11 +214,11 @@ static void on_error(struct redis_pipeline *pipeline, struct redis_op *op,
     enum redis_failure failure = redis_failure_of(reply->str);
     char text[REDIS_OP_TEXT];
 
-    if (!op->body && (failure == REDIS_FAILURE_NOSCRIPT || failure == REDIS_FAILURE_DENIED)) {
+    if (!op->body && (failure == REDIS_FAILURE_NOSCRIPT || redis_failure_is_refusal(reply->str))) {
         if (!op->advice && op->step == NULL) {
-            pipeline->connection.no_evalsha = failure == REDIS_FAILURE_DENIED;
+            pipeline->connection.no_evalsha = failure != REDIS_FAILURE_NOSCRIPT;
         }
-        op->body = true; /* it has not run yet, so this still is the first attempt */
+        op->body = true; /* every script may be repeated, should this one have run after all */
         send_op(pipeline, op);
         return;
     }

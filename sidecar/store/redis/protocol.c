@@ -164,6 +164,19 @@ enum redis_failure redis_failure_of(const char *text) {
     return REDIS_FAILURE_OTHER;
 }
 
+bool redis_failure_is_refusal(const char *text) {
+    /* Proxies and services refuse in their own words, so this lists all other errors. */
+    static const char *const others[] = {"LOADING",    "BUSY",       "MISCONF",      "OOM",
+                                         "NOREPLICAS", "DENIED",     "WRONGTYPE",    "GAVELRECORD",
+                                         "GAVELTOKEN", "GAVELLOCKS", "GAVELREFUSED", "max number"};
+    enum redis_failure failure = redis_failure_of(text);
+    bool refusal = failure == REDIS_FAILURE_OTHER;
+    for (size_t i = 0; refusal && i < sizeof others / sizeof others[0]; i++) {
+        refusal = !has_word(text, others[i]);
+    }
+    return refusal || failure == REDIS_FAILURE_DENIED;
+}
+
 static const char *hint_for(const char *text) {
     enum redis_failure failure = redis_failure_of(text);
     if (failure == REDIS_FAILURE_CLUSTER) {

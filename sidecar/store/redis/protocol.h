@@ -72,6 +72,10 @@ enum redis_failure {
 
 enum redis_failure redis_failure_of(const char *text);
 
+/* For a command that gavel can do without: whether the error is about that command, and not about
+ * the server's state, the login or the data. */
+bool redis_failure_is_refusal(const char *text);
+
 /* Whether somebody must change a right or a key before the request can work. */
 bool redis_failure_is_lasting(const char *text);
 

@@ -376,7 +376,8 @@ static enum redis_pipeline_verdict on_reply(void *context, struct redis_op *op,
         return REDIS_PIPELINE_INVALID;
     }
     event.reply.sent = op->sent;
-    if (store->cluster != NULL && redis_cluster_is_virtual(store->cluster)) {
+    if (store->cluster != NULL && redis_cluster_is_virtual(store->cluster) &&
+        !op->pipeline->peer.is_process) {
         ignore_identity(&event.reply);
     }
     if (store_batch_is_advice(op->batch)) { /* without WAIT, which would hold up renewals */
@@ -493,6 +494,7 @@ static void on_open(void *context, struct redis_pipeline *pipeline,
     if (store->cluster == NULL && !check_server(store, connector)) {
         return;
     }
+    pipeline->peer.is_process = connector->handshake.is_process;
     store->setup.status->version[0] = '\0'; /* this server may hide its own */
     struct log_field address = LOG_TEXT("address", connector->address);
     store_status_connected(store->setup.status, connector->handshake.version, &address, 1);

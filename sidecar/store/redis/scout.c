@@ -47,11 +47,10 @@ static struct redis_slots *read_map(struct redis_handshake *handshake, const red
     }
     char shown[100];
     text_copy_printable(shown, sizeof shown, reply->str, reply->len);
+    bool lacks_right = strncmp(shown, "NOPERM", strlen("NOPERM")) == 0;
     snprintf(refusal, REDIS_CONNECTOR_TEXT, "CLUSTER SLOTS was refused%s: %s",
-             strncmp(shown, "NOPERM", strlen("NOPERM")) == 0 ? " (permit it with +cluster|slots)"
-                                                             : "",
-             shown);
-    if (strncmp(shown, "ERR ", strlen("ERR ")) != 0 || strstr(shown, "max number") != NULL) {
+             lacks_right ? " (permit it with +cluster|slots)" : "", shown);
+    if (lacks_right || !redis_failure_is_refusal(reply->str)) {
         snprintf(handshake->problem, sizeof handshake->problem, "%s", refusal);
         return NULL;
     }

@@ -28,7 +28,7 @@ struct redis_slots {
     struct redis_member *members;
     size_t count;
     /* The only master shares its host name with a replica. That is how a service presents many
-     * servers as one. */
+     * servers as one. Real nodes on one host look the same here, but their INFO differs. */
     bool virtual_node;
     uint16_t owners[REDIS_SLOTS]; /* 1 + an index into `members`; 0: none */
 };

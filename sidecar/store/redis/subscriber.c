@@ -162,7 +162,7 @@ static void on_error(struct redis_subscriber *subscriber, const redisReply *repl
     char text[REDIS_CONNECTOR_TEXT];
     text_copy_printable(text, sizeof text, reply->str, reply->len);
     enum redis_failure failure = redis_failure_of(reply->str);
-    if (failure == REDIS_FAILURE_DENIED) {
+    if (redis_failure_is_refusal(reply->str)) {
         deny(subscriber, DENIED_PAUSE_NS, text);
     } else if (failure == REDIS_FAILURE_CLUSTER && !subscriber->one_by_one) {
         subscriber->one_by_one = true;

@@ -222,8 +222,9 @@ static void roles_are_checked(void **state) {
     }
     static const char *const denied[] = {
         "-NOPERM this user has no permissions to run the 'role' command\r\n",
-        "-ERR unknown command 'ROLE', with args beginning with: \r\n"};
-    for (size_t i = 0; i < 2; i++) {
+        "-ERR unknown command 'ROLE', with args beginning with: \r\n",
+        "-ERR Command is not available: 'ROLE'\r\n", "-unsupported command 'ROLE'\r\n"};
+    for (size_t i = 0; i < sizeof denied / sizeof denied[0]; i++) {
         peer->role = denied[i];
         peer_renew(peer, OUTCOME_YES);
         peer_hang_up(peer);
@@ -236,8 +237,9 @@ static void eval_replaces_evalsha(void **state) {
     static const char *const errors[] = {
         "-NOSCRIPT No matching script. Please use EVAL.\r\n",
         "-NOPERM this user has no permissions to run the 'evalsha' command\r\n",
-        "-ERR unknown command 'EVALSHA', with args beginning with: 'a'\r\n"};
-    for (size_t i = 0; i < 3; i++) {
+        "-ERR unknown command 'EVALSHA', with args beginning with: 'a'\r\n",
+        "-unsupported command 'EVALSHA'\r\n"};
+    for (size_t i = 0; i < sizeof errors / sizeof errors[0]; i++) {
         unsigned before = peer->scripts;
         peer->reply = errors[i];
         peer_renew(peer, OUTCOME_UNSURE); /* this peer rejects EVAL as well */

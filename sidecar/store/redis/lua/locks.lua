@@ -138,6 +138,11 @@ local function delete_session(id)
   put('s:' .. id, false)
 end
 
+-- A cursor has 64 bits, more than a number in Lua, so it is compared as text.
+local function is_cursor(text)
+  return find(text, '^%d+$') and (#text < 20 or (#text == 20 and text <= '18446744073709551615'))
+end
+
 -- Goes through a part of the locks. Until it has seen all, the session stays, marked as dead.
 local function remove_session(id, wanted_beat)
   local field = 's:' .. id
@@ -149,7 +154,7 @@ local function remove_session(id, wanted_beat)
     return
   end
   local found
-  cursor, found = scan(lease == 0 and match(cursor, '^%d%d?%d?%d?%d?%d?%d?%d?%d?$') or '0', SCAN_COUNT)
+  cursor, found = scan(lease == 0 and is_cursor(cursor) and cursor or '0', SCAN_COUNT)
   for i = 1, #found, 2 do
     local name = found[i]
     if texts[name] == nil then
