@@ -43,6 +43,7 @@ struct candidates {
     size_t finished; /* how many elections have drained */
     bool stepping;   /* inside step(), which must not nest */
     bool closing;
+    char server[SERVER_ID_MAX]; /* that has last replied to the first election */
     struct log_limit slow_limit;
 };
 
@@ -380,6 +381,15 @@ static void record_reply(struct candidate *candidate, const struct store_event *
     }
 }
 
+/* In a cluster, each election may have another server, so only one is followed. */
+static void follow_server(struct candidates *candidates, const struct store_event *event) {
+    const char *server = event->reply.server;
+    if (event->election == 0 && server[0] != '\0' && strcmp(server, candidates->server) != 0) {
+        memcpy(candidates->server, server, sizeof candidates->server);
+        candidates->setup.server_changed(candidates->setup.context);
+    }
+}
+
 void candidates_store_event(struct candidates *candidates, const struct store_event *event) {
     assert(event->election < candidates->count);
     struct candidate *candidate = &candidates->list[event->election];
@@ -389,6 +399,7 @@ void candidates_store_event(struct candidates *candidates, const struct store_ev
         assert(event->op != OP_RECORDS);
         input.type = EVENT_REPLY;
         record_reply(candidate, event);
+        follow_server(candidates, event);
         break;
     case STORE_WAKE:
         input.type = EVENT_WAKE;

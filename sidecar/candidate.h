@@ -28,6 +28,8 @@ struct candidates_setup {
     struct members *members;
     /* Called whenever a candidate's timer fires, with the time it was due (BOOTTIME). */
     void (*timer_fired)(void *context, int64_t due_ns, int64_t now_ns);
+    /* Called when the first election's replies come from another server, as after a restart. */
+    void (*server_changed)(void *context);
     /* Called when all elections have drained. */
     void (*drained)(void *context);
     void *context;

@@ -423,6 +423,7 @@ static void create_jobs(struct sidecar *sidecar) {
                                .ttl_ns = config->ttl_ns,
                                .patience_ns = election_attempt_ns(&sidecar->settings),
                                .one_server = sidecar->store_ops->one_server,
+                               .efficiency = config->efficiency,
                                .brief = sidecar->owner != NULL,
                                .reply = job_dialogue_reply,
                                .context = (void *)&sidecar->socket};
@@ -621,6 +622,12 @@ static void fill_settings(struct sidecar *sidecar) {
     }
 }
 
+/* candidates_setup.server_changed */
+static void on_server_changed(void *context) {
+    const struct sidecar *sidecar = context;
+    locks_check_table(sidecar->locks);
+}
+
 static void create_candidates(struct sidecar *sidecar) {
     struct candidates_setup setup = {.loop = &sidecar->loop,
                                      .settings = &sidecar->settings,
@@ -628,6 +635,7 @@ static void create_candidates(struct sidecar *sidecar) {
                                      .counters = &sidecar->counters,
                                      .members = sidecar->members,
                                      .timer_fired = on_candidate_timer,
+                                     .server_changed = on_server_changed,
                                      .drained = on_drained,
                                      .context = sidecar};
     sidecar->candidates = candidates_create(&setup);

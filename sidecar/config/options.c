@@ -211,8 +211,8 @@ const struct option options[OPTION_COUNT] = {
                      .value = "correctness|efficiency",
                      .default_text = "correctness",
                      .help = "correctness: a new leader waits until its predecessor must "
-                             "have stopped; efficiency: it leads at once, for work that "
-                             "may occasionally run twice",
+                             "have stopped; efficiency: leaders, jobs and locks start at once, "
+                             "for work that may occasionally run twice",
                      .parse = option_parse_switch,
                      .print = option_print_switch,
                      .offset = AT(efficiency),

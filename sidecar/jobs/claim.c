@@ -184,7 +184,7 @@ static bool is_served(const struct job_record *record, const struct job_call *ca
 }
 
 enum job_verdict job_decide(const struct job_memory *memory, const struct job_call *call,
-                            int64_t called_ns, int64_t ttl_ns, int64_t now_ms,
+                            int64_t called_ns, int64_t doubt_ns, int64_t now_ms,
                             int64_t *wait_until_ns) {
     const struct job_record *newest = &memory->newest;
     assert(call->period_ms > 0 && call->period_ms <= JOB_PERIOD_MAX_MS);
@@ -201,12 +201,12 @@ enum job_verdict job_decide(const struct job_memory *memory, const struct job_ca
             return memory->alive_at_ns >= called_ns ? JOB_BUSY : JOB_WATCH;
         }
     }
-    if (memory->doubt_since_ns != 0) {
+    if (memory->doubt_since_ns != 0 && doubt_ns > 0) {
         /* A server that hides its identity may have been replaced at any time. */
         bool hidden = memory->doubt_key >> 32 == 0;
         int64_t since_ns =
             hidden ? job_max(memory->doubt_since_ns, called_ns) : memory->doubt_since_ns;
-        *wait_until_ns = since_ns + ttl_ns;
+        *wait_until_ns = since_ns + doubt_ns;
         if (memory->read_ns < *wait_until_ns) {
             return JOB_WAIT_NEWER;
         }

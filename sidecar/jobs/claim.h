@@ -152,9 +152,10 @@ enum job_verdict {
     JOB_WAIT_NEWER, /* other sidecars may know of newer runs: the same */
 };
 
-/* `called_ns` is when the call arrived here. */
+/* `called_ns` is when the call arrived here. `doubt_ns` is how long to wait for newer records if
+ * the store may have lost some. */
 enum job_verdict job_decide(const struct job_memory *memory, const struct job_call *call,
-                            int64_t called_ns, int64_t ttl_ns, int64_t now_ms,
+                            int64_t called_ns, int64_t doubt_ns, int64_t now_ms,
                             int64_t *wait_until_ns);
 
 /* The record of a new run, to be written to the server with this mark. */

@@ -212,13 +212,14 @@ static bool awaits_beat(const struct job *job, const struct caller *caller) {
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
     bool runs_here = calls_first(job, CALL_RUNNING) != NULL;
+    int64_t doubt_ns = job->setup->efficiency ? 0 : job->setup->ttl_ns;
     LIST_EACH (caller, &job->callers, caller, link) {
         int64_t until_ns;
         if (caller->phase != CALL_WAITING || caller->gone) {
             continue;
         }
         enum job_verdict verdict = job_decide(&job->memory, &caller->call, caller->called_ns,
-                                              job->setup->ttl_ns, job_now_ms(), &until_ns);
+                                              doubt_ns, job_now_ms(), &until_ns);
         if (verdict == JOB_BUSY && awaits_beat(job, caller)) {
             verdict = JOB_WATCH;
         }

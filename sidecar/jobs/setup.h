@@ -18,6 +18,7 @@ struct jobs_setup {
     int64_t ttl_ns;
     int64_t patience_ns; /* as in store_request */
     bool one_server;     /* the store has no identity, because no other server can take its place */
+    bool efficiency;     /* don't wait for records that the store may have lost */
     bool brief;          /* the sidecar may exit after one call */
     /* Sends a line to a caller, without the newline. `last`: nothing else follows, and the caller
      * is forgotten. Never called from within a function of jobs.h, and may call them. */

@@ -223,6 +223,11 @@ void locks_turn(struct locks *locks, uint64_t session, const char *name) {
     }
 }
 
+void locks_check_table(struct locks *locks) {
+    session_check_table(&locks->session, clock_now());
+    locks_wake(locks);
+}
+
 void locks_check_clocks(struct locks *locks) {
     if (locks->session.active) {
         locks->timer.due_ns = NEVER_NS; /* so that it is set again: a suspend stops it */

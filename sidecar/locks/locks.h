@@ -45,6 +45,8 @@ const char *locks_explain(const struct locks *locks, const struct lock_call *cal
 
 /* store_setup.on_lock_turn */
 void locks_turn(struct locks *locks, uint64_t session, const char *name);
+/* The store has restarted or failed over. */
+void locks_check_table(struct locks *locks);
 /* A clock has jumped, or the loop has stalled. */
 void locks_check_clocks(struct locks *locks);
 

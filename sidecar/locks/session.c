@@ -73,12 +73,7 @@ int64_t session_valid_ns(const struct session *session, struct instant now) {
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
-void session_call(struct session *session, struct lock_call *call, const char *name,
-                  struct instant now) {
-    if (session->draining) {
-        queues_refuse(&session->queues, call, CALL_CAUSE_SHUTTING_DOWN);
-        return;
-    }
+static void activate(struct session *session, struct instant now) {
     check_lease(session, now);
     if (!session->active) {
         session->active = true;
@@ -87,6 +82,22 @@ void session_call(struct session *session, struct lock_call *call, const char *n
         session->queues.in_doubt = session->config.brief;
     }
     session->used_ns = now.boot_ns;
+}
+
+void session_check_table(struct session *session, struct instant now) {
+    if (session->epoch != 0 && !session->draining) {
+        activate(session, now);
+        session->survey_ns = now.boot_ns;
+    }
+}
+
+void session_call(struct session *session, struct lock_call *call, const char *name,
+                  struct instant now) {
+    if (session->draining) {
+        queues_refuse(&session->queues, call, CALL_CAUSE_SHUTTING_DOWN);
+        return;
+    }
+    activate(session, now);
     if (queues_add(&session->queues, call, name, now.boot_ns)) {
         session->progress_ns = now.boot_ns;
     }

@@ -1,6 +1,7 @@
 """Named locks on the socket: callers, their connections, and a Redis that fails."""
 
 import socket
+import time
 from collections.abc import Callable
 
 import pytest
@@ -304,6 +305,31 @@ def test_a_refused_removal_is_made_later(start: Start, connect: Connect, redis: 
     other.kill9()
     redis.cli("ACL", "SETUSER", "default", "+hdel")
     connect(start("c", *AT_ONCE)).lock("x")
+
+
+@pytest.mark.parametrize("cursor, used", [(2**32, 2**32), (2**64 - 2**32, 2**64 - 2**32), (2**64, 0)])
+def test_a_removal_goes_on_at_any_cursor(cursor: int, used: int, start: Start, connect: Connect, redis: Redis) -> None:
+    """Dragonfly's cursors mostly have ten digits or more. To Redis, these all mean the beginning."""
+    dead = "d" * 16
+    redis.cli("HSET", TABLE, "sessions", dead, f"s:{dead}", f"1 0 {cursor}", "l:x", f"1 0:{dead}:1")
+    redis.cli("CONFIG", "SET", "slowlog-log-slower-than", "0", "slowlog-max-len", "10000")
+    connect(start("a", *AT_ONCE)).lock("x")
+    commands = [entry[3] for entry in redis.cli("SLOWLOG", "GET", "-1")]
+    assert [words[2] for words in commands if words[0] == "HSCAN" and words[-1] == "500"] == [str(used)]
+
+
+@pytest.mark.full
+def test_an_idle_sidecar_reopens_the_table_after_a_restart(start: Start, connect: Connect, redis: Redis) -> None:
+    """A step that fails after the last call ends the requests for locks, as a minute without calls does."""
+    pod = start("a", *AT_ONCE, "--ttl", "1s")
+    locker = connect(pod)
+    locker.unlock(locker.lock("x").call)
+    redis.stop()
+    wait_until(lambda: pod.event("locks"), PATIENCE_S, "the outage is noticed")
+    time.sleep(3)  # until the session has expired
+    redis.start()
+    wait_until(lambda: (redis.cli("HGET", TABLE, "table") or "").split()[2:3] == ["1"], PATIENCE_S, "it is open",
+               poll=0.2)
 
 
 def test_full_memory_costs_no_lock(start: Start, connect: Connect, redis: Redis) -> None:
