@@ -230,7 +230,7 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         if (verdict == JOB_DONE || verdict == JOB_BUSY || (runs_here && !caller->call.overlap)) {
             skip(job, caller, verdict != JOB_DONE);
         } else if (verdict != JOB_START) {
-            calls_tell(job, caller,
+            calls_tell(job, caller, /* the clients match the first text */
                        verdict == JOB_WATCH
                            ? "the last run may still be going on"
                            : "there is no sure record of the last run; this takes one ttl");

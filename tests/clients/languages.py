@@ -92,7 +92,7 @@ COMMANDS = {
     "sh": ["sh", os.path.join(PROGRAMS, "program.sh")],
 }
 
-NOTICE = re.compile("gavel (answers no: .*|works again)")
+NOTICE = re.compile("gavel (answers no: .*|works again|waits for .*)")
 
 
 class Program:

@@ -85,6 +85,17 @@ def test_a_job_waits_for_its_sidecar(callers):
         assert caller.end() == (["true"], [b"0"]), caller.language
 
 
+def test_each_new_reason_to_wait_is_logged(callers: Callable[..., list[Caller]]) -> None:
+    reply = b"wait the last run may still be going on\n" + b"wait the store is away\n" * 2
+    assert '"the last run may still be going on"' in text_of("sidecar/jobs/runs.c")
+    for caller in callers(reply, ATTACHES):
+        wait_until(lambda x=caller: x.program.notices, 60, f"{caller.language} logs")
+        caller.fake.jobs[0][0].sendall(b"wait it is new\n")
+        wait_until(lambda x=caller: len(x.program.notices) > 1, 60, f"{caller.language} logs again")
+        assert caller.program.notices == [f"gavel waits for job import: {why}" for why in
+                                          ("the store is away", "it is new")], caller.language
+
+
 def test_a_long_name_and_options_need_a_new_sidecar(callers: Callable[..., list[Caller]]) -> None:
     name = "Reports::J" + "\u00e9" * 95  # 200 bytes
     refusal = b"error bad-request a job request must be job NAME ID AT_MS PERIOD_MS 0|1 [ELECTION]\n"

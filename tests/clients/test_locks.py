@@ -166,6 +166,21 @@ def test_each_failure_has_its_code(callers: Callers) -> None:
         assert caller.program.lines("locked") == [], caller.kind
 
 
+def test_each_new_reason_to_wait_is_logged(callers: Callers) -> None:
+    for caller in callers():
+        for reasons in ("table-new it is new", "table-new it is new", "store-unavailable it is away"), \
+                       ("store-unavailable it is away again",):
+            caller.call()
+            for reason in reasons:
+                caller.reply("wait ID " + reason)
+            caller.grant()
+            caller.next("locked")
+            caller.finish()
+        notices = caller.program.notices
+        wait_until(lambda: len(notices) >= 3, 60, f"{caller.kind} logs")
+        assert notices == [f"gavel waits for a lock: it is {why}" for why in ("new", "away", "away again")], caller.kind
+
+
 def test_a_cancelled_wait_leaves_no_lock(callers: Callers) -> None:
     for caller in callers():
         assert 0 < int(caller.call("600000 1 a").split()[0]) <= 600_001, caller.kind

@@ -1,5 +1,6 @@
 """Tests of the Python client that need it in the test's own process."""
 
+import asyncio
 import importlib.util
 import os
 import select
@@ -19,6 +20,7 @@ from kit.clock import boottime_ns, wait_until
 sys.path.insert(0, os.path.join(CLIENTS, "python"))
 import gavel as client  # noqa: E402
 from gavel import Gavel  # noqa: E402
+from gavel_fake import FakeGavel  # noqa: E402
 
 
 def attached(fake, closing, on_revoke=None):
@@ -277,3 +279,28 @@ def test_a_child_that_does_work_gets_only_a_final_no(folder: str, closing: Calla
         finally:
             os.killpg(program.pid, signal.SIGKILL)
         assert program.stdout.read() == ""
+
+
+@pytest.mark.parametrize("in_loop", [False, True])
+def test_a_job_that_exits_gets_that_status(in_loop: bool, folder: str, closing: Callable[[Any], Any]) -> None:
+    fake = closing(FakeSidecar(folder + "/fake"))
+    fake.job_reply = b"run 7\n"
+
+    async def work(_: int) -> None:
+        sys.exit(code)
+    for code in 0, None, 3, 256, "a message":
+        with pytest.raises(SystemExit):
+            if in_loop:
+                asyncio.run(client.AsyncGavel(fake.path).job("j", 60, work))
+            else:
+                Gavel(fake.path).job("j", 60, lambda _: sys.exit(code))
+    assert [status for _, status in fake.ended] == [b"0", b"0", b"3", b"1", b"1"]
+
+
+def test_exiting_with_0_does_not_hide_a_lost_lock() -> None:
+    fake = FakeGavel()
+    for code, raised in (0, client.LockLost), (3, SystemExit):
+        with pytest.raises(raised), fake.lock("x"):
+            fake.lose_lock("x")
+            sys.exit(code)
+    fake.close()

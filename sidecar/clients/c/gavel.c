@@ -15,8 +15,9 @@
 #include <sys/types.h>
 #include <unistd.h>
 
-#define RETRY_NS (100 * NS_PER_MS) /* between attempts to reach the sidecar */
-#define BUSY_RETRY_NS NS_PER_S     /* while another process is attached */
+#define RETRY_NS (100 * NS_PER_MS)                    /* between attempts to reach the sidecar */
+#define BUSY_RETRY_NS NS_PER_S                        /* while another process is attached */
+#define LAST_RUN "the last run may still be going on" /* not passed to on_wait */
 #define JOB_TIMEOUT_NS (120 * NS_PER_S)
 #define REPORT_NS (10 * NS_PER_S) /* how long to try to report the end of a job */
 /* Maximum sleep while work may run: poll(2) does not count the time of a suspended host. */
@@ -951,6 +952,7 @@ struct job_call {
     int ended;         /* eventfd: the run has ended */
     pthread_mutex_t mutex;
     pthread_cond_t changed;
+    char news[sizeof((struct gavel_job *)0)->why]; /* for on_wait; "": there is none */
     bool decided;
     uint64_t token;    /* 0: it does not run here */
     int error;         /* why there is no decision */
@@ -974,6 +976,15 @@ static void decide_job(struct job_call *call, uint64_t token, int error) {
     (void)pthread_mutex_unlock(&call->mutex);
     call->over = token == 0;
     call->give_up_ns = NEVER_NS;
+}
+
+static void explain_job_wait(struct job_call *call, const char *why) {
+    if (strcmp(why, call->job->why) != 0 && strcmp(why, LAST_RUN) != 0) {
+        (void)pthread_mutex_lock(&call->mutex);
+        (void)snprintf(call->news, sizeof call->news, "%s", why);
+        (void)pthread_cond_signal(&call->changed);
+        (void)pthread_mutex_unlock(&call->mutex);
+    }
 }
 
 static void send_job_end(const struct job_call *call, int fd) {
@@ -1004,6 +1015,9 @@ static bool handle_job_line(struct job_call *call, int fd, const struct gavel_li
                line->kind == GAVEL_LINE_OK) {
         decide_job(call, 0, 0); /* after a run: the sidecar knows its end */
     } else if (!call->decided) {
+        if (line->kind == GAVEL_LINE_WAIT) {
+            explain_job_wait(call, line->text);
+        }
         (void)snprintf(call->job->why, sizeof call->job->why, "%s", explain_reply(line->text));
         if (refused) {
             decide_job(call, 0, EPROTO);
@@ -1052,6 +1066,7 @@ static void *run_job_call(void *context) {
         } else {
             call->noted = true;
             if (!call->decided && gavel_problem(call->gavel, why, sizeof why) != 0) {
+                explain_job_wait(call, why);
                 memcpy(call->job->why, why, sizeof why);
             }
         }
@@ -1109,11 +1124,20 @@ static bool prepare_job_call(struct job_call *call) {
 }
 
 static void wait_for_decision(struct job_call *call) {
-    (void)pthread_mutex_lock(&call->mutex);
-    while (!call->decided) {
-        wait_cancellably(&call->changed, &call->mutex);
+    char news[sizeof call->news];
+    for (bool decided = false; !decided;) {
+        (void)pthread_mutex_lock(&call->mutex);
+        while (!call->decided && call->news[0] == '\0') {
+            wait_cancellably(&call->changed, &call->mutex);
+        }
+        decided = call->decided;
+        memcpy(news, call->news, sizeof news);
+        call->news[0] = '\0';
+        (void)pthread_mutex_unlock(&call->mutex);
+        if (news[0] != '\0' && call->job->on_wait != NULL) {
+            call->job->on_wait(news, call->context);
+        }
     }
-    (void)pthread_mutex_unlock(&call->mutex);
 }
 
 static void work_if_due(void *context) {

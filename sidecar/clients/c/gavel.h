@@ -156,6 +156,9 @@ struct gavel_job {
     char why[400];            /* set by gavel_job(): why nobody can tell whether the job is due */
     bool overlap;             /* let a run start beside the last one */
     int64_t overdue_after_ns; /* for uneven schedules: overdue after this time without success */
+    /* For your log: called in the caller's thread with each new reason why the call waits, unless
+     * that is the last run. `context` is that of the work. May be NULL. */
+    void (*on_wait)(const char *why, void *context);
 };
 
 /*
@@ -181,6 +184,8 @@ struct gavel_lock {
     int result;      /* set by gavel_lock(): what work has returned */
     char code[32];   /* set by gavel_lock() if it fails, such as "busy" or "store-unavailable" */
     char why[400];   /* the same for people */
+    /* As in struct gavel_job. It is not called while others hold the lock. */
+    void (*on_wait)(const char *why, void *context);
 };
 
 struct gavel_grant;

@@ -33,6 +33,7 @@ struct gavel_grant {
     int64_t wait_end_ns, lease_ns;
     uint64_t token;
     unsigned slot;
+    char reported[32];  /* the code of the last reason that on_wait has got */
     int error;          /* for errno */
     int cancel_state;   /* the caller's; pthread_cancel() acts only in the wait and in the work */
     int lost_fd, ended; /* eventfds: the work is to stop; it has ended */
@@ -158,6 +159,16 @@ static void set_refusal(struct gavel_grant *grant, const char *refusal, bool of_
 
 /* --- waiting -------------------------------------------------------------------------------- */
 
+/* `code` ends at a space. */
+static void report_wait(struct gavel_grant *grant, const char *code, const char *why) {
+    char word[sizeof grant->reported];
+    (void)snprintf(word, sizeof word, "%.*s", (int)strcspn(code, " "), code);
+    if (grant->lock->on_wait != NULL && strcmp(word, grant->reported) != 0) {
+        memcpy(grant->reported, word, sizeof word);
+        grant->lock->on_wait(why, grant->context);
+    }
+}
+
 static void set_absent(struct gavel_grant *grant) {
     char why[sizeof grant->lock->why];
     enum gavel_problem problem = gavel_problem(grant->gavel, why, sizeof why);
@@ -185,6 +196,10 @@ static bool handle_reply(struct gavel_grant *grant, const struct gavel_line *lin
     } else if (after(line, "error ") != NULL) {
         set_refusal(grant, after(line, "error "), true);
     } else {
+        const char *code = after(line, "wait 1 ");
+        if (code != NULL && strchr(code, ' ') != NULL) {
+            report_wait(grant, code, strchr(code, ' ') + 1);
+        }
         return false;
     }
     return true;
@@ -234,8 +249,11 @@ static void ask_once(struct gavel_grant *grant) {
 static void take_lock(struct gavel_grant *grant) {
     for (ask_once(grant); grant->error == ENOTCONN; ask_once(grant)) {
         disconnect_grant(grant);
-        if (gavel_now_ns() >= grant->wait_end_ns ||
-            wait_or_cancel(grant, gavel_deadline_ns(LOCK_RETRY_NS)) == GAVEL_STOPPED) {
+        if (gavel_now_ns() >= grant->wait_end_ns) {
+            return;
+        }
+        report_wait(grant, grant->lock->code, grant->lock->why);
+        if (wait_or_cancel(grant, gavel_deadline_ns(LOCK_RETRY_NS)) == GAVEL_STOPPED) {
             return;
         }
     }

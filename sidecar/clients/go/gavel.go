@@ -816,6 +816,7 @@ func (g *Gavel) Job(name string, oncePer time.Duration, work func(token uint64) 
 	}
 	call := &jobCall{
 		gavel:    g,
+		name:     name,
 		request:  fmt.Sprintf("job %s %x %d %d %s %s", name, id, at, oncePer.Milliseconds(), chosen.format(), chosen.Election),
 		deadline: time.Now().Add(chosen.Timeout),
 		why:      "the sidecar does not answer",
@@ -836,9 +837,13 @@ func (g *Gavel) Job(name string, oncePer time.Duration, work func(token uint64) 
 	return true, err
 }
 
+// lastRun is the one reason to wait for a job that is not logged.
+const lastRun = "the last run may still be going on"
+
 // jobCall is one call of Job. A goroutine talks to the sidecar, also while the work runs.
 type jobCall struct {
 	gavel    *Gavel
+	name     string
 	request  string
 	deadline time.Time // of the decision
 	why      string    // why nothing is decided yet
@@ -939,6 +944,9 @@ func (c *jobCall) handle(conn net.Conn, line string) (over bool, err error) {
 	case "done", "busy", "ok": // after a run: the sidecar knows its end
 		return c.running || c.decide(0, nil), nil
 	case "wait":
+		if text != c.why && text != lastRun && !c.running {
+			log.Printf("gavel waits for job %s: %s", c.name, text)
+		}
 		c.why = text
 		return false, nil
 	case "error":
@@ -1094,6 +1102,18 @@ type lockLink struct {
 	calls     map[uint64]*lockCall
 	output    []byte // what the socket has not taken yet
 	hasWorked bool
+	logged    string // the code of the last wait that was logged; only for the reading goroutine
+}
+
+// logWait logs why calls wait, once for all of them.
+func (k *lockLink) logWait(line string) {
+	words := strings.SplitN(line, " ", 4)
+	if words[0] == "locked" {
+		k.logged = ""
+	} else if words[0] == "wait" && len(words) == 4 && words[2] != k.logged {
+		k.logged = words[2]
+		log.Print("gavel waits for a lock: ", words[3])
+	}
 }
 
 // write does not block. The reading goroutine sends the rest, and sees the end of the connection.
@@ -1265,8 +1285,10 @@ func (s *locks) talk(link *lockLink, worked func()) error {
 			if err != nil {
 				return err
 			}
+			line := string(part[:len(part)-1])
+			link.logWait(line)
 			s.mutex.Lock()
-			err = s.handle(string(part[:len(part)-1]))
+			err = s.handle(line)
 			link.write("")
 			hasWorked := link.hasWorked
 			s.mutex.Unlock()

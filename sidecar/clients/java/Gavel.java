@@ -85,6 +85,9 @@ public class Gavel implements Closeable {
     private static final Pattern LOCK_LEASE = Pattern.compile("lease ([0-9]{1,10}) ([0-9]{1,18})");
     private static final Pattern LOCK_END =
         Pattern.compile("(?:busy|failed|lost) ([0-9]{1,18})(?: (\\S+) (.*))?");
+    private static final Pattern LOCK_WAIT = Pattern.compile("wait [0-9]{1,18} (\\S+) (.*)");
+    // The one reason to wait for a job that is not logged.
+    private static final String LAST_RUN = "the last run may still be going on";
     private static final Pattern LOCK_NAME = Pattern.compile("[^\\p{Cc}\\p{Cs}]+");
     private static final Pattern JOB_NAME = Pattern.compile("(?!-)[^ \\p{Cc}\\p{Cs}]+");
     // How 0.2.0 refuses newer job requests.
@@ -325,10 +328,13 @@ public class Gavel implements Closeable {
             }
             problem = changed;
         }
+        warn(changed == null ? "gavel works again: the sidecar answers"
+                             : "gavel answers no: " + changed.text);
+    }
+
+    private static void warn(String text) {
         try {
-            System.getLogger("gavel").log(System.Logger.Level.WARNING,
-                changed == null ? "gavel works again: the sidecar answers"
-                                : "gavel answers no: " + changed.text);
+            System.getLogger("gavel").log(System.Logger.Level.WARNING, text);
         } catch (RuntimeException | Error e) { // of the application's log handler
             reportError(e);
         }
@@ -823,7 +829,11 @@ public class Gavel implements Closeable {
                 over = true; // after a run: the sidecar knows its end
                 decision.complete(OptionalLong.empty());
             } else if (words[0].equals("wait")) {
-                why = line.substring(4).strip();
+                String text = line.substring(4).strip();
+                if (!text.equals(why) && !text.equals(LAST_RUN) && !decision.isDone()) {
+                    warn("gavel waits for job " + name + ": " + text);
+                }
+                why = text;
             } else if (words[0].equals("error") && words.length == 3 && !decision.isDone()
                 && !List.of("shutting-down", "too-many").contains(words[1])) {
                 fail(!TOO_OLD.matcher(words[2]).find() ? words[2]
@@ -1006,6 +1016,18 @@ public class Gavel implements Closeable {
         private final Queue<ByteBuffer> output = new ArrayDeque<>();
         private Connection connection; // null: there is no sidecar
         private boolean hasWorked;
+        private String logged; // the code of the last wait that was logged
+
+        /** Logs why calls wait, once for all of them. Only for the reading thread. */
+        void logWait(String line) {
+            Matcher wait = LOCK_WAIT.matcher(line);
+            if (line.startsWith("locked ")) {
+                logged = null;
+            } else if (wait.matches() && !wait.group(1).equals(logged)) {
+                logged = wait.group(1);
+                warn("gavel waits for a lock: " + wait.group(2));
+            }
+        }
 
         void write(String line) {
             output.add(ByteBuffer.wrap((line + "\n").getBytes(StandardCharsets.UTF_8)));
@@ -1172,6 +1194,7 @@ public class Gavel implements Closeable {
                         return (line + " ").split(" ", 3);
                     }
                     opened.hasWorked |= handle(line);
+                    opened.logWait(line);
                     if (noted && opened.hasWorked) {
                         noted = false;
                         setProblem((Reason) null, null, false);

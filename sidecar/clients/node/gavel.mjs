@@ -39,11 +39,13 @@ const MAX_LINE = 4096
 const LOCK_NAME = /^[^\p{Cc}\p{Cs}]+$/u
 const JOB_NAME = /^(?!-)[^ \p{Cc}\p{Cs}]+$/u
 const TOO_OLD = /0\|1 \[ELECTION\]|use 1 to 59 / // how 0.2.0 refuses newer job requests
+const LAST_RUN = 'the last run may still be going on' // the one reason to wait for a job that is not logged
 const NUMBER = '([0-9]{1,10})'
 const LEADER = new RegExp(`^leader ([0-9]{1,15}) ${NUMBER} ([0-9]{1,19})$`)
 const LEASE = new RegExp(`^lease ([0-9]{1,15}) ${NUMBER} ([0-9]{1,19}) ${NUMBER}$`)
 const LOCKED = new RegExp(`^locked ([0-9]{1,15}) ([0-9]{1,15}) ([0-9]{1,2}) ${NUMBER} ([0-9]{1,19}) ${NUMBER}$`)
 const LOCK_LEASE = new RegExp(`^lease ${NUMBER} ([0-9]{1,19})$`)
+const LOCK_WAIT = /^wait [0-9]{1,15} (\S+) (.*)$/
 const LOCK_END = /^(busy|failed|lost) ([0-9]{1,15})(?: (\S+) (.*))?$/
 
 /** This replica does not lead, or cannot be sure that it does. */
@@ -392,6 +394,10 @@ class LockCall {
   }
 }
 
+function warnOfWait (what, why) {
+  process.emitWarning(`gavel waits for ${what}: ${why}`, { type: 'GavelWarning', code: 'waits' })
+}
+
 /** The argument of the work. Its members can be destructured. */
 class Lock {
   #call
@@ -419,7 +425,7 @@ class Lock {
 class Locks {
   #path; #report
   #calls = new Set()
-  #link = null // { socket, calls by ID, output, answered }
+  #link = null // { socket, calls by ID, output, answered, the code of the last wait that was logged }
   #lastId = 0
   #timer = null // keeps the process alive while there are calls, unless the sidecar is a fake
   #used = 0 // when the timer last saw a call
@@ -495,7 +501,7 @@ class Locks {
   }
 
   #connect () {
-    const link = { socket: null, calls: new Map(), output: '', answered: false }
+    const link = { socket: null, calls: new Map(), output: '', answered: false, logged: null }
     const broken = ({ code, error }) => {
       if (link !== this.#link) return
       this.#noted ||= !link.answered
@@ -535,6 +541,7 @@ class Locks {
   #handle (link, line) {
     let match
     if ((match = LOCKED.exec(line))) {
+      link.logged = null
       const call = link.calls.get(Number(match[1]))
       if (call && !call.token) {
         call.token = Number(match[2])
@@ -554,6 +561,10 @@ class Locks {
       if (call?.token) call.lose(why)
       else if (call && code === 'shutting-down') this.#postpone(call, code, why)
       else if (call) this.fail(call, verb === 'busy' ? new LockBusy(call.name) : new LockError(call.name, code, why))
+    } else if ((match = LOCK_WAIT.exec(line))) {
+      if (match[1] !== link.logged) warnOfWait('a lock', match[2])
+      link.logged = match[1]
+      return
     } else {
       if ((match = /^error (\S+) (.*)$/.exec(line))) this.#refused(link, match[1], match[2])
       return
@@ -834,6 +845,7 @@ export class Gavel {
         decide(null)
         over.abort()
       } else if (word === 'wait') {
+        if (text !== why && text !== LAST_RUN && !running) warnOfWait(`job ${name}`, text)
         why = text
       } else if (word === 'error' && !running && !/^(shutting-down|too-many) /.test(text)) {
         fail(TOO_OLD.test(text) ? "this sidecar is too old for this job's name or options; upgrade it"

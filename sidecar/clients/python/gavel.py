@@ -71,9 +71,11 @@ _BEAT = re.compile(rb"beat ([0-9]{1,9})")
 _LOCKED = re.compile(rb"locked ([0-9]{1,19}) ([0-9]{1,15}) ([0-9]{1,2}) ([0-9]{1,10}) ([0-9]{1,19}) ([0-9]{1,10})")
 _LOCK_LEASE = re.compile(rb"lease ([0-9]{1,10}) ([0-9]{1,19})")
 _LOCK_END = re.compile(rb"(?:busy|failed|lost) ([0-9]{1,19})(?: (\S+) (.*))?")
+_LOCK_WAIT = re.compile(rb"wait [0-9]{1,19} (\S+) (.*)")
 _LOCK_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
 _JOB_NAME = re.compile(r"(?!-)[^\x00-\x20\x7f-\x9f\ud800-\udfff]+")
 _TOO_OLD = re.compile(r"0\|1 \[ELECTION\]|use 1 to 59 ")  # how 0.2.0 refuses newer job requests
+_LAST_RUN = "the last run may still be going on"  # the one reason to wait for a job that is not logged
 _NS_PER_MS = 1_000_000
 _HAS_CLOCK = hasattr(time, "CLOCK_BOOTTIME")
 _T = TypeVar("_T")
@@ -465,6 +467,8 @@ class _JobCall:
         elif word in ("done", "busy", "ok"):  # after a run: the sidecar knows its end
             self._decide()
         elif word == "wait":
+            if text not in (self._why, _LAST_RUN) and not self.decision.done():
+                _warn("gavel waits for job %s: %s", self._line.split(" ")[1], text)
             self._why = text
         elif word == "error" and not self.decision.done() and \
                 not text.startswith(("shutting-down ", "too-many ")):
@@ -583,6 +587,21 @@ def _report_error(error: BaseException) -> None:
             (type(error), error, error.__traceback__, threading.current_thread())))
     except Exception:
         pass
+
+
+def _warn(message: str, *arguments: object) -> None:
+    try:
+        _log.warning(message, *arguments)
+    except Exception as failure:  # of the application's handler or filter
+        _report_error(failure)
+
+
+def _exit_status(error: object) -> int:
+    """The status of work that has raised this error, or None. A script's main function may end with sys.exit(0)."""
+    if not isinstance(error, SystemExit):
+        return 0 if error is None else 1
+    code = error.code if isinstance(error.code, int) else int(error.code is not None)
+    return code if 0 <= code <= 255 else 1
 
 
 def _refuse_coroutine(result: _T) -> _T:
@@ -725,9 +744,9 @@ class Lock(_LockCall):
             raise
         return self
 
-    def __exit__(self, kind: object, *_: object) -> None:
+    def __exit__(self, kind: object, error: object = None, *_: object) -> None:
         loss = self._end()
-        if loss and kind is None:
+        if loss and _exit_status(error) == 0:
             raise loss
 
     def wait(self, seconds: float | None) -> bool:
@@ -773,7 +792,7 @@ class AsyncLock(_LockCall):
         task, self._task = self._task, None
         only_ours = self._interrupted and getattr(task, "uncancel", int)() <= self._cancellations
         loss = self._end()
-        if loss and (kind is None or (only_ours and isinstance(error, asyncio.CancelledError))):
+        if loss and (_exit_status(error) == 0 or (only_ours and isinstance(error, asyncio.CancelledError))):
             raise loss from error
 
     def _changed(self) -> None:
@@ -921,7 +940,7 @@ class _Locks:
 
     def _talk(self, link: _LockLink) -> None:
         """Returns when the connection is idle, and closed."""
-        next_tick = 0.0
+        next_tick, logged = 0.0, b""
         while os.getpid() == self.pid:
             if time.monotonic() >= next_tick:
                 with self.mutex:
@@ -938,6 +957,11 @@ class _Locks:
             with self.mutex:
                 link.has_worked |= self._handle(link, line)
                 link.write()
+            if line.startswith(b"locked "):
+                logged = b""
+            elif (wait := _LOCK_WAIT.fullmatch(line)) and wait[1] != logged:  # once for all calls
+                logged = wait[1]
+                _warn("gavel waits for a lock: %s", wait[2].decode("latin-1"))
             if self._noted and link.has_worked:
                 self._noted = False
                 self._gavel._set_problem(None, "")
@@ -1112,13 +1136,10 @@ class Gavel:
                 return
             self.problem = Problem(code, self._describe(code, error)) if code else None
             problem = self.problem
-        try:
-            if problem:
-                _log.warning("gavel answers no: %s", problem.text)
-            else:
-                _log.warning("gavel works again: the sidecar at %s answers", ", ".join(_find_sockets(self._path)))
-        except Exception as failure:  # of the application's handler or filter
-            _report_error(failure)
+        if problem:
+            _warn("gavel answers no: %s", problem.text)
+        else:
+            _warn("gavel works again: the sidecar at %s answers", ", ".join(_find_sockets(self._path)))
 
     def _describe(self, code: str, error: str) -> str:
         path = "" if code == "needs-linux" else ", ".join(_find_sockets(self._path))
@@ -1158,17 +1179,21 @@ class Gavel:
         the job whatever the last run was, but never beside it. overlap=True lets a run start beside the
         last one. overdue_after is for uneven schedules: the job is overdue after that time without success.
 
-        If work raises an exception, the run is recorded as failed, and the exception goes on. Raises
-        Undecided if nobody can tell within the timeout, in seconds, whether the job is due.
+        If work raises an exception, the run is recorded as failed, and the exception goes on. With
+        sys.exit(), the run gets that status. Raises Undecided if nobody can tell within the timeout, in
+        seconds, whether the job is due.
         """
         call = self._start_job(name, once_per, now, election, timeout, overlap, overdue_after)
-        status = 1
+        status, token = 1, None
         try:
             token = call.decision.result()
             if token is not None:
                 _refuse_coroutine(work(token))
             status = 0
             return token is not None
+        except SystemExit as end:
+            status = 1 if token is None else _exit_status(end)
+            raise
         finally:
             call.end(status)
 
@@ -1630,13 +1655,16 @@ class AsyncGavel:
                   overlap: bool = False, overdue_after: timedelta | float | None = None) -> bool:
         """If the calling task is cancelled during the work, the run is recorded as failed."""
         call = self._gavel._start_job(name, once_per, now, election, timeout, overlap, overdue_after)
-        status = 1
+        status, token = 1, None
         try:
             token = await asyncio.shield(asyncio.wrap_future(call.decision))
             if token is not None:
                 await work(token)
             status = 0
             return token is not None
+        except SystemExit as end:
+            status = 1 if token is None else _exit_status(end)
+            raise
         finally:
             if call.decision.done():
                 await asyncio.wrap_future(_call_in_thread(lambda: call.end(status)))

@@ -16,6 +16,11 @@
 static struct gavel *client;
 static int finish, cancel; /* eventfds */
 
+static void log_wait(const char *why, void *context) {
+    (void)context;
+    (void)dprintf(2, "gavel waits for a lock: %s\n", why);
+}
+
 static int work(struct gavel_grant *grant, void *name) {
     eventfd_t count;
     (void)dprintf(1, "locked %" PRIu64 " %u\n", gavel_grant_token(grant), gavel_grant_slot(grant));
@@ -66,6 +71,7 @@ static void *hold(void *context) {
     for (char *bar; (bar = strchr(name, '|')) != NULL;) {
         *bar = '\n';
     }
+    lock.on_wait = log_wait;
     int error = gavel_lock(client, &lock, work, name) == 0 ? 0 : errno;
     eventfd_t count;
     (void)eventfd_read(cancel, &count);

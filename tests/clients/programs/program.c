@@ -153,6 +153,11 @@ static void *run(void *context) {
     return NULL;
 }
 
+static void log_wait(const char *why, void *context) {
+    (void)context;
+    (void)fprintf(stderr, "gavel waits for job import: %s\n", why);
+}
+
 static int work_on_job(uint64_t token, void *context) {
     eventfd_t count;
     (void)context;
@@ -173,6 +178,7 @@ static void *run_job(void *context) {
         job.overlap = true;
         job.overdue_after_ns = INT64_C(345600000000000);
     }
+    job.on_wait = log_wait;
     int result = gavel_job(client, &job, work_on_job, NULL);
     if (result < 0) {
         (void)printf("job undecided %s\n", job.why);
