@@ -14,6 +14,7 @@ struct owner {
     int link;
     const char *name; /* "gavel exec", for messages */
     bool competes;    /* otherwise it only reads its elections, and is no member */
+    bool guest;       /* the command runs no program, see store_setup.guest */
     bool has_log;     /* otherwise problems go to stderr as plain lines */
     bool alone;       /* only the command and its descendants can ask who leads */
 

@@ -26,6 +26,7 @@
 #include "publish/http.h"
 #include "publish/page.h"
 #include "publish/socket.h"
+#include "rights.h"
 #include "store/records.h"
 #include "store/store.h"
 #include "unit_status.h"
@@ -75,6 +76,7 @@ struct sidecar {
     struct locks *locks;
     struct lock_desk lock_desk;
     struct lock_listing lock_listing;
+    struct rights rights;
     struct lock_routes lock_routes;
     struct socket_server *socket;
     struct http_api *http;
@@ -353,6 +355,10 @@ static void on_clock_doubt(void *context, size_t election) {
     candidates_wake(sidecar->candidates, election);
 }
 
+static bool is_guest(const struct sidecar *sidecar) {
+    return sidecar->owner != NULL && sidecar->owner->guest;
+}
+
 static void init_board(struct sidecar *sidecar) {
     const struct config *config = sidecar->config;
     struct board *board = &sidecar->board;
@@ -560,6 +566,7 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
         {&leave_dialogue, sidecar->members},
         {&lock_dialogue, &sidecar->lock_desk},
         {&locks_dialogue, &sidecar->lock_listing},
+        {&rights_dialogue, &sidecar->rights}, /* the last one, since only a guest has it */
     };
     struct socket_setup setup = {.loop = &sidecar->loop,
                                  .board = &sidecar->board,
@@ -569,7 +576,8 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
                                  .resign = on_resign,
                                  .application = on_application,
                                  .dialogues = dialogues,
-                                 .dialogue_count = sizeof dialogues / sizeof dialogues[0],
+                                 .dialogue_count =
+                                     sizeof dialogues / sizeof dialogues[0] - !is_guest(sidecar),
                                  .ttl_ns = config->ttl_ns,
                                  .app_timeout_ns = config->app_timeout_ns,
                                  .context = sidecar};
@@ -674,6 +682,7 @@ static bool open_store(struct sidecar *sidecar, struct error *error) {
                                 .ttl_ns = config->ttl_ns,
                                 .margin_ns = config->margin_ns,
                                 .token_floor = config->token_floor,
+                                .guest = is_guest(sidecar),
                                 .settings = config_store_settings(config),
                                 .status = &sidecar->store_status,
                                 .on_event = on_store_event,
@@ -746,6 +755,7 @@ static bool start(struct sidecar *sidecar) {
     }
     locks_start(sidecar->locks, sidecar->store);
     sidecar->lock_listing.store = sidecar->store;
+    sidecar->rights = (struct rights){.store = sidecar->store, .efficiency = config->efficiency};
     if (config->follow_pod) {
         sidecar->pod_watch =
             pod_watch_create(&sidecar->loop, config->identity, on_pod_changed, sidecar);

@@ -20,7 +20,7 @@ if(GAVEL_STATIC AND NOT GAVEL_SANITIZE)
 endif()
 install(TARGETS gavelctl RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT gavel)
 
-set(sidecar_sources main.c sidecar.c access.c candidate.c owner.c predecessor.c application.c unit_status.c)
+set(sidecar_sources main.c sidecar.c access.c candidate.c owner.c predecessor.c rights.c application.c unit_status.c)
 list(TRANSFORM sidecar_sources PREPEND ${CMAKE_SOURCE_DIR}/sidecar/)
 add_executable(gavel ${sidecar_sources} run.c config.c key.c
     private.c private_config.c private_identity.c private_secrets.c store_test.c)

@@ -129,6 +129,7 @@ static _Noreturn void run_sidecar(struct private_config *loaded, enum private_us
     struct owner owner = {.link = link,
                           .name = sidecar.name,
                           .competes = use == PRIVATE_COMPETES,
+                          .guest = loaded->guest,
                           .has_log = loaded->has_log,
                           .alone = sidecar.folder[0] != '\0' && !is_shared(config) &&
                                    config->http.off && config->health.off && config->page_dir_off};

@@ -271,7 +271,7 @@ static int load(struct private_config *loaded, const struct arguments *arguments
 
 int private_config_load(struct private_config *loaded, const struct arguments *arguments,
                         const char *name) {
-    *loaded = (struct private_config){.loaded = false};
+    *loaded = (struct private_config){.guest = !arguments->takes_command};
     if (!check_flags(arguments, name)) {
         return EXIT_USAGE;
     }

@@ -11,6 +11,7 @@ struct private_config {
     struct config_report report;
     bool loaded;
     bool has_log;
+    bool guest;      /* as in struct owner */
     bool only_tests; /* `status` without an election: that in `config` is made up */
 };
 

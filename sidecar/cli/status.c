@@ -257,7 +257,7 @@ static const char help[] =
     "Otherwise NAME is required if there are several. A sidecar with --no-election\n"
     "shows its calls for named locks.\n"
     "\n"
-    "`gavel status --store URL` tests the connection to a store, also without NAME.\n"
+    "`gavel status --store URL` tests a store and the login's rights, also without NAME.\n"
     "\n"
     "  --election NAME  the same as NAME\n"
     "  --json           print one line of JSON instead of a table\n"

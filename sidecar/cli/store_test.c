@@ -65,23 +65,98 @@ static int print_problem(const struct arguments *arguments, const struct finding
     return EXIT_NO_ANSWER;
 }
 
+/* --- What the login can be used for ----------------------------------------------------------- */
+
+enum { ELECTIONS, JOBS, LOCKS, PARTS };
+static const struct {
+    const char *name, *label;
+} parts[PARTS] = {
+    [ELECTIONS] = {"elections", "elections"},
+    [JOBS] = {"jobs", "jobs and members"},
+    [LOCKS] = {"locks", "locks"},
+};
+
+/* See rights.h. Returns NULL if there is no answer. */
+static json_t *request_right(const struct arguments *arguments, size_t part) {
+    char verb[32];
+    (void)snprintf(verb, sizeof verb, "rights %s", parts[part].name);
+    return request_json(arguments, verb, STORE_TIMEOUT_NS);
+}
+
+static json_t *make_refusal(const char *detail) {
+    return json_pack("{sb ss}", "usable", false, "detail", detail);
+}
+
+static bool is_usable(const json_t *right) {
+    return json_is_true(json_object_get(right, "usable"));
+}
+
+/* Returns an object with a member for each part. `problem` is the election's; NULL: it has none. */
+static json_t *request_rights(const struct arguments *arguments, const char *problem) {
+    json_t *rights = json_object();
+    for (size_t part = 0; part < PARTS; part++) {
+        json_t *right = NULL;
+        if (problem != NULL && part != LOCKS) {
+            right = make_refusal(part == ELECTIONS ? problem : "they need an election");
+        } else if ((right = request_right(arguments, part)) == NULL) {
+            right = make_refusal("the private sidecar does not reply");
+        }
+        (void)json_object_set_new(rights, parts[part].name, right);
+    }
+    return rights;
+}
+
+static bool can_use(const json_t *rights, size_t part) {
+    return is_usable(json_object_get(rights, parts[part].name));
+}
+
+static void print_rights(const json_t *rights) {
+    print_line("Could this login be used for");
+    for (size_t part = 0; part < PARTS; part++) {
+        const char *detail = text_of(json_object_get(rights, parts[part].name), "detail");
+        print_line("  %-18s%s%s%s", parts[part].label, can_use(rights, part) ? "yes" : "no",
+                   detail[0] != '\0' ? ": " : "", detail);
+    }
+    if (!can_use(rights, ELECTIONS)) {
+        print_line("If its rights are limited to some elections, name one of them.");
+    }
+}
+
+/* For `status NAME`, whose output is about the election. */
+static void warn_of_missing_rights(const struct arguments *arguments) {
+    for (size_t part = ELECTIONS; part <= JOBS; part++) {
+        json_t *right = request_right(arguments, part);
+        if (right != NULL && !is_usable(right)) {
+            (void)fprintf(stderr, "%s %s: this login could not be used for %s: %s\n", cli_program,
+                          arguments->command, parts[part].label, text_of(right, "detail"));
+        }
+        json_decref(right);
+    }
+}
+
+/* --- The tests -------------------------------------------------------------------------------- */
+
 int store_test(const struct arguments *arguments) {
     struct finding finding = await_reply(arguments);
     int status = print_problem(arguments, &finding);
+    if (status == 0 && arguments->tests_store && !arguments->json) {
+        warn_of_missing_rights(arguments);
+    }
     json_decref(finding.overview);
     return status;
 }
 
-static void print_store(const json_t *overview, bool as_json) {
+static void print_store(const json_t *overview, json_t *rights, bool as_json) {
     const json_t *status = json_array_get(json_object_get(overview, "elections"), 0);
     const char *url = text_of(overview, "store_url");
     if (!as_json) {
         print_line("The store at %s replies. Name an election to see who leads it.", url);
+        print_rights(rights);
         return;
     }
-    json_t *json =
-        json_pack("{ss ss ss sO}", "store", text_of(status, "store"), "store_url", url, "namespace",
-                  text_of(status, "namespace"), "warnings", json_object_get(status, "warnings"));
+    json_t *json = json_pack("{ss ss ss sO sO}", "store", text_of(status, "store"), "store_url",
+                             url, "namespace", text_of(status, "namespace"), "warnings",
+                             json_object_get(status, "warnings"), "rights", rights);
     (void)json_dumpf(json, stdout, JSON_COMPACT);
     (void)putchar('\n');
     json_decref(json);
@@ -89,16 +164,19 @@ static void print_store(const json_t *overview, bool as_json) {
 
 int store_test_print(const struct arguments *arguments) {
     struct finding finding = await_reply(arguments);
-    if (finding.problem != NULL && finding.refused) {
+    json_t *rights = NULL;
+    if (finding.overview != NULL && (finding.problem == NULL || finding.refused)) {
         /* The user's rights may end at the elections that exist, or at the named locks. */
-        json_t *locks = request_json(arguments, "locks", STORE_TIMEOUT_NS);
-        finding.problem = locks != NULL ? NULL : finding.problem;
-        json_decref(locks);
+        rights = request_rights(arguments, finding.problem);
+        finding.problem = can_use(rights, LOCKS) ? NULL : finding.problem;
     }
     int status = print_problem(arguments, &finding);
     if (status == 0) {
-        print_store(finding.overview, arguments->json);
+        print_store(finding.overview, rights, arguments->json);
+        bool any = can_use(rights, ELECTIONS) || can_use(rights, JOBS) || can_use(rights, LOCKS);
+        status = any ? 0 : EXIT_NO_ANSWER;
     }
+    json_decref(rights);
     json_decref(finding.overview);
     return status;
 }

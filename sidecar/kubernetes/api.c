@@ -171,7 +171,8 @@ struct rest_call *kube_api_send(struct kube_api *api, const struct rest_request 
     }
     if (request->body != NULL) { /* or the server would try for a minute after we have given up */
         int64_t left_ns = request->deadline_ns - now_ns;
-        int length = snprintf(path, sizeof path, "%s?timeout=%" PRId64 "s", request->path,
+        int length = snprintf(path, sizeof path, "%s%ctimeout=%" PRId64 "s", request->path,
+                              strchr(request->path, '?') != NULL ? '&' : '?',
                               left_ns > 0 ? (left_ns + NS_PER_S - 1) / NS_PER_S : 1);
         assert(length < PATH_SIZE);
         sent.path = path;

@@ -38,6 +38,11 @@ enum store_batch_use {
     BATCH_FREQUENT, /* advice; the next one comes within ttl/2 */
 };
 
+/* A trial changes nothing. It finds out whether this login could use, or create, what one part of
+ * gavel needs. With OUTCOME_YES it could, and event.text names what is missing so far, if anything.
+ * A trial is a batch of advice that reads one record, whose result means nothing. */
+enum store_trial { TRIAL_NONE, TRIAL_ELECTION, TRIAL_RECORDS, TRIAL_LOCKS };
+
 /*
  * One request that reads and replaces records of one election, each name at most once. Every record
  * is compared by itself: a batch is no transaction. Any number of batches may be in flight, and
@@ -54,6 +59,7 @@ enum store_batch_use {
 struct store_batch {
     size_t election;
     enum store_batch_use use;
+    enum store_trial trial;          /* at most one is in flight */
     int64_t timeout_ns, patience_ns; /* as in store_request */
     struct store_record *records;
     size_t count; /* 1 to STORE_BATCH_MAX */

@@ -89,6 +89,9 @@ struct store_setup {
     int64_t ttl_ns;
     int64_t margin_ns;
     uint64_t token_floor;
+    /* It serves an operator's command, perhaps under another login than the replicas'. It takes no
+     * election's lock, and nothing is created until a record is written. */
+    bool guest;
     const void *settings; /* values of the store's own options; NULL: the defaults */
     struct store_status *status;
     void (*on_event)(void *context, const struct store_event *event); /* WAKE, LOST */

@@ -222,6 +222,21 @@ def test_an_unusual_database(locker, postgres) -> None:
     assert postgres.sql(BACKENDS) == "2"
 
 
+def test_the_schema_is_created_while_another_sidecar_does_so(locker, start, postgres, closing) -> None:
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+    other = closing(Session(postgres.port, "app", "app"))
+    other.ask('BEGIN; CREATE SCHEMA "My Own"')
+    options = (*EAGER, "--pg-schema", "My Own")
+    pod, a = start("pod", *options, store=postgres.url), locker("a", postgres.url, *options)
+    call = a.ask("x")
+    wait_until(lambda: postgres.sql(BACKENDS + " AND wait_event = 'transactionid'") == "2", 60, "both wait for it")
+    other.ask("COMMIT")
+    a.granted(call)
+    pod.wait_leader(60)
+    assert "cannot find it" not in pod.log() and not a.has(call, "wait")
+    assert postgres.sql("SELECT count(*) FROM pg_tables WHERE schemaname = 'public'") == "0"
+
+
 def test_a_listing_creates_nothing(start, postgres) -> None:
     pod = start("a", "--no-election", store=postgres.url, elections=())
     assert run(GAVELCTL, "locks", "--socket", pod.socket_path).returncode == 0

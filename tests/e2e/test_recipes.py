@@ -21,6 +21,7 @@ from e2e.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
 from kit.daemon import Daemon
 from kit.ports import free_port
+from kit.postgres_server import Postgres
 from kit.readme import ROOT, Block, assert_prints, blocks_in, text_of
 from kit.redis_server import Redis
 from kit.sidecar import BIN, LONG, clean_env
@@ -203,7 +204,7 @@ def test_forwarding_to_the_leader(hosts: Hosts) -> None:
 
 
 def test_migrations_at_start_up(hosts: Hosts) -> None:
-    (line,) = recipe("Migrations at start-up")
+    line, _ = recipe("Migrations at start-up")
     names = ("host-a", "host-b", "host-c")
     assert [shell.status() for shell in [hosts.start(host, line.text) for host in names]] == [0, 0, 0]
     assert [event for event, _ in hosts.events("start", "stop")] == ["start", "stop"] * 3
@@ -212,6 +213,13 @@ def test_migrations_at_start_up(hosts: Hosts) -> None:
     (hosts.folder / "broken").touch()
     assert hosts.start("host-d", line.text).status() == 7
     assert len(hosts.events("serve")) == 3
+
+
+def test_migrations_with_the_database_as_the_store(hosts: Hosts, postgres: Postgres) -> None:
+    _, line = recipe("Migrations at start-up")
+    postgres.sql("ALTER DATABASE app OWNER TO app")
+    assert hosts.start("host-a", line.text, DATABASE_URL=postgres.url).status() == 0
+    assert postgres.sql("SELECT DISTINCT schemaname FROM pg_tables WHERE tableowner = 'app'") == "gavel"
 
 
 def test_partitions(hosts: Hosts) -> None:

@@ -109,7 +109,7 @@ class Objects:
             raise Refusal(404, "NotFound", f"{_title(key)} not found", name=key[2], kind=key[0])
         return self.things[key]
 
-    def create(self, resource: str, namespace: str, body: Json) -> Json:
+    def create(self, resource: str, namespace: str, body: Json, dry_run: bool = False) -> Json:
         metadata = body.get("metadata", {})
         key = (resource, namespace, metadata.get("name", ""))
         if namespace and not self.any_namespace:
@@ -121,7 +121,7 @@ class Objects:
         _validate(key, thing)
         if key in self.things:
             raise Refusal(409, "AlreadyExists", f"{_title(key)} already exists")
-        return self._commit(key, "ADDED", thing)
+        return thing if dry_run else self._commit(key, "ADDED", thing)
 
     def patch(self, key: Key, patch: Json | list[Json]) -> Json:
         """A list is a JSON patch, anything else a merge patch."""

@@ -232,7 +232,7 @@ class FakeApiServer:
                               for step in body):  # a real server compares the bytes
             raise Refusal(422, "Invalid", "the server rejected our request due to an error in our request")
         if request.verb == "create":
-            return self.objects.create(request.resource, request.namespace, body)
+            return self.objects.create(request.resource, request.namespace, body, request.query.get("dryRun") == "All")
         if request.resource.endswith("/status") and not json_patch:
             body.pop("spec", None)
         return self.objects.patch(request.key, body)

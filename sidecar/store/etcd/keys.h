@@ -5,6 +5,8 @@
 
 /* The parts of requests for keys. Each function returns a new reference, and only borrows `key`. */
 
+#define ETCD_LOCKS_FOLDER "_locks" /* in place of an election, for the named locks */
+
 /* `record` is the name of a small record; NULL: the lock. */
 json_t *etcd_key(const struct etcd_gateway *gateway, const char *election, const char *record);
 

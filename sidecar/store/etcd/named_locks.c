@@ -70,8 +70,8 @@ static const struct kv_ops ops = {
 };
 
 void etcd_locks_init(struct etcd_locks *locks, struct etcd_gateway *gateway) {
-    int length = snprintf(locks->root, sizeof locks->root, "%s%s/_locks/", gateway->url.prefix,
-                          gateway->store->setup.namespace_);
+    int length = snprintf(locks->root, sizeof locks->root, "%s%s/" ETCD_LOCKS_FOLDER "/",
+                          gateway->url.prefix, gateway->store->setup.namespace_);
     assert(length > 0 && (size_t)length < sizeof locks->root);
     locks->gateway = gateway;
     struct cas_store *store = gateway->store;

@@ -182,6 +182,25 @@ static void send_range(struct pending *pending) {
 
 /* --- Batches ---------------------------------------------------------------------------------- */
 
+static void on_tried(void *pending, const struct rest_reply *reply) {
+    finish(pending, rest_failed(reply) ? reply : NULL);
+}
+
+/* etcd checks the rights for both branches of a transaction, also if it can never succeed. */
+static void send_trial(struct pending *pending) {
+    const struct store_batch *batch = pending->batch;
+    const char *record = batch->trial == TRIAL_ELECTION ? NULL : batch->records[0].name;
+    json_t *key = batch->trial == TRIAL_LOCKS
+                      ? etcd_key(pending->records->gateway, ETCD_LOCKS_FOLDER, record)
+                      : key_of(pending, record);
+    json_t *never = json_pack("[oo]", etcd_if_revision(key, "0"), etcd_if_revision(key, "1"));
+    post(pending, "/v3/kv/txn",
+         etcd_transaction(never, json_pack("[o]", etcd_set(key, "trial")),
+                          json_pack("[o]", etcd_get(key))),
+         on_tried);
+    json_decref(key);
+}
+
 void etcd_records_submit(struct etcd_records *records, struct store_batch *batch) {
     const struct cas_store *store = records->gateway->store;
     assert(!store->handles.closing && batch->election < store->setup.election_count);
@@ -191,6 +210,10 @@ void etcd_records_submit(struct etcd_records *records, struct store_batch *batch
     pending->batch = batch;
     pending->found = memory_zeroed(batch->count, sizeof *pending->found);
     list_append(&records->pending, &pending->link);
+    if (batch->trial != TRIAL_NONE) {
+        send_trial(pending);
+        return;
+    }
     size_t reads = 0;
     for (size_t i = 0; i < batch->count; i++) {
         reads += !batch->records[i].replace;

@@ -5,6 +5,7 @@
 #include "kubernetes/pod.h"
 #include "store/kubernetes/named_locks.h"
 #include "store/kubernetes/small_record.h"
+#include "store/kubernetes/trial.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -25,6 +26,7 @@ struct kube_store {
     struct leases advice_leases;
     struct kube_records *advice;
     struct kube_locks locks; /* they use that client too */
+    struct kube_trial trial;
 };
 
 static const struct leases *leases_of(const struct cas_slot *slot) {
@@ -167,6 +169,10 @@ static bool check_election(const char *name, struct error *error) {
 
 static void submit_batch(struct store *base, struct store_batch *batch) {
     struct kube_store *store = (struct kube_store *)base;
+    if (batch->trial != TRIAL_NONE) {
+        kube_trial_submit(&store->trial, &store->cas, &store->advice_leases, batch);
+        return;
+    }
     kube_records_submit(store_batch_is_advice(batch) ? store->advice : store->records, batch);
 }
 

@@ -34,15 +34,16 @@ static void set_text(json_t *object, const char *name, const char *text) {
 void leases_write(const struct leases *leases, const char *name, const char *version,
                   json_t *changes, struct rest_request request) {
     char path[PATH_SIZE];
+    const char *query = leases->dry_run ? "?dryRun=All" : "";
     json_t *metadata = json_object_get(changes, "metadata");
     if (version[0] == '\0') {
-        (void)snprintf(path, sizeof path, LEASES, leases->namespace_);
+        (void)snprintf(path, sizeof path, LEASES "%s", leases->namespace_, query);
         request.method = "POST";
         set_text(changes, "apiVersion", GROUP);
         set_text(changes, "kind", "Lease");
         set_text(metadata, "name", name);
     } else {
-        (void)snprintf(path, sizeof path, LEASES "/%s", leases->namespace_, name);
+        (void)snprintf(path, sizeof path, LEASES "/%s%s", leases->namespace_, name, query);
         request.method = "PATCH";
         request.content_type = KUBE_MERGE_PATCH;
         set_text(metadata, "resourceVersion", version);

@@ -19,6 +19,7 @@
 struct leases {
     struct kube_api *api;
     const char *namespace_;
+    bool dry_run; /* the server checks leases_write(), but stores nothing */
 };
 
 /* These complete and send `request`. */

@@ -42,6 +42,7 @@ static void start_next(struct local_batches *batches) {
     batches->job =
         (struct small_record_job){.records = store_batch_copy(batch),
                                   .count = batch->count,
+                                  .trial = batch->trial,
                                   .durable = !store_batch_is_advice(batch),
                                   .election = batches->setup->elections[batch->election],
                                   .lock_until_ns = batch->called.boot_ns + batch->timeout_ns / 2};

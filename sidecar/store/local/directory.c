@@ -2,11 +2,11 @@
 
 #include "base/log.h"
 #include "base/memory.h"
+#include "store/local/root.h"
 
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -16,6 +16,12 @@
 #include <uv.h>
 
 #define USE_ABSOLUTE_PATH "use an absolute path, e.g. local:/var/lib/gavel"
+
+static const char *explain_errno(int error_number, char *why, size_t size) {
+    return error_number == ROOT_FOREIGN_LINK
+               ? "root does not follow a user's symbolic link to another user's folder"
+               : uv_strerror_r(-error_number, why, size);
+}
 
 void problem_set(struct problem *problem, const char *what, const char *folder, const char *name,
                  const char *why) {
@@ -35,8 +41,7 @@ void problem_set(struct problem *problem, const char *what, const char *folder, 
 void problem_set_errno(struct problem *problem, const char *what, const char *folder,
                        const char *name, int error_number) {
     char why[100];
-    uv_strerror_r(-error_number, why, sizeof why);
-    problem_set(problem, what, folder, name, why);
+    problem_set(problem, what, folder, name, explain_errno(error_number, why, sizeof why));
 }
 
 /* --- The URL ---------------------------------------------------------------------------------- */
@@ -103,46 +108,67 @@ bool directory_name_valid(const char *name) {
 
 /* --- Folders ---------------------------------------------------------------------------------- */
 
-static bool sync_folder(const char *path) {
-    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) {
-        return false;
-    }
-    bool synced = fsync(fd) == 0;
+static void close_keeping_errno(int fd) {
     int saved_errno = errno;
     close(fd);
     errno = saved_errno;
-    return synced;
 }
 
-/* A new folder is durable only after its parent has been synced. */
-static bool create_folder(const char *path) {
-    assert(path[0] == '/');
-    if (mkdir(path, 0700) != 0) {
-        return errno == EEXIST;
+static const char *last_name(const char *path) {
+    return strrchr(path, '/') + 1;
+}
+
+static int open_parent(const struct directory *directory) {
+    char parent[DIRECTORY_PATH_MAX + 1];
+    snprintf(parent, sizeof parent, "%.*s", (int)(last_name(directory->path) - directory->path),
+             directory->path);
+    return root_open_path(parent);
+}
+
+/* `made` is the result of creating a folder in `parent`, which this closes. A new folder is durable
+ * only after its parent has been synced. */
+static bool settle_folder(int parent, int made) {
+    bool settled = made != 0 && errno == EEXIST;
+    int fd = made == 0 ? openat(parent, ".", O_RDONLY | O_DIRECTORY | O_CLOEXEC) : -1;
+    if (fd >= 0) {
+        settled = fsync(fd) == 0;
+        close_keeping_errno(fd);
     }
-    char parent[PATH_MAX];
-    snprintf(parent, sizeof parent, "%s", path);
-    char *slash = strrchr(parent, '/');
-    slash[slash == parent ? 1 : 0] = '\0';
-    return sync_folder(parent);
+    close_keeping_errno(parent);
+    return settled;
+}
+
+/* A new store has no user yet, so DIR belongs to its creator, even if that is root. */
+static bool create_dir(const struct directory *directory) {
+    int parent = open_parent(directory);
+    return parent >= 0 && settle_folder(parent, mkdirat(parent, last_name(directory->path), 0700));
+}
+
+static bool create_namespace(const struct directory *directory) {
+    int dir = root_open_path(directory->path);
+    return dir >= 0 && settle_folder(dir, root_create_folder(dir, last_name(directory->folder)));
 }
 
 static bool fail(struct error *error, const char *what, const char *path) {
     char why[100];
-    uv_strerror_r(-errno, why, sizeof why);
-    error_set(error, "local store: cannot %s %.300s: %s", what, path, why);
+    error_set(error, "local store: cannot %s %.300s: %s", what, path,
+              explain_errno(errno, why, sizeof why));
     return false;
 }
 
-/* The absolute path of DIR without links. DIR may be missing, but its parent must exist. */
-static char *resolve(const char *dir, struct error *error) {
-    assert(dir[0] == '/');
+static char *copy_without_last_slashes(const char *dir) {
     char *path = memory_text(dir);
     char *end = path + strlen(path);
     while (end > path + 1 && end[-1] == '/') {
         *--end = '\0';
     }
+    return path;
+}
+
+/* The absolute path of DIR without links. DIR may be missing, but its parent must exist. */
+static char *resolve(const char *dir, struct error *error) {
+    assert(dir[0] == '/');
+    char *path = copy_without_last_slashes(dir);
     char *resolved = realpath(path, NULL);
     if (resolved == NULL && errno == ENOENT) {
         char *slash = strrchr(path, '/');
@@ -297,7 +323,13 @@ static bool check_file_system(const struct directory *directory, int fd, struct 
 
 static int open_folder(const struct directory *directory, struct problem *problem,
                        bool log_limits) {
-    int fd = open(directory->folder, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    int dir = root_open_path(directory->path);
+    int fd = -1;
+    if (dir >= 0) {
+        fd = openat(dir, last_name(directory->folder),
+                    O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+        close_keeping_errno(dir);
+    }
     if (fd < 0) {
         int saved_errno = errno;
         if (saved_errno == ELOOP || saved_errno == ENOTDIR) {
@@ -321,7 +353,7 @@ int directory_open(const struct directory *directory, bool create, struct proble
     assert(directory->folder != NULL);
     int fd = open_folder(directory, problem, false);
     if (fd < 0 && errno == ENOENT && create) {
-        if (!create_folder(directory->dir) || !create_folder(directory->folder)) {
+        if (!create_dir(directory) || !create_namespace(directory)) {
             problem_set_errno(problem, "cannot create", directory->folder, "", errno);
             return -1;
         }
@@ -330,28 +362,43 @@ int directory_open(const struct directory *directory, bool create, struct proble
     return fd;
 }
 
-static bool create_and_check(const struct directory *directory, struct error *error) {
+bool directory_may_create(const struct directory *directory, struct problem *problem) {
+    int fd = root_open_path(directory->path);
+    fd = fd < 0 && errno == ENOENT ? open_parent(directory) : fd;
+    bool writable = fd >= 0 && faccessat(fd, ".", R_OK | W_OK | X_OK, AT_EACCESS) == 0;
+    if (!writable) {
+        problem_set_errno(problem, "cannot create", directory->folder, "", errno);
+    }
+    bool usable = writable && check_file_system(directory, fd, problem, false);
+    if (fd >= 0) {
+        close(fd);
+    }
+    return usable;
+}
+
+static bool prepare_folders(const struct directory *directory, bool create, struct error *error) {
     struct problem problem;
-    if (!create_folder(directory->dir)) {
+    if (create && !create_dir(directory)) {
         return fail(error, "create", directory->dir);
     }
-    if (!create_folder(directory->folder)) {
+    if (create && !create_namespace(directory)) {
         return fail(error, "create", directory->folder);
     }
     int fd = open_folder(directory, &problem, true);
     if (fd < 0) {
+        bool may_be_missing = errno == ENOENT && !create;
         error_set(error, "local store: %s", problem.text);
-        return false;
+        return may_be_missing;
     }
     close(fd);
-    if (faccessat(AT_FDCWD, directory->folder, R_OK | W_OK | X_OK, AT_EACCESS) != 0) {
+    if (create && faccessat(AT_FDCWD, directory->folder, R_OK | W_OK | X_OK, AT_EACCESS) != 0) {
         return fail(error, "write in", directory->folder);
     }
     return true;
 }
 
 bool directory_init(struct directory *directory, const char *url, const char *namespace_,
-                    struct error *error) {
+                    bool create, struct error *error) {
     memset(directory, 0, sizeof *directory);
     if (!directory_check(url, error)) {
         return false;
@@ -364,11 +411,14 @@ bool directory_init(struct directory *directory, const char *url, const char *na
     if (directory->dir == NULL) {
         return false;
     }
+    directory->path = copy_without_last_slashes(geteuid() == 0 ? url + sizeof DIRECTORY_SCHEME - 1
+                                                               : directory->dir);
     size_t size = strlen(directory->dir) + strlen(namespace_) + 2;
     directory->folder = memory_zeroed(size, 1);
     snprintf(directory->folder, size, "%s/%s", directory->dir, namespace_);
     directory->in_pod = getenv("KUBERNETES_SERVICE_HOST") != NULL;
-    if (!check_survives_reboot(directory->dir, error) || !create_and_check(directory, error)) {
+    if (!check_survives_reboot(directory->dir, error) ||
+        !prepare_folders(directory, create, error)) {
         directory_finish(directory);
         return false;
     }
@@ -378,5 +428,6 @@ bool directory_init(struct directory *directory, const char *url, const char *na
 void directory_finish(struct directory *directory) {
     free(directory->dir);
     free(directory->folder);
+    free(directory->path);
     memset(directory, 0, sizeof *directory);
 }

@@ -25,6 +25,7 @@ void problem_set_errno(struct problem *problem, const char *what, const char *fo
 struct directory {
     char *dir;    /* absolute, without links; owned */
     char *folder; /* DIR/NS; owned */
+    char *path;   /* by which DIR is opened; for root, with the links that it must check; owned */
     bool in_pod;  /* this process runs in Kubernetes */
 };
 
@@ -45,14 +46,16 @@ bool directory_check(const char *url, struct error *error);
 bool directory_name_valid(const char *name);
 
 /* Creates DIR (its parent must exist) and DIR/NS with mode 0700, and checks that they are usable.
- * Blocks briefly. Logs a warning about file systems with limits. On false, error says what to do,
- * and there is nothing to free. */
+ * Without `create` they may be missing or read-only. Blocks briefly. Logs a warning about file
+ * systems with limits. On false, error says what to do, and there is nothing to free. */
 bool directory_init(struct directory *directory, const char *url, const char *namespace_,
-                    struct error *error);
+                    bool create, struct error *error);
 void directory_finish(struct directory *directory);
 
 /* Opens DIR/NS and checks its file system. `create` creates the folder again if it is missing.
  * Returns a descriptor, or -1 with problem set; errno is ENOENT if the folder does not exist. */
 int directory_open(const struct directory *directory, bool create, struct problem *problem);
+/* Whether this user could create a missing DIR/NS. On false, problem is set. */
+bool directory_may_create(const struct directory *directory, struct problem *problem);
 
 #endif

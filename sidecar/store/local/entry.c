@@ -1,5 +1,7 @@
 #include "store/local/entry.h"
 
+#include "store/local/root.h"
+
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h> /* renameat() */
@@ -77,7 +79,7 @@ enum entry_result entry_read(const struct entry *entry, char *text, size_t size,
 static bool write_temporary(int folder, const char *name, const char *text, size_t length,
                             bool sync) {
     (void)unlinkat(folder, name, 0); /* a crash may have left one */
-    int fd = openat(folder, name, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
+    int fd = root_create_file(folder, name, O_WRONLY | O_EXCL);
     if (fd < 0) {
         return false;
     }

@@ -263,7 +263,8 @@ static struct store *local_open(const struct store_setup *setup, struct error *e
         }
     }
     struct local_store *store = memory_zeroed(1, sizeof *store);
-    if (!directory_init(&store->directory, setup->access.url, setup->namespace_, error)) {
+    if (!directory_init(&store->directory, setup->access.url, setup->namespace_, !setup->guest,
+                        error)) {
         free(store);
         return NULL;
     }

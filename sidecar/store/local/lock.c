@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "store/local/record.h"
+#include "store/local/root.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -106,8 +107,7 @@ static enum lock_file_result lock_file_lock(const struct directory_files *files,
                                             struct lock_file_id *id, struct problem *problem) {
     struct name name = name_of(files->election);
     for (int i = 0; i < LOCK_ATTEMPTS; i++) {
-        int opened = openat(files->fd, name.text,
-                            O_RDWR | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
+        int opened = root_create_file(files->fd, name.text, O_RDWR | O_NONBLOCK);
         if (opened < 0) {
             open_failed(files, name.text, errno, problem);
             return LOCK_FILE_ERROR;

@@ -2,6 +2,8 @@
 
 #include "base/clock.h"
 #include "store/local/entry.h"
+#include "store/local/root.h"
+#include "store/local/trial.h"
 #include "store/records.h"
 
 #include <assert.h>
@@ -52,7 +54,8 @@ static bool open_folder(const struct directory *directory, const char *election,
     }
     folder->fd = open_inner(folder);
     if (folder->fd < 0 && errno == ENOENT && create) {
-        (void)mkdirat(folder->parent, folder->name, 0700); /* fails if another replica just did */
+        (void)root_create_folder(folder->parent,
+                                 folder->name); /* fails if another replica just did */
         folder->fd = open_inner(folder);
     }
     if (folder->fd < 0 && (errno != ENOENT || create)) {
@@ -192,10 +195,11 @@ static bool execute(const struct directory *directory, struct folder *folder,
 
 void small_record_run(const struct directory *directory, struct small_record_job *job) {
     struct store_reply *reply = &job->event.reply;
-    struct folder folder = {.durable = job->durable};
+    struct folder folder = {.parent = -1, .fd = -1, .durable = job->durable};
     struct problem problem;
     reply->sent = clock_now(); /* before any file operation */
-    if (execute(directory, &folder, job, &problem)) {
+    if (job->trial != TRIAL_NONE ? trial_run(directory, job->election, job->trial, &problem)
+                                 : execute(directory, &folder, job, &problem)) {
         reply->outcome = OUTCOME_YES;
     } else {
         reply->reason = REASON_STORE_REFUSED;

@@ -13,6 +13,7 @@ struct small_record_job {
     struct store_record_copy *records;
     size_t count;
     const char *election;
+    enum store_trial trial;
     bool durable;          /* false: nothing is synced, so a crash of the host may lose records */
     int64_t lock_until_ns; /* BOOTTIME: how long to wait for the lock of the folder */
     struct store_event event;

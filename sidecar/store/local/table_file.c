@@ -10,6 +10,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "store/local/root.h"
 #include "store/lock_text.h"
 
 #include <dirent.h>
@@ -209,8 +210,7 @@ static int take_turn(const struct place *place) {
     const struct table_job *job = place->job;
     int64_t since_ns = clock_now().boot_ns;
     for (;;) {
-        int fd = openat(place->folder, TURN_NAME,
-                        O_RDONLY | O_CREAT | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC, 0600);
+        int fd = root_create_file(place->folder, TURN_NAME, O_RDONLY | O_NONBLOCK);
         if (fd < 0 || flock(fd, LOCK_EX | LOCK_NB) == 0 || errno != EWOULDBLOCK) {
             return fd;
         }
@@ -228,7 +228,7 @@ static int take_turn(const struct place *place) {
 }
 
 static enum attempt try_step(struct place *place) {
-    int fd = openat(place->folder, place->new_name, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    int fd = root_create_file(place->folder, place->new_name, O_WRONLY | O_EXCL);
     if (fd < 0) {
         return fail(place, "cannot write");
     }
@@ -275,7 +275,7 @@ static enum attempt execute(struct place *place) {
     }
     place->folder = place->parent >= 0 ? open_folder(place) : -1;
     if (place->folder < 0 && errno == ENOENT && !listing &&
-        (mkdirat(place->parent, TABLE_FOLDER, 0700) == 0 || errno == EEXIST)) {
+        (root_create_folder(place->parent, TABLE_FOLDER) == 0 || errno == EEXIST)) {
         place->folder = open_folder(place);
     }
     if (place->folder < 0 && (!listing || errno != ENOENT)) {

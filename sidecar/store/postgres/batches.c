@@ -13,7 +13,7 @@ static void finish(struct pg_batches *batches, struct store_batch *batch,
                    struct store_event *event) {
     if (batch == batch_queue_first(&batches->queue)) {
         batches->running = NULL;
-        batches->created = false;
+        batches->creations = 0;
     }
     event->reply.expires_in_ns = -1;
     if (event->reply.reason != REASON_STORE_REFUSED) { /* a refused login does not mean it is up */
@@ -100,12 +100,27 @@ static void after_check(struct pg_batches *batches, struct store_batch *batch,
         succeed(batches, batch, reply);
     } else if (state != PG_TABLE_MISSING) {
         pg_batches_fail(batches, batch, PG_FAILURE_CONFIG, text);
-    } else if (batches->created) {
+    } else if (batches->creations == PG_CREATIONS_MAX) {
         pg_batches_fail(batches, batch, PG_FAILURE_OTHER,
                         "created the table gavel_job, but cannot find it");
     } else {
         batches->step = PG_BATCH_CREATE;
-        batches->web_roles = pg_table_web_roles(reply);
+        batches->creation = pg_table_creation(reply);
+    }
+}
+
+static const struct pg_table *table_of(const struct store_batch *batch) {
+    return batch->trial == TRIAL_ELECTION ? &pg_election_table : &pg_job_table;
+}
+
+static void after_trial(struct pg_batches *batches, struct store_batch *batch,
+                        const struct pg_reply *reply) {
+    const char *role = pg_value(pg_find_result(reply, "row"), 0, "role");
+    struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = batches->sent}};
+    if (pg_table_try(table_of(batch), batches->params, role, reply, event.text)) {
+        finish(batches, batch, &event);
+    } else {
+        pg_batches_fail(batches, batch, PG_FAILURE_CONFIG, event.text);
     }
 }
 
@@ -180,13 +195,15 @@ static void on_reply(void *context, const struct pg_reply *reply) {
         keep_if_room(batches, batch, reply);
     }
     if (step == PG_BATCH_CREATE && pg_table_was_created(reply)) {
-        batches->created = true;
+        batches->creations++;
     } else if (!pg_is_committed(reply)) {
         pg_batches_fail(batches, batch, reply->failed ? reply->failure : PG_FAILURE_OTHER,
                         pg_why_not_committed(reply));
     } else if (!pg_is_true(pg_value(pg_find_result(reply, "row"), 0, "here"))) {
         pg_batches_fail(batches, batch, PG_FAILURE_WRONG_SERVER,
                         "the connections for locks and for records reach different servers");
+    } else if (batch->trial != TRIAL_NONE) {
+        after_trial(batches, batch, reply);
     } else if (step == PG_BATCH_CHECK) {
         after_check(batches, batch, reply);
     } else {
@@ -241,12 +258,15 @@ void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer,
         batches->step = PG_BATCH_CHECK;
         store_batch_start(batch, batch->called);
     }
+    if (batch->trial != TRIAL_NONE) {
+        batches->step = PG_BATCH_CHECK;
+    }
     switch (batches->step) {
     case PG_BATCH_CHECK:
-        pg_sql_batch_check(&sql, batches->params, peer);
+        pg_sql_batch_check(&sql, batches->params, peer, table_of(batch));
         break;
     case PG_BATCH_CREATE:
-        pg_sql_create(&sql, batches->params, &pg_job_table, batches->web_roles);
+        pg_sql_create(&sql, batches->params, &pg_job_table, batches->creation);
         break;
     case PG_BATCH_RECORDS:
         pg_sql_batch(&sql, batches->params, peer, batch, asks_for_room(batches, batch));

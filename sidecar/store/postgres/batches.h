@@ -17,9 +17,9 @@ struct pg_batches {
     struct batch_queue queue;
     enum pg_batch_step step;     /* what is sent next, or is in flight */
     struct store_batch *running; /* the batch in flight; NULL: none, or it has ended */
-    bool created;                /* the table, for the oldest batch */
-    unsigned web_roles;          /* see pg_sql_create() */
-    bool room_is_hidden;         /* the server refuses to tell how many connections are left */
+    unsigned creations;          /* of the table, for the oldest batch */
+    struct pg_creation creation;
+    bool room_is_hidden; /* the server refuses to tell how many connections are left */
     struct instant sent;
     char server[SERVER_ID_MAX]; /* at the other end of the lock connection at that time */
 };

@@ -157,7 +157,8 @@ static void create_table(struct pg_gate *gate) {
     assert(gate->table_missing);
     struct pg_sql sql = {0};
     pg_sql_add(&sql, "ROLLBACK;");
-    pg_sql_create(&sql, gate->params, &pg_election_table, gate->web_roles);
+    pg_sql_create(&sql, gate->params, &pg_election_table, gate->creation);
+    gate->creations++;
     send_query(gate, &gate->second, PG_GATE_CREATE, &sql);
 }
 
@@ -201,6 +202,8 @@ static void finish(struct pg_gate *gate) {
 static void after_facts(struct pg_gate *gate) {
     if (gate->second.state == PG_LINK_DOWN) {
         connect_second(gate);
+    } else if (gate->table_missing && gate->creations < PG_CREATIONS_MAX) {
+        create_table(gate);
     } else if (gate->table_missing) {
         reject_address(gate, PG_FAILURE_OTHER,
                        "created the table gavel_election, but cannot find it");
@@ -277,8 +280,9 @@ static bool check_table(struct pg_gate *gate, const struct pg_reply *reply,
     char text[PG_TEXT_MAX];
     enum pg_table_state state =
         pg_table_check(&pg_election_table, gate->params, gate->role, reply, text);
-    gate->table_missing = state == PG_TABLE_MISSING;
-    gate->web_roles = pg_table_web_roles(reply);
+    gate->peer.no_table = state == PG_TABLE_MISSING && gate->params->setup->guest;
+    gate->table_missing = state == PG_TABLE_MISSING && !gate->peer.no_table;
+    gate->creation = pg_table_creation(reply);
     gate->peer.exposed = pg_table_report_exposed(reply, &gate->exposed_limit);
     return state == PG_TABLE_GOOD || state == PG_TABLE_MISSING ||
            reject(rejection, PG_FAILURE_CONFIG, text);
@@ -644,6 +648,7 @@ static void next_address(struct pg_gate *gate) {
         gate->link->mark[0] = '\0';
         gate->second.mark[0] = '\0';
         gate->table_missing = false;
+        gate->creations = 0;
         gate->next_feature = 0;
         gate->refused[0] = '\0';
         gate->peer.refused = 0;

@@ -57,7 +57,8 @@ struct pg_gate {
     bool marked;                   /* both connections have a mark, see pg_link.mark */
     bool proxied;       /* the backends are not those that the startup messages reached */
     bool table_missing; /* and must be created */
-    unsigned web_roles; /* see pg_sql_create() */
+    struct pg_creation creation;
+    unsigned creations; /* attempts at this address */
     struct log_limit exposed_limit;
     uint64_t random_key; /* the key of the test lock */
     char role[64];

@@ -604,6 +604,9 @@ static void on_opened(void *context, const struct pg_peer *peer) {
     session->peer = *peer;
     session->in_transaction = false;
     session->glance = store->params.options->transaction ? GLANCE_READY : GLANCE_UNPREPARED;
+    if (peer->no_table) {
+        session->glance = GLANCE_REFUSED;
+    }
     for (size_t i = session->first; i < session->first + session->count; i++) {
         struct pg_election *election = &store->elections[i];
         assert(!election->grant.held);
@@ -707,6 +710,10 @@ static void postgres_submit(struct store *base, const struct store_request *requ
 static void postgres_submit_batch(struct store *base, struct store_batch *batch) {
     struct pg_store *store = postgres_store(base);
     assert(batch->election < store->setup.election_count);
+    if (batch->trial == TRIAL_LOCKS) { /* they also work where the gate refuses elections */
+        pg_steps_submit_trial(&store->steps, batch);
+        return;
+    }
     store->submitted = true;
     batch_queue_add(&store->batches.queue, batch);
     arm(store);

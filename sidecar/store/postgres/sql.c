@@ -266,13 +266,16 @@ void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                " pg_catalog.has_table_privilege(c.oid, 'INSERT') AND"
                " pg_catalog.has_table_privilege(c.oid, 'UPDATE')%s AS granted,"
                " pg_catalog.has_schema_privilege(n.oid, 'USAGE') AS usage,"
-               " pg_catalog.has_schema_privilege(n.oid, 'CREATE') AS creates,"
+               " n.oid IS NULL AS no_schema, CASE WHEN n.oid IS NULL THEN"
+               " pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')"
+               " ELSE pg_catalog.has_schema_privilege(n.oid, 'CREATE') END AS creates,"
                " (SELECT pg_catalog.string_agg(attname, ' ' ORDER BY attname)"
                " FROM pg_catalog.pg_attribute WHERE attrelid OPERATOR(pg_catalog.=) c.oid"
                " AND attnum OPERATOR(pg_catalog.>) 0 AND NOT attisdropped) AS columns"
-               " FROM pg_catalog.pg_namespace n LEFT JOIN pg_catalog.pg_class c"
+               " FROM (SELECT) one LEFT JOIN (pg_catalog.pg_namespace n"
+               " LEFT JOIN pg_catalog.pg_class c"
                " ON c.relnamespace OPERATOR(pg_catalog.=) n.oid AND c.relname"
-               " OPERATOR(pg_catalog.=) '%s' WHERE n.nspname OPERATOR(pg_catalog.=) ",
+               " OPERATOR(pg_catalog.=) '%s') ON n.nspname OPERATOR(pg_catalog.=) ",
                table->deletes ? " AND pg_catalog.has_table_privilege(c.oid, 'DELETE')" : "",
                table->name);
     pg_sql_literal(sql, pg_schema(params));
@@ -294,15 +297,20 @@ void pg_sql_sequence(struct pg_sql *sql, const struct pg_params *params) {
 }
 
 void pg_sql_create(struct pg_sql *sql, const struct pg_params *params, const struct pg_table *table,
-                   unsigned web_roles) {
+                   struct pg_creation creation) {
     static const char create[] = "CREATE TABLE IF NOT EXISTS";
     char name[64];
     char *qualified = qualify(params, table);
     const char *from = strstr(table->sql, create);
     assert(from != NULL);
     from += sizeof create - 1;
+    if (creation.schema) {
+        pg_sql_add(sql, "CREATE SCHEMA IF NOT EXISTS ");
+        add_identifier(sql, pg_schema(params));
+        pg_sql_add(sql, ";");
+    }
     /* If somebody else has just created the table, an error must keep us from revoking. */
-    pg_sql_add(sql, "%s", web_roles != 0 ? "CREATE TABLE" : create);
+    pg_sql_add(sql, "%s", creation.web_roles != 0 ? "CREATE TABLE" : create);
     (void)snprintf(name, sizeof name, "public.%s", table->name);
     for (const char *at = strstr(from, name); at != NULL; at = strstr(from, name)) {
         pg_sql_add(sql, "%.*s%s", (int)(at - from), from, qualified);
@@ -310,7 +318,7 @@ void pg_sql_create(struct pg_sql *sql, const struct pg_params *params, const str
     }
     pg_sql_add(sql, "%s", from);
     for (size_t i = 0; i < PG_WEB_ROLES; i++) {
-        if ((web_roles & 1U << i) != 0) {
+        if ((creation.web_roles & 1U << i) != 0) {
             pg_sql_add(sql, "REVOKE ALL ON %s FROM %s;", qualified, pg_web_roles[i]);
         }
     }
@@ -490,7 +498,7 @@ void pg_sql_locks(struct pg_sql *sql, const struct pg_params *params, const stru
     for (size_t i = 0; i < count; i++) {
         add_key_row(sql, jobs[i].name, i, i == 0);
     }
-    add_key_query(sql, params, peer, rows);
+    add_key_query(sql, params, peer, rows && !peer->no_table);
     if (ends) {
         pg_sql_add(sql, "ROLLBACK");
     }

@@ -92,6 +92,7 @@ struct pg_peer {
     char database[16];            /* its oid */
     char backend[80];             /* pid and start */
     int pid;
+    bool no_table;    /* gavel_election was missing, and a guest does not create it */
     bool exposed;     /* see pg_sql_exposed() */
     unsigned refused; /* refused features: bit N is for value N of enum pg_feature */
 };
@@ -113,10 +114,14 @@ void pg_sql_sequence(struct pg_sql *sql, const struct pg_params *params);
  * A set of them has bit N for entry N. */
 #define PG_WEB_ROLES 2
 extern const char *const pg_web_roles[PG_WEB_ROLES];
-/* Creates the table, and revokes the rights of `web_roles` on it in the same transaction. They come
- * from pg_table_web_roles(). */
+/* From pg_table_creation(). */
+struct pg_creation {
+    bool schema;        /* it is missing too */
+    unsigned web_roles; /* those that exist */
+};
+/* Creates the table, and revokes the web roles' rights on it in the same transaction. */
 void pg_sql_create(struct pg_sql *sql, const struct pg_params *params, const struct pg_table *table,
-                   unsigned web_roles);
+                   struct pg_creation creation);
 /* Returns exposed, roles: those of gavel's tables that a web role may change, and these roles.
  * Tables with row level security don't count. */
 void pg_sql_exposed(struct pg_sql *sql, const struct pg_params *params);
@@ -194,9 +199,9 @@ void pg_sql_plan_mint(struct pg_sql *sql, const struct pg_params *params,
                       const struct pg_row_job *job);
 
 /* Transactions about small records. `peer` is that of the lock connection. Both return
- * row(here, now_us, role). The check adds pg_sql_table() for gavel_job. */
+ * row(here, now_us, role). The check adds pg_sql_table(). */
 void pg_sql_batch_check(struct pg_sql *sql, const struct pg_params *params,
-                        const struct pg_peer *peer);
+                        const struct pg_peer *peer, const struct pg_table *table);
 /* Changes the records that are not RECORD_WRITTEN yet. `inserted` and `replaced` list the indexes
  * of those it has changed. `found` has the text of every record afterwards, in order, with one
  * character more than allowed if it is too long. With `room`, the column of that name says whether

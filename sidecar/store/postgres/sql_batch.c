@@ -18,9 +18,9 @@ static void end_batch(struct pg_sql *sql, const struct pg_peer *peer, bool room)
 }
 
 void pg_sql_batch_check(struct pg_sql *sql, const struct pg_params *params,
-                        const struct pg_peer *peer) {
+                        const struct pg_peer *peer, const struct pg_table *table) {
     pg_sql_begin(sql, params);
-    pg_sql_table(sql, params, &pg_job_table);
+    pg_sql_table(sql, params, table);
     end_batch(sql, peer, false);
 }
 

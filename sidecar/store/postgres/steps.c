@@ -13,7 +13,8 @@
 
 #define IDLE_NS (LOCK_LEASE_MAX_MS * NS_PER_MS) /* a session makes three steps in this time */
 #define OVERDUE_MIN_NS (500 * NS_PER_MS)
-#define REQUESTS 2
+#define REQUESTS 3
+#define TRIAL 2 /* its index among the requests */
 
 static const char unexpected[] = "unexpected reply about gavel_lock; was it changed by hand?";
 
@@ -22,8 +23,12 @@ static int64_t deadline_ns(const struct pg_steps_request *request) {
 }
 
 static struct pg_steps_request *first_request(struct pg_steps *steps) {
-    struct pg_steps_request *request = &steps->requests[steps->requests[0].step == NULL];
-    return request->step != NULL ? request : NULL;
+    for (size_t i = 0; i < REQUESTS; i++) {
+        if (steps->requests[i].step != NULL) {
+            return &steps->requests[i];
+        }
+    }
+    return NULL;
 }
 
 /* --- Ending a request. The callback may submit or close. -------------------------------------- */
@@ -89,7 +94,7 @@ static bool must_listen(const struct pg_steps *steps, const struct lock_step *st
 static enum pg_steps_message next_message(const struct pg_steps *steps,
                                           const struct pg_steps_request *request) {
     const struct pg_step_peer *peer = &steps->connection.peer;
-    if (steps->table != PG_STEPS_GOOD) {
+    if (steps->table != PG_STEPS_GOOD || request->step == &steps->trial) {
         return steps->table == PG_STEPS_MISSING && !request->step->listing ? PG_STEPS_CREATE
                                                                            : PG_STEPS_CHECK;
     }
@@ -113,7 +118,7 @@ static void format_message(struct pg_steps *steps, struct pg_steps_request *requ
         pg_sql_step_check(sql, &message);
         return;
     case PG_STEPS_CREATE:
-        pg_sql_create(sql, steps->params, &pg_lock_table, steps->web_roles);
+        pg_sql_create(sql, steps->params, &pg_lock_table, steps->creation);
         return;
     case PG_STEPS_PREPARE: /* a session pooler may leave us the statements of its last client */
         random_bytes(&random, sizeof random);
@@ -176,7 +181,10 @@ static void proceed(struct pg_steps *steps) {
     if (request != NULL && link->state == PG_LINK_DOWN) {
         pg_step_connection_open(&steps->connection);
     }
-    int64_t due_ns = pg_min(deadline_ns(&steps->requests[0]), deadline_ns(&steps->requests[1]));
+    int64_t due_ns = NEVER_NS;
+    for (size_t i = 0; i < REQUESTS; i++) {
+        due_ns = pg_min(due_ns, deadline_ns(&steps->requests[i]));
+    }
     timer_start(&steps->timer,
                 request != NULL ? pg_min(due_ns, overdue_at_ns(steps)) : steps->idle_until_ns);
 }
@@ -206,11 +214,23 @@ static void after_check(struct pg_steps *steps, struct pg_steps_request *request
         succeed_with_items(steps, request, steps->connection.peer.server, NULL);
     } else if (state != PG_TABLE_MISSING) {
         fail(steps, request, PG_FAILURE_CONFIG, text);
-    } else if (request->created) {
+    } else if (request->creations == PG_CREATIONS_MAX) {
         fail(steps, request, PG_FAILURE_OTHER, "created the table gavel_lock, but cannot find it");
     } else {
         steps->table = PG_STEPS_MISSING;
-        steps->web_roles = pg_table_web_roles(reply);
+        steps->creation = pg_table_creation(reply);
+    }
+}
+
+static void after_trial(struct pg_steps *steps, struct pg_steps_request *request,
+                        const struct pg_reply *reply) {
+    const char *role = pg_value(pg_find_result(reply, "role"), 0, "role");
+    struct store_event event = {.reply = {.outcome = OUTCOME_YES}};
+    if (pg_table_try(&pg_lock_table, steps->params, role, reply, event.text)) {
+        memcpy(event.reply.server, steps->connection.peer.server, sizeof event.reply.server);
+        finish(steps, request, &event);
+    } else {
+        fail(steps, request, PG_FAILURE_CONFIG, event.text);
     }
 }
 
@@ -243,6 +263,8 @@ static void after_commit(struct pg_steps *steps, struct pg_steps_request *reques
     if (standbys != NULL && !pg_is_synchronous(standbys)) {
         peer->listening = 0; /* unknown */
         fail(steps, request, PG_FAILURE_CONFIG, pg_no_standby);
+    } else if (request->step == &steps->trial) {
+        after_trial(steps, request, reply);
     } else if (steps->message == PG_STEPS_CHECK) {
         after_check(steps, request, reply);
     } else if (steps->message == PG_STEPS_PREPARE) {
@@ -300,7 +322,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
         steps->connection.peer.listening = 0; /* unknown */
     } else if (steps->message == PG_STEPS_CREATE && pg_table_was_created(reply)) {
         steps->table = PG_STEPS_UNCHECKED;
-        request->created = true;
+        request->creations++;
     } else if (reply->failed) {
         after_error(steps, request, reply);
     } else if (!pg_is_committed(reply)) {
@@ -420,8 +442,24 @@ void pg_steps_submit(struct pg_steps *steps, struct lock_step *step) {
     proceed(steps);
 }
 
+static void on_tried(struct lock_step *trial, const struct store_event *event) {
+    struct store_batch *batch = trial->context;
+    batch->done(batch, event);
+}
+
+void pg_steps_submit_trial(struct pg_steps *steps, struct store_batch *batch) {
+    assert(steps->requests[TRIAL].step == NULL);
+    steps->trial = (struct lock_step){
+        .timeout_ns = batch->timeout_ns, .done = on_tried, .context = batch, .listing = true};
+    steps->requests[TRIAL] =
+        (struct pg_steps_request){.step = &steps->trial, .called = clock_now()};
+    proceed(steps);
+}
+
 void pg_steps_close(struct pg_steps *steps) {
-    steps->requests[0].step = steps->requests[1].step = NULL;
+    for (size_t i = 0; i < REQUESTS; i++) {
+        steps->requests[i].step = NULL;
+    }
     steps->running = NULL;
     pg_step_connection_close(&steps->connection);
     timer_close(&steps->timer);

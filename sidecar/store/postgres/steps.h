@@ -21,10 +21,10 @@ enum pg_steps_message {
 struct pg_steps_request {
     struct lock_step *step; /* NULL: none */
     struct instant called;
-    bool needs_epoch; /* its epoch is unknown or over */
-    bool created;     /* the table */
-    bool refused;     /* once, so the table is checked again */
-    bool overdue;     /* it has had its one new connection */
+    bool needs_epoch;   /* its epoch is unknown or over */
+    unsigned creations; /* of the table */
+    bool refused;       /* once, so the table is checked again */
+    bool overdue;       /* it has had its one new connection */
     struct instant sent;
 };
 
@@ -32,12 +32,13 @@ struct pg_steps {
     const struct pg_params *params;
     struct open_handles *handles;
     struct pg_step_connection connection;
-    struct pg_steps_request requests[2]; /* the step, which goes first, and the listing */
+    struct pg_steps_request requests[3]; /* step, listing and trial, served in this order */
+    struct lock_step trial;              /* stands for the batch in its `context` */
     struct pg_steps_request *running;    /* of the message in flight; NULL: none */
     enum pg_steps_message message;
     enum { PG_STEPS_UNCHECKED, PG_STEPS_MISSING, PG_STEPS_GOOD } table;
-    unsigned web_roles; /* see pg_sql_create() */
-    char prefix[32];    /* of the statements that are being prepared */
+    struct pg_creation creation;
+    char prefix[32]; /* of the statements that are being prepared */
     int64_t round_trip_ns;
     int64_t idle_until_ns;
     struct timer timer;
@@ -47,6 +48,8 @@ struct pg_steps {
 void pg_steps_init(struct pg_steps *steps, const struct pg_params *params,
                    struct open_handles *handles);
 void pg_steps_submit(struct pg_steps *steps, struct lock_step *step);
+/* For a batch with TRIAL_LOCKS. */
+void pg_steps_submit_trial(struct pg_steps *steps, struct store_batch *batch);
 void pg_steps_close(struct pg_steps *steps);
 
 #endif

@@ -18,10 +18,13 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
                                    char text[PG_TEXT_MAX]) {
     const char *schema = pg_schema(params);
     const PGresult *found = pg_find_result(reply, "kind");
-    if (found == NULL || PQntuples(found) == 0) {
+    bool creates = pg_is_true(pg_value(found, 0, "creates"));
+    if (PQntuples(found) == 0 || pg_table_creation(reply).schema) {
         (void)snprintf(text, PG_TEXT_MAX,
-                       "schema %.40s does not exist: create it, or change --pg-schema", schema);
-        return PG_TABLE_UNUSABLE;
+                       "schema %.40s does not exist: create it, grant CREATE on the database to "
+                       "role %.30s, or change --pg-schema",
+                       schema, role);
+        return creates ? PG_TABLE_MISSING : PG_TABLE_UNUSABLE;
     }
     const char *kind = pg_value(found, 0, "kind");
     if (!pg_is_true(pg_value(found, 0, "usage"))) {
@@ -30,7 +33,7 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
                        schema);
     } else if (kind[0] == '\0') {
         explain_missing(table, schema, role, text);
-        return pg_is_true(pg_value(found, 0, "creates")) ? PG_TABLE_MISSING : PG_TABLE_DENIED;
+        return creates ? PG_TABLE_MISSING : PG_TABLE_DENIED;
     } else if (kind[0] != 'r' || pg_value(found, 0, "persistence")[0] != 'p') {
         (void)snprintf(text, PG_TEXT_MAX,
                        "%.30s.%s must be a permanent table: ALTER TABLE ... SET LOGGED, or "
@@ -50,13 +53,27 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
     return PG_TABLE_UNUSABLE;
 }
 
-unsigned pg_table_web_roles(const struct pg_reply *reply) {
+bool pg_table_try(const struct pg_table *table, const struct pg_params *params, const char *role,
+                  const struct pg_reply *reply, char text[PG_TEXT_MAX]) {
+    enum pg_table_state state = pg_table_check(table, params, role, reply, text);
+    if (state == PG_TABLE_MISSING) {
+        (void)snprintf(text, PG_TEXT_MAX, "it would create the %s %s.%s",
+                       pg_table_creation(reply).schema ? "schema and table" : "table",
+                       pg_schema(params), table->name);
+    } else if (state == PG_TABLE_GOOD) {
+        text[0] = '\0';
+    }
+    return state == PG_TABLE_GOOD || state == PG_TABLE_MISSING;
+}
+
+struct pg_creation pg_table_creation(const struct pg_reply *reply) {
     const PGresult *found = pg_find_result(reply, "kind");
     unsigned roles = 0;
     for (size_t i = 0; found != NULL && i < PG_WEB_ROLES; i++) {
         roles |= pg_is_true(pg_value(found, 0, pg_web_roles[i])) ? 1U << i : 0;
     }
-    return roles;
+    return (struct pg_creation){.schema = pg_is_true(pg_value(found, 0, "no_schema")),
+                                .web_roles = roles};
 }
 
 bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit) {
@@ -81,5 +98,6 @@ bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *lim
 
 bool pg_table_was_created(const struct pg_reply *reply) {
     return !reply->failed || strcmp(reply->sqlstate, "23505") == 0 ||
-           strcmp(reply->sqlstate, "42P07") == 0 || strcmp(reply->sqlstate, "42710") == 0;
+           strcmp(reply->sqlstate, "42P06") == 0 || strcmp(reply->sqlstate, "42P07") == 0 ||
+           strcmp(reply->sqlstate, "42710") == 0;
 }

@@ -6,7 +6,7 @@
 
 enum pg_table_state {
     PG_TABLE_GOOD,
-    PG_TABLE_MISSING, /* but the role may create it */
+    PG_TABLE_MISSING, /* but the role may create it, and a missing --pg-schema too */
     PG_TABLE_DENIED,  /* missing, and the role may not create it */
     PG_TABLE_UNUSABLE,
 };
@@ -16,11 +16,16 @@ enum pg_table_state {
 enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg_params *params,
                                    const char *role, const struct pg_reply *reply,
                                    char text[PG_TEXT_MAX]);
-/* The web roles that exist according to the same reply, for pg_sql_create(). */
-unsigned pg_table_web_roles(const struct pg_reply *reply);
+/* The same for a trial, see records.h. Returns whether the role could use or create the table. */
+bool pg_table_try(const struct pg_table *table, const struct pg_params *params, const char *role,
+                  const struct pg_reply *reply, char text[PG_TEXT_MAX]);
+/* What pg_sql_create() needs to know, according to the same reply. */
+struct pg_creation pg_table_creation(const struct pg_reply *reply);
 /* Logs a warning and returns true if the reply to pg_sql_exposed() names tables. */
 bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit);
-/* Whether the reply to pg_sql_create() shows that we or another sidecar have created the table. */
+/* Whether the reply to pg_sql_create() shows that we or another sidecar have created the table or
+ * its schema. The other one may have wanted another table, so it can take two attempts. */
+#define PG_CREATIONS_MAX 2
 bool pg_table_was_created(const struct pg_reply *reply);
 
 #endif

@@ -9,7 +9,7 @@ endif()
 # Compiles the Lua scripts into C arrays, together with the SHA1 that EVALSHA takes.
 set(scripts_c ${CMAKE_CURRENT_BINARY_DIR}/redis_scripts.c)
 set(scripts_text "#include \"store/redis/scripts.h\"\n")
-foreach(script acquire renew release records locks)
+foreach(script acquire renew release records locks trial)
     set(whole ${CMAKE_CURRENT_BINARY_DIR}/${script}.lua)
     file(READ lua/server.lua script_head)
     if(NOT script STREQUAL "locks") # each call pays for each function that a script defines

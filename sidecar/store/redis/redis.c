@@ -425,8 +425,11 @@ static unsigned election_slot(const struct redis_store *store, size_t election) 
 
 static unsigned slot_of(void *context, const struct redis_op *op) {
     const struct redis_store *store = context;
-    return op->request.op == OP_LOCKS ? redis_slot_of(store->locks->turns.channel)
-                                      : election_slot(store, op->request.election);
+    char locks[REDIS_NAME_SIZE];
+    if (op->request.op != OP_LOCKS && (op->batch == NULL || op->batch->trial != TRIAL_LOCKS)) {
+        return election_slot(store, op->request.election);
+    }
+    return redis_slot_of(redis_locks_key(store->setup.namespace_, locks));
 }
 
 static void on_doubt(void *context) {

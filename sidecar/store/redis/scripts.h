@@ -15,5 +15,6 @@ extern const struct redis_script redis_script_renew;
 extern const struct redis_script redis_script_release;
 extern const struct redis_script redis_script_records;
 extern const struct redis_script redis_script_locks;
+extern const struct redis_script redis_script_trial;
 
 #endif

@@ -16,7 +16,7 @@ int local_kit_setup(void **state) {
     snprintf(kit->top, sizeof kit->top, "/tmp/gavel-local-XXXXXX");
     assert_non_null(mkdtemp(kit->top));
     snprintf(kit->url, sizeof kit->url, "local:%s/locks", kit->top);
-    if (!directory_init(&kit->directory, kit->url, "default", &error)) {
+    if (!directory_init(&kit->directory, kit->url, "default", true, &error)) {
         fail_msg("%s", error.text);
     }
     for (size_t i = 0; i < 2; i++) {

@@ -97,7 +97,7 @@ static void folders_and_files_are_private(void **state) {
     struct error error;
     char url[160];
     snprintf(url, sizeof url, "local:%s/other///", kit->top);
-    assert_true(directory_init(&other, url, "team", &error));
+    assert_true(directory_init(&other, url, "team", true, &error));
     kit_acquire(&kit->locks[0], 1);
     umask(before);
 
@@ -112,7 +112,7 @@ static void folders_and_files_are_private(void **state) {
 static void expect_refusal(const char *url, const char *namespace_, const char *problem) {
     struct directory directory;
     struct error error = {""};
-    assert_false(directory_init(&directory, url, namespace_, &error));
+    assert_false(directory_init(&directory, url, namespace_, true, &error));
     if (strstr(error.text, problem) == NULL) {
         fail_msg("%s", error.text);
     }
@@ -186,7 +186,7 @@ static void file_systems_are_classified(void **state) {
         char text[64];
         warning[0] = '\0';
         file_system = &cases[i].type;
-        bool right = directory_init(&directory, kit->url, "default", &error);
+        bool right = directory_init(&directory, kit->url, "default", true, &error);
         file_system = NULL;
         if (right) {
             directory_finish(&directory);
@@ -228,7 +228,7 @@ static void pod_causes_a_warning(void **state) {
     struct directory directory;
     struct error error;
     setenv("KUBERNETES_SERVICE_HOST", "10.0.0.1", 1);
-    assert_true(directory_init(&directory, kit->url, "default", &error));
+    assert_true(directory_init(&directory, kit->url, "default", true, &error));
     unsetenv("KUBERNETES_SERVICE_HOST");
     kit->locks[1].directory = &directory;
     job = kit_do(&kit->locks[1], OP_ACQUIRE, kit_request(2));

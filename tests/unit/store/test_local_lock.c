@@ -139,11 +139,12 @@ static void special_files_are_refused(void **state) {
 
 static void folder_on_another_file_system_is_refused(void **state) {
     struct local_kit *kit = *state;
-    char *folder = kit->directory.folder;
-    char proc[] = "/proc/sys";
-    kit->directory.folder = proc;
+    struct directory real = kit->directory;
+    char dir[] = "/proc";
+    char folder[] = "/proc/sys";
+    kit->directory = (struct directory){.dir = dir, .folder = folder, .path = dir};
     struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(1));
-    kit->directory.folder = folder;
+    kit->directory = real;
     kit_expect(&job, OUTCOME_UNSURE);
     assert_non_null(strstr(job.event.text, "file system proc"));
 }

@@ -1,0 +1,82 @@
+#include "rights.h"
+
+#include "base/json.h"
+
+#define TIMEOUT_NS (10 * NS_PER_S)
+
+static void reply(struct client *client, bool usable, const char *detail) {
+    struct json_writer json = {.text = NULL};
+    json_put(&json, NULL, "{");
+    json_put(&json, "usable", usable ? "true" : "false");
+    json_put_text(&json, "detail", detail);
+    json_append(&json, "}");
+    client_count_ok(client);
+    client_send_json(client, &json);
+}
+
+static void on_tried(struct store_batch *trial, const struct store_event *event) {
+    struct rights *rights = trial->context;
+    const struct store_ops *ops = rights->store->ops;
+    struct client *client = rights->client;
+    trial->done = NULL;
+    rights->client = NULL;
+    if (client == NULL) {
+        return;
+    }
+    client_end(client);
+    bool hidden = event->reply.server[0] == '\0' && !ops->one_server;
+    if (event->reply.outcome != OUTCOME_YES) {
+        reply(client, false, event->text);
+    } else if (trial->trial == TRIAL_LOCKS && hidden && !rights->efficiency) {
+        reply(client, false, "the store hides its identity, so locks need --mode efficiency");
+    } else if (trial->trial == TRIAL_RECORDS && ops->loose_records) {
+        reply(client, true, "only members; this store has no jobs");
+    } else {
+        reply(client, true, event->text);
+    }
+}
+
+static void submit(struct rights *rights, struct client *client, enum store_trial trial) {
+    rights->client = client;
+    rights->record = (struct store_record){.name = "trial"};
+    rights->trial = (struct store_batch){.election = client_election(client),
+                                         .use = BATCH_RARE,
+                                         .trial = trial,
+                                         .timeout_ns = TIMEOUT_NS,
+                                         .records = &rights->record,
+                                         .count = 1,
+                                         .done = on_tried,
+                                         .context = rights};
+    rights->store->ops->submit_batch(rights->store, &rights->trial);
+}
+
+static void start(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+    struct rights *rights = client->context;
+    enum store_trial trial = word_is(words[0], "elections") ? TRIAL_ELECTION
+                             : word_is(words[0], "jobs")    ? TRIAL_RECORDS
+                             : word_is(words[0], "locks")   ? TRIAL_LOCKS
+                                                            : TRIAL_NONE;
+    if (trial == TRIAL_NONE || count > 2) {
+        client_send_error(client, ERROR_BAD_REQUEST,
+                          "a request must be rights elections|jobs|locks [ELECTION]");
+        return;
+    }
+    struct board_entry *entry = client_find_election(client, words[1]);
+    if (entry == NULL) {
+        return;
+    }
+    if (rights->trial.done != NULL) {
+        client_send_error(client, ERROR_TOO_MANY, "another test of the rights is in flight");
+    } else if (trial == TRIAL_LOCKS && rights->store->ops->submit_lock_step == NULL) {
+        reply(client, false, "this store has no named locks");
+    } else {
+        (void)client_begin(client, entry);
+        submit(rights, client, trial);
+    }
+}
+
+static void on_gone(struct client *client) {
+    ((struct rights *)client->context)->client = NULL;
+}
+
+const struct dialogue rights_dialogue = {.verb = "rights", .start_words = start, .gone = on_gone};

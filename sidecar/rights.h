@@ -1,0 +1,27 @@
+#ifndef GAVEL_RIGHTS_H
+#define GAVEL_RIGHTS_H
+
+#include "publish/dialogue.h"
+#include "store/store.h"
+
+/*
+ * For `gavel status --store`: what could the store's login be used for? Only the private sidecar of
+ * a command that runs no program knows the verb.
+ *
+ *     rights elections|jobs|locks [ELECTION]
+ *     <- {"usable":BOOL,"detail":TEXT}    why not, or what would have to be created, or ""
+ */
+struct rights {
+    struct store *store;
+    bool efficiency;
+
+    /* The rest is private. */
+    struct store_batch trial; /* in flight if it has a `done` */
+    struct store_record record;
+    struct client *client; /* NULL: it has gone */
+};
+
+/* Its context is a struct rights. */
+extern const struct dialogue rights_dialogue;
+
+#endif

@@ -1,0 +1,62 @@
+#include "store/kubernetes/trial.h"
+
+#include "base/clock.h"
+#include "store/kubernetes/named_locks.h"
+#include "store/kubernetes/small_record.h"
+
+#include <stdio.h>
+
+/* `failure` is NULL for a success. */
+static void finish(const struct kube_trial *trial, const struct rest_reply *failure) {
+    struct store_event event = cas_batch_ended(trial->store, trial->batch, failure);
+    if (failure == NULL && trial->missing) {
+        (void)snprintf(event.text, sizeof event.text, "it would create the Lease %s", trial->name);
+    }
+    trial->batch->done(trial->batch, &event);
+}
+
+/* A conflict shows that the write was permitted. */
+static bool is_permitted(const struct rest_reply *reply) {
+    return !rest_failed(reply) || leases_conflict(reply) || leases_not_found(reply);
+}
+
+static void write_lease(struct kube_trial *trial, const char *version,
+                        void (*done)(void *context, const struct rest_reply *reply)) {
+    leases_write(&trial->leases, trial->name, version, json_pack("{s{}}", "metadata"),
+                 cas_batch_request(trial->batch, done, trial));
+}
+
+static void on_created(void *trial, const struct rest_reply *reply) {
+    finish(trial, is_permitted(reply) ? NULL : reply);
+}
+
+static void on_patched(void *context, const struct rest_reply *reply) {
+    struct kube_trial *trial = context;
+    if (is_permitted(reply) && trial->missing) {
+        write_lease(trial, "", on_created);
+    } else {
+        finish(trial, is_permitted(reply) ? NULL : reply);
+    }
+}
+
+static void on_read(void *context, const struct rest_reply *reply) {
+    struct kube_trial *trial = context;
+    trial->missing = leases_not_found(reply);
+    if (rest_failed(reply) && !trial->missing) {
+        finish(trial, reply);
+    } else {
+        write_lease(trial, "1", on_patched);
+    }
+}
+
+void kube_trial_submit(struct kube_trial *trial, struct cas_store *store,
+                       const struct leases *leases, struct store_batch *batch) {
+    *trial = (struct kube_trial){.store = store, .leases = *leases, .batch = batch};
+    trial->leases.dry_run = true;
+    store_batch_start(batch, clock_now());
+    (void)snprintf(trial->name, sizeof trial->name, "%s%s",
+                   batch->trial == TRIAL_RECORDS ? KUBE_RECORDS_PREFIX : "",
+                   batch->trial == TRIAL_LOCKS ? KUBE_LOCKS_LEASE
+                                               : store->setup.elections[batch->election]);
+    leases_get(&trial->leases, trial->name, cas_batch_request(batch, on_read, trial));
+}
