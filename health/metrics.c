@@ -200,17 +200,6 @@ static int64_t job_overdue_ms(const struct board_job *job) {
     return job->overdue_ms;
 }
 
-static int64_t job_failure_ms(const struct board_job *job) {
-    int64_t last_ms = 0;
-    for (size_t i = 0; i < job->run_count; i++) {
-        const struct board_run *run = &job->runs[i];
-        bool failed = strcmp(run->state, "running") != 0 && strcmp(run->state, "succeeded") != 0;
-        int64_t end_ms = run->ended_ms != 0 ? run->ended_ms : run->alive_ms;
-        last_ms = failed && end_ms > last_ms ? end_ms : last_ms;
-    }
-    return last_ms;
-}
-
 static void write_all_jobs(struct page *page) {
     write_jobs(page, "gavel_job_last_start_timestamp_seconds",
                "Wall-clock time of the last start of a scheduled job, on any replica.",
@@ -229,7 +218,7 @@ static void write_all_jobs(struct page *page) {
                job_first_ms);
     write_jobs(page, "gavel_job_last_failure_timestamp_seconds",
                "Wall-clock time at which one of the last five runs last ended without success.",
-               job_failure_ms);
+               board_job_failure_ms);
 }
 
 static void write_elections(struct page *page) {

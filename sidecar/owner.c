@@ -20,7 +20,8 @@ static void on_readable(uv_poll_t *handle, int status, int events) {
     }
     (void)uv_poll_stop(handle);
     /* Without the byte the command was killed, and may have left processes behind. */
-    owner->ended(owner->context, got == 1 && owner->alone);
+    owner->killed = got != 1;
+    owner->ended(owner->context, !owner->killed && owner->alone);
 }
 
 bool owner_watch(struct owner *owner, uv_loop_t *loop,

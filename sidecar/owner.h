@@ -20,6 +20,7 @@ struct owner {
 
     /* The rest is private. */
     uv_poll_t poll;
+    bool killed; /* the command has ended without telling us */
     bool polling;
     void (*ended)(void *context, bool readers_gone);
     void *context;

@@ -153,6 +153,7 @@ static void heartbeat(struct sidecar *sidecar) {
     sidecar->counters.loop_lag_s = (double)sidecar->max_lag_ns / (double)NS_PER_S;
     sidecar->max_lag_ns = 0;
     check_clock_step(sidecar, now);
+    recent_sample(&sidecar->board, now.boot_ns);
     if (notify->watchdog_ns > 0 && now.boot_ns >= notify->watchdog_due_ns) {
         notify->watchdog_due_ns = now.boot_ns + notify->watchdog_ns;
         notify_send(notify, "WATCHDOG=1");
@@ -317,8 +318,23 @@ static void on_signal(uv_signal_t *signal, int number) {
     drain(sidecar, name);
 }
 
+/* socket_setup.app_ended */
+static void on_app_ended(void *context, size_t election, enum app_end end) {
+    struct sidecar *sidecar = context;
+    members_app_ended(sidecar->members, election, end);
+    if (app_end_is_failure(end)) {
+        recent_app_failed(&sidecar->board.entries[election].recent, app_end_name(end),
+                          clock_now().boot_ns);
+    }
+}
+
 static void on_owner_ended(void *context, bool readers_gone) {
     struct sidecar *sidecar = context;
+    for (size_t i = 0; sidecar->owner->killed && i < sidecar->board.count; i++) {
+        if (sidecar->board.entries[i].view.state == STATE_LEADER) {
+            on_app_ended(sidecar, i, APP_END_GONE);
+        }
+    }
     sidecar->settings.drain_none |= readers_gone;
     drain(sidecar, "none");
 }
@@ -366,6 +382,9 @@ static void init_board(struct sidecar *sidecar) {
     assert((config->election_count == 0) == config->no_election);
     sidecar->counters.locks.used = config->no_election;
     board->locks = &sidecar->counters.locks;
+    board->counters = &sidecar->counters;
+    board->store_up = &sidecar->store_status.up;
+    board->store_clock_steps = &sidecar->store_status.clock_steps;
     board->namespace_ = config->namespace_;
     board->identity = config->identity;
     if (config->identity_unexpanded) {
@@ -405,7 +424,8 @@ static void on_application(void *context, size_t election, enum app_event event,
     application_event(sidecar->application, election, event, token);
 }
 
-static bool board_next_job(void *context, size_t election, size_t *cursor, struct board_job *job) {
+static bool next_job_of_board(void *context, size_t election, size_t *cursor,
+                              struct board_job *job) {
     const struct sidecar *sidecar = context;
     return jobs_next(sidecar->jobs, election, cursor, job);
 }
@@ -434,7 +454,7 @@ static void create_jobs(struct sidecar *sidecar) {
                                .reply = job_dialogue_reply,
                                .context = (void *)&sidecar->socket};
     sidecar->jobs = jobs_create(&setup);
-    sidecar->board.next_job = board_next_job;
+    sidecar->board.next_job = next_job_of_board;
     sidecar->board.jobs_age_ms = board_jobs_age_ms;
     sidecar->board.watch_jobs = board_watch_jobs;
 }
@@ -451,6 +471,11 @@ static void board_history_json(void *context, const struct board_entry *entry,
     const struct sidecar *sidecar = context;
     members_watch(sidecar->members);
     members_history_json(sidecar->members, entry, json);
+}
+
+static void board_survey(void *context, size_t election, struct board_survey *survey) {
+    const struct sidecar *sidecar = context;
+    members_survey(sidecar->members, election, survey);
 }
 
 /* members_setup.advised */
@@ -490,6 +515,7 @@ static void create_members(struct sidecar *sidecar) {
     sidecar->members = members_create(&setup);
     sidecar->board.members_json = board_members_json;
     sidecar->board.history_json = board_history_json;
+    sidecar->board.survey = board_survey;
 }
 
 static void on_locks_told(void *context) {
@@ -575,6 +601,7 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
                                  .mode = config->socket_mode,
                                  .resign = on_resign,
                                  .application = on_application,
+                                 .app_ended = on_app_ended,
                                  .dialogues = dialogues,
                                  .dialogue_count =
                                      sizeof dialogues / sizeof dialogues[0] - !is_guest(sidecar),

@@ -1,6 +1,7 @@
 #include "cli/cli.h"
 #include "cli/request.h"
 #include "cli/table.h"
+#include "publish/board_members.h"
 #include "supervisor/notice.h"
 #include "supervisor/supervised.h"
 
@@ -226,6 +227,18 @@ static void print_loss(const struct supervisor *supervisor) {
     json_decref(status);
 }
 
+/* For the history. A shell reports a signal as 128 + N too. */
+static enum app_end end_of(const struct supervised *command) {
+    int status = command->children.status;
+    if (command->stop_requested) {
+        return APP_END_SHUTDOWN;
+    }
+    if (status > 128 && status < 128 + NSIG) {
+        return APP_END_CRASHED;
+    }
+    return status == 0 ? APP_END_FINISHED : APP_END_FAILED;
+}
+
 /* Returns false to exit with *status. */
 static bool watch_command(struct supervisor *supervisor, int *status) {
     const struct supervised *command = &supervisor->command;
@@ -233,7 +246,8 @@ static bool watch_command(struct supervisor *supervisor, int *status) {
         return true;
     }
     if (!command->lost) {
-        gavel_send(supervisor->connection.fd, "resign");
+        /* In this order, because a sidecar of 0.3.0 closes the connection at `ended`. */
+        gavel_send(supervisor->connection.fd, "resign\nended %s", app_end_name(end_of(command)));
         *status = command->children.status;
         return false;
     }

@@ -1,6 +1,9 @@
+#include "base/text.h"
 #include "cli/cli.h"
 #include "cli/jobs_table.h"
 #include "cli/request.h"
+#include "config/names.h"
+#include "jobs/name.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -16,10 +19,23 @@ static const struct {
     [JOBS_FORGET] = {"forget", "--forget", NULL, NULL},
 };
 
+/* NAME is an election, but people write a job there. Call it if NAME has led nowhere. */
+static void point_to_runs(const struct arguments *arguments) {
+    if (arguments->action == JOBS_LIST && job_name_is_valid(arguments->name) &&
+        !text_may_have_password(arguments->name)) {
+        (void)fflush(stdout);
+        (void)fprintf(stderr, "If %s is a job and not an election, use `%s jobs --runs %s`\n",
+                      arguments->name, cli_program, arguments->name);
+    }
+}
+
 static int print_reply(const struct arguments *arguments, const struct gavel_line *reply) {
     const char *member = actions[arguments->action].member;
     if (reply->kind == GAVEL_LINE_ERROR) {
         int status = print_refusal(arguments, reply);
+        if (name_is_refused(reply)) {
+            point_to_runs(arguments);
+        }
         bool refused =
             strcmp(reply->word, "unknown-job") == 0 || strcmp(reply->word, "job-running") == 0;
         return refused ? EXIT_REFUSED : status;
@@ -33,6 +49,10 @@ static int print_reply(const struct arguments *arguments, const struct gavel_lin
         (void)puts(reply->raw);
     } else if (valid) {
         actions[arguments->action].print(json);
+        jobs_print_warnings(json);
+        if (arguments->is_private && json_array_size(json_object_get(json, member)) == 0) {
+            point_to_runs(arguments); /* any name is an election there */
+        }
     }
     json_decref(json);
     return valid ? 0 : print_no_reply(arguments, GAVEL_INVALID);
@@ -56,7 +76,8 @@ static int ask_older_sidecar(const struct arguments *arguments) {
 
 static const char help[] =
     "Reads the scheduled jobs of an election from the store, and prints the last run of each,\n"
-    "on whatever replica it was. NAME is required if there are several elections.\n"
+    "on whatever replica it was, with its period and its problems. NAME is the election, and is\n"
+    "required if there are several.\n"
     "\n"
     "  --runs JOB      print the last five runs of one job, the newest first\n"
     "  --forget JOB    remove a job that nobody calls any more, with its metrics and alerts\n"
@@ -77,6 +98,9 @@ int cli_jobs(int argc, char **argv) {
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {
+        if (status == EXIT_USAGE && !name_is_valid(arguments.name)) {
+            point_to_runs(&arguments);
+        }
         return status;
     }
     if (arguments.is_private && arguments.action == JOBS_FORGET &&

@@ -7,6 +7,9 @@ struct json_t;
 void jobs_print(const struct json_t *reply);
 void jobs_print_runs(const struct json_t *reply);
 
+/* Prints to stderr the cure for each job that runs too often. */
+void jobs_print_warnings(const struct json_t *reply);
+
 /* Prints how old the reply to `jobs` is, if it says so. */
 void jobs_print_age(const struct json_t *reply);
 

@@ -2,6 +2,7 @@
 #include "cli/cli.h"
 #include "cli/members_table.h"
 #include "cli/request.h"
+#include "publish/board_members.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -27,8 +28,12 @@ static int print_reply(const struct arguments *arguments, enum gavel_result resu
         (void)puts(reply->raw);
     } else if (valid) {
         print(json);
-        if (print == members_print && json_array_size(json_object_get(json, member)) == 0) {
+        bool empty = json_array_size(json_object_get(json, member)) == 0;
+        if (empty && print == members_print) {
             (void)puts("No replica is known. Check the election's name and --namespace.");
+        }
+        if (empty && arguments->is_private) {
+            (void)puts(MEMBERS_ELSEWHERE_TEXT ".");
         }
     }
     json_decref(json);

@@ -33,14 +33,6 @@ static void format_ago(const json_t *row, const json_t *value, char cell[CELL_SI
     }
 }
 
-static void format_local(const json_t *row, const json_t *value, char cell[CELL_SIZE]) {
-    time_t at;
-    (void)row;
-    if (when_parse(json_string_value(value), &at)) {
-        (void)when_format_local(at, cell);
-    }
-}
-
 /* "billing, mail and 7 more" */
 static void format_leads(const json_t *row, const json_t *value, char cell[CELL_SIZE]) {
     size_t count = json_array_size(value);
@@ -129,9 +121,28 @@ void members_print(const struct json_t *reply) {
     print_notes(reply, held);
 }
 
+/* Prints how a leader has ended, unless the next change of its election shows that. */
+static void print_ends(const json_t *history) {
+    for (size_t i = 0; i < json_array_size(history); i++) {
+        const json_t *change = json_array_get(history, i);
+        const char *election = text_of(change, "election"), *ended = text_of(change, "ended");
+        const char *shown = "";
+        for (size_t k = 0; k < i; k++) {
+            const json_t *newer = json_array_get(history, k);
+            shown =
+                strcmp(text_of(newer, "election"), election) == 0 ? text_of(newer, "why") : shown;
+        }
+        if (ended[0] != '\0' && strcmp(ended, shown) != 0) {
+            print_line("%s gave up %s (token %" JSON_INTEGER_FORMAT "): %s.",
+                       text_of(change, "holder"), election,
+                       json_integer_value(json_object_get(change, "token")), ended);
+        }
+    }
+}
+
 void history_print(const struct json_t *reply) {
     static const struct column columns[] = {
-        {"WHEN", "at", format_local},
+        {"WHEN", "at", table_format_local},
         {"ELECTION", "election", NULL},
         {"LEADER", "holder", NULL},
         {"TOKEN", "token", NULL},
@@ -144,5 +155,6 @@ void history_print(const struct json_t *reply) {
         print_line("No change of leader has been recorded yet.");
     } else {
         table_print(history, columns, sizeof columns / sizeof columns[0]);
+        print_ends(history);
     }
 }

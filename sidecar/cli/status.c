@@ -70,25 +70,37 @@ static void print_value(const json_t *value) {
     }
 }
 
+/* Whether this status comes from a private sidecar that never competes. */
+static bool is_observer(const json_t *status) {
+    return strcmp(text_of(status, "sits_out"), "observer") == 0;
+}
+
 /* An observer is no replica, so the rows about itself would mislead. */
 static bool is_hidden(const json_t *status, const char *member) {
     static const char *const own[] = {"identity",  "state",  "since",    "token", "valid_for_ms",
                                       "condition", "reason", "competes", "index", "mode"};
     for (size_t i = 0; i < sizeof own / sizeof own[0]; i++) {
         if (strcmp(member, own[i]) == 0) {
-            return summary_is_observer(status);
+            return is_observer(status);
         }
     }
     return false;
 }
 
 static void print_table(const json_t *status, bool terminal) {
+    char local[WHEN_TEXT_SIZE];
+    time_t at;
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         const json_t *value = json_object_get(status, rows[i].member);
         if (value != NULL && !is_hidden(status, rows[i].member) &&
             (terminal || !rows[i].terminal_only)) {
             (void)printf("%-14s", rows[i].label);
-            print_value(value);
+            if (terminal && strstr(rows[i].member, "since") != NULL &&
+                when_parse(json_string_value(value), &at)) {
+                print_text(when_format_local(at, local));
+            } else {
+                print_value(value);
+            }
             (void)putchar('\n');
         }
     }
@@ -152,15 +164,15 @@ static void print_elections(const json_t *elections) {
     print_table(head, true);
     json_decref(head);
     (void)putchar('\n');
-    if (summary_is_observer(first)) {
+    if (is_observer(first)) {
         table_print(elections, observed, sizeof observed / sizeof observed[0]);
     } else {
         table_print(elections, columns, sizeof columns / sizeof columns[0]);
     }
 }
 
-static void print_for_people(const json_t *elections, const json_t *members) {
-    summary_print(elections, members);
+static void print_for_people(const json_t *elections, const json_t *verdict) {
+    summary_print(verdict);
     (void)putchar('\n');
     if (json_array_size(elections) == 1) {
         print_table(json_array_get(elections, 0), true);
@@ -169,12 +181,14 @@ static void print_for_people(const json_t *elections, const json_t *members) {
     }
 }
 
-/* This sidecar's own calls, if it uses named locks. `prefix` starts the sentence. */
-static void print_locks(const char *prefix, const json_t *overview) {
+/* This sidecar's own calls, if it uses named locks. */
+static void print_locks(const json_t *overview) {
     const json_t *locks = json_object_get(overview, "locks");
     const char *problem = text_of(locks, "problem");
     if (locks != NULL) {
-        print_line("%s%" JSON_INTEGER_FORMAT " held, %" JSON_INTEGER_FORMAT " waiting%s%s.", prefix,
+        (void)putchar('\n');
+        print_line("Named locks here: %" JSON_INTEGER_FORMAT " held, %" JSON_INTEGER_FORMAT
+                   " waiting%s%s.",
                    json_integer_value(json_object_get(locks, "held")),
                    json_integer_value(json_object_get(locks, "waiting")),
                    problem[0] != '\0' ? ", but requests fail: "
@@ -198,13 +212,15 @@ static bool print_without_elections(const struct arguments *arguments, bool term
         (void)putchar('\n');
     } else if (without) {
         if (terminal) {
-            print_locks("This sidecar serves only named locks: ", overview);
+            summary_print(json_object_get(overview, "verdict"));
+            print_locks(overview);
             (void)putchar('\n');
         }
         (void)json_object_set(overview, "locks_held", json_object_get(locks, "held"));
         (void)json_object_set(overview, "locks_waiting", json_object_get(locks, "waiting"));
         (void)json_object_set(overview, "detail", json_object_get(locks, "problem"));
         print_table(overview, terminal);
+        summary_print_codes(terminal ? NULL : json_object_get(overview, "verdict"));
     }
     json_decref(overview);
     return without;
@@ -222,12 +238,22 @@ static json_t *list_elections(const json_t *overview) {
     return elections;
 }
 
+/* The verdict comes from the sidecar's memory, so this makes it read the store. */
+static void refresh(const struct arguments *arguments, int64_t timeout_ns) {
+    struct gavel_line reply;
+    int64_t deadline_ns = gavel_deadline_ns(timeout_ns);
+    if (request_send(arguments, "read-members", deadline_ns, &reply) == GAVEL_OK) {
+        (void)request_send(arguments, "read-jobs", deadline_ns, &reply);
+    }
+}
+
 /* Returns false, without output, if the sidecar is too old for `overview` or has no such election.
  * Otherwise *status is the exit status. */
 static bool print_overview(const struct arguments *arguments, int *status) {
-    /* First, because reading the store also updates the number of standbys. */
     int64_t read_ns = arguments->timeout_ns / 2;
-    json_t *members = request_json(arguments, "read-members", read_ns);
+    if (!arguments->is_private) {
+        refresh(arguments, read_ns);
+    }
     struct gavel_line reply;
     enum gavel_result result = request_send(
         arguments, "overview", gavel_deadline_ns(arguments->timeout_ns - read_ns), &reply);
@@ -236,26 +262,71 @@ static bool print_overview(const struct arguments *arguments, int *status) {
     json_t *elections = list_elections(overview);
     size_t count = json_array_size(elections);
     if (count > 0) {
-        print_for_people(elections, members);
+        print_for_people(elections, json_object_get(overview, "verdict"));
     }
     if (count == 1) {
         print_jobs(arguments);
     }
-    if (count > 0 && json_object_get(overview, "locks") != NULL) {
-        (void)putchar('\n');
-        print_locks("Named locks here: ", overview);
+    if (count > 0) {
+        print_locks(overview);
     }
     json_decref(elections);
     json_decref(overview);
-    json_decref(members);
     return result != GAVEL_OK || count > 0;
+}
+
+/* On a terminal, only a sidecar without `overview` gets here. */
+static void print_election(const struct arguments *arguments, json_t *status, bool terminal) {
+    json_t *overview = terminal ? NULL : request_json(arguments, "overview", arguments->timeout_ns);
+    json_t *verdict = json_object_get(overview, "verdict");
+    if (arguments->json) {
+        (void)json_object_set(status, "verdict", verdict);
+        (void)json_dumpf(status, stdout, JSON_COMPACT | JSON_ENSURE_ASCII);
+        (void)putchar('\n');
+    } else if (terminal) {
+        json_t *elections = json_pack("[O]", status);
+        print_for_people(elections, NULL);
+        json_decref(elections);
+    } else {
+        print_table(status, false);
+        summary_print_codes(verdict);
+    }
+    if (!arguments->json) {
+        print_jobs(arguments);
+    }
+    json_decref(overview);
+}
+
+/* Prints one election. Returns the exit status. */
+static int print_status(const struct arguments *arguments, bool terminal) {
+    struct gavel_line reply;
+    int64_t deadline_ns = gavel_deadline_ns(arguments->timeout_ns);
+    enum gavel_result result = request_send(arguments, "status", deadline_ns, &reply);
+    if (result != GAVEL_OK) {
+        return print_no_reply(arguments, result);
+    }
+    if (reply.kind == GAVEL_LINE_ERROR) {
+        if (arguments->name[0] != '\0' || strstr(reply.raw, "--no-election") == NULL) {
+            return print_refusal(arguments, &reply);
+        }
+        return print_without_elections(arguments, terminal)
+                   ? 0
+                   : print_no_reply(arguments, GAVEL_INVALID);
+    }
+    json_t *json = json_loads(reply.raw, 0, NULL);
+    bool valid = json_object_get(json, "state") != NULL;
+    if (valid) {
+        print_election(arguments, json, terminal);
+    }
+    json_decref(json);
+    return valid ? 0 : print_no_reply(arguments, GAVEL_INVALID);
 }
 
 static const char help[] =
     "Prints the status of an election. On a terminal it first says who leads and\n"
     "whether all is well, and without NAME it has a row for each of several elections.\n"
-    "Otherwise NAME is required if there are several. A sidecar with --no-election\n"
-    "shows its calls for named locks.\n"
+    "Otherwise NAME is required if there are several, and the verdict is given as codes.\n"
+    "A sidecar with --no-election shows its calls for named locks.\n"
     "\n"
     "`gavel status --store URL` tests a store and the login's rights, also without NAME.\n"
     "\n"
@@ -281,40 +352,11 @@ int cli_status(int argc, char **argv) {
     }
     if (arguments.is_private) { /* it has not read the members and jobs yet */
         arguments.timeout_ns = arguments.timeout_given ? arguments.timeout_ns : STORE_TIMEOUT_NS;
-        json_decref(request_json(&arguments, "read-members", arguments.timeout_ns));
+        refresh(&arguments, arguments.timeout_ns);
     }
     bool terminal = !arguments.json && isatty(STDOUT_FILENO);
     if (terminal && print_overview(&arguments, &status)) {
         return status;
     }
-    struct gavel_line reply;
-    enum gavel_result result =
-        request_send(&arguments, "status", gavel_deadline_ns(arguments.timeout_ns), &reply);
-    if (result != GAVEL_OK) {
-        return print_no_reply(&arguments, result);
-    }
-    if (reply.kind == GAVEL_LINE_ERROR) {
-        if (arguments.name[0] != '\0' || strstr(reply.raw, "--no-election") == NULL) {
-            return print_refusal(&arguments, &reply);
-        }
-        return print_without_elections(&arguments, terminal)
-                   ? 0
-                   : print_no_reply(&arguments, GAVEL_INVALID);
-    }
-    json_t *json = json_loads(reply.raw, 0, NULL);
-    bool valid = json_object_get(json, "state") != NULL;
-    if (valid && arguments.json) {
-        (void)puts(reply.raw);
-    } else if (valid && terminal) {
-        json_t *elections = json_pack("[O]", json);
-        print_for_people(elections, NULL);
-        json_decref(elections);
-    } else if (valid) {
-        print_table(json, false);
-    }
-    if (valid && !arguments.json) {
-        print_jobs(&arguments);
-    }
-    json_decref(json);
-    return valid ? 0 : print_no_reply(&arguments, GAVEL_INVALID);
+    return print_status(&arguments, terminal);
 }

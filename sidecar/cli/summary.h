@@ -1,15 +1,13 @@
 #ifndef GAVEL_CLI_SUMMARY_H
 #define GAVEL_CLI_SUMMARY_H
 
-#include <stdbool.h>
-
 struct json_t;
 
-/* Prints one sentence that says who leads and whether all is well. `elections` is an array of
- * replies to `status`. `members` is the reply to `members`, or NULL. */
-void summary_print(const struct json_t *elections, const struct json_t *members);
+/* Prints the sidecar's verdict: a sentence, and a line for each further finding. `verdict` is NULL
+ * for an older sidecar, which has none. */
+void summary_print(const struct json_t *verdict);
 
-/* Whether this status comes from a private sidecar that never competes. */
-bool summary_is_observer(const struct json_t *status);
+/* Prints a row of `status` with its level and codes, if there is a verdict. */
+void summary_print_codes(const struct json_t *verdict);
 
 #endif

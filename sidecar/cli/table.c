@@ -1,6 +1,7 @@
 #include "cli/table.h"
 
 #include "base/text.h"
+#include "cli/when.h"
 
 #include <assert.h>
 #include <jansson.h>
@@ -40,6 +41,15 @@ void table_format_plain(const struct json_t *row, const struct json_t *value,
         (void)snprintf(cell, CELL_SIZE, "%s", json_string_value(value));
     } else if (json_is_integer(value)) {
         (void)snprintf(cell, CELL_SIZE, "%" JSON_INTEGER_FORMAT, json_integer_value(value));
+    }
+}
+
+void table_format_local(const struct json_t *row, const struct json_t *value,
+                        char cell[CELL_SIZE]) {
+    time_t at;
+    (void)row;
+    if (when_parse(json_string_value(value), &at)) {
+        (void)when_format_local(at, cell);
     }
 }
 

@@ -9,7 +9,7 @@ struct json_t;
  * the terminal. */
 
 #define CELL_SIZE 256
-#define COLUMNS_MAX 9
+#define COLUMNS_MAX 11
 
 struct column {
     const char *label, *member;
@@ -22,6 +22,9 @@ void table_print(const struct json_t *rows, const struct column *columns, size_t
 
 /* The default format of a column. */
 void table_format_plain(const struct json_t *row, const struct json_t *value, char cell[CELL_SIZE]);
+
+/* For a time of the sidecar: writes it in the local time zone. */
+void table_format_local(const struct json_t *row, const struct json_t *value, char cell[CELL_SIZE]);
 
 /* Prints a line as printf(3), with control characters escaped, and adds the line end. */
 void print_line(const char *format, ...) __attribute__((format(printf, 1, 2)));

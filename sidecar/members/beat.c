@@ -1,6 +1,7 @@
 #include "members/beat.h"
 
 #include "base/text.h"
+#include "members/history.h"
 #include "members/rank.h"
 
 #include <stdio.h>
@@ -235,7 +236,8 @@ static void add_beat(struct group *group) {
 void beat_begin(struct group *group, struct store_batch *batch) {
     struct beat *beat = &group->beat;
     bool all = beat->read_all || ++beat->exchanges % READ_ALL_EVERY == 0;
-    roster_begin(&group->roster, group->now.boot_ns, all && !group->stopping);
+    roster_begin(&group->roster, group->now.boot_ns,
+                 all && (!group->stopping || history_is_unsaved(group)));
     beat->began_ns = group->now.boot_ns;
     beat->sent = beat->read_all = false;
     beat->read_ns = NEVER_NS;

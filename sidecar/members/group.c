@@ -76,6 +76,12 @@ void group_granted(struct group *group, size_t election, const char *previous_ho
     history_granted(group, &group->seats[election], previous_holder, previous_lease);
 }
 
+void group_app_ended(struct group *group, size_t election, enum app_end end, struct instant now) {
+    assert(election < group->config.election_count);
+    group->now = now;
+    history_app_ended(group, &group->seats[election], end);
+}
+
 void group_lock_took(struct group *group, int64_t took_ns, struct instant now) {
     group->now = now;
     beat_lock_took(group, took_ns);
@@ -117,7 +123,8 @@ void group_stop(struct group *group, struct instant now) {
 bool group_has_stopped(const struct group *group) {
     bool may_have_record =
         group->beat.cell != CELL_NONE || (group->roster.exchange != NULL && group->beat.sent);
-    return group->stopping && (!may_have_record || group->beat.failures > 0);
+    return group->stopping &&
+           ((!may_have_record && !history_is_unsaved(group)) || group->beat.failures > 0);
 }
 
 /* --- Orders ----------------------------------------------------------------------------------- */

@@ -33,6 +33,8 @@ void group_observe(struct group *group, size_t election, const struct election *
 /* Call it before group_observe() for the step that got a grant. Empty texts: not known. */
 void group_granted(struct group *group, size_t election, const char *previous_holder,
                    const char *previous_lease);
+/* The application has ended under our last grant. For the history. */
+void group_app_ended(struct group *group, size_t election, enum app_end end, struct instant now);
 /* The store has replied to a request for a lock after this long. */
 void group_lock_took(struct group *group, int64_t took_ns, struct instant now);
 /* The pod's state has changed. After gavelctl resign --leaving, it no longer counts. */
@@ -50,7 +52,7 @@ void group_cancel(struct group *group, uint64_t caller);
 /* Somebody is looking at the members or their history, so they are read again soon. */
 void group_watch(struct group *group, struct instant now);
 
-/* Deletes our record, once the elections have drained. */
+/* Deletes our record and completes the history, once the elections have drained. */
 void group_stop(struct group *group, struct instant now);
 bool group_has_stopped(const struct group *group);
 

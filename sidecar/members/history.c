@@ -9,13 +9,78 @@
 #include <string.h>
 
 #define ATTEMPTS_MAX 8
+#define FEW_CHANGES 4
+#define WRITE_DELAY_MAX_NS (100 * NS_PER_MS) /* the handover goes first */
 
 struct news {
     struct leader_record record; /* its token is 0 until the grant leads */
     const struct seat *seat;
-    bool from_member; /* the previous holder had a record */
+    bool from_member;   /* the previous holder had a record */
+    int64_t explain_ns; /* a read that begins after this settles `why`; NEVER_NS: it is settled */
+    bool stored;        /* at some time, so if it is missing now, newer ones have replaced it */
+    bool failure;       /* `ended` is worth storing even then */
     unsigned attempts;
 };
+
+/* --- The stored changes ----------------------------------------------------------------------- */
+
+/* CELL_NONE: the store doesn't have it. */
+static size_t find_cell(const struct roster *roster, const char *election, uint64_t token) {
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(roster, i);
+        if (cell != NULL && cell->leader.token == token &&
+            strcmp(cell->leader.election, election) == 0) {
+            return i;
+        }
+    }
+    return CELL_NONE;
+}
+
+/* The change in which the leader before this one began; NULL: the store doesn't have it. */
+static const struct leader_record *find_previous(const struct roster *roster,
+                                                 const struct leader_record *change) {
+    const struct leader_record *found = NULL;
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(roster, i);
+        if (cell != NULL && cell->leader.token < change->token &&
+            (found == NULL || cell->leader.token > found->token) &&
+            strcmp(cell->leader.election, change->election) == 0) {
+            found = &cell->leader;
+        }
+    }
+    bool named = change->previous_holder[0] != '\0';
+    return found != NULL && named && strcmp(found->holder, change->previous_holder) != 0 ? NULL
+                                                                                         : found;
+}
+
+static bool was_released(const struct leader_record *change) {
+    return strcmp(change->previous_lease, "released") == 0;
+}
+
+/* What the previous holder has reported; empty: nothing. An unknown holder whose lease has expired
+ * may have been killed before it wrote its change. */
+static const char *reported_why(const struct roster *roster, const struct leader_record *change) {
+    const struct leader_record *previous = find_previous(roster, change);
+    bool sure = change->previous_holder[0] != '\0' || was_released(change);
+    return previous != NULL && sure ? previous->ended : "";
+}
+
+const char *history_why(const struct group *group, const struct leader_record *change) {
+    const char *reported = reported_why(&group->roster, change);
+    return reported[0] != '\0' ? reported : change->why;
+}
+
+unsigned history_count(const struct group *group, const struct seat *seat, int64_t span_ms) {
+    unsigned count = 0;
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        count += cell != NULL && cell->leader.at_ms > group->now.real_ns / NS_PER_MS - span_ms &&
+                 strcmp(cell->leader.election, seat_name(group, seat)) == 0;
+    }
+    return count;
+}
+
+/* --- Our own changes -------------------------------------------------------------------------- */
 
 static void drop(struct history *history, size_t index) {
     history->count--;
@@ -31,9 +96,11 @@ void history_finish(struct history *history) {
     *history = (struct history){.count = 0};
 }
 
-static struct news *find_waiting(const struct history *history, const struct seat *seat) {
+/* With the token 0, it finds a grant that does not lead yet. */
+static struct news *find_news(const struct history *history, const struct seat *seat,
+                              uint64_t token) {
     for (size_t i = 0; i < history->count; i++) {
-        if (history->news[i].seat == seat && history->news[i].record.token == 0) {
+        if (history->news[i].seat == seat && history->news[i].record.token == token) {
             return &history->news[i];
         }
     }
@@ -48,64 +115,152 @@ static void copy_word(char *to, size_t size, const char *text) {
     (void)snprintf(to, size, "%s", fits ? text : "");
 }
 
+static struct news *add_news(struct group *group, const struct seat *seat) {
+    struct history *history = &group->history;
+    if (history->count == HISTORY_MAX) {
+        memmove(history->news, history->news + 1, --history->count * sizeof *history->news);
+    }
+    history->news = memory_grow(history->news, history->count + 1, sizeof *history->news);
+    struct news *news = &history->news[history->count++];
+    *news = (struct news){.seat = seat, .explain_ns = NEVER_NS};
+    copy_word(news->record.election, sizeof news->record.election, seat_name(group, seat));
+    copy_word(news->record.holder, sizeof news->record.holder, group->self.identity);
+    return news;
+}
+
 void history_granted(struct group *group, const struct seat *seat, const char *previous_holder,
                      const char *previous_lease) {
-    struct history *history = &group->history;
     if (!group_has_records(group)) {
         return;
     }
-    struct news *news = find_waiting(history, seat);
-    if (news == NULL) {
-        if (history->count == HISTORY_MAX) {
-            drop(history, 0);
-        }
-        history->news = memory_grow(history->news, history->count + 1, sizeof *history->news);
-        news = &history->news[history->count++];
-    }
-    *news = (struct news){.seat = seat,
-                          .from_member =
-                              roster_find(&group->roster, record_hash(previous_holder)) != NULL};
+    struct news *news = find_news(&group->history, seat, 0);
+    news = news != NULL ? news : add_news(group, seat);
+    news->from_member = roster_find(&group->roster, record_hash(previous_holder)) != NULL;
     struct leader_record *record = &news->record;
-    copy_word(record->election, sizeof record->election, seat_name(group, seat));
-    copy_word(record->holder, sizeof record->holder, group->self.identity);
     copy_word(record->previous_holder, sizeof record->previous_holder, previous_holder);
     copy_word(record->previous_lease, sizeof record->previous_lease, previous_lease);
 }
 
-/* Whether there is a change that we have tried to write at most so often. */
-static bool has_news(const struct history *history, unsigned attempts) {
-    for (size_t i = 0; i < history->count; i++) {
-        if (history->news[i].record.token != 0 && history->news[i].attempts <= attempts) {
+static bool is_unsaved(const struct roster *roster, const struct news *news) {
+    const struct leader_record *record = &news->record;
+    size_t cell = find_cell(roster, record->election, record->token);
+    if (cell == CELL_NONE) {
+        return record->token != 0 && (!news->stored || news->failure);
+    }
+    const struct leader_record *stored = &roster->cells[cell]->leader;
+    return strcmp(stored->why, record->why) != 0 || strcmp(stored->ended, record->ended) != 0;
+}
+
+bool history_is_unsaved(const struct group *group) {
+    for (size_t i = 0; i < group->history.count; i++) {
+        if (is_unsaved(&group->roster, &group->history.news[i])) {
             return true;
         }
     }
     return false;
 }
 
-void history_leads(struct group *group, const struct seat *seat) {
+/* Call it before the news changes. What happens during the wait shares it, and a stream of grants
+ * is written at a slower pace. */
+static void plan_write(struct group *group) {
     struct history *history = &group->history;
-    struct news *news = find_waiting(history, seat);
+    int64_t ttl_ns = group_ttl_ns(group);
+    int64_t delay_ns =
+        history->count > FEW_CHANGES ? ttl_ns / 8 : earlier(ttl_ns / 8, WRITE_DELAY_MAX_NS);
+    if (!history->planned || !history_is_unsaved(group)) {
+        history->write_ns =
+            group->now.boot_ns + (beat_store_is_busy(group) ? 2 * ttl_ns : delay_ns);
+        history->planned = true;
+    }
+    group_wake_at(group, history->write_ns);
+}
+
+void history_leads(struct group *group, struct seat *seat) {
+    struct history *history = &group->history;
+    struct news *news = find_news(history, seat, 0);
+    seat->led_token = seat->token;
     if (news == NULL) {
         return;
     }
-    /* By then the old leader's record shows why it has left. Later grants share the wait. */
-    if (!has_news(history, 0)) {
-        int64_t ttl_ns = group_ttl_ns(group);
-        history->due_ns =
-            group->now.boot_ns + (beat_store_is_busy(group) ? 2 * ttl_ns : ttl_ns / 8);
-        group_wake_at(group, history->due_ns);
-    }
+    plan_write(group);
     news->record.token = seat->token;
     news->record.at_ms = later(0, group->now.real_ns / NS_PER_MS);
     if (seat->pinned) {
-        history->due_ns = group->roster.read_all_ns; /* with the report that ends the command */
+        history->write_ns = group->now.boot_ns; /* with the report that ends the command */
         copy_word(news->record.why, sizeof news->record.why,
                   election_reason_name(REASON_TRANSFERRED));
+    } else if (was_released(&news->record)) {
+        if (history->explain_ns <= group->now.boot_ns) { /* later grants share the wait */
+            history->explain_ns =
+                later(history->write_ns, group->now.boot_ns + group_ttl_ns(group) / 8);
+        }
+        news->explain_ns = history->explain_ns;
     }
 }
 
+/* The news about our last grant, to add to it. NULL: the store has replaced that change with newer
+ * ones, which only a `failure` undoes. */
+static struct news *reopen(struct group *group, const struct seat *seat, bool failure) {
+    struct news *news = find_news(&group->history, seat, seat->led_token);
+    size_t cell = find_cell(&group->roster, seat_name(group, seat), seat->led_token);
+    if (news != NULL || (cell == CELL_NONE && !failure)) {
+        return news;
+    }
+    news = add_news(group, seat);
+    news->stored = true;
+    news->record.token = seat->led_token;
+    news->record.at_ms =
+        later(0, (group->now.real_ns - (group->now.boot_ns - seat->leads_since_ns)) / NS_PER_MS);
+    if (cell != CELL_NONE) {
+        news->record = group->roster.cells[cell]->leader;
+    }
+    return news;
+}
+
+static void set_ended(struct group *group, const struct seat *seat, const char *word, bool failure,
+                      bool replaces) {
+    if (!group_has_records(group) || seat->led_token == 0 || seat->led_token != seat->token) {
+        return;
+    }
+    plan_write(group);
+    struct news *news = reopen(group, seat, failure);
+    if (news != NULL && (replaces || news->record.ended[0] == '\0')) {
+        copy_word(news->record.ended, sizeof news->record.ended, word);
+        news->failure = failure;
+        news->attempts = 0;
+    }
+}
+
+void history_steps_down(struct group *group, const struct seat *seat, enum election_reason reason) {
+    bool failure =
+        reason == REASON_APP_GONE || reason == REASON_APP_HUNG || reason == REASON_APP_UNHEALTHY;
+    if (reason == REASON_DRAINING) {
+        set_ended(group, seat, app_end_name(APP_END_SHUTDOWN), false, false);
+    } else if (failure || reason == REASON_RESIGNED) {
+        set_ended(group, seat, election_reason_name(reason), failure, false);
+    }
+}
+
+void history_app_ended(struct group *group, const struct seat *seat, enum app_end end) {
+    set_ended(group, seat, app_end_name(end), app_end_is_failure(end), true);
+}
+
+/* --- Exchanges -------------------------------------------------------------------------------- */
+
+static bool may_write(struct group *group) {
+    return group->stopping || group_reached(group, group->history.write_ns);
+}
+
 void history_step(struct group *group) {
-    if (has_news(&group->history, ATTEMPTS_MAX) && group_reached(group, group->history.due_ns)) {
+    const struct history *history = &group->history;
+    if (group->roster.exchange != NULL) {
+        return; /* it may bring what we need */
+    }
+    bool due = history_is_unsaved(group) && may_write(group);
+    for (size_t i = 0; i < history->count; i++) {
+        due = group_reached(group, history->news[i].explain_ns) || due;
+    }
+    if (due) {
         beat_read_by(group, group->now.boot_ns, true);
     }
 }
@@ -113,16 +268,16 @@ void history_step(struct group *group) {
 /* Why the previous holder released the lock, as far as its record shows. */
 static const char *explain(const struct group *group, const struct news *news) {
     const struct leader_record *change = &news->record;
-    if (strcmp(change->previous_lease, "released") != 0) {
-        return "";
-    }
     if (strcmp(change->previous_holder, group->self.identity) == 0) {
         return news->seat->why_left != NULL ? news->seat->why_left : "shutdown";
     }
     const struct member *member = roster_find(&group->roster, record_hash(change->previous_holder));
     struct member_state state;
     if (member == NULL || !rank_state(group, news->seat, &member->record, &state)) {
-        return news->from_member ? "shutdown" : "";
+        /* Its record may have gone before we got the lock, but only members write changes. */
+        bool was_member = news->from_member || (change->previous_holder[0] != '\0' &&
+                                                find_previous(&group->roster, change) != NULL);
+        return was_member ? "shutdown" : "";
     }
     const struct member_record *record = &member->record;
     if (record->cause != CAUSE_NONE) {
@@ -156,28 +311,34 @@ static size_t oldest_cell(const struct roster *roster) {
     return oldest;
 }
 
+/* It needs no fresh read: whoever has written since has replaced the oldest cell too, so our swap
+ * fails, and brings the cells for the next attempt. */
 void history_write(struct group *group) {
     struct history *history = &group->history;
     struct roster *roster = &group->roster;
     uint64_t number = 0;
-    if (roster->read_all_ns < history->due_ns && !group->stopping) {
+    if (roster->read_all_ns == 0 || !history_is_unsaved(group) || !may_write(group)) {
         return;
     }
+    history->planned = false;
     for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
         number = number_of(roster, i) > number ? number_of(roster, i) : number;
     }
-    for (struct news *news = history->news;
-         history->count > 0 && news < history->news + history->count; news++) {
-        if (news->record.token == 0) {
+    for (size_t i = 0; i < history->count; i++) {
+        struct news *news = &history->news[i];
+        if (!is_unsaved(roster, news)) {
             continue;
         }
-        size_t cell = oldest_cell(roster);
         char text[RECORD_TEXT_SIZE];
-        if (news->attempts++ == 0 && news->record.why[0] == '\0') {
-            copy_word(news->record.why, sizeof news->record.why, explain(group, news));
+        size_t cell = find_cell(roster, news->record.election, news->record.token);
+        if (cell != CELL_NONE) {
+            news->record.number = number_of(roster, cell);
+        } else {
+            cell = oldest_cell(roster);
+            number += number < RECORD_NUMBER_MAX;
+            news->record.number = number;
         }
-        number += number < RECORD_NUMBER_MAX;
-        news->record.number = number;
+        news->attempts++;
         leader_record_format(&news->record, text);
         if (cell != CELL_NONE) {
             roster_replace(roster, cell, text);
@@ -185,23 +346,29 @@ void history_write(struct group *group) {
     }
 }
 
-static bool is_stored(const struct roster *roster, const struct leader_record *change) {
-    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
-        const struct cell *cell = roster_valid(roster, i);
-        if (cell != NULL && cell->leader.token == change->token &&
-            strcmp(cell->leader.election, change->election) == 0) {
-            return true;
-        }
+static void settle_why(const struct group *group, struct news *news) {
+    const char *why = reported_why(&group->roster, &news->record);
+    if (why[0] != '\0' || group->roster.read_all_ns >= news->explain_ns) {
+        copy_word(news->record.why, sizeof news->record.why,
+                  why[0] != '\0' ? why : explain(group, news));
+        news->explain_ns = NEVER_NS;
     }
-    return false;
 }
 
 void history_exchanged(struct group *group) {
     struct history *history = &group->history;
     for (size_t i = history->count; i-- > 0;) {
-        const struct news *news = &history->news[i];
+        struct news *news = &history->news[i];
+        const struct leader_record *record = &news->record;
+        if (record->token == 0) {
+            continue;
+        }
+        news->stored |= find_cell(&group->roster, record->election, record->token) != CELL_NONE;
+        if (news->explain_ns != NEVER_NS) {
+            settle_why(group, news);
+        }
         if (news->attempts >= ATTEMPTS_MAX ||
-            (news->attempts > 0 && is_stored(&group->roster, &news->record))) {
+            (news->explain_ns == NEVER_NS && !is_unsaved(&group->roster, news))) {
             drop(history, i);
         }
     }

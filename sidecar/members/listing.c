@@ -50,19 +50,21 @@ static bool find_out(const struct group *group, size_t election, const struct me
     return found;
 }
 
-static void put_leads(const struct group *group, size_t election, uint64_t hash,
+static void put_leads(const struct group *group, size_t election, const struct row *row,
                       struct json_writer *json) {
     bool any = false;
     json_put(json, "leads", "[");
     for (size_t i = 0; i < group->config.election_count; i++) {
         const struct seat *seat = &group->seats[i];
-        if ((election == ALL_ELECTIONS || election == i) && seat->held && seat->holder == hash) {
+        if ((election == ALL_ELECTIONS || election == i) && seat->held &&
+            seat->holder == row->hash) {
             json_put_text(json, NULL, group->config.elections[i]);
             any = true;
         }
     }
     json_append(json, "]");
-    json_put_text(json, "role", any ? "leader" : "follower");
+    bool silent = group->config.guest && row->instead != NULL;
+    json_put_text(json, "role", !any ? "follower" : silent ? "unknown" : "leader");
 }
 
 static void put_member(const struct group *group, size_t election, const struct row *row,
@@ -78,7 +80,7 @@ static void put_member(const struct group *group, size_t election, const struct 
     json_put(json, NULL, "{");
     json_put_text(json, "identity", record->identity);
     json_put(json, "self", record == &group->self ? "true" : "false");
-    put_leads(group, election, row->hash, json);
+    put_leads(group, election, row, json);
     json_put_text(json, "condition",
                   row->instead != NULL ? row->instead : condition_name(condition));
     json_put_text(json, "reason", row->instead != NULL ? NULL : reason);
@@ -171,10 +173,54 @@ void listing_history(const struct group *group, size_t election, struct json_wri
         json_put_number(json, "token", (int64_t)change->token);
         put_optional(json, "previous_holder", change->previous_holder);
         put_optional(json, "previous_lease", change->previous_lease);
-        put_optional(json, "why", change->why);
+        put_optional(json, "why", history_why(group, change));
+        put_optional(json, "ended", change->ended);
         json_append(json, "}");
     }
     json_append(json, "]");
     put_age(group, group->roster.read_all_ns, json);
     json_append(json, "}");
+}
+
+/* --- For the verdict -------------------------------------------------------------------------- */
+
+/* As with `gavel exec --members`, it has joined this election only to find the members. */
+static bool works_elsewhere(const struct member_record *record, struct member_state state) {
+    bool competes = record->usual.out == SIT_OUT_NONE;
+    for (size_t i = 0; i < record->part_count; i++) {
+        competes = competes || record->parts[i].state.out == SIT_OUT_NONE;
+    }
+    return competes && state.out == SIT_OUT_NO_APP && state.app != MEMBER_APP_SEEN;
+}
+
+void listing_survey(const struct group *group, size_t election, struct board_survey *survey) {
+    _Static_assert(BOARD_SURVEY_MAX > MEMBERS_MAX + PAUSES_MAX, "all fit, and this replica");
+    const struct seat *seat = &group->seats[election];
+    const struct cell *transfer =
+        group->transfer_election == election ? transfer_in_progress(group) : NULL;
+    survey->count = 0;
+    survey->transfer_to = transfer != NULL ? transfer->transfer.target : NULL;
+    survey->leaders = history_count(group, seat, BOARD_FLAPPING_MINUTES * INT64_C(60000));
+    for (size_t i = CELL_MEMBERS; group->current && i < CELL_PAUSES; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        const struct member *member = cell != NULL ? &cell->member : NULL;
+        struct member_state state;
+        if (member != NULL && !member->hidden && rank_state(group, seat, &member->record, &state) &&
+            !works_elsewhere(&member->record, state)) {
+            survey->members[survey->count++] =
+                (struct board_member){.identity = member->record.identity,
+                                      .condition = member_cause_condition(member->record.cause),
+                                      .out = (enum sit_out)state.out,
+                                      .silent = member->gone || group_doubts(group, member)};
+        }
+    }
+    for (size_t i = CELL_PAUSES; i < CELL_HISTORY; i++) {
+        const struct pause_record *pause = roster_pause(&group->roster, i, group->now.real_ns);
+        uint64_t hash = pause != NULL ? record_hash(pause->identity) : 0;
+        if (pause != NULL && concerns(group, election, pause->election) && hash != group->hash &&
+            roster_find(&group->roster, hash) == NULL) {
+            survey->members[survey->count++] = (struct board_member){
+                .identity = pause->identity, .out = SIT_OUT_PAUSED, .silent = true};
+        }
+    }
 }

@@ -8,4 +8,7 @@
 void listing_members(const struct group *group, size_t election, struct json_writer *json);
 void listing_history(const struct group *group, size_t election, struct json_writer *json);
 
+/* The others in one election. Its texts last until the next exchange ends. */
+void listing_survey(const struct group *group, size_t election, struct board_survey *survey);
+
 #endif

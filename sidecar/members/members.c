@@ -171,6 +171,11 @@ void members_granted(struct members *members, size_t election, const char *previ
     group_granted(&members->group, election, previous_holder, previous_lease);
 }
 
+void members_app_ended(struct members *members, size_t election, enum app_end end) {
+    group_app_ended(&members->group, election, end, clock_now());
+    arm(members);
+}
+
 void members_lock_took(struct members *members, int64_t took_ns) {
     group_lock_took(&members->group, took_ns, clock_now());
 }
@@ -212,6 +217,11 @@ void members_history_json(struct members *members, const struct board_entry *ent
                           struct json_writer *json) {
     members->group.now = clock_now();
     listing_history(&members->group, index_of(members, entry), json);
+}
+
+void members_survey(struct members *members, size_t election, struct board_survey *survey) {
+    members->group.now = clock_now();
+    listing_survey(&members->group, election, survey);
 }
 
 /* --- Create, start, close --------------------------------------------------------------------- */

@@ -34,6 +34,7 @@ struct election_advice members_advice(const struct members *members, size_t elec
 void members_observe(struct members *members, size_t election, const struct election *state);
 void members_granted(struct members *members, size_t election, const char *previous_holder,
                      const char *previous_lease);
+void members_app_ended(struct members *members, size_t election, enum app_end end);
 void members_lock_took(struct members *members, int64_t took_ns);
 void members_set_cause(struct members *members, enum member_cause cause);
 void members_order(struct members *members, const struct order_request *request);
@@ -44,6 +45,7 @@ void members_json(struct members *members, const struct board_entry *entry,
                   struct json_writer *json);
 void members_history_json(struct members *members, const struct board_entry *entry,
                           struct json_writer *json);
+void members_survey(struct members *members, size_t election, struct board_survey *survey);
 /* Somebody is looking at them, so they are read again soon. */
 void members_watch(struct members *members);
 

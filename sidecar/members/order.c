@@ -72,8 +72,32 @@ void order_fail_absent(struct group *group, struct order *order, const char *cur
             return;
         }
     }
+    if (group->config.guest && group->roster.other_count == 0) {
+        order_fail(group, order, "unknown-member", "%s is not a member: %s has none. %s%s",
+                   identity, group->config.elections[group->config.home], MEMBERS_ELSEWHERE_TEXT,
+                   cure);
+        return;
+    }
     order_fail(group, order, "unknown-member", "%s is not a member; gavelctl members lists them%s",
                identity, cure);
+}
+
+bool order_check_home(struct group *group, struct order *order) {
+    if (!group->config.guest || order_member(group, order) != NULL) {
+        return true;
+    }
+    uint64_t hash = record_hash(order->request.identity);
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        const struct seat *seat = &group->seats[i];
+        if (seat->held && (seat->holder == hash || group->roster.other_count == 0)) {
+            order_fail(
+                group, order, "unknown-member",
+                "%s holds %s but has no member record here, so this would have no effect. %s",
+                seat->election->view.holder, seat_name(group, seat), MEMBERS_ELSEWHERE_TEXT);
+            return false;
+        }
+    }
+    return true;
 }
 
 int64_t order_round_ns(const struct group *group) {

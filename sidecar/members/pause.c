@@ -131,7 +131,8 @@ static void step_pause_writing(struct group *group, struct order *order) {
 static void step_pause(struct group *group, struct order *order) {
     const struct order_request *request = &order->request;
     struct pause_record *pause = &order->pause;
-    if (order->phase == ORDER_READING && (request->force || check_pause(group, order))) {
+    if (order->phase == ORDER_READING && order_check_home(group, order) &&
+        (request->force || check_pause(group, order))) {
         (void)snprintf(pause->identity, sizeof pause->identity, "%s", request->identity);
         (void)snprintf(pause->election, sizeof pause->election, "%s", election_meant(group, order));
         pause->until_ms =
@@ -210,7 +211,7 @@ static void check_resume(struct group *group, struct order *order) {
 }
 
 static void step_resume(struct group *group, struct order *order) {
-    if (order->phase == ORDER_READING) {
+    if (order->phase == ORDER_READING && order_check_home(group, order)) {
         check_resume(group, order);
     }
     if (order->phase == ORDER_WRITING) {

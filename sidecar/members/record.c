@@ -92,11 +92,11 @@ void transfer_record_format(const struct transfer_record *record, char text[RECO
 }
 
 void leader_record_format(const struct leader_record *record, char text[RECORD_TEXT_SIZE]) {
-    (void)checked(snprintf(text, RECORD_TEXT_SIZE,
-                           FORMAT " %" PRIu64 " %" PRId64 " %s %s %" PRIu64 " %s %s %s",
-                           record->number, record->at_ms, record->election, record->holder,
-                           record->token, or_nothing(record->previous_holder),
-                           or_nothing(record->previous_lease), or_nothing(record->why)));
+    (void)checked(snprintf(
+        text, RECORD_TEXT_SIZE, FORMAT " %" PRIu64 " %" PRId64 " %s %s %" PRIu64 " %s %s %s%s%s",
+        record->number, record->at_ms, record->election, record->holder, record->token,
+        or_nothing(record->previous_holder), or_nothing(record->previous_lease),
+        or_nothing(record->why), record->ended[0] != '\0' ? " " : "", record->ended));
 }
 
 /* --- Parsing ---------------------------------------------------------------------------------- */
@@ -252,5 +252,7 @@ bool leader_record_parse(const char *text, struct leader_record *record) {
     read_optional(&reader, record->previous_holder, sizeof record->previous_holder);
     read_optional(&reader, record->previous_lease, sizeof record->previous_lease);
     read_optional(&reader, record->why, sizeof record->why);
-    return reader.valid;
+    bool valid = reader.valid; /* 0.3.0 writes no further word */
+    read_optional(&reader, record->ended, sizeof record->ended);
+    return valid;
 }

@@ -12,7 +12,7 @@
  *                     ELECTIONS TRANSFER ADDRESS STATES
  *     pause.0 to 31   IDENTITY ELECTION UNTIL_MS
  *     transfer        ID open|done ELECTION TARGET TOKEN BEGIN_MS END_MS
- *     leader.0 to 19  NUMBER AT_MS ELECTION HOLDER TOKEN PREVIOUS_HOLDER PREVIOUS_LEASE WHY
+ *     leader.0 to 19  NUMBER AT_MS ELECTION HOLDER TOKEN PREVIOUS_HOLDER PREVIOUS_LEASE WHY [ENDED]
  *
  * ELECTIONS is the sum of the names' hashes, and TRANSFER the ID of the request that the member has
  * seen. STATES has two letters, for why it is out and whether an application has attached.
@@ -98,6 +98,7 @@ struct leader_record {
     char previous_holder[IDENTITY_MAX + 1];
     char previous_lease[RECORD_WORD_SIZE];
     char why[RECORD_WORD_SIZE];
+    char ended[RECORD_WORD_SIZE]; /* why `holder` gave the lock up, which it adds later */
 };
 
 /* Leaves out the parts that do not fit. */

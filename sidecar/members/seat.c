@@ -103,6 +103,9 @@ static bool observe_grant(struct group *group, struct seat *seat) {
         seat->why_left = view->reason == REASON_MAINTENANCE ? sit_out_name(SIT_OUT_PAUSED)
                                                             : election_reason_name(view->reason);
     }
+    if (seat->leads && view->state == STATE_RESIGNING) {
+        history_steps_down(group, seat, view->reason);
+    }
     if (seat->leads && !leads) {
         rank_settle(group, seat);
     }
@@ -155,6 +158,18 @@ static bool stands_by(const struct group *group, const struct seat *seat,
            rank_state(group, seat, record, &state) && state.out == SIT_OUT_NONE;
 }
 
+/* A guest has not seen the holder renew, and a lock may stay in the store after its lease. */
+static enum holder_doubt doubt_holder(const struct group *group, const struct seat *seat) {
+    if (!group->config.guest || !seat->held) {
+        return HOLDER_NO_DOUBT;
+    }
+    const struct member *member = roster_find(&group->roster, seat->holder);
+    if (member == NULL) {
+        return HOLDER_UNLISTED;
+    }
+    return group_doubts(group, member) ? HOLDER_SILENT : HOLDER_NO_DOUBT;
+}
+
 static void update_standing(const struct group *group, struct seat *seat) {
     unsigned standbys = !group->config.guest && stands_by(group, seat, &group->self, group->hash);
     for (size_t i = 0; i < group->known; i++) {
@@ -162,9 +177,12 @@ static void update_standing(const struct group *group, struct seat *seat) {
         standbys +=
             !group_doubts(group, member) && stands_by(group, seat, &member->record, member->hash);
     }
+    enum holder_doubt doubt = doubt_holder(group, seat);
+    bool elsewhere = doubt == HOLDER_UNLISTED && group->known == 0; /* the records may be */
     seat->standing = (struct board_standing){.holder_address = holder_address(group, seat),
+                                             .holder_doubt = doubt,
                                              .condition = member_cause_condition(group->self.cause),
-                                             .counted = group->current,
+                                             .counted = group->current && !elsewhere,
                                              .standbys = (uint8_t)standbys};
 }
 

@@ -55,6 +55,7 @@ struct seat {
     bool pinned;       /* a transfer gave it to us */
     bool must_release; /* gavelctl resign --leaving */
     int64_t leads_since_ns;
+    uint64_t led_token; /* of the last grant that has led; 0: none */
     uint64_t predecessor, predecessor_token;
     uint64_t successor; /* for whom we step down */
 
@@ -95,7 +96,9 @@ struct beat {
 struct history {
     struct news *news;
     size_t count;
-    int64_t due_ns;
+    int64_t write_ns;   /* when they are written */
+    bool planned;       /* that write has not begun */
+    int64_t explain_ns; /* when the records will show why the last predecessor has left */
 };
 
 struct group {

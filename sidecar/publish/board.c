@@ -174,6 +174,12 @@ static const char *explain(const struct board_entry *entry, const struct answer 
     if (answer->leader) {
         return entry->problem != NULL ? "the last renewal was not confirmed" : NULL;
     }
+    if (answer->state == STATE_FOLLOWER && entry->standing.holder_doubt != HOLDER_NO_DOUBT) {
+        return entry->standing.holder_doubt == HOLDER_SILENT
+                   ? "the holder shows no sign of life: it has stopped, or its clock is wrong"
+                   : "the holder has no member record here, so it may have "
+                     "stopped. " MEMBERS_ELSEWHERE_TEXT;
+    }
     /* While the lock is free, a follower keeps its last reason, although the store replies. */
     if (answer->state == STATE_FOLLOWER && entry->problem == NULL &&
         (answer->reason == REASON_STARTING || answer->reason == REASON_STORE_UNREACHABLE ||
@@ -345,6 +351,7 @@ void board_publish(struct board *board, struct board_entry *entry, const struct 
     if (board->pages != NULL) {
         pages_show(board->pages, index_of(board, entry), view, entry->attached, &entry->handouts);
     }
+    recent_observe(&board->recent, &entry->recent, &entry->view, view, clock_now());
     entry->view = *view;
     if (changed) {
         notify_observers(board, entry);

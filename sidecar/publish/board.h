@@ -7,6 +7,7 @@
 #include "election/view.h"
 #include "publish/board_job.h"
 #include "publish/board_members.h"
+#include "publish/recent.h"
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -31,6 +32,7 @@ struct board_entry {
     struct view view;
     struct handouts handouts;
     struct board_standing standing;
+    struct recent_election recent;
     bool draining; /* the process is shutting down */
     bool observes; /* a private sidecar that never competes */
     bool attached; /* an application is attached */
@@ -64,6 +66,11 @@ struct board {
     struct pages *pages;               /* NULL: no shared pages */
     const struct lock_counters *locks; /* may be NULL */
     uint32_t process_warnings;         /* enum warning; shown with every election */
+    /* For the verdict. The three pointers may be NULL together. */
+    const struct counters *counters;
+    const bool *store_up;
+    const uint64_t *store_clock_steps;
+    struct recent recent;
     /* Writes the JSON member "lock_space". May be NULL. */
     void (*lock_space)(void *context, size_t election, char *text, size_t size);
     /* A reader found the lease expired on CLOCK_REALTIME, and the core must be notified soon.
@@ -81,6 +88,8 @@ struct board {
      * all elections. A call also asks for a fresh read of the store. */
     void (*members_json)(void *context, const struct board_entry *entry, struct json_writer *json);
     void (*history_json)(void *context, const struct board_entry *entry, struct json_writer *json);
+    /* May be NULL. */
+    void (*survey)(void *context, size_t election, struct board_survey *survey);
     void *context;
 };
 
@@ -124,6 +133,10 @@ void board_json(const struct board *board, const struct board_entry *entry,
 /* Adds "locks" with this sidecar's own calls, if it uses locks. Without elections, also adds the
  * members that they would show about the process. */
 void board_put_locks(const struct board *board, struct json_writer *json);
+
+/* Calls board->next_job, if there is one. */
+bool board_next_job(const struct board *board, const struct board_entry *entry, size_t *cursor,
+                    struct board_job *job);
 
 /* Writes {"name":...,"runs":[...]}. Returns false, and writes nothing, if there is no such job. */
 bool board_runs_json(const struct board *board, const struct board_entry *entry, const char *name,

@@ -1,9 +1,71 @@
 #include "publish/board.h"
 
+#include "base/clock.h"
+
 #include <string.h>
 
-static bool next_job(const struct board *board, const struct board_entry *entry, size_t *cursor,
-                     struct board_job *job) {
+/* --- Problems --------------------------------------------------------------------------------- */
+
+static bool has_state(const struct board_run *run, const char *state) {
+    return strcmp(run->state, state) == 0;
+}
+
+int64_t board_job_failure_ms(const struct board_job *job) {
+    int64_t last_ms = 0;
+    for (size_t i = 0; i < job->run_count; i++) {
+        const struct board_run *run = &job->runs[i];
+        bool failed = !has_state(run, "running") && !has_state(run, "succeeded") &&
+                      !has_state(run, "unknown");
+        int64_t end_ms = run->ended_ms != 0 ? run->ended_ms : run->alive_ms;
+        last_ms = failed && end_ms > last_ms ? end_ms : last_ms;
+    }
+    return last_ms;
+}
+
+/* Replicas with due times of their own start a run every half to whole period. One late start or
+ * one run by hand shortens two gaps at most, and repeats by hand come much sooner. */
+static bool runs_too_often(const struct board_job *job) {
+    if (job->run_count < BOARD_RUNS_MAX) {
+        return false;
+    }
+    double periods = 0;
+    size_t short_gaps = 0;
+    for (size_t i = 1; i < BOARD_RUNS_MAX; i++) {
+        double gap = (double)(job->runs[i - 1].started_ms - job->runs[i].started_ms) /
+                     (double)job->period_ms;
+        if (gap < 0.4) {
+            return false;
+        }
+        short_gaps += gap < 0.97;
+        periods += gap;
+    }
+    return short_gaps > 2 && periods < BOARD_RUNS_MAX - 1.5;
+}
+
+/* Failed and overdue are as in the alerts. */
+unsigned board_job_problems(const struct board_job *job, int64_t now_ms) {
+    const struct board_run *last = &job->runs[0];
+    int64_t limit_ms = job->overdue_ms != 0 ? job->overdue_ms : 2 * job->period_ms;
+    int64_t failure_ms = board_job_failure_ms(job);
+    const bool has[JOB_PROBLEM_COUNT] = {
+        [JOB_PROBLEM_TOO_LONG] = has_state(last, "running") && now_ms - last->started_ms > limit_ms,
+        [JOB_PROBLEM_SILENT] = has_state(last, "unknown"),
+        [JOB_PROBLEM_FAILED] = failure_ms != 0 && failure_ms >= job->success_ms,
+        [JOB_PROBLEM_OVERDUE] =
+            now_ms - (job->success_ms != 0 ? job->success_ms : job->first_ms) > limit_ms,
+        [JOB_PROBLEM_TOO_OFTEN] = job->period_ms > 0 && runs_too_often(job),
+    };
+    unsigned problems = 0;
+    for (unsigned i = 0; i < JOB_PROBLEM_COUNT; i++) {
+        problems |= (unsigned)has[i] << i;
+    }
+    return problems;
+}
+
+/* --- JSON ------------------------------------------------------------------------------------- */
+
+bool board_next_job(const struct board *board, const struct board_entry *entry, size_t *cursor,
+                    struct board_job *job) {
     return board->next_job != NULL &&
            board->next_job(board->context, (size_t)(entry - board->entries), cursor, job);
 }
@@ -29,18 +91,32 @@ static void put_run(struct json_writer *json, const struct board_run *run) {
     json_put_time(json, "last_seen", run->alive_ms);
 }
 
+static void put_problems(struct json_writer *json, const struct board_job *job) {
+    static const char *const names[JOB_PROBLEM_COUNT] = {"too-long", "silent", "failed", "overdue",
+                                                         "too-often"};
+    unsigned problems = board_job_problems(job, clock_now().real_ns / NS_PER_MS);
+    json_put(json, "problems", "[");
+    for (unsigned i = 0; i < JOB_PROBLEM_COUNT; i++) {
+        if ((problems >> i & 1U) != 0) {
+            json_put_text(json, NULL, names[i]);
+        }
+    }
+    json_append(json, "]");
+}
+
 void board_jobs_json(const struct board *board, const struct board_entry *entry,
                      struct json_writer *json) {
     struct board_job job;
     json_append(json, "{");
     json_put(json, "jobs", "[");
-    for (size_t cursor = 0; next_job(board, entry, &cursor, &job);) {
+    for (size_t cursor = 0; board_next_job(board, entry, &cursor, &job);) {
         json_put(json, NULL, "{");
         json_put_text(json, "name", job.name);
         put_run(json, &job.runs[0]);
         json_put_time(json, "last_success", job.success_ms);
         json_put_number(json, "once_per_ms", job.period_ms);
         put_if_known(json, "overdue_after_ms", job.overdue_ms != 0, job.overdue_ms);
+        put_problems(json, &job);
         json_append(json, "}");
     }
     json_append(json, "]");
@@ -56,7 +132,7 @@ bool board_runs_json(const struct board *board, const struct board_entry *entry,
     struct board_job job;
     size_t cursor = 0;
     do {
-        if (!next_job(board, entry, &cursor, &job)) {
+        if (!board_next_job(board, entry, &cursor, &job)) {
             return false;
         }
     } while (strcmp(job.name, name) != 0);

@@ -25,4 +25,23 @@ struct board_job {
     size_t run_count;                      /* at least 1 */
 };
 
+/* What is wrong with a job. Its problems are a mask with these bits. */
+enum job_problem {
+    JOB_PROBLEM_TOO_LONG, /* the run has lasted as long as makes the job overdue */
+    JOB_PROBLEM_SILENT,   /* the state of the run is unknown */
+    JOB_PROBLEM_FAILED,   /* and no run has succeeded since */
+    JOB_PROBLEM_OVERDUE,
+    JOB_PROBLEM_TOO_OFTEN,
+    JOB_PROBLEM_COUNT
+};
+
+#define JOB_TOO_OFTEN_TEXT                                                                         \
+    "runs more often than its period: schedule it by the clock, not by an interval that starts "   \
+    "with each replica, or correct --once-per"
+
+unsigned board_job_problems(const struct board_job *job, int64_t now_ms);
+
+/* When one of its runs last ended without success; 0: none has. */
+int64_t board_job_failure_ms(const struct board_job *job);
+
 #endif

@@ -4,14 +4,63 @@
 #include "election/states.h"
 
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
+
+#define MEMBERS_ELSEWHERE_TEXT                                                                     \
+    "If the replicas have several elections, name the first with --members"
+
+/* Why the private sidecar of a command cannot tell whether the holder of a lock is alive. */
+enum holder_doubt {
+    HOLDER_NO_DOUBT,
+    HOLDER_SILENT,   /* its beat is overdue */
+    HOLDER_UNLISTED, /* it has no member record */
+};
 
 /* What the members add to one election on the board. Zeroed, nothing is known of the others. */
 struct board_standing {
     const char *holder_address; /* NULL: not known to belong to the current holder */
     enum condition condition;   /* of this replica, as if it competed; see board_condition() */
-    bool counted;               /* `standbys` is known */
-    uint8_t standbys;           /* ready members other than the holder */
+    enum holder_doubt holder_doubt;
+    bool counted;     /* `standbys` is known */
+    uint8_t standbys; /* ready members other than the holder */
 };
+
+#define BOARD_SURVEY_MAX 97
+#define BOARD_FLAPPING_MINUTES 15
+
+/* What the members' records say about the other replicas of one election. */
+struct board_survey {
+    struct board_member {
+        const char *identity;
+        enum condition condition; /* as if it competed */
+        enum sit_out out;
+        bool silent; /* its beat has stopped, or it has only a pause */
+    } members[BOARD_SURVEY_MAX];
+    size_t count;
+    const char *transfer_to; /* NULL: no transfer is in progress */
+    unsigned leaders;        /* that have begun within BOARD_FLAPPING_MINUTES */
+};
+
+/* How an application has ended while it led. */
+enum app_end {
+    APP_END_SHUTDOWN,
+    APP_END_FINISHED,
+    APP_END_FAILED,
+    APP_END_CRASHED,
+    APP_END_GONE, /* its supervisor was killed */
+    APP_END_COUNT
+};
+
+/* The word on the socket and in the history. The names are a stable interface. */
+static inline const char *app_end_name(enum app_end end) {
+    static const char *const names[APP_END_COUNT] = {"shutdown", "command-ended", "command-failed",
+                                                     "command-crashed", "app-gone"};
+    return names[end];
+}
+
+static inline bool app_end_is_failure(enum app_end end) {
+    return end >= APP_END_FAILED;
+}
 
 #endif

@@ -53,6 +53,8 @@ struct socket_setup {
     /* Reports events of the attached application; `token` is set for APP_DONE. May be called from
      * within functions of this header such as socket_revoke(). May be NULL. */
     void (*application)(void *context, size_t election, enum app_event event, uint64_t token);
+    /* The attached supervisor reports how its command has ended. May be NULL. */
+    void (*app_ended)(void *context, size_t election, enum app_end end);
     void *context;
     int64_t ttl_ns;         /* sent to applications that ask for the lease */
     int64_t app_timeout_ns; /* the same; 0: no beat required */

@@ -129,6 +129,16 @@ static void attach_refresh(struct client *client) {
     }
 }
 
+/* Ignores a word that a later version may add. */
+static void report_end(struct client *client, struct word word) {
+    const struct socket_setup *setup = client->setup;
+    for (enum app_end end = 0; setup->app_ended != NULL && end < APP_END_COUNT; end++) {
+        if (word_is(word, app_end_name(end))) {
+            setup->app_ended(setup->context, client_election(client), end);
+        }
+    }
+}
+
 static void attach_handle_line(struct client *client, struct word line) {
     struct attachment *attach = client->state;
     uint64_t token;
@@ -147,9 +157,12 @@ static void attach_handle_line(struct client *client, struct word line) {
                memcmp(line.text, "done ", 5) == 0 &&
                parse_whole(line.text + 5, line.length - 5, UINT64_MAX, &token)) {
         report_event(client, APP_DONE, token);
+    } else if (line.length > 6 && memcmp(line.text, "ended ", 6) == 0) {
+        report_end(client, (struct word){line.text + 6, line.length - 6});
     } else {
-        client_refuse(client, ERROR_BAD_REQUEST,
-                      "an attached connection accepts only beat, done TOKEN, resign and lease");
+        client_refuse(
+            client, ERROR_BAD_REQUEST,
+            "an attached connection accepts only beat, done TOKEN, resign, lease and ended HOW");
     }
 }
 

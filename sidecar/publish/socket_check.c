@@ -3,6 +3,7 @@
 
 #include "base/build.h"
 #include "publish/socket_attach.h"
+#include "publish/verdict.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -64,6 +65,7 @@ static void request_overview(struct client *client, const struct word words[WORD
     }
     json_append(&json, "]");
     board_put_locks(board, &json);
+    verdict_put(board, only, &json);
     json_append(&json, "}");
     client_count_ok(client);
     client_send_json(client, &json);

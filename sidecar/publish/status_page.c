@@ -2,11 +2,10 @@
 
 #include "base/build.h"
 #include "base/clock.h"
+#include "publish/verdict.h"
 
 /* Once the jobs take this many bytes, those of further elections are left out. */
 #define JOBS_BYTES_MAX ((size_t)128 * 1024)
-/* A page that shows more elections does not make the sidecar read their jobs. */
-#define WATCHED_MAX 16
 
 static void put_elections(struct json_writer *json, const struct board *board,
                           const struct board_entry *entries, size_t count) {
@@ -25,9 +24,6 @@ static void put_schedules(struct json_writer *json, const struct board *board,
     json_put(json, "schedules", "[");
     size_t start = json->length;
     for (size_t i = 0; i < count && json->length - start < JOBS_BYTES_MAX; i++) {
-        if (count <= WATCHED_MAX && board->watch_jobs != NULL) {
-            board->watch_jobs(board->context, (size_t)(&entries[i] - board->entries));
-        }
         json_put(json, NULL, "");
         board_jobs_json(board, &entries[i], json);
     }
@@ -47,5 +43,6 @@ void status_page_json(const struct board *board, const struct board_entry *only,
     put_elections(json, board, entries, count);
     put_schedules(json, board, entries, count);
     board_put_locks(board, json);
+    verdict_put(board, only, json);
     json_append(json, "}");
 }

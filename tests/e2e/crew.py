@@ -2,6 +2,7 @@
 
 import json
 import subprocess
+import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -76,9 +77,12 @@ def members_of(pod: Sidecar, verb: str = "read-members") -> dict[str, dict[str, 
 
 
 def wait_change(pod: Sidecar, token: int) -> dict[str, Any]:
-    """The history's entry for this grant."""
+    """The history's entry for this grant. After a release, the new leader adds `why` a little later, if it can."""
+    settled = time.monotonic() + 5
+
     def find() -> dict[str, Any] | None:
         history = json.loads(pod.ask("history", PATIENCE_S))["history"]
-        return next((change for change in history if change["token"] == token), None)
+        return next((change for change in history if change["token"] == token and (
+            change["why"] or change["previous_lease"] != "released" or time.monotonic() > settled)), None)
     change: dict[str, Any] = wait_until(find, PATIENCE_S, f"the history has token {token}", poll=0.05)
     return change

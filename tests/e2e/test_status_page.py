@@ -160,13 +160,14 @@ def test_it_follows_a_transfer_a_pause_and_jobs(browser: Browser, start: Start) 
     assert old["top"] < new["top"] and old["left"] < new["left"] and abs(old["right"] - new["left"]) <= 3
 
     gavelctl(b, "job", "export", "--once-per", "1h", "--", "sh", "-c", "exit 3", status=3)
-    browser.wait_text("h1", "pod-b leads a, but the job export failed.")
+    browser.wait_text("h1", "pod-b leads a, but the job export has failed.")
     assert rows(browser, "#jobs")[0]["Last run"] == "failed\nexit status 3"
 
     gavelctl(a, "pause")
     gavelctl(b, "pause", "--force", "--for", "1h")
     browser.wait_text("h1", "Nobody leads a: every member is paused.")
-    browser.wait_text("#notes", "pod-a is paused until it is resumed.")
+    browser.wait_text("#notes", "pod-a is paused.")
+    browser.wait_text("#members", "pod-a is paused until it is resumed.")
     wait_until(lambda: re.search(r"pod-b is paused until .*\d:\d\d", browser.text("#members")))
     assert browser.errors() == []
 
@@ -175,7 +176,7 @@ def test_it_follows_a_transfer_a_pause_and_jobs(browser: Browser, start: Start) 
 def test_it_says_when_the_sidecar_or_the_store_is_silent(browser: Browser, start: Start, redis: Redis) -> None:
     a = start("pod-a", *FAST, "--members", "off")
     browser.open(page_of(a))
-    browser.wait_text("h1", "pod-a leads a, and all is well.")
+    browser.wait_text("h1", "pod-a leads a, and no problem is known here.")
     assert "--members off" in browser.text("#members")
     a.freeze()
     browser.wait_text("h1", "The sidecar does not answer.")
@@ -223,7 +224,7 @@ def test_a_thousand_elections(browser: Browser, start: Start) -> None:
     a = start("pod-a", "--ttl", "30s", "--mode", "efficiency", "--page-dir", "off",
               elections=[f"e{i}" for i in range(1000)])
     browser.open(page_of(a))
-    browser.wait_text("h1", "pod-a leads all 1,000 elections", 60)
+    browser.wait_text("h1", "pod-a leads all 1000 elections", 60)
     assert len(rows(browser, "#elections")) == 15
     gavelctl(a, "resign", "e777")
     browser.wait_text("h1", "Nobody leads e777")
@@ -255,26 +256,17 @@ def replace(election: Json, **members: Any) -> Callable[[Json], None]:
 
 
 @pytest.mark.long
-def test_the_sentence(browser: Browser, start: Start, closing: Closing) -> None:
+def test_it_shows_the_verdict_of_the_sidecar(browser: Browser, start: Start, closing: Closing) -> None:
     proxy = closing(Proxy(start("pod-a", *FAST)))
     browser.open(proxy.url + "/ui")
-    follows = {"state": "follower", "holder": "b", "standbys": 1}
-    for edit, tone, sentence in [
-        (replace({**follows, "standbys": 0}), "warn", "b leads a, but no standby is ready."),
-        (replace(follows, members=[member("b", "unready")]), "warn", "b leads a, but the leader is not ready."),
-        (replace(follows, members=[member("b"), member("c", "gone")]), "warn", "b leads a, but c is gone."),
-        (replace(follows, members=[member("c", "out", reason="no-app")]), "warn",
-         "b leads a, but c does not compete (no application attached)."),
-        (replace(follows, transfer={"election": "a", "to": "c"}), "busy",
-         "b leads a, and a is being transferred to c."),
-        (replace({**follows, "warnings": ["even-nodes"]}), "warn", "b leads a, but gavel warns of even-nodes."),
-        (replace({"state": "resigning", "holder": ""}), "busy", "Nobody leads a: this replica is handing over."),
-        (replace({**follows, "holder": ""}, members=[member("b", "out", reason="no-app")]), "bad",
-         "Nobody leads a: no member competes."),
-    ]:
-        proxy.edit = edit
-        browser.wait_text("h1", sentence)
+    for level, tone in ("ok", "good"), ("notice", "busy"), ("warning", "warn"), ("critical", "bad"):
+        findings = [{"level": level, "subject": "pod-c", "text": text} for text in ("first", "pod-c is", "the third")]
+        proxy.edit = replace({}, verdict={"level": level, "text": f"It is {level}.", "findings": findings,
+                                          "elections": [{"election": "a", "level": "warning", "text": "so"}]})
+        browser.wait_text("h1", f"It is {level}.")
         assert browser.evaluate("document.getElementById('summary').className") == tone
+        assert browser.text("#notes").splitlines() == ["pod-c is.", "The third."]
+        assert rows(browser, "#elections")[0]["Status"] == "so"
 
 
 @pytest.mark.long
@@ -318,7 +310,8 @@ def test_markup_in_every_text_of_the_replies(browser: Browser, start: Start, clo
                      "sits_out", "mode")
     change = {**texts("change", "holder", "token", "previous_holder", "previous_lease", "why"),
               "election": "a", "at": now}
-    job = {**texts("job", "name", "state", "holder"), "once_per_ms": 1000, "duration_ms": 1, "started": MARKUP}
+    job = {**texts("job", "name", "state", "holder"), "once_per_ms": 1000, "duration_ms": 1, "started": MARKUP,
+           "problems": [MARKUP]}
     proxy = closing(Proxy(start("pod-a", *FAST)))
     proxy.edit = replace(
         {**election, "warnings": [MARKUP]}, **texts("reply", "store_url", "version", "problem"),
@@ -326,7 +319,8 @@ def test_markup_in_every_text_of_the_replies(browser: Browser, start: Start, clo
                   "address": "javascript:alert(3)", "last_beat": MARKUP},
                  member("__proto__", "constructor", reason="toString")],
         pauses=[{**texts("pause", "identity", "election"), "until": MARKUP}],
-        transfer=texts("transfer", "election", "to"),
+        verdict={**texts("verdict", "text"), "level": MARKUP, "elections": [],
+                 "findings": [{}, {**texts("finding", "text"), "subject": "finding"}]},
         history=[change, {**change, "at": MARKUP}, {**change, "at": "9999-12-31T23:59:59.000Z"}],
         schedules=[{"jobs": [job]}])
     browser.open(proxy.url + "/ui")

@@ -139,8 +139,11 @@ static const char jobs_answer[] =
 
 static void status(void **state) {
     struct fake_sidecar *fake = *state;
-    FAKE(fake, ANSWER("status", answer), ANSWER("jobs", jobs_answer),
-         ANSWER("status billing", answer));
+    FAKE(fake, ANSWER("status", answer),
+         ANSWER("overview", "{\"verdict\":{\"level\":\"warning\",\"findings\":[{\"code\":\"a\"},{"
+                            "\"code\":\"b\"},{\"code\":\"a\"}]}}\n"),
+         ANSWER("jobs", jobs_answer), ANSWER("status billing", answer),
+         ANSWER("overview billing", "{}\n"));
     assert_int_equal(RUN(fake, "status"), 0);
     assert_string_equal(fake->out, "election      billing\n"
                                    "namespace     default\n"
@@ -158,11 +161,12 @@ static void status(void **state) {
                                    "lock space    x\n"
                                    "mode          correctness\n"
                                    "failover      none\n"
+                                   "verdict       warning: a, b\n"
                                    "\n"
                                    "JOB      STATE   STARTED                   ENDED  ON     "
-                                   "LAST SUCCESS  EXIT  DURATION  LAST SEEN\n"
+                                   "LAST SUCCESS  EXIT  DURATION  LAST SEEN  PERIOD  PROBLEMS\n"
                                    "nightly  failed  2026-12-01T02:00:00.000Z  -      pod-b  "
-                                   "-             3     3m07s     -\n"
+                                   "-             3     3m07s     -          -       ?\n"
                                    "\njobs as read from the store 1.500s ago\n");
     assert_int_equal(RUN(fake, "status", "--json", "billing"), 0);
     assert_string_equal(fake->out, answer);
@@ -174,6 +178,7 @@ static void status_is_safe_for_a_terminal(void **state) {
     FAKE(fake,
          ANSWER("status", "{\"state\":\"\\u001b[2J\\n\\t\\u009b\x7F\xC2\x9B\\\"\",\"detail\":"
                           "\"\\u00e4\xC3\xA4\xC2\xA0\xE2\x82\xAC\",\"warnings\":[]}\n"),
+         ANSWER("overview", "error bad-request unknown verb\n"),
          ANSWER("jobs", "error bad-request unknown verb\n")); /* an older sidecar */
     assert_int_equal(RUN(fake, "status"), 0);
     assert_string_equal(fake->out, "state         ?[2J?????\"\n"
@@ -205,6 +210,27 @@ static void resign(void **state) {
     fake_join(fake);
 }
 
+static void jobs_with_problems(void **state) {
+    struct fake_sidecar *fake = *state;
+    FAKE(fake, ANSWER("read-jobs", "{\"jobs\":[{\"name\":\"import\",\"once_per_ms\":300000,"
+                                   "\"problems\":[\"failed\",\"too-often\"]}]}\n"));
+    assert_int_equal(RUN(fake, "jobs"), 0);
+    assert_non_null(strstr(fake->out, "  5m      failed,too-often\n"));
+    assert_non_null(
+        strstr(fake->err, "\"import\" runs more often than its period: schedule it by"));
+    fake_join(fake);
+}
+
+static void jobs_with_the_name_of_a_job(void **state) {
+    struct fake_sidecar *fake = *state;
+    FAKE(fake, ANSWER("read-jobs import", "error unknown-election no such election\n"));
+    assert_int_equal(RUN(fake, "jobs", "import"), 64);
+    assert_non_null(strstr(fake->err, "jobs --runs import`"));
+    assert_int_equal(RUN(fake, "jobs", "mail:send"), 64);
+    assert_non_null(strstr(fake->err, "jobs --runs mail:send`"));
+    fake_join(fake);
+}
+
 static void jobs_of_an_older_sidecar(void **state) {
     struct fake_sidecar *fake = *state;
     static const char refusal[] = "error bad-request unknown verb\n";
@@ -233,6 +259,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(status_is_safe_for_a_terminal, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(invalid_status, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(resign, fake_setup, fake_teardown),
+        cmocka_unit_test_setup_teardown(jobs_with_problems, fake_setup, fake_teardown),
+        cmocka_unit_test_setup_teardown(jobs_with_the_name_of_a_job, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(jobs_of_an_older_sidecar, fake_setup, fake_teardown),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -55,6 +55,10 @@ static void records_are_read_and_written_as_documented(void **state) {
     assert_string_equal(leader.previous_holder, "pod-a");
     leader_record_format(&leader, text);
     assert_string_equal(text, "gavel1 3 1000 billing pod-b 18 pod-a released -");
+    assert_true(
+        leader_record_parse("gavel1 3 1000 billing pod-b 18 - - - app-gone later", &leader));
+    leader_record_format(&leader, text);
+    assert_string_equal(text, "gavel1 3 1000 billing pod-b 18 - - - app-gone");
 }
 
 static void largest_member_keeps_the_parts_that_fit(void **state) {

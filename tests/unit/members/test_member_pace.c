@@ -287,6 +287,35 @@ static void history_of_many_grants_is_written_in_few_requests(void **state) {
     assert_in_range(move_all_elections("pod-a", NULL), 2, 20);
 }
 
+/* Others have written to the cell that we take for the oldest, and then we stop at once. */
+static void history_is_completed_at_the_exit_despite_stale_cells(void **state) {
+    (void)state;
+    struct rig *rig = start(1, "pod-b", NULL);
+    (void)count_requests(rig, 21 * S);
+    put(rig, "leader.0", "gavel1 1 1000 e0 pod-b 1 - - - command-crashed");
+    see(rig, 0, "pod-a", 2);
+    group_app_ended(&rig->group, 0, APP_END_FAILED, rig->now);
+    group_stop(&rig->group, rig->now);
+    assert_int_equal(count_requests(rig, MS), 2);
+    assert_true(group_has_stopped(&rig->group));
+    assert_string_equal(stored_text(rig, "leader.1"),
+                        "gavel1 2 1800000000000 e0 pod-a 2 - - - command-failed");
+    finish(rig);
+}
+
+static void only_a_failure_returns_to_a_history_that_has_moved_on(void **state) {
+    (void)state;
+    for (unsigned fails = 0; fails < 2; fails++) {
+        struct rig *rig = start(1, "pod-a", NULL);
+        (void)count_requests(rig, 21 * S);
+        put(rig, "leader.0", "gavel1 21 1000 other pod-b 1 - - -");
+        group_app_ended(&rig->group, 0, fails ? APP_END_CRASHED : APP_END_SHUTDOWN, rig->now);
+        (void)count_requests(rig, S);
+        assert_int_equal(strstr(stored_text(rig, "leader.1"), " e0 pod-a 1 ") != NULL, fails);
+        finish(rig);
+    }
+}
+
 static void addresses_of_many_grants_are_read_in_few_requests(void **state) {
     (void)state;
     assert_in_range(move_all_elections("pod-c", "http://pod-a"), 2, 21);
@@ -318,6 +347,8 @@ int main(void) {
         cmocka_unit_test(transfer_begins_in_time_without_a_member_that_stays_silent),
         cmocka_unit_test(ranks_count_again_once_the_target_has_had_the_lock),
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
+        cmocka_unit_test(history_is_completed_at_the_exit_despite_stale_cells),
+        cmocka_unit_test(only_a_failure_returns_to_a_history_that_has_moved_on),
         cmocka_unit_test(addresses_of_many_grants_are_read_in_few_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

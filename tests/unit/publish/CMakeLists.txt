@@ -3,6 +3,7 @@ target_link_libraries(publish_socket_kit PUBLIC gavel_publish PkgConfig::CMOCKA)
 
 gavel_unit_test(test_board test_board.c gavel_publish)
 gavel_unit_test(test_board_json test_board_json.c gavel_publish)
+gavel_unit_test(test_verdict test_verdict.c gavel_publish)
 foreach(part socket socket_attach socket_limits socket_file socket_job socket_resign socket_watch)
     gavel_unit_test(test_${part} test_${part}.c publish_socket_kit)
 endforeach()

@@ -1,0 +1,324 @@
+#include "publish/findings.h"
+
+#include "base/clock.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+
+/* What is being examined. */
+struct scope {
+    struct findings *findings;
+    const struct board *board;
+    const struct board_entry *entry; /* NULL: the process */
+    bool vacancy;                    /* what is found now explains why no leader is known */
+};
+
+/* --- The list --------------------------------------------------------------------------------- */
+
+static bool precedes(const struct finding *one, const struct finding *other) {
+    return one->vacancy != other->vacancy ? one->vacancy : one->level > other->level;
+}
+
+static void insert(struct findings *findings, const struct finding *finding) {
+    for (size_t i = 0; i < findings->count; i++) {
+        struct finding *known = &findings->all[i];
+        if (known->vacancy == finding->vacancy && strcmp(known->code, finding->code) == 0 &&
+            strcmp(known->subject, finding->subject) == 0) {
+            known->elections += known->entry != finding->entry;
+            known->entry = finding->entry;
+            return;
+        }
+    }
+    size_t at = findings->count;
+    while (at > 0 && precedes(finding, &findings->all[at - 1])) {
+        at--;
+    }
+    findings->more = findings->more || findings->count == FINDINGS_MAX;
+    findings->count += findings->count < FINDINGS_MAX;
+    if (at < FINDINGS_MAX) {
+        memmove(&findings->all[at + 1], &findings->all[at],
+                (findings->count - 1 - at) * sizeof *finding);
+        findings->all[at] = *finding;
+    }
+}
+
+__attribute__((format(printf, 5, 6))) static void add(const struct scope *scope, enum level level,
+                                                      const char *code, const char *subject,
+                                                      const char *format, ...) {
+    struct finding finding = {.code = code,
+                              .level = level,
+                              .vacancy = scope->vacancy,
+                              .entry = scope->entry,
+                              .elections = scope->entry != NULL};
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(finding.text, sizeof finding.text, format, arguments);
+    va_end(arguments);
+    (void)snprintf(finding.subject, sizeof finding.subject, "%s", subject);
+    insert(scope->findings, &finding);
+    if (scope->entry != NULL && subject[0] == '\0' && level > scope->findings->worst.level) {
+        scope->findings->worst = finding;
+    }
+}
+
+/* --- Leadership ------------------------------------------------------------------------------- */
+
+/* Returns whether something is wrong. A follower's reason may be about the past, unlike the
+ * entry's problem. */
+static bool examine_store(const struct scope *scope, const struct answer *answer) {
+    const char *problem = scope->entry->problem;
+    const char *colon = problem != NULL ? ": " : "", *why = problem != NULL ? problem : "";
+    bool down = scope->board->store_up != NULL && !*scope->board->store_up;
+    bool current = problem != NULL || answer->state == STATE_UNKNOWN;
+    if (answer->leader) {
+        if (problem == NULL && !down) {
+            return false;
+        }
+        add(scope, LEVEL_WARNING, "renewal-unconfirmed", "",
+            "the store did not confirm the last renewal%s%s", colon, why);
+    } else if (answer->reason == REASON_FOREIGN_VALUE) {
+        add(scope, LEVEL_CRITICAL, "foreign-value", "",
+            "the lock has a value that gavel did not write");
+    } else if (answer->reason == REASON_STARTING && answer->state == STATE_UNKNOWN &&
+               problem == NULL) {
+        add(scope, LEVEL_NOTICE, "starting", "", "the store has not replied yet");
+    } else if (current && answer->reason == REASON_STORE_REFUSED) {
+        add(scope, LEVEL_CRITICAL, "store-refused", "", "the store replies with an error%s%s",
+            colon, why);
+    } else if (down || (current && answer->reason == REASON_STORE_UNREACHABLE)) {
+        add(scope, LEVEL_CRITICAL, "store-unreachable", "", "the store is unreachable%s%s", colon,
+            why);
+    } else if (answer->state == STATE_UNKNOWN) {
+        add(scope, LEVEL_CRITICAL, "lease-lost", "", "its lease has ended (%s)%s%s",
+            election_reason_name(answer->reason), colon, why);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+static void examine_vacancy(const struct scope *scope, const struct answer *answer,
+                            const struct board_survey *survey) {
+    size_t live = 0, out = 0, paused = 0;
+    for (size_t i = 0; i < survey->count; i++) {
+        const struct board_member *member = &survey->members[i];
+        live += !member->silent;
+        out += !member->silent && member->out != SIT_OUT_NONE;
+        paused += !member->silent && member->out == SIT_OUT_PAUSED;
+    }
+    if (answer->state == STATE_PENDING) {
+        add(scope, LEVEL_NOTICE, "pending", "",
+            "this replica has the lock and waits for an older lease to end");
+    } else if (answer->state == STATE_RESIGNING) {
+        add(scope, LEVEL_NOTICE, "handover", "", "this replica is handing over");
+    } else if (live == 0 && scope->entry->observes) {
+        add(scope, LEVEL_CRITICAL, "vacant", "", "no running replica is known. %s",
+            MEMBERS_ELSEWHERE_TEXT);
+    } else if (out < live || !scope->entry->standing.counted) {
+        add(scope, LEVEL_CRITICAL, "vacant", "", "no replica has taken the lock");
+    } else if (paused == live) {
+        add(scope, LEVEL_CRITICAL, "all-paused", "", "every member is paused");
+    } else {
+        add(scope, LEVEL_CRITICAL, "all-out", "", "no member competes");
+    }
+}
+
+/* `holder` is NULL if it is not a member. */
+static void examine_holder(const struct scope *scope, const struct board_member *holder) {
+    const struct board_standing *standing = &scope->entry->standing;
+    if (holder != NULL && holder->silent) {
+        scope->findings->doubted = true;
+        add(scope, LEVEL_CRITICAL, "holder-silent", "", "the holder shows no sign of life");
+    } else if (standing->holder_doubt != HOLDER_NO_DOUBT) {
+        scope->findings->doubted = true;
+        add(scope, LEVEL_WARNING, "holder-unlisted", "",
+            "the holder has no member record here, so it may have stopped. %s",
+            MEMBERS_ELSEWHERE_TEXT);
+    } else if (holder != NULL && holder->condition == CONDITION_UNREADY) {
+        add(scope, LEVEL_WARNING, "holder-unready", "", "the leader is not ready");
+    } else if (holder != NULL && holder->condition == CONDITION_LEAVING) {
+        add(scope, LEVEL_WARNING, "holder-leaving", "", "the leader is leaving");
+    }
+    if (standing->counted && standing->standbys == 0) {
+        add(scope, LEVEL_WARNING, "no-standby", "", "no standby is ready");
+    }
+}
+
+static void examine_past(const struct scope *scope, const struct board_survey *survey) {
+    const struct recent_election *recent = &scope->entry->recent;
+    int64_t now_ns = clock_now().boot_ns;
+    const char *failure = recent_app_failure(recent, now_ns);
+    if (failure != NULL) {
+        add(scope, LEVEL_WARNING, "app-failed", "",
+            "this replica's application has lost the lock in the last %d minutes (%s)",
+            RECENT_MINUTES, failure);
+    }
+    if (recent_is_flapping(recent, now_ns) || survey->leaders > RECENT_CHANGES) {
+        add(scope, LEVEL_WARNING, "flapping", "",
+            "the leader has changed %d times or more in %d minutes", RECENT_CHANGES,
+            BOARD_FLAPPING_MINUTES);
+    }
+}
+
+/* --- Members and jobs ------------------------------------------------------------------------- */
+
+/* One that does not hold the lock. */
+static void examine_member(const struct scope *scope, const struct board_member *member) {
+    const char *name = member->identity;
+    bool passing = member->out == SIT_OUT_RESIGNED || member->out == SIT_OUT_APP_STOPPING ||
+                   member->out == SIT_OUT_DRAINING;
+    if (member->out == SIT_OUT_PAUSED) {
+        add(scope, LEVEL_WARNING, "member-paused", name, "%s is paused", name);
+    } else if (member->silent) {
+        add(scope, LEVEL_WARNING, "member-silent", name, "%s shows no sign of life", name);
+    } else if (member->out != SIT_OUT_NONE) {
+        add(scope, passing ? LEVEL_NOTICE : LEVEL_WARNING,
+            passing ? "member-resting" : "member-out", name, "%s does not compete (%s)", name,
+            sit_out_name(member->out));
+    } else if (member->condition == CONDITION_UNREADY) {
+        add(scope, LEVEL_WARNING, "member-unready", name, "%s is not ready", name);
+    } else if (member->condition == CONDITION_LEAVING) {
+        add(scope, LEVEL_NOTICE, "member-leaving", name, "%s is leaving", name);
+    }
+}
+
+static void examine_jobs(const struct scope *scope) {
+    static const struct {
+        const char *code, *text;
+    } kinds[JOB_PROBLEM_COUNT] = {
+        [JOB_PROBLEM_TOO_LONG] = {"job-too-long", "runs far beyond its period"},
+        [JOB_PROBLEM_SILENT] = {"job-silent", "has a run that shows no sign of life"},
+        [JOB_PROBLEM_FAILED] = {"job-failed", "has failed"},
+        [JOB_PROBLEM_OVERDUE] = {"job-overdue", "is overdue"},
+        [JOB_PROBLEM_TOO_OFTEN] = {"job-too-often", JOB_TOO_OFTEN_TEXT},
+    };
+    const struct board *board = scope->board;
+    int64_t now_ms = clock_now().real_ns / NS_PER_MS;
+    struct board_job job;
+    for (size_t cursor = 0; board_next_job(board, scope->entry, &cursor, &job);) {
+        unsigned problems = board_job_problems(&job, now_ms);
+        for (unsigned i = 0; i < JOB_PROBLEM_COUNT; i++) {
+            if ((problems >> i & 1U) != 0) {
+                add(scope, LEVEL_WARNING, kinds[i].code, job.name, "the job %s %s", job.name,
+                    kinds[i].text);
+            }
+        }
+    }
+    scope->findings->incomplete |=
+        board->jobs_age_ms != NULL &&
+        board->jobs_age_ms(board->context, (size_t)(scope->entry - board->entries)) < 0;
+}
+
+/* The other members, and this replica. */
+static void take_survey(const struct board *board, const struct board_entry *entry,
+                        struct board_survey *survey) {
+    survey->count = survey->leaders = 0;
+    survey->transfer_to = NULL;
+    if (board->survey != NULL) {
+        board->survey(board->context, (size_t)(entry - board->entries), survey);
+    }
+    if (!entry->observes) {
+        survey->members[survey->count++] =
+            (struct board_member){.identity = board->identity,
+                                  .condition = entry->standing.condition,
+                                  .out = entry->view.sit_out};
+    }
+}
+
+void findings_examine_election(struct findings *findings, const struct board *board,
+                               const struct board_entry *entry, const struct answer *answer) {
+    const char *name = board_holder(board, entry, answer);
+    const struct board_member *holder = NULL;
+    struct scope scope = {findings, board, entry, .vacancy = name[0] == '\0'};
+    struct board_survey survey;
+    take_survey(board, entry, &survey);
+    for (size_t i = survey.count; i-- > 0;) {
+        holder = strcmp(survey.members[i].identity, name) == 0 ? &survey.members[i] : holder;
+    }
+    findings->worst.level = LEVEL_OK;
+    findings->doubted = false;
+    findings->incomplete |= !entry->standing.counted;
+    bool failing = examine_store(&scope, answer);
+    if (!scope.vacancy) {
+        examine_holder(&scope, holder);
+    } else if (!failing) {
+        examine_vacancy(&scope, answer, &survey);
+    }
+    scope.vacancy = false;
+    if (survey.transfer_to != NULL) {
+        add(&scope, LEVEL_NOTICE, "transfer", survey.transfer_to, "a transfer to %s is in progress",
+            survey.transfer_to);
+    }
+    examine_past(&scope, &survey);
+    for (size_t i = 0; i < survey.count; i++) {
+        const struct board_member *member = &survey.members[i];
+        if (member != holder || member->out != SIT_OUT_NONE) {
+            examine_member(&scope, member);
+        }
+    }
+    examine_jobs(&scope);
+}
+
+/* --- The process ------------------------------------------------------------------------------ */
+
+static void examine_locks(const struct scope *scope) {
+    const struct board *board = scope->board;
+    const struct lock_counters *locks = board->locks;
+    if (locks == NULL || !locks->used) {
+        return;
+    }
+    bool fresh = clock_now().boot_ns < locks->fresh_until_ns;
+    if (fresh && locks->problem != NULL) {
+        add(scope, LEVEL_CRITICAL, "locks-failing", "", "requests for locks fail: %s",
+            locks->problem);
+    } else if (fresh && board->count == 0 && board->store_up != NULL && !*board->store_up) {
+        add(scope, LEVEL_CRITICAL, "store-unreachable", "", "the store is unreachable");
+    } else if (locks->closed) {
+        add(scope, LEVEL_NOTICE, "locks-closed", "",
+            "the table of locks is new, so it grants nothing for up to 10 s");
+    }
+    scope->findings->incomplete |= board->count == 0 && !fresh;
+}
+
+static void examine_recent(const struct scope *scope) {
+    static const struct {
+        enum recent_kind kind;
+        int minutes;
+        const char *code, *text;
+    } incidents[] = {
+        {RECENT_LOCKS_LOST, 10, "locks-lost", "named locks were lost"},
+        {RECENT_LATE_RENEWALS, 10, "lease-margin-low", "a lease has nearly expired"},
+        {RECENT_STALLS, 15, "loop-stalls", "this sidecar has stalled"},
+        {RECENT_CLOCK_STEPS, 15, "clock-steps", "a clock has stepped"},
+    };
+    const struct board *board = scope->board;
+    /* Half of the alert's share, because our window may be a minute longer. */
+    if (10 * recent_count(board, RECENT_FAILED_RENEWALS, 5) >
+        recent_count(board, RECENT_RENEWALS, 5)) {
+        add(scope, LEVEL_WARNING, "renewals-failing", "",
+            "over a tenth of the renewals have failed in the last 5 minutes");
+    }
+    for (size_t i = 0; i < sizeof incidents / sizeof incidents[0]; i++) {
+        if (recent_count(board, incidents[i].kind, incidents[i].minutes) > 0) {
+            add(scope, LEVEL_WARNING, incidents[i].code, "", "%s in the last %d minutes",
+                incidents[i].text, incidents[i].minutes);
+        }
+    }
+    if (recent_loop_lags(&board->recent)) {
+        add(scope, LEVEL_WARNING, "loop-lag", "", "this sidecar gets too little CPU time");
+    }
+}
+
+void findings_examine_process(struct findings *findings, const struct board *board,
+                              uint32_t warnings) {
+    const struct scope scope = {.findings = findings, .board = board};
+    examine_locks(&scope);
+    examine_recent(&scope);
+    for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
+        if (((warnings | board->process_warnings) >> bit & 1U) != 0) {
+            add(&scope, LEVEL_WARNING, "warning", warning_name(bit), "gavel warns of %s",
+                warning_name(bit));
+        }
+    }
+}

@@ -1,0 +1,45 @@
+#ifndef GAVEL_PUBLISH_FINDINGS_H
+#define GAVEL_PUBLISH_FINDINGS_H
+
+#include "publish/board.h"
+
+/* What is wrong or unusual, from the elections, members, jobs and locks and from the process. If a
+ * sidecar's own metrics raise one of the alerts in deploy/monitoring, it has a finding. */
+
+#define FINDINGS_MAX 24
+#define FINDING_SUBJECT_SIZE 201 /* the name of a job is the longest */
+#define FINDING_TEXT_SIZE 512
+
+/* The worst last. The names are a stable interface. */
+enum level { LEVEL_OK, LEVEL_NOTICE, LEVEL_WARNING, LEVEL_CRITICAL };
+
+struct finding {
+    const char *code; /* a stable interface */
+    enum level level;
+    bool vacancy;                       /* it explains why no leader is known */
+    char subject[FINDING_SUBJECT_SIZE]; /* a member, a job or a warning; may be empty */
+    char text[FINDING_TEXT_SIZE];       /* a clause, for people */
+    const struct board_entry *entry;    /* the last election that has it; NULL: the process */
+    size_t elections;                   /* how many have it */
+};
+
+/* Zeroed at first. */
+struct findings {
+    struct finding all[FINDINGS_MAX]; /* vacancies first, then by level */
+    size_t count;
+    bool more;       /* less important ones did not fit */
+    bool incomplete; /* members or jobs have not been read */
+
+    /* Of the election that was examined last. */
+    struct finding worst; /* about its leadership; its level is LEVEL_OK if there is none */
+    bool doubted;         /* its holder may not be alive */
+};
+
+/* `answer` must be current. */
+void findings_examine_election(struct findings *findings, const struct board *board,
+                               const struct board_entry *entry, const struct answer *answer);
+/* `warnings` are those of the elections. */
+void findings_examine_process(struct findings *findings, const struct board *board,
+                              uint32_t warnings);
+
+#endif

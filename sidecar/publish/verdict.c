@@ -1,0 +1,175 @@
+#include "publish/verdict.h"
+
+#include "base/memory.h"
+#include "publish/findings.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+/* A verdict on more elections does not make the sidecar read their jobs. */
+#define WATCHED_MAX 16
+
+static const char *const level_names[] = {"ok", "notice", "warning", "critical"};
+
+/* Who leads the elections. */
+struct tally {
+    size_t count, vacant;
+    const char *name;   /* of a vacant election, or else of any */
+    const char *holder; /* of any; NULL: all are vacant */
+    bool several;       /* holders */
+    bool unknown;       /* this sidecar can't tell whether a vacant one has a leader */
+    bool doubted;       /* a holder may not be alive */
+    unsigned standbys;  /* the fewest */
+    uint32_t warnings;
+};
+
+struct sentence {
+    char text[2 * FINDING_TEXT_SIZE];
+};
+
+__attribute__((format(printf, 2, 3))) static void say(struct sentence *sentence, const char *format,
+                                                      ...) {
+    size_t used = strlen(sentence->text);
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(sentence->text + used, sizeof sentence->text - used, format, arguments);
+    va_end(arguments);
+}
+
+static void count_election(struct tally *tally, const struct board *board,
+                           const struct board_entry *entry, const struct answer *answer) {
+    const char *holder = board_holder(board, entry, answer);
+    if (tally->count++ == 0 || entry->standing.standbys < tally->standbys) {
+        tally->standbys = entry->standing.standbys;
+    }
+    tally->standbys = entry->standing.counted ? tally->standbys : 0;
+    tally->warnings |= entry->view.warnings;
+    if (holder[0] == '\0' || tally->name == NULL) {
+        tally->name = entry->name;
+    }
+    if (holder[0] == '\0') {
+        tally->vacant++;
+        tally->unknown |= answer->state == STATE_UNKNOWN ||
+                          (answer->state == STATE_FOLLOWER && entry->problem != NULL);
+    } else {
+        tally->several |= tally->holder != NULL && strcmp(tally->holder, holder) != 0;
+        tally->holder = holder;
+    }
+}
+
+static void say_who_leads(struct sentence *sentence, const struct tally *tally) {
+    if (tally->count == 0) {
+        say(sentence, "This sidecar serves only locks");
+        return;
+    }
+    if (tally->vacant > 0) {
+        say(sentence, tally->unknown ? "This sidecar can't tell who leads " : "Nobody leads ");
+    } else if (tally->several) {
+        say(sentence, "Several replicas %s ", tally->doubted ? "hold the locks of" : "lead");
+    } else {
+        say(sentence, "%s %s ", tally->holder,
+            !tally->doubted     ? "leads"
+            : tally->count == 1 ? "holds the lock of"
+                                : "holds the locks of");
+    }
+    if (tally->count == 1 || tally->vacant == 1) {
+        say(sentence, "%s", tally->name);
+    } else if (tally->vacant == 0) {
+        say(sentence, "%s %zu elections", tally->several ? "the" : "all", tally->count);
+    } else if (tally->vacant == tally->count) {
+        say(sentence, "any of the %zu elections", tally->count);
+    } else {
+        say(sentence, "%zu of the %zu elections", tally->vacant, tally->count);
+    }
+}
+
+static void say_finding(struct sentence *sentence, const struct finding *finding,
+                        size_t elections) {
+    say(sentence, "%s", finding->text);
+    if (finding->elections == 1 && elections > 1) {
+        say(sentence, " (%s)", finding->entry->name);
+    } else if (finding->elections > 1 && finding->elections < elections) {
+        say(sentence, " (%zu elections)", finding->elections);
+    }
+}
+
+/* It ends with the first finding. */
+static void put_sentence(struct json_writer *json, const struct tally *tally,
+                         const struct findings *findings) {
+    const struct finding *first = &findings->all[0];
+    struct sentence sentence = {""};
+    say_who_leads(&sentence, tally);
+    if (findings->count > 0) {
+        say(&sentence, first->vacancy ? ": " : first->level == LEVEL_NOTICE ? ", and " : ", but ");
+        say_finding(&sentence, first, first->vacancy ? tally->vacant : tally->count);
+    } else {
+        if (tally->standbys > 0) {
+            say(&sentence, " with %u standby%s", tally->standbys, tally->standbys > 1 ? "s" : "");
+        }
+        say(&sentence,
+            findings->incomplete ? ", and no problem is known here" : ", and all is well");
+    }
+    say(&sentence, ".");
+    json_put_text(json, "text", sentence.text);
+}
+
+static void put_findings(struct json_writer *json, const struct findings *findings,
+                         size_t elections) {
+    enum level level = LEVEL_OK;
+    json_put(json, "findings", "[");
+    for (size_t i = 0; i < findings->count; i++) {
+        const struct finding *finding = &findings->all[i];
+        struct sentence clause = {""};
+        say_finding(&clause, finding, elections);
+        level = finding->level > level ? finding->level : level;
+        json_put(json, NULL, "{");
+        json_put_text(json, "code", finding->code);
+        json_put_text(json, "level", level_names[finding->level]);
+        json_put_text(json, "subject", finding->subject[0] != '\0' ? finding->subject : NULL);
+        json_put_text(json, "election", finding->elections == 1 ? finding->entry->name : NULL);
+        json_put_text(json, "text", clause.text);
+        json_append(json, "}");
+    }
+    json_append(json, "]");
+    json_put(json, "cut", findings->more ? "true" : "false");
+    json_put(json, "complete", findings->incomplete ? "false" : "true");
+    json_put_text(json, "level", level_names[level]);
+}
+
+static void put_election(struct json_writer *json, const struct finding *worst) {
+    json_put(json, NULL, "{");
+    json_put_text(json, "election", worst->entry->name);
+    json_put_text(json, "level", level_names[worst->level]);
+    json_put_text(json, "text", worst->text);
+    json_append(json, "}");
+}
+
+void verdict_put(const struct board *board, const struct board_entry *only,
+                 struct json_writer *json) {
+    struct findings *findings = memory_zeroed(1, sizeof *findings);
+    struct tally tally = {.count = 0};
+    size_t count = only != NULL ? 1 : board->count;
+    json_put(json, "verdict", "{");
+    json_put(json, "elections", "[");
+    for (size_t i = 0; i < count; i++) {
+        const struct board_entry *entry = only != NULL ? only : &board->entries[i];
+        struct answer answer = board_glance(entry);
+        findings_examine_election(findings, board, entry, &answer);
+        count_election(&tally, board, entry, &answer);
+        tally.doubted |= findings->doubted;
+        if (findings->worst.level != LEVEL_OK) {
+            put_election(json, &findings->worst);
+        }
+        if (count <= WATCHED_MAX && board->watch_jobs != NULL && !entry->observes) {
+            board->watch_jobs(board->context, (size_t)(entry - board->entries));
+        }
+    }
+    json_append(json, "]");
+    findings_examine_process(findings, board, tally.warnings);
+    put_findings(json, findings, count);
+    put_sentence(json, &tally, findings);
+    json_append(json, "}");
+    free(findings);
+}

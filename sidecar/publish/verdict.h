@@ -1,0 +1,12 @@
+#ifndef GAVEL_PUBLISH_VERDICT_H
+#define GAVEL_PUBLISH_VERDICT_H
+
+#include "publish/board.h"
+
+/* Adds the member "verdict": who leads and whether all is well, as codes and in words. `gavelctl
+ * status` and the status page only show it. It covers the process, and all elections unless there
+ * is `only` one. It hands out no validity, and asks for a fresh read of the jobs. */
+void verdict_put(const struct board *board, const struct board_entry *only,
+                 struct json_writer *json);
+
+#endif

@@ -1,0 +1,257 @@
+/* The rules of the verdict. e2e/test_verdict.py provokes what raises the alerts. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "board_kit.h"
+#include "publish/findings.h"
+#include "publish/verdict.h"
+
+#include <jansson.h>
+
+#define MINUTE_MS INT64_C(60000)
+#define MINUTE_NS (60 * NS_PER_S)
+
+static struct board_survey others;
+
+static void on_survey(void *context, size_t election, struct board_survey *survey) {
+    (void)context;
+    (void)election;
+    *survey = others;
+}
+
+static void follow(struct board_entry *entry, const char *holder) {
+    entry->view = (struct view){.state = STATE_FOLLOWER, .reason = REASON_HELD_BY_OTHER};
+    entry->standing = (struct board_standing){.counted = true, .standbys = 1};
+    (void)snprintf(entry->view.holder, sizeof entry->view.holder, "%s", holder);
+}
+
+/* pod-b leads all elections. */
+static int setup_followers(void **state) {
+    (void)setup(state);
+    struct board_fixture *fixture = *state;
+    fixture->board.survey = on_survey;
+    others = (struct board_survey){.count = 0};
+    for (size_t i = 0; i < fixture->board.count; i++) {
+        follow(&fixture->entries[i], "pod-b");
+    }
+    return 0;
+}
+
+static json_t *verdict_of(const struct board *board, const struct board_entry *only) {
+    struct json_writer json = {.length = 0};
+    json_append(&json, "{");
+    verdict_put(board, only, &json);
+    json_append(&json, "}");
+    json_t *object = json_loadb(json.text, json.length, JSON_REJECT_DUPLICATES, NULL);
+    json_t *verdict = json_incref(json_object_get(object, "verdict"));
+    assert_non_null(verdict);
+    json_decref(object);
+    free(json.text);
+    return verdict;
+}
+
+/* `codes` is the level and the code of each finding. */
+static void expect(const struct board *board, const struct board_entry *only, const char *codes,
+                   const char *sentence) {
+    json_t *verdict = verdict_of(board, only);
+    const json_t *findings = json_object_get(verdict, "findings");
+    char found[512];
+    int length =
+        snprintf(found, sizeof found, "%s", json_string_value(json_object_get(verdict, "level")));
+    for (size_t i = 0; i < json_array_size(findings); i++) {
+        length += snprintf(found + length, sizeof found - (size_t)length, " %s",
+                           json_string_value(json_object_get(json_array_get(findings, i), "code")));
+    }
+    assert_string_equal(found, codes);
+    assert_string_equal(json_string_value(json_object_get(verdict, "text")), sentence);
+    json_decref(verdict);
+}
+
+static void test_other_members(void **state) {
+    static const struct {
+        struct board_member member;
+        const char *codes, *sentence;
+    } cases[] = {
+        {{.identity = "c"}, "ok", "pod-b leads billing with 1 standby, and all is well."},
+        {{.identity = "pod-b", .condition = CONDITION_UNREADY},
+         "warning holder-unready",
+         "pod-b leads billing, but the leader is not ready."},
+        {{.identity = "pod-b", .silent = true},
+         "critical holder-silent",
+         "pod-b holds the lock of billing, but the holder shows no sign of life."},
+        {{.identity = "c", .silent = true},
+         "warning member-silent",
+         "pod-b leads billing, but c shows no sign of life."},
+        {{.identity = "c", .condition = CONDITION_UNREADY},
+         "warning member-unready",
+         "pod-b leads billing, but c is not ready."},
+        {{.identity = "c", .out = SIT_OUT_APP_HUNG},
+         "warning member-out",
+         "pod-b leads billing, but c does not compete (app-hung)."},
+        {{.identity = "c", .out = SIT_OUT_RESIGNED},
+         "notice member-resting",
+         "pod-b leads billing, and c does not compete (resigned)."},
+    };
+    struct board_fixture *fixture = *state;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        others = (struct board_survey){.members = {cases[i].member}, .count = 1};
+        expect(&fixture->board, fixture->entries, cases[i].codes, cases[i].sentence);
+    }
+    others = (struct board_survey){.transfer_to = "c", .leaders = RECENT_CHANGES + 1};
+    expect(&fixture->board, fixture->entries, "warning flapping transfer",
+           "pod-b leads billing, but the leader has changed 5 times or more in 15 minutes.");
+    others = (struct board_survey){.count = 0};
+    fixture->entries[0].standing.counted = false;
+    expect(&fixture->board, fixture->entries, "ok",
+           "pod-b leads billing, and no problem is known here.");
+}
+
+static void test_the_store(void **state) {
+    struct board_fixture *fixture = *state;
+    struct board_entry *entry = fixture->entries;
+    follow(entry, "");
+    entry->view.reason = REASON_STORE_REFUSED; /* a follower keeps it */
+    expect(&fixture->board, entry, "critical vacant",
+           "Nobody leads billing: no replica has taken the lock.");
+    board_set_problem(entry, "NOPERM");
+    expect(&fixture->board, entry, "critical store-refused",
+           "This sidecar can't tell who leads billing: the store replies with an error: NOPERM.");
+    lead(entry, MINUTE_NS);
+    expect(&fixture->board, entry, "warning renewal-unconfirmed",
+           "pod-a leads billing, but the store did not confirm the last renewal: NOPERM.");
+    assert_int_equal(entry->handouts.until_ns, 0);
+    board_set_problem(entry, "");
+}
+
+static void test_several_elections(void **state) {
+    struct board_fixture *fixture = *state;
+    struct board_entry *entries = fixture->entries;
+    expect(&fixture->board, NULL, "ok",
+           "pod-b leads all 3 elections with 1 standby, and all is well.");
+    lead(&entries[0], MINUTE_NS);
+    entries[0].standing.standbys = entries[1].standing.standbys = 0;
+    expect(&fixture->board, NULL, "warning no-standby",
+           "Several replicas lead the 3 elections, but no standby is ready (2 elections).");
+    entries[2].view = (struct view){.state = STATE_RESIGNING, .warnings = WARNING_EVEN_NODES};
+    expect(&fixture->board, NULL, "warning handover no-standby warning",
+           "Nobody leads mailer: this replica is handing over.");
+}
+
+static bool next_failed_job(void *context, size_t election, size_t *cursor, struct board_job *job) {
+    static char name[16];
+    (void)context;
+    (void)election;
+    (void)snprintf(name, sizeof name, "job-%u", (unsigned)*cursor);
+    *job = (struct board_job){
+        .name = name, .runs = {{.state = "failed", .ended_ms = 1}}, .run_count = 1};
+    return (*cursor)++ < 200;
+}
+
+static void test_many_findings_leave_room_for_a_worse_one(void **state) {
+    struct board_fixture *fixture = *state;
+    const char *code = NULL;
+    int cut = 0;
+    fixture->board.next_job = next_failed_job;
+    follow(&fixture->entries[2], "");
+    json_t *verdict = verdict_of(&fixture->board, NULL);
+    assert_int_equal(
+        json_unpack(verdict, "{s:[{s:s}],s:b}", "findings", "code", &code, "cut", &cut), 0);
+    assert_string_equal(code, "vacant");
+    assert_true(cut);
+    assert_int_equal(json_array_size(json_object_get(verdict, "findings")), FINDINGS_MAX);
+    json_decref(verdict);
+}
+
+/* Five runs with a period of 100 s, the last of which starts at `now_ms`. */
+static struct board_job job_with_gaps(const int64_t gaps_s[4], int64_t now_ms) {
+    struct board_job job = {.period_ms = 100000, .success_ms = now_ms, .run_count = BOARD_RUNS_MAX};
+    for (size_t i = 0; i < BOARD_RUNS_MAX; i++) {
+        now_ms -= i > 0 ? gaps_s[i - 1] * 1000 : 0;
+        job.runs[i] =
+            (struct board_run){.state = "succeeded", .started_ms = now_ms, .ended_ms = now_ms};
+    }
+    return job;
+}
+
+static void test_jobs_that_run_too_often(void **state) {
+    static const struct {
+        int64_t gaps_s[4];
+        bool too_often;
+    } cases[] = {
+        {{100, 99, 101, 100}, false}, {{67, 66, 67, 67}, true},     {{50, 50, 50, 50}, true},
+        {{95, 50, 55, 95}, true},     {{100, 100, 100, 55}, false}, /* a late start */
+        {{100, 50, 50, 100}, false},                                /* a run by hand */
+        {{5, 8, 60, 100}, false},                                   /* several */
+        {{96, 96, 96, 96}, false},
+    };
+    (void)state;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct board_job job = job_with_gaps(cases[i].gaps_s, 100 * MINUTE_MS);
+        assert_int_equal(board_job_problems(&job, 100 * MINUTE_MS),
+                         (unsigned)cases[i].too_often << JOB_PROBLEM_TOO_OFTEN);
+    }
+}
+
+static void test_jobs_that_fail_hang_or_are_not_called(void **state) {
+    const int64_t at_ms = 100 * MINUTE_MS;
+    struct board_job job = job_with_gaps((int64_t[]){100, 100, 100, 100}, at_ms);
+    (void)state;
+    job.runs[1].state = "failed";
+    assert_int_equal(board_job_problems(&job, at_ms + 200000), 0);
+    assert_int_equal(board_job_problems(&job, at_ms + 200001), 1 << JOB_PROBLEM_OVERDUE);
+    job.runs[0].state = "running";
+    job.success_ms = job.runs[2].ended_ms;
+    assert_int_equal(board_job_problems(&job, at_ms + 200001), 1 << JOB_PROBLEM_TOO_LONG |
+                                                                   1 << JOB_PROBLEM_FAILED |
+                                                                   1 << JOB_PROBLEM_OVERDUE);
+    job.overdue_ms = 60 * MINUTE_MS;
+    assert_int_equal(board_job_problems(&job, at_ms + 200001), 1 << JOB_PROBLEM_FAILED);
+}
+
+static void test_incidents_are_forgotten_after_the_alert_has_ended(void **state) {
+    struct board *board = &((struct board_fixture *)*state)->board;
+    struct counters counters = {.loop_stalls = 0};
+    uint64_t store_steps = 0;
+    board->counters = &counters;
+    board->store_clock_steps = &store_steps;
+    recent_sample(board, 2 * MINUTE_NS);
+    store_steps++;
+    assert_int_equal(recent_count(board, RECENT_CLOCK_STEPS, 15), 1);
+    for (int64_t minute = 3; minute < 60; minute++) {
+        recent_sample(board, minute * MINUTE_NS);
+        assert_int_equal(recent_count(board, RECENT_CLOCK_STEPS, 15), minute <= 18);
+    }
+    counters.loop_stalls++; /* the machine was suspended for a day */
+    recent_sample(board, 1500 * MINUTE_NS);
+    assert_int_equal(recent_count(board, RECENT_STALLS, 15), 1);
+
+    struct recent_election election = {.leader = 0};
+    struct view view = {.state = STATE_LEADER};
+    for (int64_t minute = 0; minute <= RECENT_CHANGES; minute++) {
+        assert_false(recent_is_flapping(&election, minute * MINUTE_NS));
+        view.token++;
+        recent_observe(&board->recent, &election, &view, &view,
+                       (struct instant){.boot_ns = minute * MINUTE_NS});
+    }
+    assert_true(recent_is_flapping(&election, 16 * MINUTE_NS));
+    assert_false(recent_is_flapping(&election, 17 * MINUTE_NS));
+}
+
+#define TEST(name) cmocka_unit_test_setup_teardown(name, setup_followers, teardown)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(test_other_members),
+        TEST(test_the_store),
+        TEST(test_several_elections),
+        TEST(test_many_findings_leave_room_for_a_worse_one),
+        TEST(test_jobs_that_run_too_often),
+        TEST(test_jobs_that_fail_hang_or_are_not_called),
+        TEST(test_incidents_are_forgotten_after_the_alert_has_ended),
+    };
+    return cmocka_run_group_tests_name("verdict", tests, NULL, NULL);
+}
