@@ -58,6 +58,15 @@ static void hostile_bytes_break_the_reader(void **state) {
     assert_true(usage.ru_maxrss < 512 * 1024); /* KiB; announced sizes were not allocated */
 }
 
+static void a_refusal_may_have_any_words(void **state) {
+    (void)state;
+    assert_true(redis_failure_is_refusal("unsupported command 'SUBSCRIBE'"));
+    assert_true(redis_failure_is_refusal("NOPERM no permissions to access a channel"));
+    assert_false(redis_failure_is_refusal("BUSY Redis is busy running a script."));
+    assert_false(redis_failure_is_refusal("DENIED Redis is running in protected mode"));
+    assert_false(redis_failure_is_refusal("CLUSTERDOWN Hash slot not served"));
+}
+
 static void errors_are_classified(void **state) {
     (void)state;
     static const struct {
@@ -164,6 +173,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hostile_bytes_break_the_reader),
         cmocka_unit_test(errors_are_classified),
+        cmocka_unit_test(a_refusal_may_have_any_words),
         cmocka_unit_test(errors_are_explained),
         cmocka_unit_test(texts_are_made_printable),
     };
