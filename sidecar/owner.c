@@ -1,14 +1,10 @@
 #include "owner.h"
 
-#include "base/error.h"
-
 #include <errno.h>
 #include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
-
-#define TROUBLE_NS (500 * NS_PER_MS) /* a reconnect is not worth a line */
 
 static void on_readable(uv_poll_t *handle, int status, int events) {
     struct owner *owner = handle->data;
@@ -44,28 +40,9 @@ void owner_tell(const struct owner *owner, const char *text) {
     }
 }
 
-static const char *find_problem(const struct board *board) {
-    for (size_t i = 0; i < board->count; i++) {
-        if (board->entries[i].problem != NULL && board->entries[i].view.state != STATE_PENDING) {
-            return board->entries[i].problem;
-        }
-    }
-    return NULL;
-}
-
-void owner_check_store(struct owner *owner, const struct board *board, int64_t now_ns) {
-    const char *problem = owner->competes ? find_problem(board) : NULL;
-    if (problem == NULL) {
-        owner->trouble_since_ns = 0;
-        owner->trouble_told = false;
-    } else if (owner->trouble_since_ns == 0) {
-        owner->trouble_since_ns = now_ns;
-    } else if (!owner->trouble_told && now_ns - owner->trouble_since_ns >= TROUBLE_NS) {
-        struct error text;
-        error_set(&text, "cannot use the store, but keeps trying: %s", problem);
-        owner_tell(owner, text.text);
-        owner->trouble_told = true;
-    }
+void owner_linger(const struct owner *owner) {
+    owner->detach();
+    (void)send(owner->link, "", 1, MSG_NOSIGNAL);
 }
 
 void owner_close(struct owner *owner) {

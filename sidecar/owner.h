@@ -1,14 +1,16 @@
 #ifndef GAVEL_OWNER_H
 #define GAVEL_OWNER_H
 
-#include "publish/board.h"
-
+#include <stdbool.h>
 #include <uv.h>
 
 /*
  * A private sidecar's side of the link to the command that owns it; cli/private.h has the other.
  * The link is a pair of sockets. The sidecar sends one byte when it listens, and drains when it
  * reads a byte or the end. It ignores signals that would end it, because CMD may still run.
+ *
+ * After the drain, the sidecar may linger for work that each command would otherwise start anew.
+ * It then sends a second byte, and the command exits without it.
  */
 struct owner {
     int link;
@@ -17,6 +19,8 @@ struct owner {
     bool guest;       /* the command runs no program, see store_setup.guest */
     bool has_log;     /* otherwise problems go to stderr as plain lines */
     bool alone;       /* only the command and its descendants can ask who leads */
+    /* Gives up all that the process has from the command and its caller. */
+    void (*detach)(void);
 
     /* The rest is private. */
     uv_poll_t poll;
@@ -24,8 +28,6 @@ struct owner {
     bool polling;
     void (*ended)(void *context, bool readers_gone);
     void *context;
-    int64_t trouble_since_ns; /* 0: the store works */
-    bool trouble_told;
 };
 
 /* `ended` is called once. `readers_gone`: nobody is left who may trust an answer of ours. */
@@ -34,8 +36,8 @@ bool owner_watch(struct owner *owner, uv_loop_t *loop,
 void owner_ready(const struct owner *owner);
 /* Prints a line for the user, unless there is a log. */
 void owner_tell(const struct owner *owner, const char *text);
-/* Prints once for each outage why the store can't be used. Call it before each attempt. */
-void owner_check_store(struct owner *owner, const struct board *board, int64_t now_ns);
+/* Lets the command exit. The listeners must be closed. */
+void owner_linger(const struct owner *owner);
 /* The link stays open until the process ends, because the command waits for that. */
 void owner_close(struct owner *owner);
 

@@ -50,6 +50,7 @@
 #define STEP_TOLERANCE_NS (50 * NS_PER_MS)   /* smaller steps are not reported */
 #define OPEN_FILES 8192                      /* 1000 lock files, and all listeners full */
 #define SHUTDOWN_TIMEOUT_MS 1000
+#define LINGER_NS (11 * NS_PER_S) /* a new table of locks is closed for 10 s */
 
 static const int signal_numbers[] = {SIGHUP, SIGTERM, SIGINT}; /* if private, only the first */
 #define SIGNALS (sizeof signal_numbers / sizeof signal_numbers[0])
@@ -98,6 +99,7 @@ struct sidecar {
     bool started;
     bool draining;
     unsigned parts_draining; /* the elections with the members, the locks, perhaps the jobs */
+    bool lingering;          /* only the store, the locks and the members are open */
     bool closing;
 };
 
@@ -171,9 +173,6 @@ static void on_heartbeat(struct timer *timer) {
 static void on_candidate_timer(void *context, int64_t due_ns, int64_t now_ns) {
     struct sidecar *sidecar = context;
     record_lag(sidecar, due_ns, now_ns);
-    if (sidecar->owner != NULL) {
-        owner_check_store(sidecar->owner, &sidecar->board, now_ns);
-    }
     if (now_ns - sidecar->heartbeat_ns >= HEARTBEAT_NS) {
         heartbeat(sidecar);
     } else {
@@ -204,20 +203,13 @@ static void on_part_closed(void *context) {
     (void)context; /* the loop ends with its last handle */
 }
 
-/* Also after a start that failed half-way. */
-static void close_parts(struct sidecar *sidecar) {
-    assert(!sidecar->closing);
-    sidecar->closing = true;
-    uv_timer_start(&sidecar->shutdown_timer, on_shutdown_timeout, SHUTDOWN_TIMEOUT_MS, 0);
+/* Closes all that serves applications. */
+static void close_services(struct sidecar *sidecar) {
     if (sidecar->board.pages != NULL) {
         pages_destroy(sidecar->board.pages);
         sidecar->board.pages = NULL;
     }
     candidates_close(sidecar->candidates); /* first, because the other parts still send it events */
-    if (sidecar->members != NULL) {
-        members_close(sidecar->members);
-    }
-    locks_close(sidecar->locks);
     lock_routes_close(&sidecar->lock_routes);
     if (sidecar->pod_watch != NULL) {
         pod_watch_close(sidecar->pod_watch);
@@ -240,12 +232,6 @@ static void close_parts(struct sidecar *sidecar) {
     if (sidecar->socket != NULL) {
         socket_close(sidecar->socket, on_part_closed, sidecar);
     }
-    if (sidecar->access != NULL) {
-        access_close(sidecar->access);
-    }
-    if (sidecar->store != NULL) {
-        sidecar->store_ops->close(sidecar->store, on_part_closed, sidecar);
-    }
     for (size_t i = 0; i < sidecar->signals_ready; i++) {
         uv_close((uv_handle_t *)&sidecar->signals[i], NULL);
     }
@@ -256,10 +242,46 @@ static void close_parts(struct sidecar *sidecar) {
     clock_watch_close(&sidecar->clock_watch);
 }
 
+/* Also after a start that failed half-way. */
+static void close_parts(struct sidecar *sidecar) {
+    assert(!sidecar->closing);
+    sidecar->closing = true;
+    uv_timer_start(&sidecar->shutdown_timer, on_shutdown_timeout, SHUTDOWN_TIMEOUT_MS, 0);
+    if (sidecar->members != NULL) {
+        members_close(sidecar->members);
+    }
+    locks_close(sidecar->locks);
+    if (!sidecar->lingering) {
+        close_services(sidecar);
+    }
+    if (sidecar->access != NULL) {
+        access_close(sidecar->access);
+    }
+    if (sidecar->store != NULL) {
+        sidecar->store_ops->close(sidecar->store, on_part_closed, sidecar);
+    }
+}
+
+/* Returns false if no part has work left. See owner.h. */
+static bool start_lingering(struct sidecar *sidecar) {
+    int64_t until_ns = clock_now().boot_ns + LINGER_NS;
+    sidecar->parts_draining = locks_linger(sidecar->locks, until_ns);
+    if (sidecar->parts_draining == 0) {
+        return false;
+    }
+    sidecar->lingering = true;
+    close_services(sidecar);
+    owner_linger(sidecar->owner);
+    return true;
+}
+
 /* members_setup.stopped, locks_setup.drained */
 static void on_part_drained(void *context) {
     struct sidecar *sidecar = context;
     if (--sidecar->parts_draining > 0) {
+        return;
+    }
+    if (sidecar->owner != NULL && !sidecar->lingering && start_lingering(sidecar)) {
         return;
     }
     /* A successor on this host may be waiting for our processor, and exiting takes a while. */

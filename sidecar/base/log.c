@@ -67,6 +67,10 @@ void log_setup(bool json, enum log_level min_level) {
 
 void log_silence(void) {
     logger.silent = true;
+    if (logger.fd >= 0) {
+        (void)close(logger.fd);
+        logger.fd = -1;
+    }
 }
 
 /* In the text format, unambiguous values need no quotes. */

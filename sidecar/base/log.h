@@ -30,7 +30,7 @@ struct log_field {
                   sizeof(struct log_field))
 
 void log_setup(bool json, enum log_level min_level);
-/* Logs nothing from now on. */
+/* Logs nothing from now on, and keeps no copy of stderr. */
 void log_silence(void);
 const char *log_level_name(enum log_level level);
 /* The number of lines dropped since the start. */

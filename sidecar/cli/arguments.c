@@ -200,8 +200,7 @@ static void parse_lock_name(struct parser *parser, const char *name) {
     char quoted[80];
     (void)text_quote_argument(name, quoted, sizeof quoted);
     if (parser->seen_name) {
-        usage_error(parser, "%s: only one lock can be named%s", quoted,
-                    parser->arguments->takes_lock ? "; the command comes after --" : "");
+        usage_error(parser, "%s: only one lock can be named", quoted);
     } else if (!lock_name_is_valid(name, strlen(name))) {
         usage_error(parser, "%s: is not a valid lock name; use " LOCK_NAME_SHAPE, quoted);
     }
@@ -325,7 +324,11 @@ static bool parse_flag(struct arguments *arguments, const char *argument) {
         {"--overlap", arguments->takes_job, &arguments->overlap},
         {"--force", arguments->takes_pause, &arguments->force},
         {"-n", arguments->takes_lock, &arguments->no_wait},
-        {"--nonblock", arguments->takes_lock, &arguments->no_wait},
+        {"-o", arguments->takes_lock, &arguments->spare_background},
+        {"--verbose", arguments->takes_lock, &arguments->verbose},
+        {"--single-child", arguments->supervises, &arguments->single_child},
+        {"--allow-setuid", arguments->supervises && !arguments->takes_job,
+         &arguments->allow_setuid},
         {"--leaving", arguments->takes_leaving, &arguments->leaving},
     };
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
@@ -351,7 +354,8 @@ static bool parse_value(struct parser *parser, const char *name, size_t length, 
         [VALUE_FOR] = {"--for", arguments->takes_for, parse_for},
         [VALUE_PAUSE] = {"--for", arguments->takes_pause, parse_pause},
         [VALUE_ONCE_PER] = {"--once-per", arguments->takes_job, parse_once_per},
-        [VALUE_MAX_TIME] = {"--max-time", arguments->takes_job, parse_max_time},
+        [VALUE_MAX_TIME] = {"--max-time", arguments->takes_job || arguments->takes_lock,
+                            parse_max_time},
         [VALUE_OVERDUE] = {"--overdue-after", arguments->takes_job, parse_overdue},
         [VALUE_ELECTION] = {"--election",
                             arguments->takes_job || arguments->takes_election || needs_election,
@@ -472,10 +476,6 @@ static int parse_option(struct parser *parser, int argc, char **argv, int at) {
         strchr(value, ',') != NULL) {
         return keep_private(parser, argc, argv, at); /* all of the sidecar's */
     }
-    if (parser->arguments->takes_lock && is_option(argument, "--wait")) {
-        argument = "-w"; /* as in flock(1); the sidecar's --wait is only for elections */
-        length = strlen(argument);
-    }
     if (!parse_value(parser, argument, length, value)) {
         return parse_unknown(parser, argc, argv, at);
     }
@@ -498,11 +498,20 @@ enum gavel_result arguments_connect(const struct arguments *arguments,
                                     struct gavel_connection *connection, int64_t deadline_ns) {
     enum gavel_result result =
         reach_connect(connection, arguments->socket, arguments->socket_named, deadline_ns);
-    if (result == GAVEL_ABSENT && errno == ENOENT && cli_private != NULL &&
-        !arguments->is_private && arguments->private_use != PRIVATE_NEVER &&
-        (getenv("GAVEL_STORE") != NULL || getenv("GAVEL_STORE_FILE") != NULL)) {
-        reach_suggest("start a sidecar, or add --standalone to use the store directly");
+    if (result != GAVEL_ABSENT || (errno != ENOENT && errno != ECONNREFUSED) ||
+        arguments->is_private || arguments->private_use == PRIVATE_NEVER) {
+        return result;
     }
+    int error = errno;
+    char remedy[GAVEL_TEXT_MAX + 1];
+    bool has_store = getenv("GAVEL_STORE") != NULL || getenv("GAVEL_STORE_FILE") != NULL;
+    (void)snprintf(remedy, sizeof remedy,
+                   "start a sidecar, check --socket and GAVEL_SOCKET, or work without one: `gavel "
+                   "%s --store URL ...`%s",
+                   arguments->command,
+                   has_store && cli_private != NULL ? ", or add --standalone" : "");
+    reach_suggest(remedy);
+    errno = error;
     return result;
 }
 
@@ -556,7 +565,7 @@ static void check_job(struct parser *parser) {
 static void check_lock(struct parser *parser) {
     struct arguments *arguments = parser->arguments;
     if (!parser->seen_name && !parser->skipped_word) {
-        usage_error(parser, "the lock's name is missing");
+        usage_error(parser, "the lock's name is missing; it comes before the command and any --");
     }
     if (arguments->no_wait && parser->seen[VALUE_WAIT]) {
         usage_error(parser, "-n and -w contradict each other; use one of them");

@@ -31,9 +31,9 @@ struct private_ops {
     int (*option_length)(const char *option, const char *next);
     /* Starts the sidecar, and sets the socket. Returns as arguments_parse(). */
     bool (*start)(struct arguments *arguments, int *status);
-    /* Starts its shutdown while the lock is still held, so that one request releases the lock and
-     * deletes the session. Otherwise exit() starts it. */
-    void (*stop_early)(void);
+    /* guard.on_end */
+    void (*command_ended)(bool store_failed);
+    bool (*url_has_secret)(const char *url);
 };
 
 /* NULL in gavelctl, which has no sidecar in it. */
@@ -50,6 +50,7 @@ struct arguments {
     bool takes_once;      /* --once */
     bool takes_command;   /* -- CMD... */
     bool command_optional;
+    bool supervises;     /* --single-child; without `takes_job` also --allow-setuid */
     bool takes_job;      /* the options of `job`; `name` comes from --election */
     bool takes_action;   /* --runs, --forget */
     bool takes_election; /* --election */
@@ -69,6 +70,7 @@ struct arguments {
     bool ready;        /* --for ready */
     bool json;
     bool once;
+    bool single_child, allow_setuid;
     char **child_argv;   /* the command, NULL-terminated */
     char *shell_argv[4]; /* child_argv points here after -c */
     char job[ARGUMENT_NAME_BYTES];
@@ -81,7 +83,7 @@ struct arguments {
     bool force;
     bool leaving;
     const char *lock; /* NULL: not given */
-    bool no_wait;
+    bool no_wait, spare_background, verbose;
     int64_t wait_ns; /* these three keep their defaults unless they are given */
     unsigned slots;
     int busy_status;

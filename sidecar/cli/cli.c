@@ -26,7 +26,7 @@ static const struct cli_command client_commands[] = {
     {"exec", "[--once] [NAME] -- CMD...", "run CMD only while this replica leads", cli_exec},
     {"job", "NAME [OPTIONS] -- CMD...", "run CMD on one replica each time it is due", cli_job},
     {"jobs", "[OPTIONS] [NAME]", "show the scheduled jobs and their last runs", cli_jobs},
-    {"lock", "[OPTIONS] NAME -- CMD...", "wait for a named lock, and run CMD while holding it",
+    {"lock", "[OPTIONS] NAME CMD...", "wait for a named lock, and run CMD while holding it",
      cli_lock},
     {"locks", "[--json] [NAME]", "show who holds named locks, and who waits", cli_locks},
     {NULL, NULL, NULL, NULL},

@@ -1,236 +1,169 @@
+/* Runs a command only while this replica leads. */
 #include "cli/cli.h"
 #include "cli/request.h"
 #include "cli/table.h"
 #include "publish/board_members.h"
-#include "supervisor/notice.h"
-#include "supervisor/supervised.h"
+#include "supervisor/supervisor.h"
+#include "supervisor/terminal.h"
 
 #include <inttypes.h>
 #include <jansson.h>
-#include <stdio.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <unistd.h>
 
-/* Runs a command only while this replica leads. */
-
-#define RECONNECT_NS (100 * NS_PER_MS)
 #define BUSY_RETRY_NS NS_PER_S /* while another process is attached */
 
-struct supervisor {
-    const struct arguments *arguments;
-    struct supervised command;
-
-    char bytes[GAVEL_LINE_BYTES];
-    struct gavel_connection connection; /* may be open when it is no longer `connected` */
-    bool connected;                     /* we read from it */
-    bool answered;                      /* received "ok": attached */
-    int64_t reconnect_ns;               /* next attempt to connect */
-    int64_t attach_ns;                  /* connected: next attempt to attach; NEVER_NS: sent */
-    int64_t give_up_ns;                 /* exit then if never attached */
-    char failure[GAVEL_TEXT_MAX + 1];   /* why we are not attached yet */
-    struct notice notice;
-    int64_t beat_every_ns; /* 0: the sidecar expects no beats */
-    int64_t beat_ns;
+struct exec {
+    struct supervisor supervisor; /* the first member */
+    bool attached;                /* received "ok" */
+    int64_t attach_ns;            /* the next attempt to attach; NEVER_NS: none */
+    int64_t beat_every_ns;
+    int64_t beat_ns;  /* NEVER_NS: the sidecar expects no beats */
     uint64_t revoked; /* token to confirm with "done"; 0: none */
 };
 
-static int64_t min(int64_t a, int64_t b) {
-    return a < b ? a : b;
+/* --- The attachment --------------------------------------------------------------------------- */
+
+static void on_connected(struct supervisor *supervisor) {
+    ((struct exec *)supervisor)->attach_ns = 0;
 }
 
-/* --- attachment ----------------------------------------------------------------------------- */
-
-/* Closes a lost connection. The sidecar takes that as proof that the command has stopped, so wait
- * for it. */
-static void close_lost_connection(struct supervisor *supervisor) {
-    if (supervisor->connection.fd >= 0 && !supervisor->connected &&
-        !supervised_runs(&supervisor->command)) {
-        (void)shutdown(supervisor->connection.fd, SHUT_RDWR); /* the guard holds a copy */
-        gavel_close(&supervisor->connection);
-    }
+static void on_disconnected(struct supervisor *supervisor) {
+    struct exec *exec = (struct exec *)supervisor;
+    exec->attached = false;
+    exec->attach_ns = exec->beat_ns = NEVER_NS;
+    exec->revoked = 0;
 }
 
-static void disconnect(struct supervisor *supervisor) {
-    supervisor->connected = supervisor->answered = false;
-    supervisor->reconnect_ns = gavel_deadline_ns(RECONNECT_NS);
-    supervisor->beat_every_ns = 0;
-    supervisor->revoked = 0;
-    supervised_stop(&supervisor->command); /* without the connection, we do not lead */
+static void await_leadership(struct supervisor *supervisor) {
+    supervisor_wait(supervisor, WAIT_UNKNOWN, "%s", "");
+    supervisor_start_probing(supervisor);
 }
 
-static void handle_revoke(struct supervisor *supervisor, const struct gavel_line *line) {
-    struct gavel_lease *lease = &supervisor->command.lease;
-    supervisor->revoked = line->token;
-    if (line->token == lease->token) {
-        lease->deadline.boot_ns = min(lease->deadline.boot_ns, gavel_deadline_ns(line->time_ns));
-        supervised_stop(&supervisor->command);
-    }
-}
-
-static void handle_line(struct supervisor *supervisor, const struct gavel_line *line) {
-    if (line->kind == GAVEL_LINE_LEASE) {
-        if (supervisor->revoked != line->token) {
-            supervised_extend(&supervisor->command, line);
+static void handle_attach_reply(struct exec *exec, const struct gavel_line *reply) {
+    struct supervisor *supervisor = &exec->supervisor;
+    const char *code = reply->kind == GAVEL_LINE_ERROR ? reply->word : "";
+    bool full = strcmp(code, "too-many") == 0;
+    if (reply->kind == GAVEL_LINE_OK) {
+        exec->attached = true;
+        if (!supervisor->arguments->timeout_given) {
+            supervisor->timeout_ns = NEVER_NS; /* a service outwaits a store that starts late */
         }
-    } else if (line->kind == GAVEL_LINE_REVOKE) {
-        handle_revoke(supervisor, line);
-    } else if (line->kind == GAVEL_LINE_BEAT) {
-        supervisor->beat_every_ns = line->time_ns / 4;
-        supervisor->beat_ns = gavel_now_ns();
-    }
-}
-
-/* Sends "attach" if it is time to. */
-static void attach_if_due(struct supervisor *supervisor) {
-    if (supervisor->connected && gavel_now_ns() >= supervisor->attach_ns) {
-        supervisor->attach_ns = NEVER_NS;
-        gavel_send(supervisor->connection.fd, "attach %s", supervisor->arguments->name);
-    }
-}
-
-/* Returns false if retrying is useless. */
-static bool retry_later(struct supervisor *supervisor, const struct gavel_line *error) {
-    bool full = strcmp(error->word, "too-many") == 0;
-    if (strcmp(error->word, "busy") == 0) {
+        gavel_send(supervisor->connection.fd, "lease");
+        await_leadership(supervisor);
+    } else if (strcmp(code, "busy") == 0) {
         /* Keep the connection: its end shows at once that the sidecar restarts. */
-        supervisor->attach_ns = gavel_deadline_ns(BUSY_RETRY_NS);
-    } else if (full || strcmp(error->word, "shutting-down") == 0) {
-        disconnect(supervisor);
+        exec->attach_ns = gavel_deadline_ns(BUSY_RETRY_NS);
+        supervisor_wait(supervisor, WAIT_ATTACHMENT, "%s", reply->text);
+    } else if (full || strcmp(code, "shutting-down") == 0) {
+        supervisor_disconnect(supervisor, reply->text);
         supervisor->reconnect_ns += full ? BUSY_RETRY_NS : 0;
     } else {
-        return false;
-    }
-    (void)snprintf(supervisor->failure, sizeof supervisor->failure, "%s", error->text);
-    notice_set(&supervisor->notice, "waiting: %s", error->text);
-    return true;
-}
-
-/* Handles the reply to "attach". Returns false if retrying is useless; *status is then the exit
- * status. */
-static bool handle_attach_reply(struct supervisor *supervisor, const struct gavel_line *reply,
-                                int *status) {
-    if (reply->kind == GAVEL_LINE_OK) {
-        supervisor->answered = true;
-        supervisor->give_up_ns = NEVER_NS;
-        notice_set(&supervisor->notice, "%s", "");
-        gavel_send(supervisor->connection.fd, "lease");
-        return true;
-    }
-    bool error = reply->kind == GAVEL_LINE_ERROR;
-    if (error && retry_later(supervisor, reply)) {
-        return true;
-    }
-    supervised_error(&supervisor->command, supervisor->arguments->socket,
-                     error ? reply->text : result_text(GAVEL_INVALID));
-    *status = EXIT_GAVEL;
-    return false;
-}
-
-/* Handles all lines received. Returns false to exit with *status. */
-static bool read_lines(struct supervisor *supervisor, int *status) {
-    struct gavel_line line;
-    while (supervisor->connected) {
-        enum gavel_result result = gavel_read(&supervisor->connection, 0, &line);
-        if (result == GAVEL_TIMEOUT) {
-            break; /* no more lines for now */
-        }
-        if (result != GAVEL_OK) {
-            disconnect(supervisor);
-        } else if (supervisor->answered) {
-            handle_line(supervisor, &line);
-        } else if (!handle_attach_reply(supervisor, &line, status)) {
-            return false;
-        }
-    }
-    return true;
-}
-
-/* Returns false if this sidecar's lease cannot be used here. */
-static bool attach(struct supervisor *supervisor, int *status) {
-    if (!supervised_shares_clock(&supervisor->command, supervisor->connection.fd)) {
-        *status = EXIT_GAVEL;
-        return false;
-    }
-    if (!guard_hold(&supervisor->command.guard, supervisor->connection.fd)) {
-        close_lost_connection(supervisor);
-        return true;
-    }
-    supervisor->connected = true;
-    supervised_describe(GAVEL_TIMEOUT, supervisor->failure); /* reported if there is no reply */
-    supervisor->command.lease.token = 0;                     /* a lease ends with its connection */
-    supervisor->attach_ns = 0;
-    return true;
-}
-
-/* Connects and attaches if it is time to and nothing runs. Returns false to exit with *status. */
-static bool connect_if_due(struct supervisor *supervisor, int *status) {
-    int64_t now_ns = gavel_now_ns();
-    close_lost_connection(supervisor);
-    if (!supervisor->connected && !supervised_runs(&supervisor->command) &&
-        arguments_sidecar_has_died(supervisor->arguments)) {
-        *status = EXIT_GAVEL;
-        return false;
-    }
-    if (now_ns >= supervisor->give_up_ns) {
-        supervised_error(&supervisor->command, supervisor->arguments->socket, supervisor->failure);
-        *status = EXIT_GAVEL;
-        return false;
-    }
-    if (supervisor->connected || supervised_runs(&supervisor->command) ||
-        now_ns < supervisor->reconnect_ns) {
-        return true;
-    }
-    supervisor->reconnect_ns = now_ns + RECONNECT_NS;
-    notice_set_sidecar(&supervisor->notice);
-    enum gavel_result result =
-        arguments_connect(supervisor->arguments, &supervisor->connection, now_ns + RECONNECT_NS);
-    if (result != GAVEL_OK) {
-        supervised_describe(result, supervisor->failure);
-        return true;
-    }
-    return attach(supervisor, status);
-}
-
-static void beat_if_due(struct supervisor *supervisor) {
-    if (supervisor->beat_every_ns > 0 && gavel_now_ns() >= supervisor->beat_ns) {
-        supervisor->beat_ns = gavel_now_ns() + supervisor->beat_every_ns;
-        gavel_send(supervisor->connection.fd, "beat");
+        supervisor_fail(supervisor, "%s: %s", supervisor->arguments->socket,
+                        code[0] != '\0' ? reply->text : result_text(GAVEL_INVALID));
     }
 }
 
-/* --- command -------------------------------------------------------------------------------- */
-
-static bool is_failure(const char *reason) {
-    static const char *const failures[] = {"renewal-refused",   "foreign-value", "deadline",
-                                           "store-unreachable", "store-refused", "clock-step"};
-    for (size_t i = 0; i < sizeof failures / sizeof failures[0]; i++) {
-        if (strcmp(reason, failures[i]) == 0) {
-            return true;
-        }
+static void handle_revoke(struct exec *exec, const struct gavel_line *line) {
+    struct command *command = &exec->supervisor.command;
+    struct gavel_instant *deadline = &command->lease.deadline;
+    exec->revoked = line->token;
+    if (line->token == command->lease.token) {
+        deadline->boot_ns = sooner(deadline->boot_ns, gavel_deadline_ns(line->time_ns));
+        command_lose_lease(command);
     }
-    return false;
 }
 
-/* A private sidecar without a log leaves no other record of the loss. */
-static void print_loss(const struct supervisor *supervisor) {
-    const struct arguments *arguments = supervisor->arguments;
-    if (!arguments->is_private || arguments->private_has_log || !supervisor->connected) {
+static void on_line(struct supervisor *supervisor, const struct gavel_line *line) {
+    struct exec *exec = (struct exec *)supervisor;
+    if (!exec->attached) {
+        handle_attach_reply(exec, line);
+    } else if (line->kind == GAVEL_LINE_LEASE && exec->revoked != line->token) {
+        supervisor->timeout_ns = NEVER_NS;
+        command_extend(&supervisor->command, line);
+    } else if (line->kind == GAVEL_LINE_REVOKE) {
+        handle_revoke(exec, line);
+    } else if (line->kind == GAVEL_LINE_BEAT && line->time_ns > 0) {
+        exec->beat_every_ns = line->time_ns / 4;
+        exec->beat_ns = gavel_now_ns();
+    }
+}
+
+/* --- Why the command does not run ------------------------------------------------------------- */
+
+static bool is_one_of(const char *word, const char *const *words) {
+    while (*words != NULL && strcmp(word, *words) != 0) {
+        words++;
+    }
+    return *words != NULL;
+}
+
+/* A follower's reason may be about the past. Its detail is not. */
+static bool has_store_problem(const json_t *status) {
+    static const char *const reasons[] = {"starting", "store-unreachable", "store-refused",
+                                          "deadline", NULL};
+    const char *reason = text_of(status, "reason");
+    return strcmp(reason, "foreign-value") == 0 ||
+           (is_one_of(reason, reasons) && strstr(text_of(status, "detail"), "the store") != NULL);
+}
+
+static void on_probed(struct supervisor *supervisor, const json_t *status) {
+    const char *detail = text_of(status, "detail");
+    const char *holder = text_of(status, "holder");
+    bool pending = strcmp(text_of(status, "state"), "pending") == 0;
+    if (!pending && has_store_problem(status)) {
+        supervisor_wait_for_store(supervisor, detail);
         return;
+    }
+    supervisor->timeout_ns = NEVER_NS; /* it applies only to the start */
+    if (pending) {
+        supervisor_wait(supervisor, WAIT_NEW_STORE,
+                        "the store cannot prove that the last leader has stopped, so this replica "
+                        "leads only after a whole lease" EFFICIENCY_HINT);
+    } else if (json_is_true(json_object_get(status, "leader"))) {
+        supervisor_wait(supervisor, WAIT_HOLDER, "%s", ""); /* the command is about to start */
+    } else if (holder[0] != '\0') {
+        supervisor_wait(supervisor, WAIT_HOLDER, "%s leads", holder);
+    } else {
+        supervisor_wait(supervisor, WAIT_HOLDER, "no replica leads yet; `%s status%s` explains it",
+                        cli_program, supervisor->arguments->is_private ? " --store ..." : "");
+    }
+}
+
+/* A reload is sent to all replicas. But a standby must not outlive its terminal. */
+static bool ignores(struct supervisor *supervisor, int number) {
+    (void)supervisor;
+    return number == SIGHUP && !terminal_has_hung_up();
+}
+
+/* --- The command ------------------------------------------------------------------------------ */
+
+/* A private sidecar without a log leaves no other record of the loss. Returns whether the store has
+ * caused it. */
+static bool print_loss(const struct exec *exec) {
+    static const char *const failures[] = {
+        "renewal-refused", "foreign-value", "deadline", "store-unreachable",
+        "store-refused",   "clock-step",    NULL};
+    const struct supervisor *supervisor = &exec->supervisor;
+    const struct arguments *arguments = supervisor->arguments;
+    if (!arguments->is_private || !supervisor->connected) {
+        return false;
     }
     json_t *status = request_json(arguments, "status", NS_PER_S);
     const char *reason = text_of(status, "reason");
-    if (is_failure(reason) || supervisor->revoked == 0) {
-        supervised_error(&supervisor->command, "leadership was lost, so the command was stopped",
-                         is_failure(reason) ? reason : "the lease was not renewed in time");
+    bool known = is_one_of(reason, failures);
+    bool failed = known || exec->revoked == 0;
+    if (failed && !arguments->private_has_log) {
+        command_print(&supervisor->command, "leadership was lost, so the command was stopped: %s",
+                      known ? reason : "the lease was not renewed in time");
     }
     json_decref(status);
+    return failed;
 }
 
 /* For the history. A shell reports a signal as 128 + N too. */
-static enum app_end end_of(const struct supervised *command) {
+static enum app_end end_of(const struct command *command) {
     int status = command->children.status;
-    if (command->stop_requested) {
+    if (command->run.stop_requested) {
         return APP_END_SHUTDOWN;
     }
     if (status > 128 && status < 128 + NSIG) {
@@ -239,100 +172,77 @@ static enum app_end end_of(const struct supervised *command) {
     return status == 0 ? APP_END_FINISHED : APP_END_FAILED;
 }
 
-/* Returns false to exit with *status. */
-static bool watch_command(struct supervisor *supervisor, int *status) {
-    const struct supervised *command = &supervisor->command;
-    if (!supervised_watch(&supervisor->command)) {
-        return true;
-    }
-    if (!command->lost) {
+static void on_ended(struct supervisor *supervisor) {
+    struct command *command = &supervisor->command;
+    if (!command->run.lost) {
         /* In this order, because a sidecar of 0.3.0 closes the connection at `ended`. */
         gavel_send(supervisor->connection.fd, "resign\nended %s", app_end_name(end_of(command)));
-        *status = command->children.status;
-        return false;
+        supervisor_exit(supervisor, command->children.status);
+        return;
     }
-    print_loss(supervisor);
-    if (command->stop_requested || supervisor->arguments->once) {
-        *status = EXIT_LOST;
-        return false;
+    bool store_failed = print_loss((struct exec *)supervisor);
+    /* A second copy must not start beside a process that cannot be stopped. */
+    if (command->run.stop_requested || command->run.abandoned || supervisor->arguments->once) {
+        if (store_failed) {
+            guard_report_store_failure(&command->guard);
+        }
+        supervisor_exit(supervisor, EXIT_STOPPED);
+    } else if (supervisor->connected) {
+        await_leadership(supervisor);
     }
-    return true;
 }
 
-static bool start_command(struct supervisor *supervisor) {
-    if (!supervised_runs(&supervisor->command) && supervisor->revoked != 0) {
-        gavel_send(supervisor->connection.fd, "done %" PRIu64, supervisor->revoked);
-        supervisor->revoked = 0;
-        supervisor->command.lease.token = 0;
+static int64_t step(struct supervisor *supervisor) {
+    struct exec *exec = (struct exec *)supervisor;
+    struct command *command = &supervisor->command;
+    int fd = supervisor->connection.fd;
+    int64_t now_ns = gavel_now_ns();
+    if (now_ns >= exec->attach_ns) {
+        exec->attach_ns = NEVER_NS;
+        gavel_send(fd, "attach %s", supervisor->arguments->name);
     }
-    if (!supervisor->answered || !supervised_can_start(&supervisor->command)) {
-        return true;
+    if (!command_runs(command) && exec->revoked != 0) {
+        gavel_send(fd, "done %" PRIu64, exec->revoked);
+        exec->revoked = command->lease.token = 0;
     }
-    notice_reset(&supervisor->notice);
-    return supervised_start(&supervisor->command);
-}
-
-/* Returns the time until the next deadline of our own. */
-static int64_t wait_ns(const struct supervisor *supervisor) {
-    int64_t due_ns = supervisor->notice.due_ns;
-    if (!supervisor->connected && !supervised_runs(&supervisor->command)) {
-        due_ns = min(due_ns, supervisor->reconnect_ns);
+    if (exec->attached && command_can_start(command)) {
+        supervisor_start_command(supervisor, command->lease.token);
     }
-    if (supervisor->connected && !supervisor->answered) {
-        due_ns = min(due_ns, supervisor->attach_ns);
+    if (now_ns >= exec->beat_ns) {
+        exec->beat_ns = now_ns + exec->beat_every_ns;
+        gavel_send(fd, "beat");
     }
-    if (supervisor->beat_every_ns > 0) {
-        due_ns = min(due_ns, supervisor->beat_ns);
-    }
-    return due_ns - gavel_now_ns();
-}
-
-/* Tells the user why the command does not run. */
-static void explain_wait(struct supervisor *supervisor) {
-    notice_follow_leader(&supervisor->notice,
-                         supervisor->answered && !supervised_runs(&supervisor->command));
-    notice_print_if_due(&supervisor->notice);
-}
-
-static int supervise(struct supervisor *supervisor) {
-    int status = EXIT_GAVEL;
-    /* Read signals first: children reported by SIGCHLD are then reaped before the next sleep. */
-    while (supervised_forward_signals(&supervisor->command, &status) &&
-           connect_if_due(supervisor, &status) && read_lines(supervisor, &status) &&
-           watch_command(supervisor, &status) && start_command(supervisor)) {
-        attach_if_due(supervisor);
-        beat_if_due(supervisor);
-        explain_wait(supervisor);
-        supervised_sleep(&supervisor->command,
-                         supervisor->connected ? supervisor->connection.fd : -1,
-                         supervisor->notice.watch.fd, wait_ns(supervisor));
-    }
-    return status;
+    return sooner(exec->attach_ns, exec->beat_ns);
 }
 
 static const char help[] =
-    "Attaches to the sidecar and runs CMD only while this replica leads, with the fencing token "
-    "in\n"
-    "GAVEL_TOKEN. When leadership is lost, CMD gets SIGTERM, then SIGKILL with all its "
-    "descendants,\n"
-    "before another replica may lead. CMD is started again at the next election; with --once, exec "
-    "exits\n"
-    "instead. SIGTERM is sent max(1 s, ttl/10) before the lease's deadline (ttl/5 if the ttl is "
-    "below\n"
-    "5 s), SIGKILL 50 ms before it. Signals are forwarded to CMD.\n"
+    "Attaches to the sidecar and runs CMD only while this replica leads, with the fencing token\n"
+    "in GAVEL_TOKEN. When leadership is lost, CMD gets SIGTERM, then SIGKILL with all its\n"
+    "descendants, before another replica may lead. SIGTERM is sent max(1 s, ttl/10) before the\n"
+    "lease's deadline (ttl/5 if the ttl is below 5 s), SIGKILL 50 ms before it. CMD is started\n"
+    "again at the next election. Signals are forwarded to CMD; a standby ignores SIGHUP.\n"
+    "\n" DESCENDANTS_HELP "\n"
+    "exec consists of two processes. If one is killed, the other kills CMD and its descendants.\n"
+    "If both are killed at once, only CMD's group is killed. If both are stopped, nothing is.\n"
     "\n"
-    "exec consists of two processes. If one is killed, the other kills CMD and its descendants. If "
-    "both\n"
-    "are killed at once, only CMD's group is killed. If both are stopped, nothing is killed.\n"
+    "Exit status: that of CMD, 124 if leadership was lost and CMD stopped, 125 if gavel failed,\n"
+    "126 if CMD cannot be run, 127 if it is not found, 64 for a usage error, 78 for a wrong\n"
+    "setting of a private sidecar. --timeout limits the wait at the start: for a sidecar, for\n"
+    "another process that is attached to it, and, if you give the option, for the store.\n"
     "\n"
-    "Exit status: that of CMD, 124 if leadership was lost and CMD stopped, 125 if gavel failed, "
-    "126 if\n"
-    "CMD cannot be run, 127 if it is not found, 64 for a usage error, 78 for a wrong setting of a\n"
-    "private sidecar. --timeout limits the wait for a sidecar at the start, and for another "
-    "process\n"
-    "that is attached to it.";
+    "  --once          exit when leadership is lost\n" SINGLE_CHILD_HELP "\n" ALLOW_SETUID_HELP;
 
 int cli_exec(int argc, char **argv) {
+    static const struct supervisor_ops ops = {.probe_verb = "status",
+                                              .probe_every_ns = 2 * NS_PER_S,
+                                              .give_up_prefix = "",
+                                              .connected = on_connected,
+                                              .line = on_line,
+                                              .disconnected = on_disconnected,
+                                              .probed = on_probed,
+                                              .ignores = ignores,
+                                              .ended = on_ended,
+                                              .step = step};
     struct arguments arguments = {
         .command = "exec",
         .synopsis = "[--once] [NAME] -- CMD...",
@@ -341,19 +251,15 @@ int cli_exec(int argc, char **argv) {
         .private_use = PRIVATE_COMPETES,
         .takes_once = true,
         .takes_command = true,
+        .supervises = true,
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {
         return status;
     }
-    struct supervisor supervisor = {.arguments = &arguments,
-                                    .connection = {.fd = -1, .wake = -1, .size = GAVEL_LINE_BYTES},
-                                    .give_up_ns = gavel_deadline_ns(arguments.timeout_ns)};
-    supervisor.connection.bytes = supervisor.bytes;
-    notice_init(&supervisor.notice, &arguments);
-    if (!supervised_prepare(&supervisor.command, &arguments)) {
-        return EXIT_GAVEL;
-    }
-    status = supervise(&supervisor);
-    _exit(status); /* only the guard runs atexit handlers */
+    struct exec exec = {
+        .supervisor = {.ops = &ops, .arguments = &arguments, .command.rules.leased = true},
+        .attach_ns = NEVER_NS,
+        .beat_ns = NEVER_NS};
+    return supervisor_run(&exec.supervisor);
 }

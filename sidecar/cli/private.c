@@ -4,13 +4,14 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "cli/private_config.h"
+#include "cli/private_identity.h"
 #include "cli/private_secrets.h"
 #include "cli/store_test.h"
 #include "config/options.h"
 #include "sidecar.h"
-#include "supervisor/children.h"
+#include "supervisor/command.h"
+#include "supervisor/environment.h"
 #include "supervisor/streams.h"
-#include "supervisor/supervised.h"
 
 #include <errno.h>
 #include <poll.h>
@@ -26,17 +27,20 @@
 /* Start reading at start(), at the end of this file. */
 
 #define START_NS (30 * NS_PER_S)
-#define EXIT_NS (5 * NS_PER_S)   /* beyond --drain */
-#define HURRIED_EXIT_NS NS_PER_S /* after a signal; enough for a store that works */
+#define EXIT_NS (5 * NS_PER_S)           /* beyond --drain */
+#define HURRIED_EXIT_NS NS_PER_S         /* after a signal; enough for a store that works */
+#define FAILED_EXIT_NS (300 * NS_PER_MS) /* after the store has failed */
 /* Not gavel.sock, which clients would find below /run/gavel. */
 #define SOCKET_NAME "/socket"
 
-/* For the handlers of atexit(). */
+/* For the handlers of atexit(), and for detach(). */
 static struct {
     char name[32]; /* "gavel exec" */
     pid_t process;
     int link;
-    bool drains, stopping;
+    int identity; /* from private_identity_take_over() */
+    bool stops_early, stopping;
+    bool store_failed;                /* the user has been told */
     int64_t stop_ns;                  /* how long it may take to stop */
     char folder[SOCKET_PATH_MAX + 1]; /* "": the user has named the socket */
 } sidecar;
@@ -124,19 +128,35 @@ static void ignore_signals(void) {
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
 }
 
+/* The caller may wait for the end of a pipe, or want to unmount the working directory. */
+static void detach(void) {
+    remove_folder();
+    sidecar.folder[0] = '\0';
+    if (sidecar.identity >= 0) {
+        (void)close(sidecar.identity);
+    }
+    log_silence();
+    streams_close_inherited();
+    (void)!chdir("/");
+    (void)signal(SIGTERM, SIG_DFL); /* it holds nothing, so systemd need not wait for it */
+}
+
 static _Noreturn void run_sidecar(struct private_config *loaded, enum private_use use, int link) {
     const struct config *config = &loaded->config;
     struct owner owner = {.link = link,
+                          .detach = detach,
                           .name = sidecar.name,
                           .competes = use == PRIVATE_COMPETES,
                           .guest = loaded->guest,
                           .has_log = loaded->has_log,
                           .alone = sidecar.folder[0] != '\0' && !is_shared(config) &&
                                    config->http.off && config->health.off && config->page_dir_off};
+    streams_list_inherited();
     ignore_signals();
     (void)prctl(PR_SET_NAME, "gavel-sidecar", 0, 0, 0);
     (void)unsetenv("NOTIFY_SOCKET"); /* that is for CMD */
     start_log(loaded);
+    sidecar.identity = private_identity_take_over();
     int status = sidecar_run(&loaded->config, &owner);
     remove_folder();
     private_config_finish(loaded);
@@ -168,7 +188,8 @@ static bool await_exit(void) {
     while (read(signals, old, sizeof old) > 0) {
     }
     enum gavel_result result =
-        gavel_wait(sidecar.link, signals, gavel_deadline_ns(sidecar.stop_ns));
+        gavel_wait(sidecar.link, signals,
+                   gavel_deadline_ns(sidecar.store_failed ? FAILED_EXIT_NS : sidecar.stop_ns));
     if (signals >= 0) {
         (void)close(signals);
     }
@@ -181,20 +202,25 @@ static bool request_stop(void) {
     return sidecar.stopping;
 }
 
-/* With --drain none, the sidecar would exit without waiting for the release. */
-static void stop_early(void) {
-    if (sidecar.drains) {
+/* For `lock`, the shutdown starts while the lock is still held, so that one request releases the
+ * lock and deletes the session. With --drain none, the sidecar would not wait for that release. */
+static void command_ended(bool store_failed) {
+    sidecar.store_failed = store_failed;
+    if (sidecar.stops_early) {
         (void)request_stop();
     }
 }
 
 /* By now CMD has ended, and the connections to the sidecar are closed. */
 static void stop(void) {
+    char byte;
     (void)fflush(stdout);
     if (!request_stop()) {
         complain("the private sidecar has died", "--log-level info may show why");
-    } else if (!await_exit()) {
+    } else if (!await_exit() && !sidecar.store_failed) {
         complain("the private sidecar did not stop in time", "what it holds is left to expire");
+    } else if (recv(sidecar.link, &byte, 1, MSG_DONTWAIT) == 1) {
+        return; /* it lingers */
     }
     reap();
 }
@@ -213,13 +239,16 @@ static bool await_start(void) {
     return false;
 }
 
-/* Process 1 loses a signal that it neither handles nor blocks. The guard will read these. */
+/* Process 1 loses a signal that it neither handles nor blocks, and a reload must not end us. The
+ * guard will read these. */
 static void block_signals(sigset_t *before) {
     sigset_t blocked;
     (void)sigemptyset(&blocked);
     (void)sigaddset(&blocked, SIGTERM);
     (void)sigaddset(&blocked, SIGINT);
     (void)sigaddset(&blocked, SIGHUP);
+    (void)sigaddset(&blocked, SIGUSR1);
+    (void)sigaddset(&blocked, SIGUSR2);
     (void)sigprocmask(SIG_BLOCK, &blocked, before);
 }
 
@@ -239,7 +268,7 @@ static bool spawn(struct arguments *arguments, struct private_config *loaded) {
     (void)close(ends[1]);
     children_set_aside(sidecar.process);
     sidecar.link = arguments->private_link = ends[0];
-    sidecar.drains = !loaded->config.drain_none;
+    sidecar.stops_early = arguments->private_use == PRIVATE_LOCKS && !loaded->config.drain_none;
     sidecar.stop_ns = loaded->config.drain_ns + EXIT_NS;
     arguments->private_has_log = loaded->has_log;
     arguments->private_ttl_ns = loaded->config.ttl_ns;
@@ -249,7 +278,11 @@ static bool spawn(struct arguments *arguments, struct private_config *loaded) {
 static bool launch(struct arguments *arguments, struct private_config *loaded) {
     sigset_t before;
     block_signals(&before);
-    private_secrets_hide(&loaded->config, arguments->private_argv);
+    if (arguments->private_use == PRIVATE_COMPETES) {
+        private_identity_choose(&loaded->config);
+    }
+    private_secrets_hide_flags(arguments->private_argv);
+    environment_wipe_secrets(private_secrets_in_url);
     bool started = place_socket(arguments, &loaded->config) && spawn(arguments, loaded);
     if (!arguments->takes_command) {
         (void)sigprocmask(SIG_SETMASK, &before, NULL);
@@ -274,13 +307,17 @@ static bool start(struct arguments *arguments, int *status) {
     }
     if (only_tests) {
         *status = store_test_print(arguments);
+        sidecar.store_failed = *status != 0;
         return false;
     }
     if (arguments->private_use == PRIVATE_OBSERVES && !arguments->takes_command) {
         *status = store_test(arguments);
+        sidecar.store_failed = *status != 0;
     }
     return *status == 0;
 }
 
-const struct private_ops private_ops = {
-    .option_length = private_option_length, .start = start, .stop_early = stop_early};
+const struct private_ops private_ops = {.option_length = private_option_length,
+                                        .start = start,
+                                        .command_ended = command_ended,
+                                        .url_has_secret = private_secrets_in_url};

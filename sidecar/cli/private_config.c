@@ -261,9 +261,7 @@ static int load(struct private_config *loaded, const struct arguments *arguments
     if (!loaded->has_log && isatty(STDERR_FILENO)) { /* cron would mail the warnings each time */
         (void)config_report_print(&loaded->report, name, stderr);
     }
-    if (arguments->private_use == PRIVATE_COMPETES) {
-        private_identity_choose(&loaded->config);
-    } else if (arguments->takes_lock) {
+    if (arguments->takes_lock) {
         private_identity_add_process(&loaded->config);
     }
     return 0;

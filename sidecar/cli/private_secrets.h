@@ -10,10 +10,10 @@
  * configuration is loaded. `flags` ends with NULL. */
 void private_secrets_hide_flags(char *const *flags);
 
-/* Before the sidecar is forked: does that, and wipes secrets from our environment. */
-void private_secrets_hide(const struct config *config, char *const *flags);
+bool private_secrets_in_url(const char *url);
 
-/* Afterwards, in the command: gives up the variables and descriptors that the sidecar needs. */
+/* In the command, once the sidecar is forked: gives up the variables and descriptors that lead to
+ * files with secrets. */
 void private_secrets_withhold(const struct config *config);
 
 #endif

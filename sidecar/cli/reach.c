@@ -62,17 +62,13 @@ enum gavel_result reach_connect(struct gavel_connection *connection, const char 
 
 const char *reach_failure(void) {
     static char text[sizeof remedy + 100];
-    (void)snprintf(text, sizeof text, "%s%s%s", strerror(errno), reach_knows_remedy() ? ": " : "",
+    (void)snprintf(text, sizeof text, "%s%s%s", strerror(errno), remedy[0] != '\0' ? ": " : "",
                    remedy);
     return text;
 }
 
 void reach_suggest(const char *text) {
-    if (!reach_knows_remedy()) {
+    if (remedy[0] == '\0') {
         *stpncpy(remedy, text, sizeof remedy - 1) = '\0';
     }
-}
-
-bool reach_knows_remedy(void) {
-    return remedy[0] != '\0';
 }

@@ -17,9 +17,6 @@ enum gavel_result reach_connect(struct gavel_connection *connection, const char 
 /* Describes errno after GAVEL_ABSENT. The text is valid until the next call. */
 const char *reach_failure(void);
 
-/* Whether that text has the remedy. Otherwise the sidecar probably does not run. */
-bool reach_knows_remedy(void);
-
 /* Sets the remedy for the last attempt, unless one is known. Preserves errno. */
 void reach_suggest(const char *text);
 

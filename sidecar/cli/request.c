@@ -12,8 +12,6 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define REPLY_BYTES 4194304 /* the longest reply, that to `overview` with 1000 elections */
-
 const char *result_text(enum gavel_result result) {
     static const char *const texts[] = {
         [GAVEL_OK] = "received a reply",

@@ -9,6 +9,8 @@
 
 /* Single requests to the sidecar, and messages about their replies. */
 
+#define REPLY_BYTES 4194304 /* the longest reply, that to `overview` with 1000 elections */
+
 /* For requests that read the store. The sidecar usually gives up first, and says why. */
 #define STORE_TIMEOUT_NS (25 * NS_PER_S)
 

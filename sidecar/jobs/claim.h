@@ -143,6 +143,11 @@ bool job_must_restore(const struct job_memory *memory, const struct job_record *
 /* Whether the newest record may still prevent a double run, so that a loss must be noticed soon. */
 bool job_matters(const struct job_memory *memory, int64_t now_ms);
 
+/* What callers are told during the last two waits below. `gavelctl job` and the clients match these
+ * texts, also from other versions. */
+#define JOB_WATCH_TEXT "the last run may still be going on"
+#define JOB_WAIT_NEWER_TEXT "there is no sure record of the last run; this takes one ttl"
+
 enum job_verdict {
     JOB_START,
     JOB_RESUME,     /* this call has started the run that is going on */

@@ -230,10 +230,7 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         if (verdict == JOB_DONE || verdict == JOB_BUSY || (runs_here && !caller->call.overlap)) {
             skip(job, caller, verdict != JOB_DONE);
         } else if (verdict != JOB_START) {
-            calls_tell(job, caller, /* the clients match the first text */
-                       verdict == JOB_WATCH
-                           ? "the last run may still be going on"
-                           : "there is no sure record of the last run; this takes one ttl");
+            calls_tell(job, caller, verdict == JOB_WATCH ? JOB_WATCH_TEXT : JOB_WAIT_NEWER_TEXT);
             job->due_ns = job_min(job->due_ns, until_ns);
         } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
             earliest = caller;

@@ -18,7 +18,7 @@ struct locks {
     uv_prepare_t turn_end; /* runs while `woken` */
     struct timer timer;
     int64_t drain_by_ns; /* NEVER_NS: not draining, or done */
-    bool woken, closed;
+    bool woken, lingering, closed;
 
     /* What the log has said. */
     bool troubled;
@@ -112,7 +112,8 @@ static void update_counters(const struct locks *locks) {
 /* --- Steps ------------------------------------------------------------------------------------ */
 
 static void check_drain(struct locks *locks, struct instant now) {
-    bool drained = session_has_drained(&locks->session, now);
+    bool drained = locks->lingering ? !session_has_chores(&locks->session)
+                                    : session_has_drained(&locks->session, now);
     if (locks->drain_by_ns == NEVER_NS || (!drained && now.boot_ns < locks->drain_by_ns)) {
         return;
     }
@@ -270,6 +271,15 @@ void locks_drain(struct locks *locks, int64_t limit_ns) {
     session_drain(&locks->session, now);
     locks->drain_by_ns = now.boot_ns + limit_ns;
     locks_wake(locks);
+}
+
+bool locks_linger(struct locks *locks, int64_t until_ns) {
+    locks->lingering = session_linger(&locks->session, clock_now());
+    if (locks->lingering) {
+        locks->drain_by_ns = until_ns;
+        locks_wake(locks);
+    }
+    return locks->lingering;
 }
 
 void locks_close(struct locks *locks) {

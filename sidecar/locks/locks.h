@@ -52,6 +52,9 @@ void locks_check_clocks(struct locks *locks);
 
 /* Calls `drained` when all locks are released, or after `limit_ns`. */
 void locks_drain(struct locks *locks, int64_t limit_ns);
+/* After that: returns true if the table has work left, and then calls `drained` again when it is
+ * done, or at `until_ns`. There must be no more calls. */
+bool locks_linger(struct locks *locks, int64_t until_ns);
 void locks_close(struct locks *locks);
 /* After the loop has ended. */
 void locks_free(struct locks *locks);

@@ -495,3 +495,19 @@ bool session_has_drained(const struct session *session, struct instant now) {
     return session->draining &&
            ((!session->active && !session->in_flight) || now.boot_ns >= session->give_up_ns);
 }
+
+bool session_has_chores(const struct session *session) {
+    bool is_closed = session->epoch != 0 && !session->open && !session->config.efficiency;
+    return is_closed && session->problem.text[0] == '\0';
+}
+
+bool session_linger(struct session *session, struct instant now) {
+    assert(session->draining);
+    if (session->active || session->in_flight || !session_has_chores(session)) {
+        return false;
+    }
+    session->draining = false;
+    session->give_up_ns = NEVER_NS;
+    activate(session, now);
+    return true;
+}

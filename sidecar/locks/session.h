@@ -132,4 +132,10 @@ void session_drain(struct session *session, struct instant now);
 /* All is released and the session deleted, or there is no hope for that. */
 bool session_has_drained(const struct session *session, struct instant now);
 
+/* Whether the table needs work that takes longer than a private sidecar's command may have run. */
+bool session_has_chores(const struct session *session);
+/* After the drain: watches the table again, without a session, to do that work. There must be no
+ * more calls. Returns false if there is nothing to do, or the drain has not succeeded. */
+bool session_linger(struct session *session, struct instant now);
+
 #endif

@@ -1,7 +1,6 @@
 #include "supervisor/children.h"
 
 #include "base/dump.h"
-#include "cli/arguments.h"
 #include "supervisor/descriptor.h"
 #include "supervisor/terminal.h"
 
@@ -10,6 +9,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -18,6 +18,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#define KILL_RETRY_MS 2
+#define DENIED_RETRY_MS 200
 #define FOUND_MAX 65536
 #define PID_LIMIT (1 << 22) /* the kernel's maximum */
 
@@ -59,11 +61,11 @@ void children_aim_fuse(const int fuse[2], pid_t group) {
 }
 
 /* Runs in the child and never returns. */
-static void run_child(const char *caller, char *const *command, uint64_t token,
-                      struct gavel_instant kill_at, const sigset_t *mask, pid_t parent) {
+static void run_child(const struct children_setup *setup, pid_t parent) {
     char text[24];
-    bool limited = kill_at.boot_ns != NEVER_NS;
-    if (limited && geteuid() != 0) {
+    sigset_t none;
+    bool limited = setup->kill_at.boot_ns != NEVER_NS;
+    if (limited && !setup->allow_setuid && geteuid() != 0) {
         (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); /* we could not kill a setuid program */
     }
     if (limited) {
@@ -72,20 +74,21 @@ static void run_child(const char *caller, char *const *command, uint64_t token,
     if (getppid() != parent) {
         _exit(125); /* the parent ended before PR_SET_PDEATHSIG was set */
     }
-    (void)snprintf(text, sizeof text, "%" PRIu64, token);
+    (void)snprintf(text, sizeof text, "%" PRIu64, setup->token);
     if (setenv("GAVEL_TOKEN", text, 1) != 0) {
         _exit(125);
     }
     dump_restore();
     (void)signal(SIGPIPE, SIG_DFL);
     (void)signal(SIGTTOU, SIG_DFL);
-    (void)sigprocmask(SIG_SETMASK, mask, NULL);
-    if (gavel_left_ns(kill_at) <= 0) {
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+    if (gavel_left_ns(setup->kill_at) <= 0) {
         (void)raise(SIGKILL); /* we were stopped for too long after the fork */
     }
-    (void)execvp(command[0], command);
+    (void)execvp(setup->argv[0], setup->argv);
     int exec_errno = errno;
-    (void)fprintf(stderr, "%s %s: %s: %s\n", cli_program, caller, command[0], strerror(exec_errno));
+    (void)fprintf(stderr, "%s: %s: %s\n", setup->name, setup->argv[0], strerror(exec_errno));
     _exit(exec_errno == ENOENT ? 127 : 126);
 }
 
@@ -98,12 +101,10 @@ static void pass_gate(const int gate[2]) {
     }
 }
 
-bool children_start(struct children *children, const char *caller, char *const *command,
-                    uint64_t token, struct gavel_instant kill_at, const sigset_t *mask,
-                    const int fuse[2]) {
+bool children_start(struct children *children, const struct children_setup *setup) {
     pid_t parent = getpid();
     assert(children->group == 0);
-    assert(command[0] != NULL && token != 0);
+    assert(setup->argv[0] != NULL && setup->token != 0);
     int gate[2]; /* the command must not use the terminal before that is prepared */
     bool gated = terminal_is_open();
     if (gated && pipe2(gate, O_CLOEXEC) != 0) {
@@ -113,11 +114,11 @@ bool children_start(struct children *children, const char *caller, char *const *
     pid_t child = fork();
     if (child == 0) {
         (void)setpgid(0, 0);
-        children_aim_fuse(fuse, getpid());
+        children_aim_fuse(setup->fuse, getpid());
         if (gated) {
             pass_gate(gate);
         }
-        run_child(caller, command, token, kill_at, mask, parent);
+        run_child(setup, parent);
     }
     if (child > 0) {
         (void)setpgid(child, child); /* also called in the child, because either may run first */
@@ -134,7 +135,7 @@ bool children_start(struct children *children, const char *caller, char *const *
     return child > 0;
 }
 
-void children_signal(const struct children *children, int number) {
+void children_signal_group(const struct children *children, int number) {
     if (children->group > 0) {
         (void)kill(-children->group, number);
     }
@@ -144,7 +145,7 @@ void children_signal(const struct children *children, int number) {
 struct found {
     pid_t processes[FOUND_MAX];
     size_t count;
-    int signal; /* 0: they are only counted */
+    int signal; /* 0: they are only listed */
     unsigned char seen[PID_LIMIT / 8];
 };
 
@@ -159,14 +160,14 @@ static void kill_once(struct found *found, pid_t process) {
     (void)kill(process, found->signal);
 }
 
-/* Returns the parent of a process, or 0 if it has ended. */
-static pid_t parent_of(pid_t process) {
+/* Returns false if the process is gone. */
+static bool read_stat(pid_t process, char *state, pid_t *parent) {
     char path[64];
     char text[512];
     (void)snprintf(path, sizeof path, "/proc/%d/stat", (int)process);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return 0;
+        return false;
     }
     ssize_t length = read(fd, text, sizeof text - 1);
     (void)close(fd);
@@ -174,9 +175,11 @@ static pid_t parent_of(pid_t process) {
     const char *name_end = strrchr(text, ')'); /* the name may contain anything, even ')' */
     size_t state_length = strlen(") S ");
     if (name_end == NULL || strlen(name_end) < state_length) {
-        return 0;
+        return false;
     }
-    return (pid_t)strtol(name_end + state_length, NULL, 10);
+    *state = name_end[strlen(") ")];
+    *parent = (pid_t)strtol(name_end + state_length, NULL, 10);
+    return true;
 }
 
 /* Scans all processes, for kernels that do not list children. */
@@ -185,7 +188,9 @@ static void kill_children_by_scan(struct found *found, pid_t parent) {
     const struct dirent *entry;
     while (folder != NULL && (entry = readdir(folder)) != NULL) {
         pid_t process = (pid_t)strtol(entry->d_name, NULL, 10);
-        if (process > 0 && parent_of(process) == parent) {
+        char state;
+        pid_t its_parent;
+        if (process > 0 && read_stat(process, &state, &its_parent) && its_parent == parent) {
             kill_once(found, process);
         }
     }
@@ -230,9 +235,9 @@ static void kill_children(struct found *found, pid_t parent) {
     }
 }
 
-/* Orphans are reparented to the root meanwhile, so repeat until no new process is found. Returns
- * the number of descendants. */
-static size_t signal_below(pid_t root, int number) {
+/* Orphans are reparented to the root meanwhile, so repeat until no new process is found. The result
+ * is valid until the next call. */
+static const struct found *signal_below(pid_t root, int number) {
     static struct found found; /* too large for the stack */
     assert(root > 0 && root < PID_LIMIT);
     /* Forget only the last call's processes. Clearing it all would touch 200 pages. */
@@ -249,16 +254,78 @@ static size_t signal_below(pid_t root, int number) {
             kill_children(&found, found.processes[i]);
         }
     }
-    return found.count - 1;
+    return &found;
+}
+
+static bool is_zombie(pid_t process) {
+    char state;
+    pid_t parent;
+    return read_stat(process, &state, &parent) && state == 'Z';
+}
+
+/* They are listed first, so that a helper that a signal handler starts is not hit too. */
+size_t children_signal_all(const struct children *children, int number, bool with_group) {
+    const struct found *found = signal_below(getpid(), 0);
+    size_t count = 0;
+    for (size_t i = 1; i < found->count; i++) {
+        pid_t process = found->processes[i];
+        count += !is_zombie(process);
+        if (getpgid(process) != children->group) {
+            (void)kill(process, number);
+        }
+    }
+    if (with_group) {
+        children_signal_group(children, number);
+    }
+    return count;
 }
 
 void children_kill_below(pid_t root) {
     (void)signal_below(root, SIGKILL);
 }
 
-void children_kill(const struct children *children) {
-    children_signal(children, SIGKILL);
-    children_kill_below(getpid());
+static struct children_count kill_descendants(void) {
+    struct children_count count = {.found = 0};
+    const struct found *found = signal_below(getpid(), SIGKILL);
+    count.found = found->count - 1;
+    for (size_t i = 1; i < found->count; i++) {
+        pid_t process = found->processes[i];
+        bool denied = kill(process, 0) != 0 && errno == EPERM;
+        if (is_zombie(process)) {
+            count.zombies++;
+        } else if (denied) {
+            count.denied++;
+            count.example = process;
+        }
+    }
+    return count;
+}
+
+struct children_count children_kill(const struct children *children) {
+    children_signal_group(children, SIGKILL);
+    return kill_descendants();
+}
+
+void children_print_denial(const char *name, struct children_count count) {
+    (void)fprintf(stderr, "%s: cannot stop %zu process%s of another user; end pid %d by hand\n",
+                  name, count.denied, count.denied > 1 ? "es" : "", (int)count.example);
+}
+
+void children_kill_and_wait(struct children *children, const char *name) {
+    bool printed = false;
+    while (!children_reap(children)) {
+        struct children_count count = kill_descendants();
+        if (children_are_out_of_reach(count) && !printed) {
+            children_print_denial(name, count);
+            printed = true;
+        }
+        (void)poll(NULL, 0, children_are_out_of_reach(count) ? DENIED_RETRY_MS : KILL_RETRY_MS);
+    }
+}
+
+void children_forget(struct children *children) {
+    children->main = children->group = 0;
+    terminal_end_sharing();
 }
 
 bool children_reap(struct children *children) {
@@ -275,14 +342,15 @@ bool children_reap(struct children *children) {
             children->main = 0;
             children->signal = WIFSIGNALED(status) ? WTERMSIG(status) : 0;
             children->status = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+        } else if (WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL) {
+            children->killed++;
         }
     }
     bool none = ended < 0 ? errno == ECHILD
                           : children->main == 0 && children_aside_is_alive() &&
-                                signal_below(getpid(), 0) == 0;
+                                signal_below(getpid(), 0)->count == 1;
     if (none && children->group != 0) {
-        children->group = 0;
-        terminal_end_sharing();
+        children_forget(children);
     }
     return children->group == 0;
 }

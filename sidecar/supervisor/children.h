@@ -9,14 +9,15 @@
 #include <sys/types.h>
 
 /*
- * The command run by `exec`, in its own process group, with all its descendants. The caller is
+ * A command in its own process group, with all its descendants. The caller is
  * their subreaper (PR_SET_CHILD_SUBREAPER) and adopts orphans. libc only; one command at a time.
  */
 struct children {
-    pid_t main;  /* the command; 0: not running */
-    pid_t group; /* process group; 0: no descendant is left */
-    int status;  /* exit status of the command as in a shell, once it has ended */
-    int signal;  /* signal that ended it; 0: none */
+    pid_t main;    /* the command; 0: not running */
+    pid_t group;   /* process group; 0: no descendant is left */
+    int status;    /* exit status of the command as in a shell, once it has ended */
+    int signal;    /* signal that ended it; 0: none */
+    size_t killed; /* orphans that died of SIGKILL */
 };
 
 /* From now on, this process adopts its orphaned descendants. Returns false and sets errno on
@@ -27,23 +28,51 @@ bool children_adopt(void);
  * is gone, the kernel kills `group`; 0: none. Best effort, because a sandbox may lack F_SETSIG. */
 void children_aim_fuse(const int fuse[2], pid_t group);
 
-/* Starts the command with GAVEL_TOKEN and the signal mask `mask`. If the new process only gets to
- * run at `kill_at` or later, it kills itself instead of executing the command. With NEVER_NS there
- * it is never killed, and outlives us. Returns false and sets errno if it cannot fork. A command
- * that cannot be executed ends with status 126 or 127, as with env(1), and a message that
- * names the subcommand `caller`. Aims `fuse` at it. */
-bool children_start(struct children *children, const char *caller, char *const *command,
-                    uint64_t token, struct gavel_instant kill_at, const sigset_t *mask,
-                    const int fuse[2]);
+struct children_setup {
+    const char *name; /* starts each message */
+    char *const *argv;
+    uint64_t token; /* for GAVEL_TOKEN */
+    /* If the new process only gets to run then or later, it kills itself instead of executing the
+     * command. With NEVER_NS it is never killed, and outlives us. */
+    struct gavel_instant kill_at;
+    bool allow_setuid;
+    const int *fuse; /* is aimed at the command */
+};
 
-/* Sends a signal to the process group. */
-void children_signal(const struct children *children, int number);
+/* Returns false and sets errno if it cannot fork. A command that cannot be executed ends with a
+ * message and status 126 or 127, as with env(1). */
+bool children_start(struct children *children, const struct children_setup *setup);
+
+void children_signal_group(const struct children *children, int number);
+
+/* Sends a signal once to each descendant of this process, but to those in the command's process
+ * group only `with_group`. Returns the number of all descendants. */
+size_t children_signal_all(const struct children *children, int number, bool with_group);
+
+struct children_count {
+    size_t found, zombies;
+    size_t denied; /* living ones that we may not signal */
+    pid_t example; /* one of these */
+};
+
+/* Whether only processes of another user are left. */
+static inline bool children_are_out_of_reach(struct children_count count) {
+    return count.denied > 0 && count.denied + count.zombies == count.found;
+}
 
 /* Sends SIGKILL to the group and to all descendants of this process. */
-void children_kill(const struct children *children);
+struct children_count children_kill(const struct children *children);
+void children_print_denial(const char *name, struct children_count count);
+
+/* Kills the descendants of this process until none is left. If some belong to another user, reports
+ * that and waits for them. */
+void children_kill_and_wait(struct children *children, const char *name);
 
 /* Sends SIGKILL to all descendants of `root`, but not to `root`. */
 void children_kill_below(pid_t root);
+
+/* The remaining processes are no longer our concern. */
+void children_forget(struct children *children);
 
 /* This child is no part of the command: it is neither killed nor waited for. */
 void children_set_aside(pid_t child);

@@ -1,6 +1,5 @@
 #include "supervisor/guard.h"
 
-#include "cli/arguments.h"
 #include "supervisor/children.h"
 #include "supervisor/descriptor.h"
 #include "supervisor/streams.h"
@@ -28,13 +27,14 @@ struct guard_shared {
     _Atomic int64_t real_ns;
     atomic_bool killed;
     atomic_bool spares;
+    atomic_bool store_failed;
 };
 
 /* State of the guard. */
 struct watch {
     struct children tree; /* `main` is the supervisor */
-    const char *command;
-    void (*on_end)(void);
+    const char *name;
+    void (*on_end)(bool store_failed);
     struct guard_shared *shared;
     int signals; /* signalfd */
     int channel;
@@ -61,6 +61,10 @@ void guard_kill_at(struct guard *guard, struct gavel_instant when) {
 
 void guard_spare(struct guard *guard) {
     atomic_store(&guard->shared->spares, true);
+}
+
+void guard_report_store_failure(struct guard *guard) {
+    atomic_store(&guard->shared->store_failed, true);
 }
 
 bool guard_has_killed(struct guard *guard) {
@@ -142,7 +146,7 @@ static _Noreturn void leave(const struct watch *watch, int status) {
     (void)close(watch->fuse[0]);
     (void)close(watch->fuse[1]);
     if (watch->on_end != NULL) {
-        watch->on_end();
+        watch->on_end(atomic_load(&watch->shared->store_failed));
     }
     if (watch->attachment >= 0) {
         (void)close(watch->attachment);
@@ -155,15 +159,12 @@ static _Noreturn void leave(const struct watch *watch, int status) {
  * ends. */
 static _Noreturn void finish(struct watch *watch) {
     assert(watch->tree.main == 0);
-    while (!children_reap(&watch->tree)) {
-        children_kill_below(getpid());
-        (void)poll(NULL, 0, KILL_RETRY_MS);
-    }
+    children_kill_and_wait(&watch->tree, watch->name);
     if (watch->tree.signal != 0) {
         (void)fprintf(stderr,
-                      "%s %s: the command was killed because its supervisor process was killed "
+                      "%s: the command was killed because its supervisor process was killed "
                       "by signal %d\n",
-                      cli_program, watch->command, watch->tree.signal);
+                      watch->name, watch->tree.signal);
         leave(watch, EXIT_GUARD);
     }
     leave(watch, watch->tree.status);
@@ -175,7 +176,7 @@ static _Noreturn void finish_spared(struct watch *watch) {
         leave(watch, watch->tree.status);
     }
     bool ended = children_reap(&watch->tree);
-    (void)fprintf(stderr, "%s: killed by signal %d%s\n", cli_program, watch->tree.signal,
+    (void)fprintf(stderr, "%s: killed by signal %d%s\n", watch->name, watch->tree.signal,
                   ended ? "" : "; the command goes on");
     while (!children_reap(&watch->tree)) {
         struct signalfd_siginfo info;
@@ -211,7 +212,7 @@ static _Noreturn void run_guard(struct watch *watch) {
 /* --- start ---------------------------------------------------------------------------------- */
 
 /* Job control must stop neither process. Returns a signalfd, or -1 with errno set. */
-static int block_signals(sigset_t *mask) {
+static int block_signals(void) {
     static const int numbers[] = {SIGCHLD, SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,
                                   SIGUSR2, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGWINCH};
     sigset_t blocked;
@@ -220,16 +221,15 @@ static int block_signals(sigset_t *mask) {
         (void)sigaddset(&blocked, numbers[i]);
     }
     (void)signal(SIGPIPE, SIG_IGN);
-    (void)sigemptyset(mask); /* as after signals_reset(); some may be blocked by now */
     return sigprocmask(SIG_BLOCK, &blocked, NULL) == 0
                ? signalfd(-1, &blocked, SFD_CLOEXEC | SFD_NONBLOCK)
                : -1;
 }
 
-bool guard_start(struct guard *guard, const char *command, sigset_t *mask) {
+bool guard_start(struct guard *guard, const char *name) {
     int ends[2];
     streams_open_missing(); /* a message written to the fuse would kill the command */
-    int signals = block_signals(mask);
+    int signals = block_signals();
     if (signals < 0 || !children_adopt() ||
         socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, guard->fuse) != 0 ||
         socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
@@ -244,7 +244,8 @@ bool guard_start(struct guard *guard, const char *command, sigset_t *mask) {
     atomic_init(&shared->real_ns, NEVER_NS);
     atomic_init(&shared->killed, false);
     atomic_init(&shared->spares, false);
-    terminal_open();
+    atomic_init(&shared->store_failed, false);
+    terminal_open(name);
     (void)fflush(NULL);
     pid_t child = fork();
     if (child < 0) {
@@ -253,7 +254,7 @@ bool guard_start(struct guard *guard, const char *command, sigset_t *mask) {
     if (child > 0) {
         (void)close(ends[0]);
         struct watch watch = {.tree = {.main = child, .group = child},
-                              .command = command,
+                              .name = name,
                               .on_end = guard->on_end,
                               .shared = shared,
                               .signals = signals,

@@ -8,12 +8,12 @@
 #include <stdint.h>
 
 /*
- * `exec` is two processes, so that the command cannot outlive its supervision. The user starts the
- * guard, which forks the supervisor; the supervisor does the work. Both adopt orphans
- * (PR_SET_CHILD_SUBREAPER). If one of them dies, the other kills the command and all its
- * descendants, and only then lets the attachment end: the guard holds a copy of its descriptor, the
- * command does not. If the supervisor is stopped, the guard enforces the deadline. Nothing in user
- * space helps if both are stopped at the same time.
+ * `exec`, `job` and `lock` are two processes each, so that the command cannot outlive its
+ * supervision. The user starts the guard, which forks the supervisor; the supervisor does the work.
+ * Both adopt orphans (PR_SET_CHILD_SUBREAPER). If one of them dies, the other kills the command and
+ * all its descendants, and only then lets the attachment end: the guard holds a copy of its
+ * descriptor, the command does not. If the supervisor is stopped, the guard enforces the deadline.
+ * Nothing in user space helps if both are stopped at the same time.
  *
  * The guard forwards signals as messages. A signal sent to the process group reaches both processes
  * but must be delivered once. libc only; one guard per process. Times are in nanoseconds.
@@ -24,17 +24,17 @@ struct guard_shared; /* shared memory */
 
 struct guard {
     /* Set this before the start, or leave it NULL. The guard calls it when the command has ended,
-     * before it closes the connection. */
-    void (*on_end)(void);
+     * before it closes the connection. For `store_failed`, see guard_report_store_failure(). */
+    void (*on_end)(bool store_failed);
     int channel; /* messages; closed when the guard ends */
     struct guard_shared *shared;
     int fuse[2]; /* both processes hold it; see children_aim_fuse() */
 };
 
 /* Forks and returns true in the supervisor. The guard exits with the supervisor's exit status, or
- * 125 if the supervisor was killed. `mask` receives the signal mask for the command.
- * `command` is the subcommand, for messages. Returns false and sets errno on failure. */
-bool guard_start(struct guard *guard, const char *command, sigset_t *mask);
+ * 125 if the supervisor was killed. `name` starts each message. Returns false and sets errno on
+ * failure. */
+bool guard_start(struct guard *guard, const char *name);
 
 /* The guard keeps a copy of this connection instead of the last one, so only shutdown() or the end
  * of both processes closes it. Returns false if the guard did not get it; do not attach then. */
@@ -47,6 +47,9 @@ void guard_kill_at(struct guard *guard, struct gavel_instant when);
 /* From now on the guard kills the command only for guard_kill_at(). If the supervisor dies,
  * the guard keeps the connection until the command and its descendants have ended. */
 void guard_spare(struct guard *guard);
+
+/* The supervisor is about to exit because of the store, so waiting for a release is pointless. */
+void guard_report_store_failure(struct guard *guard);
 
 /* Whether the guard has killed the command since the last call. */
 bool guard_has_killed(struct guard *guard);

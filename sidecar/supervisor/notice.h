@@ -1,46 +1,45 @@
 #ifndef GAVEL_SUPERVISOR_NOTICE_H
 #define GAVEL_SUPERVISOR_NOTICE_H
 
-#include "cli/arguments.h"
-#include "clients/c/protocol.h"
-
 #include <stdbool.h>
 #include <stdint.h>
 
 /*
- * Tells the user on a terminal what `exec` is waiting for: one line on stderr, and another one when
- * the reason changes. Silent if stderr is not a terminal. Never blocks.
+ * Decides when to tell the user what a command is waiting for. A terminal gets each new reason
+ * after 200 ms. Elsewhere cron may mail each line, so only a wait that is not for a holder gets
+ * one, after 2 s and once for each cause. Pure: it reads no clock and prints nothing.
  */
-#define NOTICE_TEXT_MAX 400
+#define NOTICE_TEXT_MAX 600
 
-struct notice {
-    const struct arguments *arguments;
-    bool terminal;
-    char text[NOTICE_TEXT_MAX];    /* the current reason; "": none */
-    char printed[NOTICE_TEXT_MAX]; /* the last line; "": none since the command last ran */
-    int64_t due_ns;                /* when to print `text`: short waits are not worth a line */
-    char bytes[GAVEL_LINE_BYTES];
-    struct gavel_connection watch; /* tells who leads */
-    int64_t retry_ns;              /* next attempt to connect it */
+enum wait_cause {
+    WAIT_UNKNOWN,    /* the sidecar has the request, and has not said why it takes time */
+    WAIT_HOLDER,     /* another replica leads, holds the lock or runs the job */
+    WAIT_ATTACHMENT, /* another process is attached */
+    WAIT_NEW_STORE,  /* the store is new or has lost data; this wait ends by itself */
+    WAIT_SIDECAR,
+    WAIT_STORE,
 };
 
-void notice_init(struct notice *notice, const struct arguments *arguments);
+/* Start with {.terminal = ...} and notice_reset(). */
+struct notice {
+    bool terminal;
+    enum wait_cause cause;
+    char text[NOTICE_TEXT_MAX];
+    int64_t due_ns; /* when notice_take() has a line; NEVER_NS: it has none */
 
-/* Sets the reason, as printf(3). */
-void notice_set(struct notice *notice, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+    /* The rest is private. */
+    int64_t since_ns;              /* start of the wait that has had no line; NEVER_NS: none */
+    unsigned printed_causes;       /* a bit for each */
+    char printed[NOTICE_TEXT_MAX]; /* the last line */
+};
 
-/* No sidecar has answered yet. */
-void notice_set_sidecar(struct notice *notice);
-
-/* Watches who leads while `wanted`: attached, and the command does not run. Call this whenever
- * notice->watch.fd is readable, when `wanted` changes and at least once a second. */
-void notice_follow_leader(struct notice *notice, bool wanted);
-
-/* The command runs. */
+/* The wait is over. */
 void notice_reset(struct notice *notice);
 
-/* Prints the reason if it is time to. */
-void notice_print_if_due(struct notice *notice);
+/* Sets the current reason. `text` may be "" if there is nothing to say. */
+void notice_set(struct notice *notice, enum wait_cause cause, const char *text, int64_t now_ns);
+
+/* Returns whether to print notice->text now. */
+bool notice_take(struct notice *notice, int64_t now_ns);
 
 #endif

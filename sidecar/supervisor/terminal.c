@@ -1,6 +1,5 @@
 #include "supervisor/terminal.h"
 
-#include "cli/arguments.h"
 #include "clients/c/protocol.h"
 
 #include <fcntl.h>
@@ -28,12 +27,14 @@ struct sharing {
 
 static struct sharing *shared; /* NULL: no terminal */
 static int tty = -1;
+static const char *own_name;
 static pid_t callers_group;
 static bool in_script;  /* our parent is in that group too */
 static pid_t listener;  /* in the supervisor; 0: none */
 static bool has_failed; /* in the guard, at its end */
 
-void terminal_open(void) {
+void terminal_open(const char *name) {
+    own_name = name;
     tty = open("/dev/tty", O_WRONLY | O_NONBLOCK | O_CLOEXEC);
     if (tty < 0) {
         return;
@@ -47,6 +48,10 @@ void terminal_open(void) {
 
 bool terminal_is_open(void) {
     return shared != NULL;
+}
+
+bool terminal_has_hung_up(void) {
+    return shared != NULL && tcgetpgrp(tty) < 0;
 }
 
 /* --- The foreground group --------------------------------------------------------------------- */
@@ -98,7 +103,7 @@ static void continue_all(void) {
 /* A suspended command would keep the lease from everybody else. */
 static void refuse_suspension(void) {
     if (atomic_exchange(&shared->continue_ns, gavel_deadline_ns(CONTINUE_AGAIN_NS)) == 0) {
-        (void)dprintf(tty, "\n%s: the command cannot be suspended; Ctrl-C ends it\n", cli_program);
+        (void)dprintf(tty, "\n%s: the command cannot be suspended; Ctrl-C ends it\n", own_name);
     }
     continue_all();
 }
@@ -190,6 +195,10 @@ void terminal_child_ended(pid_t child) {
     if (shared != NULL && child == atomic_load(&shared->group)) {
         take_back();
     }
+}
+
+bool terminal_has_interrupted_command(void) {
+    return shared != NULL && atomic_load(&shared->command_interrupted);
 }
 
 void terminal_end_sharing(void) {

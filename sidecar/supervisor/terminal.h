@@ -11,9 +11,11 @@
  * the signals that the terminal sends there. Without a controlling terminal, nothing happens here.
  */
 
-/* Call it in the guard before it forks, with SIGTTOU blocked. */
-void terminal_open(void);
+/* Call it in the guard before it forks, with SIGTTOU blocked. `name` starts each message. */
+void terminal_open(const char *name);
 bool terminal_is_open(void);
+/* Whether there was a terminal, and it has gone. */
+bool terminal_has_hung_up(void);
 
 /* The guard has received a signal; `typed`: from the kernel. Returns false to forward it. */
 bool terminal_takes_signal(int number, bool typed);
@@ -24,6 +26,8 @@ void terminal_share(pid_t group);
 void terminal_child_stopped(int number);
 /* A child has been reaped. After the command itself, the caller gets the terminal back. */
 void terminal_child_ended(pid_t child);
+/* Whether the command has got Ctrl-C straight from the terminal. Call it after its end. */
+bool terminal_has_interrupted_command(void);
 /* All its descendants have ended too. */
 void terminal_end_sharing(void);
 /* The guard is gone, so its shell takes the terminal. */

@@ -140,6 +140,26 @@ def test_ctrl_c_ends_a_script(shell: Shell, folder: str) -> None:
         assert status == 130 and "went on" not in text, line
 
 
+@pytest.mark.parametrize("shell", ["lock"], indirect=True)
+def test_ctrl_c_leaves_a_descendant_time(shell: Shell, folder: str) -> None:
+    Path(folder, "worker").write_text("trap '' INT TERM; echo ready $$. >&2; read x <go; sleep 1.2; echo finished")
+    os.mkfifo(f"{folder}/go")
+    shell.begin("$G sh -c 'sh worker & wait'")
+    shell.type("\x03")
+    Path(folder, "go").write_text("\n")
+    assert "finished" in shell.prompt()[1]
+
+
+@pytest.mark.parametrize("shell", ["exec"], indirect=True)
+def test_a_standby_ends_with_its_terminal(shell: Shell) -> None:
+    shell.type("${G% --socket*} --socket /none --timeout 1h -- true\n")
+    shell.expect("waiting: no sidecar")
+    guard, = children_of(shell.process.pid)
+    with open(os.devnull, "rb") as null:
+        os.dup2(null.fileno(), shell.master)  # hangs up
+    wait_until(lambda: not is_running(guard), PATIENCE_S)
+
+
 def test_another_sigint_does_not_end_a_script(shell: Shell, folder: str) -> None:
     Path(folder, "script").write_text("$G sh -c 'kill -INT 0'\necho went on $?\n")
     shell.type("bash script\n")

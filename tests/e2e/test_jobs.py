@@ -277,7 +277,7 @@ def test_a_killed_gavelctl_leaves_its_command(pods, folder, process):
     assert is_running(command)
     os.kill(command, signal.SIGTERM)
     if process == "second":
-        assert end_of(begun) == (125, "gavelctl: killed by signal 9; the command goes on\n")
+        assert end_of(begun) == (125, "gavelctl job: slow: killed by signal 9; the command goes on\n")
     wait_until(lambda: a.event("job-ended") or a.event("job-interrupted"), 20, "the run ends")
     assert call(a, "slow", "--now", "--", "echo", "next") == (0, "next\n")
 

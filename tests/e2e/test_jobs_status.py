@@ -126,7 +126,7 @@ def test_somebody_at_a_terminal_learns_at_once_that_there_is_no_sidecar(folder):
                                 "--timeout", "3s", "--", "true"], env=clean_env(), stdin=end, stderr=end)
     os.close(end)
     try:
-        assert os.read(terminal, 500).startswith(b"gavelctl job: import: no sidecar at ")
+        assert os.read(terminal, 500).startswith(b"gavelctl job: import: waiting: no sidecar at ")
         assert waiting.wait(20) == 125
     finally:
         waiting.kill()

@@ -55,14 +55,14 @@ def test_statuses_and_environment(pod: Sidecar, closing: Closing) -> None:
     assert done.returncode == 127 and done.stderr.startswith("gavelctl lock: /no/such: ")
 
     holder.lock("x")
-    for options, status in ((["-n"], 1), (["-w", "0"], 1), (["-w", ".05", "-E", "0"], 0), (["-w", "20ms", "-E9"], 64),
+    for options, status in ((["-n"], 1), (["-w", "0"], 1), (["-w", ".05", "-E", "0"], 0),
                             (["-w", "20ms", "-E", "9"], 9)):
         done = lock(pod, *options, "x", "--", "echo", "ran")
-        assert (done.returncode, done.stdout, done.stderr != "") == (status, "", status == 64), options
+        assert (done.returncode, done.stdout, done.stderr) == (status, "", ""), options
 
 
 @pytest.mark.parametrize("arguments, text", [
-    ("-- true", "name is missing"), ("x", "command is missing"), ("x y -- true", "only one lock"),
+    ("-- true", "name is missing"), ("x", "command is missing"), ("-nz x true", "unknown option"),
     ("-n -w 1 x -- true", "contradict"), ("--slots 65 x -- true", "from 1 to 64"),
     ("-E 256 x -- true", "from 0 to 255"),
     ("-w soon x -- true", '-w "soon"'), ("a\x01 -- true", "not a valid lock name"), ("x -c a -- b", "two commands")])

@@ -21,7 +21,7 @@ from kit.netns import can_mount_privately
 from kit.ports import free_port
 from kit.private import Command, coredump_filter
 from kit.redis_server import Redis
-from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, run
+from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, Sidecar, run
 from kit.stores import LeaseStore
 from kit.violation import Violation
 
@@ -76,7 +76,8 @@ def test_every_command(store: str, folder: str, tmp: str, closing: Closing) -> N
 
     assert "replies" in quiet(gavel("status"))
     done = gavel("exec", "a", "--", "sh", "-c", f"{GAVELCTL} check; exit 7", mode=())
-    assert quiet(done, 7).startswith("leader ")
+    assert done.returncode == 7 and done.stdout.startswith("leader ")
+    assert all("GAVEL_MODE=efficiency" in line for line in done.stderr.splitlines())
     assert json.loads(quiet(gavel("status", "--json", "a")))["holder"] == ""  # it was released
     if store != "redlock":
         job = ("nightly", "--election", "a", "--once-per", "1d", "--", "echo", "ran")
@@ -308,6 +309,42 @@ def test_several_on_one_host(spawn: Spawn, start: Callable[..., object], tmp: st
     wait_until(lambda: set(members_of(real)) == {host, host + "-exec", host + "-exec2"}, PATIENCE_S, poll=0.05)
 
 
+def test_a_restart_after_kill_9_keeps_the_identity(spawn: Spawn, tmp: str) -> None:
+    """The old sidecar and supervisor are stopped, so that they are certainly still there."""
+    options = ("--namespace", os.path.basename(os.path.dirname(tmp)), *AT_ONCE)
+    first = spawn("exec", LOOP, *options)
+    first.line()
+    left = children_of(first.process.pid)
+    for pid in left:
+        os.kill(pid, signal.SIGSTOP)
+    first.process.kill()
+    second = spawn("exec", LOOP, *options, "--log-level", "info", "--log-format", "json")
+    try:
+        while '"started"' not in (line := second.line(errors=True)):
+            assert line
+    finally:
+        for pid in filter(is_running, left):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGCONT)
+    assert json.loads(line)["identity"] == socket.gethostname() + "-exec"
+
+
+def test_a_sidecar_lingers_to_open_the_table(url: str, folder: str, tmp: str, closing: Closing) -> None:
+    """It must keep nothing that the caller or the next call needs."""
+    port, path = free_port(), folder + "/s"
+    wrapper = ["sh", "-c", 'cd "$TMPDIR"; exec "$@" 9>&1', "sh"]
+    command = closing(Command(["lock", "x", "--store", url, "--socket", path, "--health", f"127.0.0.1:{port}",
+                               "--log-level", "info"], "echo ran", tmp, wrapper))
+    command.wait_logged("locks-closed")
+    sidecar = command.sidecar()
+    command.process.terminate()
+    assert command.end()[0] == 143
+    assert is_running(sidecar) and os.readlink(f"/proc/{sidecar}/cwd") == "/" and not os.path.exists(path)
+    socket.create_server(("127.0.0.1", port)).close()
+    wait_until(lambda: not is_running(sidecar), 15)
+    assert json.loads(quiet(run(GAVEL, "locks", "--store", url, "--json")))["table"] == "open"
+
+
 SPY = "env; cat /proc/$PPID/cmdline /proc/$PPID/environ; for fd in 3 4 5 6 7 8 9; do cat /dev/fd/$fd; done; echo spied"
 
 
@@ -336,11 +373,22 @@ def test_only_the_commands_core_dump_has_memory(verb: str, spawn: Spawn) -> None
     assert coredump_filter(child) == coredump_filter(os.getpid())
 
 
-def test_pgpassword_is_withheld_if_gavel_uses_it(folder: str, closing: Closing) -> None:
+def test_pgpassword_reaches_the_command_although_gavel_uses_it(folder: str, closing: Closing) -> None:
     url = Crew("postgres", folder, closing).route.url
-    for env, passed in ({}, False), ({"GAVEL_STORE_PASSWORD": "own"}, True):
-        done = run(GAVEL, "lock", "--store", url, *AT_ONCE, "x", "-c", SPY, env={**env, "PGPASSWORD": PASSWORD})
-        assert done.returncode == 0 and (PASSWORD in done.stdout) == passed
+    done = run(GAVEL, "lock", "--store", url, *AT_ONCE, "x", "printenv", "PGPASSWORD", env={"PGPASSWORD": PASSWORD})
+    assert quiet(done) == PASSWORD + "\n"
+
+
+@pytest.mark.parametrize("program", [GAVEL, GAVELCTL])
+def test_no_secret_reaches_the_command_of_a_shared_sidecar(program: str, start: Callable[..., Sidecar]) -> None:
+    env = {"GAVEL_SOCKET": start("a", *AT_ONCE, "--ttl", "1s").socket_path, "PGPASSWORD": "for-the-command",
+           "GAVEL_STORE_PASSWORD": PASSWORD, "GAVEL_SENTINEL_PASSWORD": PASSWORD,
+           "GAVEL_APP_CHECK": "http://localhost/?token=" + PASSWORD}
+    stores = f"redis://:{PASSWORD}@localhost", "postgres://localhost/db?password=" + PASSWORD, "redis://localhost"
+    for call, store in zip(CALLS.values(), stores):
+        seen = quiet(run(program, *call, "--", "sh", "-c", f"({SPY}) 2>&1", env={**env, "GAVEL_STORE": store}))
+        assert PASSWORD not in seen and "PGPASSWORD=for-the-command" in seen
+        assert ("GAVEL_STORE=redis://localhost" in seen) == (PASSWORD not in store)
 
 
 @needs_namespaces

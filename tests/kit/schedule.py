@@ -1,6 +1,7 @@
 """The same schedule on several replicas, each of which calls `gavelctl job` when a job is due."""
 
 import math
+import re
 import secrets
 import socket
 import subprocess
@@ -23,11 +24,16 @@ def job(pod, name, once_per, *words, **popen):
            "stderr": subprocess.PIPE, "text": True, **popen})
 
 
+def without_first_wait(text):
+    """A job's first run says why it is late, if the ttl is 2 s or more."""
+    return re.sub(r"(?m)^.*: waiting: there is no sure record of the last run.*\n", "", text)
+
+
 def end_of(call, timeout=30):
-    """Waits for a call. Returns its exit status and what it has printed."""
+    """Waits for a call. Returns its exit status and what it has printed, except for a first wait."""
     out, error = call.communicate(timeout=timeout)
     check_end("gavelctl job", call.returncode, error)
-    return call.returncode, out + error
+    return call.returncode, out + without_first_wait(error)
 
 
 class Schedule:
@@ -82,11 +88,13 @@ class Schedule:
             all(call.poll() is not None for call in self.calls)
 
     def finish(self):
-        """Stops the schedule, and returns the exit status and the output of each call."""
+        """Stops the schedule, and returns the exit status and the output of each call. Whether an
+        outage was long enough to get a line is a matter of chance, so these are left out."""
         self._stop.set()
         for thread in self._threads:
             thread.join()
-        return [end_of(call) for call in self.calls]
+        outage = re.compile(r"(?m)^.*: waiting: (the store|no sidecar|the sidecar).*\n")
+        return [(status, outage.sub("", text)) for status, text in map(end_of, self.calls)]
 
     def check_order(self):
         """At most one run for each due time, in order, and never two at a time."""

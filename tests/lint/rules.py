@@ -59,7 +59,8 @@ LIBRARIES = {
                 "sidecar/store/kubernetes/lock_notes"),
     "curl": ("sidecar/net",),
     "microhttpd.h": ("sidecar/base",),
-    "jansson.h": ("sidecar/net", "sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli"),
+    "jansson.h": ("sidecar/net", "sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli",
+                  "sidecar/supervisor"),
 }
 STORE_LIST = "sidecar/store/store.c"
 # Redlock is made of Redis servers, and two stores share a protocol.

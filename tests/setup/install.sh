@@ -71,6 +71,8 @@ need_long() {
     fi
     need_command qemu-aarch64 qemu-user
     need_command /usr/sbin/pgpool pgpool2
+    need_module celery python3-celery
+    need_module redis python3-redis
     need_command chromium chromium
     need_command chromedriver chromium-driver
     [ "$(id -u)" = 0 ] || return 0

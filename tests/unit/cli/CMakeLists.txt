@@ -1,5 +1,5 @@
 add_library(cli_kit STATIC cli_kit.c)
 target_link_libraries(cli_kit PUBLIC gavel_client PkgConfig::CMOCKA)
-foreach(part ask wait watch arguments members terminal children)
+foreach(part ask wait watch arguments members terminal children notice)
     gavel_unit_test(test_cli_${part} test_${part}.c cli_kit)
 endforeach()
