@@ -266,6 +266,9 @@ static void close_parts(struct sidecar *sidecar) {
 static bool start_lingering(struct sidecar *sidecar) {
     int64_t until_ns = clock_now().boot_ns + LINGER_NS;
     sidecar->parts_draining = locks_linger(sidecar->locks, until_ns);
+    if (sidecar->members != NULL && members_linger(sidecar->members, until_ns)) {
+        sidecar->parts_draining++;
+    }
     if (sidecar->parts_draining == 0) {
         return false;
     }

@@ -5,6 +5,7 @@
 #include "base/memory.h"
 #include "base/random.h"
 #include "base/timer.h"
+#include "members/history.h"
 #include "members/listing.h"
 
 #include <stdlib.h>
@@ -272,6 +273,18 @@ void members_stop(struct members *members) {
         members->stop_at_ns = members->give_up_ns = now_ns;
     }
     step(members);
+}
+
+bool members_linger(struct members *members, int64_t until_ns) {
+    const struct group *group = &members->group;
+    assert(members->stopped);
+    if (group_has_stopped(group) || !history_is_unsaved(group) || store_is_silent(group)) {
+        return false;
+    }
+    members->stopped = false;
+    members->give_up_ns = until_ns;
+    arm(members);
+    return true;
 }
 
 void members_close(struct members *members) {

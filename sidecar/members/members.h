@@ -51,6 +51,9 @@ void members_watch(struct members *members);
 
 /* Deletes our record, or gives up on it. Then calls `stopped`, perhaps from within this call. */
 void members_stop(struct members *members);
+/* After that: returns true if the store was only too slow for the history, and then calls `stopped`
+ * again when that is written, or at `until_ns`. */
+bool members_linger(struct members *members, int64_t until_ns);
 /* Call members_free() once the loop has ended. */
 void members_close(struct members *members);
 void members_free(struct members *members);

@@ -21,6 +21,7 @@ from kit.netns import can_mount_privately
 from kit.ports import free_port
 from kit.private import Command, coredump_filter
 from kit.redis_server import Redis
+from kit.relay import Relay
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, Sidecar, run
 from kit.stores import LeaseStore
 from kit.violation import Violation
@@ -343,6 +344,18 @@ def test_a_sidecar_lingers_to_open_the_table(url: str, folder: str, tmp: str, cl
     socket.create_server(("127.0.0.1", port)).close()
     wait_until(lambda: not is_running(sidecar), 15)
     assert json.loads(quiet(run(GAVEL, "locks", "--store", url, "--json")))["table"] == "open"
+
+
+def test_a_sidecar_lingers_to_write_the_history(url: str, relay: Relay, tmp: str, closing: Closing) -> None:
+    command = closing(Command(["exec", "a", "--store", relay.url, *AT_ONCE], "echo $$; exec sleep 600", tmp))
+    script, sidecar = int(command.line()), command.sidecar()
+    relay.hold_request_when(lambda request: b"command-crashed" in request)
+    os.kill(script, signal.SIGKILL)
+    assert command.end() == (137, "") and is_running(sidecar)
+    relay.thaw()
+    wait_until(lambda: not is_running(sidecar), 15)
+    quiet(run(GAVEL, "exec", "a", "--store", url, *AT_ONCE, "--", "true"))
+    assert "crashed" in quiet(run(GAVEL, "history", "a", "--store", url))
 
 
 SPY = "env; cat /proc/$PPID/cmdline /proc/$PPID/environ; for fd in 3 4 5 6 7 8 9; do cat /dev/fd/$fd; done; echo spied"
