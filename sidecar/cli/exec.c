@@ -1,4 +1,5 @@
 /* Runs a command only while this replica leads. */
+#include "base/hint.h"
 #include "cli/cli.h"
 #include "cli/request.h"
 #include "cli/table.h"

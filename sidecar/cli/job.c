@@ -1,3 +1,4 @@
+#include "base/hint.h"
 #include "base/parse.h"
 #include "cli/cli.h"
 #include "cli/job_command.h"

@@ -1,4 +1,5 @@
 /* Waits for a named lock, and runs a command while it holds it. */
+#include "base/hint.h"
 #include "base/parse.h"
 #include "base/text.h"
 #include "cli/cli.h"

@@ -1,6 +1,7 @@
 #include "locks/locks.h"
 
 #include "base/clock.h"
+#include "base/hint.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/random.h"
@@ -35,7 +36,7 @@ const char *locks_explain(const struct locks *locks, const struct lock_call *cal
     } fixed[] = {
         [CALL_CAUSE_TAKEN] = {"busy", "others hold the lock"},
         [CALL_CAUSE_CLOSED] = {"table-new", "the table of locks is new or was lost, so it grants "
-                                            "nothing for up to 10 s"},
+                                            "nothing for up to 10 s" EFFICIENCY_HINT},
         [CALL_CAUSE_STORE] = {"store-unavailable", NULL},
         [CALL_CAUSE_REFUSED] = {"store-refused", NULL},
         [CALL_CAUSE_UNSUPPORTED] = {"unsupported", NULL},

@@ -13,9 +13,6 @@
  * While a request waits, the sidecar is probed on a second connection. That shows whether it still
  * answers, and what it knows about the store.
  */
-#define EFFICIENCY_HINT                                                                            \
-    "; in development and CI, --mode efficiency or GAVEL_MODE=efficiency skips this wait"
-
 #define DESCENDANTS_HELP                                                                           \
     "If CMD ends after SIGTERM or SIGINT, its descendants get up to 30 s to finish. If it ends "   \
     "by\n"                                                                                         \

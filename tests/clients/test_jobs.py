@@ -87,7 +87,7 @@ def test_a_job_waits_for_its_sidecar(callers):
 
 def test_each_new_reason_to_wait_is_logged(callers: Callable[..., list[Caller]]) -> None:
     reply = b"wait the last run may still be going on\n" + b"wait the store is away\n" * 2
-    assert '"the last run may still be going on"' in text_of("sidecar/jobs/runs.c")
+    assert '"the last run may still be going on"' in text_of("sidecar/jobs/claim.h")
     for caller in callers(reply, ATTACHES):
         wait_until(lambda x=caller: x.program.notices, 60, f"{caller.language} logs")
         caller.fake.jobs[0][0].sendall(b"wait it is new\n")

@@ -58,6 +58,6 @@ def test_looking_creates_nothing(store: str, options: str, folder: str, closing:
     assert [right["usable"] for right in rights.values()] == [True, True, store != "redlock"], rights
     creates = store in ("postgres", "kubernetes", "kube-apiserver", "local")
     assert rights["elections"]["detail"].startswith("it would create") == creates, rights
-    for line in "status a", "members a", "history a", *["jobs a", "locks"] * (store != "redlock"):
+    for line in "status a", "members a", "history a", *["jobs --json a", "locks"] * (store != "redlock"):
         look(line)
     assert contents(crew) == []

@@ -321,7 +321,8 @@ def test_real_nodes_that_share_a_host_name_serve_locks(folder: str, closing: Clo
     wait_until(lambda: [node[0] for node in shard.nodes[0].cli("CLUSTER", "SLOTS")[0][2:]] == ["localhost"] * 2,
                PATIENCE_S, "the map has both nodes")
     locker = closing(Locker(start("pod-a", store=shard.url).socket_path))
-    assert "table-new" in locker.told(locker.ask("x"), "wait", "failed")
+    line = locker.told(locker.ask("x"), "wait", "failed")
+    assert line.startswith("wait table-new") and line.endswith("GAVEL_MODE=efficiency skips this wait"), line
 
 
 def test_a_map_that_is_refused_in_any_words_is_not_needed(closing: Closing, start: Start) -> None:

@@ -1,0 +1,8 @@
+#ifndef GAVEL_BASE_HINT_H
+#define GAVEL_BASE_HINT_H
+
+/* Ends each message about a first wait, of the commands and of the clients. */
+#define EFFICIENCY_HINT                                                                            \
+    "; in development and CI, --mode efficiency or GAVEL_MODE=efficiency skips this wait"
+
+#endif
