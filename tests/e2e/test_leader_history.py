@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from e2e.crew import PATIENCE_S, Crew, ctl_ok, wait_change
+from e2e.crew import PATIENCE_S, Crew, ctl_ok, members_of, wait_change
 from e2e.replicas import Closing
 from kit.application import Application
 from kit.builds import NEW, OLD, Build, require
@@ -32,7 +32,7 @@ def run_exec(build: Build, pod: Sidecar, script: str) -> "subprocess.CompletedPr
 @pytest.mark.quick
 def test_private_sidecars_record_leaders_that_end_at_once(redis: Redis, folder: str, closing: Closing) -> None:
     where = ("--store", redis.url, "--ttl", "2s", "a")
-    tokens = []
+    tokens: list[int] = []
     for script, number in [*((script, None) for script in ENDS), ("sleep 60", signal.SIGTERM),
                            ("sleep 60", signal.SIGKILL), ("exit 1", None)]:
         command = closing(Command(["exec", "--identity", f"host-{len(tokens)}", *where],
@@ -56,22 +56,23 @@ def test_a_leader_is_recorded_long_before_its_first_renewal(folder: str, closing
     wait_until(lambda: [change["token"] for change in pod.request("/v1/history").json()["history"]] == [token], 10)
 
 
-@pytest.mark.quick
-def test_a_crash_differs_from_a_shutdown(folder: str, closing: Closing) -> None:
-    """`low` waits for a grace, so by its grant the record of `high` has gone."""
+@pytest.mark.parametrize("build", [pytest.param(NEW, marks=pytest.mark.quick), OLD], ids=["new", "old"])
+def test_a_crash_differs_from_a_shutdown(build: Build, folder: str, closing: Closing) -> None:
+    """`low` competes only once the record of `high` has gone, as after the grace for a higher priority."""
+    require(build)
     crew = Crew("redis", folder, closing)
-    high = crew.add("high", "--priority", "5")
-    high.wait_leader(PATIENCE_S)
-    low = crew.add("low")
-    crew.wait_acquainted()
+    high = crew.add("high", binary=build.gavel)
+    wait_change(high, high.wait_leader(PATIENCE_S).token)
+    low = crew.add("low", "--require-app")
+    wait_until(lambda: low.status()["holder"], PATIENCE_S)
     assert high.stop() == 0
+    assert list(members_of(low)) == ["low"]
+    application = closing(Application(low))
     assert wait_change(low, low.wait_leader(PATIENCE_S).token)["why"] == "shutdown"
 
-    application = closing(Application(low))
-    application.wait_leader()
     high.start()
     application.kill9()
-    assert wait_change(high, high.wait_leader(PATIENCE_S).token)["why"] == "app-gone"
+    assert wait_change(low, high.wait_leader(PATIENCE_S).token)["why"] == "app-gone"
 
 
 @pytest.mark.parametrize("first, second", [(NEW, OLD), (OLD, NEW)], ids=["new-then-old", "old-then-new"])

@@ -97,7 +97,7 @@ def replace_replicas(store: str, before: Build, after: Build, folder: str, closi
     b.wait_leader(PATIENCE_S)
     if has_members:
         members.wait_removed(b, a)
-        # b names no reason if it has seen a's record go before it got the lock.
+        # If one of them is 0.3.0, b must guess the reason, and the record that a left when it was killed may hide it.
         members.check_change([b], a, b, "released", "shutdown", None)
     restart(a, after)
     if has_members:
