@@ -97,6 +97,10 @@ bool order_check_home(struct group *group, struct order *order) {
             return false;
         }
     }
+    if (order->request.force && group->roster.other_count == 0) {
+        order_report(group, order, "%s has no members, so none confirms this. %s",
+                     group->config.elections[group->config.home], MEMBERS_ELSEWHERE_TEXT);
+    }
     return true;
 }
 

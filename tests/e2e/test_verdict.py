@@ -282,3 +282,5 @@ def test_on_a_second_election_the_commands_say_where_the_members_are(folder: str
     assert pod.leads("b")
     assert run(GAVEL, "pause", "pod-a", "--force", *where, "--members", "a", env=crew.route.env).returncode == 0
     assert not pod.leads("b")
+    done = run(GAVEL, "pause", "pod-b", "--force", *where, env=crew.route.env)  # nothing shows that it is misplaced
+    assert done.returncode == 0 and "b has no members, so none confirms this" in done.stderr, done
