@@ -86,7 +86,7 @@ def test_beside_the_previous_version(first: Build, second: Build, folder: str, c
     expected = []
     for build, pod in (NEW, a), (NEW, b), (OLD, a), (OLD, b), (NEW, new):
         done = run_exec(build, pod, "sleep 0.6; exit 3")
-        assert (done.returncode, done.stderr) == (3, "")
+        assert done.returncode == 3 and all(": waiting: " in line for line in done.stderr.splitlines()), done
         expected.append((int(done.stdout), None if pod is old else "command-failed" if build is NEW else "resigned"))
     wait_until(lambda: [(change["token"], change["ended"]) for change in changes(new)] == expected[::-1], PATIENCE_S,
                f"the history is {expected}", poll=0.1)
