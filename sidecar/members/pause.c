@@ -111,6 +111,8 @@ static bool has_ended(const struct group *group, const struct pause_record *paus
     return pause->until_ms != 0 && group->now.real_ns / NS_PER_MS >= pause->until_ms;
 }
 
+/* Simultaneous pauses all try the first free cell, and only one gets it. The others must then check
+ * again, because they may have counted on the member that is now paused. */
 static void step_pause_writing(struct group *group, struct order *order) {
     size_t cell = cell_for(group, &order->pause);
     if (cell == CELL_NONE) {
@@ -123,8 +125,11 @@ static void step_pause_writing(struct group *group, struct order *order) {
     if (has_ended(group, &order->pause) ||
         (stored != NULL && stored->until_ms == order->pause.until_ms)) {
         begin_waiting(group, order);
-    } else {
+    } else if (group->roster.exchange != NULL || order->request.force ||
+               check_pause(group, order)) {
         beat_read_by(group, group->now.boot_ns, false);
+    } else if (order->phase != ORDER_OVER) {
+        order->phase = ORDER_READING;
     }
 }
 
