@@ -36,7 +36,8 @@ static int bind_name(int fd, const char *prefix) {
 }
 
 static int reserve(const struct config *config, char *identity) {
-    char *const words[] = {config->namespace_, config->elections[0], identity, NULL};
+    char *home = config->members != NULL ? config->members : config->elections[0];
+    char *const words[] = {config->namespace_, home, identity, NULL};
     digest = job_command_digest(words);
     return bind_name(owner_fd, OWNER_PREFIX);
 }
