@@ -3,6 +3,7 @@
 #include "base/text.h"
 #include "members/history.h"
 #include "members/rank.h"
+#include "members/steady.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -161,6 +162,7 @@ static void write_record(struct group *group, size_t cell) {
     if (group->config.election_count > 1 && group->config.election_count <= MEMBER_PARTS_MAX) {
         add_parts(group, true); /* for members that have only some of our elections */
     }
+    steady_report(group);
     member_record_format(self, text);
     roster_replace(&group->roster, cell, text);
     group->beat.sent = true;

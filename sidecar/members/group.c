@@ -24,6 +24,7 @@ void group_init(struct group *group, const struct group_config *config, enum mem
                             .started_ns = now.boot_ns,
                             .hash = config->guest ? 0 : record_hash(config->election->identity),
                             .cause_since_ns = now.boot_ns,
+                            .readies_alone = cause == CAUSE_NONE,
                             .transfer_election = config->election_count};
     struct member_record *self = &group->self;
     *self = (struct member_record){.id = group_random(group),
@@ -52,6 +53,9 @@ void group_finish(struct group *group) {
     }
     history_finish(&group->history);
     roster_finish(&group->roster);
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        free(group->seats[i].handovers);
+    }
     free(group->seats);
 }
 
@@ -73,6 +77,7 @@ void group_observe(struct group *group, size_t election, const struct election *
 void group_granted(struct group *group, size_t election, const char *previous_holder,
                    const char *previous_lease) {
     assert(election < group->config.election_count);
+    group->seats[election].after_release = strcmp(previous_lease, "released") == 0;
     history_granted(group, &group->seats[election], previous_holder, previous_lease);
 }
 
@@ -97,6 +102,7 @@ void group_set_cause(struct group *group, enum member_cause cause, struct instan
         /* Failed preemptions must not keep a leader that has just turned unfit. */
         group->seats[i].next_try_ns = 0;
     }
+    group->readies_alone |= cause == CAUSE_NONE && group->held_count == 0;
     group->self.cause = cause;
     group->cause_since_ns = now.boot_ns;
     beat_soon(group, true);
@@ -112,6 +118,20 @@ void group_watch(struct group *group, struct instant now) {
         beat_read_by(group, at_ns, true);
         group_wake_at(group, at_ns);
     }
+}
+
+/* Our last process may have left its record, or may still be draining. So the other one must have
+ * beaten well after we first saw it. */
+bool group_has_twin(const struct group *group) {
+    for (size_t i = CELL_MEMBERS; group->current && i < CELL_PAUSES; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        if (cell != NULL && cell->member.hash == group->hash &&
+            cell->member.record.id != group->self.id && !cell->member.gone &&
+            cell->member.alive_ns >= cell->member.first_seen_ns + group_ttl_ns(group) / 2) {
+            return true;
+        }
+    }
+    return false;
 }
 
 void group_stop(struct group *group, struct instant now) {

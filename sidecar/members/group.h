@@ -15,6 +15,7 @@
  * promise depends on the records.
  *
  *     rank.c, spread.c    the rule: graces, steps down, shares
+ *     steady.c            how long each member has worked, and how often it has failed
  *     seat.c              follows one election, and sets its advice and its part of the board
  *     roster.c, record.c  this sidecar's copy of the records, and their formats
  *     beat.c              our own record, and when the store is asked
@@ -51,6 +52,9 @@ void group_order(struct group *group, const struct order_request *request, struc
 void group_cancel(struct group *group, uint64_t caller);
 /* Somebody is looking at the members or their history, so they are read again soon. */
 void group_watch(struct group *group, struct instant now);
+
+/* Whether another running sidecar has our identity. */
+bool group_has_twin(const struct group *group);
 
 /* Deletes our record and completes the history, once the elections have drained. */
 void group_stop(struct group *group, struct instant now);

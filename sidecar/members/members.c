@@ -70,6 +70,7 @@ static void show_trouble(struct members *members) {
     }
     members->troubled = troubled;
     set_warning(members, WARNING_MEMBERS_UNAVAILABLE, troubled && needs_records(members));
+    set_warning(members, WARNING_IDENTITY_NOT_UNIQUE, group_has_twin(&members->group));
     set_warning(members, WARNING_ADDRESS_NOT_UNIQUE, address_is_shared(&members->group));
 }
 

@@ -12,6 +12,8 @@
 #define TIME_MAX_MS INT64_C(253402300799999) /* the end of the year 9999 */
 #define STATE_LENGTH 2
 #define PART_LENGTH (1 + 8 + STATE_LENGTH)
+#define STEADINESS_LENGTH (sizeof " 9999999999/30u" - 1) /* at most */
+#define STEADY_PART_LENGTH (8 + 1 + STEADINESS_LENGTH)
 
 static const char *const cause_names[CAUSE_COUNT] = {"ready", "pod-not-ready", "pod-terminating",
                                                      "resign-leaving"};
@@ -31,6 +33,12 @@ enum condition member_cause_condition(enum member_cause cause) {
         return CONDITION_READY;
     }
     return cause == CAUSE_POD_NOT_READY ? CONDITION_UNREADY : CONDITION_LEAVING;
+}
+
+void steadiness_merge(struct steadiness *steadiness, struct steadiness other) {
+    steadiness->ms = other.ms < steadiness->ms ? other.ms : steadiness->ms;
+    steadiness->losses = other.losses > steadiness->losses ? other.losses : steadiness->losses;
+    steadiness->led_unready = steadiness->led_unready || other.led_unready;
 }
 
 /* The finalizer of SplitMix64. */
@@ -60,6 +68,30 @@ static size_t checked(int length) {
     return (size_t)length;
 }
 
+static size_t format_steadiness(struct steadiness steadiness, char *text) {
+    assert(steadiness.ms >= 0 && steadiness.ms <= STEADY_MAX_MS && steadiness.losses <= LOSSES_MAX);
+    return checked(snprintf(text, STEADINESS_LENGTH, "%" PRId64 "/%u%s", steadiness.ms,
+                            (unsigned)steadiness.losses, steadiness.led_unready ? "u" : ""));
+}
+
+/* Appends the word to a text of this length. Parts that do not fit are merged into the rest. */
+static void append_steadiness(const struct member_record *record, char *text, size_t length) {
+    assert(length + STEADINESS_LENGTH < RECORD_TEXT_SIZE);
+    size_t count = (STORE_RECORD_TEXT_MAX - length - STEADINESS_LENGTH) / STEADY_PART_LENGTH;
+    struct steadiness rest = record->steadiness;
+    for (size_t i = count; i < record->steady_count; i++) {
+        steadiness_merge(&rest, record->steady_parts[i].steadiness);
+    }
+    text[length++] = ' ';
+    length += format_steadiness(rest, text + length);
+    for (size_t i = 0; i < count && i < record->steady_count; i++) {
+        const struct steady_part *part = &record->steady_parts[i];
+        length +=
+            checked(snprintf(text + length, STEADY_PART_LENGTH, ",%08" PRIx32 ":", part->election));
+        length += format_steadiness(part->steadiness, text + length);
+    }
+}
+
 void member_record_format(const struct member_record *record, char text[RECORD_TEXT_SIZE]) {
     static const char *const options[2][2] = {{NOTHING, "s"}, {"p", "ps"}};
     size_t length =
@@ -71,11 +103,18 @@ void member_record_format(const struct member_record *record, char text[RECORD_T
                          cause_names[record->cause], options[record->preempt][record->spread],
                          record->elections, record->transfer, or_nothing(record->address),
                          out_letters[record->usual.out], app_letters[record->usual.app]));
-    for (size_t i = 0; i < record->part_count && length + PART_LENGTH < RECORD_TEXT_SIZE; i++) {
+    size_t end = RECORD_TEXT_SIZE; /* leaves room for the steadiness, with its worst part */
+    if (record->has_steadiness) {
+        end -= STEADINESS_LENGTH + (record->steady_count > 0 ? STEADY_PART_LENGTH : 0);
+    }
+    for (size_t i = 0; i < record->part_count && length + PART_LENGTH < end; i++) {
         const struct member_part *part = &record->parts[i];
         length +=
             checked(snprintf(text + length, PART_LENGTH + 1, ",%08" PRIx32 "%c%c", part->election,
                              out_letters[part->state.out], app_letters[part->state.app]));
+    }
+    if (record->has_steadiness) {
+        append_steadiness(record, text, length);
     }
 }
 
@@ -200,6 +239,46 @@ static void read_states(struct reader *reader, struct member_record *record) {
     }
 }
 
+/* These three read a piece of a word. */
+static bool skip_letter(struct reader *reader, char letter) {
+    bool found = *reader->at == letter;
+    reader->at += found;
+    return found;
+}
+
+static uint64_t read_digits(struct reader *reader, uint64_t max) {
+    size_t length = strspn(reader->at, "0123456789");
+    uint64_t number = 0;
+    require(reader, parse_whole(reader->at, length, max, &number));
+    reader->at += length;
+    return number;
+}
+
+static struct steadiness read_steadiness(struct reader *reader) {
+    struct steadiness steadiness = {.ms = (int64_t)read_digits(reader, STEADY_MAX_MS)};
+    require(reader, skip_letter(reader, '/'));
+    steadiness.losses = (unsigned char)read_digits(reader, LOSSES_MAX);
+    steadiness.led_unready = skip_letter(reader, 'u');
+    return steadiness;
+}
+
+/* The word is optional, so the record stays valid if it is missing or is something else. */
+static void read_optional_steadiness(struct reader reader, struct member_record *record) {
+    struct steadiness rest = read_steadiness(&reader);
+    size_t count = 0;
+    while (reader.valid && count < STEADY_PARTS_MAX && skip_letter(&reader, ',')) {
+        struct steady_part *part = &record->steady_parts[count++];
+        size_t length = strcspn(reader.at, ":");
+        part->election = (uint32_t)hex_number(&reader, reader.at, length, sizeof(uint32_t));
+        reader.at += length;
+        require(&reader, skip_letter(&reader, ':'));
+        part->steadiness = read_steadiness(&reader);
+    }
+    record->has_steadiness = reader.valid && (*reader.at == '\0' || *reader.at == ' ');
+    record->steadiness = record->has_steadiness ? rest : (struct steadiness){.ms = 0};
+    record->steady_count = record->has_steadiness ? count : 0;
+}
+
 bool member_record_parse(const char *text, struct member_record *record) {
     struct reader reader = read_format(text);
     char options[RECORD_WORD_SIZE];
@@ -218,6 +297,7 @@ bool member_record_parse(const char *text, struct member_record *record) {
     record->transfer = read_id(&reader);
     read_optional(&reader, record->address, sizeof record->address);
     read_states(&reader, record);
+    read_optional_steadiness(reader, record);
     return reader.valid;
 }
 

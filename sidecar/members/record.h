@@ -9,7 +9,7 @@
  * Further words at the end are ignored. The parsers accept any input. "-" is none.
  *
  *     member.0 to 63  ID BEAT BEAT_MS INTERVAL_MS IDENTITY VERSION PRIORITY CAUSE OPTIONS
- *                     ELECTIONS TRANSFER ADDRESS STATES
+ *                     ELECTIONS TRANSFER ADDRESS STATES [STEADINESS]
  *     pause.0 to 31   IDENTITY ELECTION UNTIL_MS
  *     transfer        ID open|done ELECTION TARGET TOKEN BEGIN_MS END_MS
  *     leader.0 to 19  NUMBER AT_MS ELECTION HOLDER TOKEN PREVIOUS_HOLDER PREVIOUS_LEASE WHY [ENDED]
@@ -18,6 +18,9 @@
  * seen. STATES has two letters, for why it is out and whether an application has attached.
  * Elections that differ follow as ,HASHxy, as far as they fit. The hash and the assignment of
  * --spread are part of the format.
+ *
+ * STEADINESS is MS/LOSSES, with a "u" behind it for `led_unready`. Elections that differ follow as
+ * ,HASH:MS/LOSSES. Sidecars of 0.3.0 neither write nor read this word.
  */
 #define RECORD_TEXT_SIZE (STORE_RECORD_TEXT_MAX + 1)
 #define RECORD_ELECTION_SIZE 101
@@ -25,6 +28,9 @@
 #define RECORD_SPAN_MAX_MS (24 * INT64_C(3600000))
 #define RECORD_NUMBER_MAX UINT64_C(1000000000000000)
 #define MEMBER_PARTS_MAX 36
+#define STEADY_PARTS_MAX 4
+#define STEADY_MAX_MS INT64_C(9999999999)
+#define LOSSES_MAX 30
 
 /* Why a whole sidecar is in its condition. */
 enum member_cause {
@@ -51,6 +57,15 @@ struct member_state {
     unsigned char app; /* enum member_app */
 };
 
+/* How well a member has worked in one election. */
+struct steadiness {
+    int64_t ms;           /* at that beat, it had competed for so long in the same condition */
+    unsigned char losses; /* how often it has lost the election through a fault */
+    bool led_unready;     /* it has recently stepped down because it was unready */
+};
+/* Keeps the worse value of each field. */
+void steadiness_merge(struct steadiness *steadiness, struct steadiness other);
+
 struct member_record {
     uint64_t id; /* random, for the life of the process */
     uint64_t beat;
@@ -70,6 +85,13 @@ struct member_record {
         uint32_t election; /* the low bits of record_hash() */
         struct member_state state;
     } parts[MEMBER_PARTS_MAX];
+    bool has_steadiness;
+    struct steadiness steadiness; /* the worst of its elections but those below */
+    size_t steady_count;
+    struct steady_part {
+        uint32_t election;
+        struct steadiness steadiness;
+    } steady_parts[STEADY_PARTS_MAX]; /* the worst first */
 };
 
 struct pause_record {

@@ -162,6 +162,20 @@ void roster_batch(struct roster *roster, struct store_batch *batch) {
 
 /* --- The results ------------------------------------------------------------------------------ */
 
+static bool is_same_state(struct member_state one, struct member_state other) {
+    return one.out == other.out && one.app == other.app;
+}
+
+/* Without its steadiness, a change in any election may be a fault. */
+static bool has_changed(const struct member_record *before, const struct member_record *now) {
+    bool same = is_same_state(before->usual, now->usual) && before->part_count == now->part_count;
+    for (size_t i = 0; same && i < now->part_count; i++) {
+        same = before->parts[i].election == now->parts[i].election &&
+               is_same_state(before->parts[i].state, now->parts[i].state);
+    }
+    return before->cause != now->cause || (!same && !now->has_steadiness);
+}
+
 static bool parse_member(struct roster *roster, struct cell *cell, int64_t now_ns) {
     struct member *member = &cell->member;
     struct member_record record = {.id = 0};
@@ -171,17 +185,14 @@ static bool parse_member(struct roster *roster, struct cell *cell, int64_t now_n
     uint64_t hash = record_hash(record.identity);
     if (cell->valid && record.id == member->record.id && hash == member->hash) {
         member->alive_ns = roster->read_ns;
+        if (member->gone || has_changed(&member->record, &record)) {
+            member->same_since_ns = now_ns;
+        }
     } else {
-        *member =
-            (struct member){.hash = hash, .first_seen_ns = now_ns, .ready_since_ns = NEVER_NS};
+        *member = (struct member){.hash = hash, .first_seen_ns = now_ns, .same_since_ns = now_ns};
     }
     member->record = record;
     member->declined = false;
-    if (record.cause != CAUSE_NONE || record.usual.out != SIT_OUT_NONE) {
-        member->ready_since_ns = NEVER_NS;
-    } else if (member->ready_since_ns == NEVER_NS || member->gone) {
-        member->ready_since_ns = now_ns;
-    }
     return true;
 }
 

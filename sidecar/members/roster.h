@@ -32,9 +32,9 @@ struct member {
     struct member_record record;
     uint64_t hash; /* of its identity */
     int64_t first_seen_ns;
-    int64_t alive_ns;       /* it has certainly beaten after this; 0: we have not seen it beat */
-    int64_t ready_since_ns; /* NEVER_NS: it is not ready */
-    bool late;              /* its beat is overdue */
+    int64_t alive_ns;      /* it has certainly beaten after this; 0: we have not seen it beat */
+    int64_t same_since_ns; /* we have seen no fault since then, and no change of its condition */
+    bool late;             /* its beat is overdue */
     bool gone;
     bool hidden;   /* it is ours, or a record with the same identity has beaten later */
     bool twin;     /* another running sidecar has its identity */

@@ -3,6 +3,7 @@
 #include "members/beat.h"
 #include "members/history.h"
 #include "members/rank.h"
+#include "members/steady.h"
 
 #include <string.h>
 
@@ -18,6 +19,12 @@ static void update_usual_state(struct group *group) {
                 *usual = (struct member_state){(unsigned char)out, (unsigned char)app};
             }
         }
+    }
+    /* This state wins a tie. Otherwise --spread may assign us only elections without an
+     * application. */
+    if (group->state_counts[SIT_OUT_NO_APP][MEMBER_APP_NEVER_SEEN] ==
+        group->state_counts[usual->out][usual->app]) {
+        *usual = (struct member_state){SIT_OUT_NO_APP, MEMBER_APP_NEVER_SEEN};
     }
 }
 
@@ -80,6 +87,7 @@ static void see_grant(struct group *group, struct seat *seat, uint64_t holder, u
     } else if (!own && any_address(group)) {
         read_address_soon(group);
     }
+    steady_new_holder(group, seat, holder);
     seat->holder = holder;
     seat->token = token;
     seat->seen_ns = group->now.boot_ns;
@@ -132,6 +140,7 @@ bool seat_observe(struct group *group, struct seat *seat, const struct election 
         beat_lock_recovered(group);
     }
     seat->failing = election->failures > 0;
+    steady_observe(group, seat);
     bool changed = observe_grant(group, seat);
     return observe_state(group, seat) || changed;
 }

@@ -51,9 +51,10 @@ struct seat {
 
     /* Our own grant. */
     bool holds, leads;
-    bool was_ready;    /* at some time while it has led */
-    bool pinned;       /* a transfer gave it to us */
-    bool must_release; /* gavelctl resign --leaving */
+    bool was_ready;     /* at some time while it has led */
+    bool after_release; /* its predecessor released the lock */
+    bool pinned;        /* a transfer gave it to us */
+    bool must_release;  /* gavelctl resign --leaving */
     int64_t leads_since_ns;
     uint64_t led_token; /* of the last grant that has led; 0: none */
     uint64_t predecessor, predecessor_token;
@@ -64,8 +65,18 @@ struct seat {
     bool gave_way;        /* for a better member, and nobody has taken over yet */
     unsigned char refusals, unready_steps;
     int64_t next_try_ns;
+    int64_t left_unready_ns; /* when we last stepped down unready; 0: it no longer counts */
+
+    /* For steady.c. */
+    bool works;  /* we compete, and the store replies */
+    bool failed; /* a fault has ended our grant, and nobody has taken over yet */
+    unsigned char losses;
+    int64_t works_since_ns;
+    struct handover *handovers; /* the oldest first */
+    size_t handover_count;
 
     uint64_t assigned; /* by --spread; 0: nobody */
+    int64_t assigned_ns;
 };
 
 /* Our own record, and when the store is asked next. */
@@ -113,6 +124,7 @@ struct group {
     struct member_record self;
     uint64_t hash; /* of our identity; 0 for a guest */
     int64_t cause_since_ns;
+    bool readies_alone; /* our pod has once turned ready while we held no lock */
     struct seat *seats;
     size_t held_count, paused_count;
     size_t state_counts[SIT_OUT_COUNT][MEMBER_APP_COUNT];
@@ -122,7 +134,7 @@ struct group {
     size_t known;             /* how many of roster.others count: all, or none if they are stale */
     size_t transfer_election; /* of the transfer record; election_count: none of ours */
     uint64_t sharers;         /* a digest of the members that --spread counts */
-    int64_t sharers_since_ns;
+    uint64_t claims;          /* the same for those that compete in only some elections */
 
     struct beat beat;
     struct history history;

@@ -1,6 +1,7 @@
 """Members as operators meet them. The rule itself is tested in unit/members and sim."""
 
 import json
+import os
 
 import pytest
 
@@ -9,6 +10,7 @@ from e2e.replicas import Closing, wait_renewed
 from kit.application import Application
 from kit.clock import wait_until
 from kit.monitor import Monitor
+from kit.private import Command
 from kit.redis_server import Redis
 from kit.sidecar import Sidecar
 from kit.stores import RedisStore
@@ -59,6 +61,17 @@ def test_follower_never_points_to_itself(crew: Crew) -> None:
     assert (b.status()["holder"], b.status()["holder_address"]) == ("a", None)
 
 
+def test_two_followers_with_one_identity_warn(crew: Crew, folder: str, closing: Closing) -> None:
+    crew.add("a").wait_leader(PATIENCE_S)
+    one = crew.add("twin")
+    os.mkdir(folder + "/other")
+    other = closing(Sidecar(folder + "/other", crew.route.url, "twin", crew.elections, options=("--ttl", "2s")))
+    for pod in one, other:
+        wait_until(lambda p=pod: "identity-not-unique" in p.status()["warnings"], PATIENCE_S, "it warns", poll=0.2)
+    assert other.stop() == 0
+    wait_until(lambda: "identity-not-unique" not in one.status()["warnings"], PATIENCE_S, "it is over", poll=0.2)
+
+
 def test_preempt_and_a_transfer_against_it(crew: Crew) -> None:
     low = crew.add("low", "--preempt", "500ms")
     low.wait_leader(PATIENCE_S)
@@ -72,6 +85,21 @@ def test_preempt_and_a_transfer_against_it(crew: Crew) -> None:
         beat = members_of(low)["high"]["last_beat"]
         wait_until(lambda b=beat: members_of(low)["high"]["last_beat"] != b, PATIENCE_S, "high beats", poll=0.2)
     assert low.check().token == token != 0
+
+
+def test_execs_that_share_their_members_are_told_apart_and_preempt(crew: Crew, folder: str, closing: Closing) -> None:
+    """Each is out in the election that has the records."""
+    options = ("--namespace", os.path.basename(folder), "--members", "home")  # other tests run on this host, too
+    crew.elections = ["home", "a", "b"]
+    low = crew.add("low", *options, "--preempt", "500ms")
+    for election in crew.elections:
+        low.wait_leader(PATIENCE_S, election)
+    for election in "ab":
+        closing(Command(["exec", election, "--store", crew.route.url, "--ttl", "2s", "--priority", "1", *options],
+                        "exec sleep 600", folder))
+    wait_until(lambda: all(low.event("stepping-down", election=name, reason="preempted") for name in "ab"),
+               PATIENCE_S, "both take over", poll=0.2)
+    assert len(members_of(low)) == 3 and low.leads("home")
 
 
 def test_transfer_is_refused_or_fails_while_the_leader_works_on(crew: Crew) -> None:

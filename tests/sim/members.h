@@ -14,7 +14,7 @@
  * few requests. Every order gets one last reply. Other schedules have no faults and do one thing at
  * a time: there the highest rank must win each vacancy, and a transfer must succeed with one change
  * of leader. --spread instead shares up to 16 elections among 2 to 5 replicas that leave and
- * return. It assumes that:
+ * return, and members_loops.c has crash loops. It assumes that:
  * - Ranks decide only among replicas with the same ttl that notice a release in time. A leader with
  *   a shorter ttl may win its lock back from a better member again and again, at doubling
  *   intervals. So may a leaving one from an unready member, if the server hides its identity.
@@ -71,6 +71,7 @@ struct member_book {
     int64_t retaken_ns;   /* ... and when it last did */
     unsigned steps;       /* for better members */
     unsigned unready_steps;
+    bool led_unready;                 /* it has ever stepped down for that reason */
     uint64_t declined, declined_beat; /* the member that did not take over, and its last beat */
     int64_t exchanged_ns;             /* true time at which its last batch began */
     int64_t fit_since_ns;             /* true time since which it is ready and competes */
@@ -204,7 +205,7 @@ void member_check_advice(struct sim_member *member);
 void member_check_cause(struct sim_member *member, enum member_cause cause);
 void member_check_pace(struct sim_member *member, bool exchanges);
 void member_check_reply(struct sim_member *member, uint64_t caller, const char *line, bool last);
-/* How long it may lead unready while a better member waits. */
+/* How long it may lead unready at most while a better member waits. */
 int64_t member_unready_ns(const struct sim_member *member);
 
 /* members_rest.c: the state that all must come to. */

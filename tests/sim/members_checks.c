@@ -45,7 +45,12 @@ static int64_t grace_ns(const struct sim_member *member) {
 /* Whether all members know each other, whatever has happened to the last holder. */
 static bool ranks_are_known(const struct world *world) {
     const struct sim_members *all = world->members;
-    return all->mode == MODE_STEERED && all->holder >= 0 && world->now_ns >= all->transfer_end_ns &&
+    int failed = 0; /* if two have led unready, others go first; members_loops.c checks that */
+    for (int i = 0; i < world->plan.hosts; i++) {
+        failed += all->members[i].book.led_unready;
+    }
+    return all->mode == MODE_STEERED && all->holder >= 0 && failed < 2 &&
+           world->now_ns >= all->transfer_end_ns &&
            world->now_ns >= members_known_ns(world, &all->members[all->holder]);
 }
 
@@ -246,10 +251,11 @@ static void check_giving_way(struct sim_member *member, enum election_reason rea
         blame(member, "steps down for a member that would wait as long as itself");
     }
     if (reason == REASON_UNREADY) {
-        if (member->cause != CAUSE_POD_NOT_READY || led_ns(member) < member_unready_ns(member)) {
+        if (member->cause != CAUSE_POD_NOT_READY || led_ns(member) < UNREADY_NS) {
             blame(member, "has not been unready for long enough to step down");
         }
         book->unready_steps++;
+        book->led_unready = true;
     } else if (reason == REASON_PREEMPTED) {
         if (!member->config.preempt) {
             blame(member, "is preempted without --preempt");

@@ -2,12 +2,14 @@
 #include "members.h"
 
 #include "host.h"
+#include "members/steady.h"
 #include "readers.h"
 
 #include <string.h>
 
 #define REST_TTLS 5 /* for which the right leader is watched */
 #define RETAKEN_ENOUGH 4
+#define DOUBLINGS_ENOUGH 4
 #define WARM_UP_TTLS 3
 #define UNREADY_STEPS_ENOUGH 3 /* further ones would take hours */
 #define ORDER_TTLS 17          /* 13 of them if a forged member claims to beat rarely */
@@ -142,11 +144,19 @@ static void check_quiet(struct sim_member *member) {
     }
 }
 
+/* Of the delay of --preempt and --spread. members_loops.c checks that they are right. */
+static unsigned doublings_for(const struct sim_member *leader, const struct sim_member *successor) {
+    const struct member *seen = roster_find(&leader->group.roster, successor->group.hash);
+    return seen != NULL ? steady_doublings(leader->group.seats, seen) : 0;
+}
+
 /* How long a leader may keep a better member waiting. */
 static int64_t delay_max_ns(const struct sim_member *leader) {
     int64_t ttl_ns = leader->world->plan.ttl_max_ns;
     int64_t wait_ns = leader->cause == CAUSE_POD_NOT_READY ? member_unready_ns(leader) : 0;
     wait_ns = later(wait_ns, ttl_ns << earlier(leader->book.steps, 12));
+    unsigned doublings = doublings_for(leader, member_successor(leader));
+    wait_ns = later(wait_ns, doublings > 0 ? 3 * ttl_ns << doublings : 0);
     return wait_ns + wait_ns / 10 + 4 * ttl_ns;
 }
 
@@ -222,6 +232,8 @@ static void check_leader(struct world *world, struct sim_member *leader) {
     } else if (member_is_too_quick(leader) && leader->book.retaken >= RETAKEN_ENOUGH) {
         world_count(world, STAT_TOO_QUICK);
         world->settled = true; /* it goes on trying, ever more rarely */
+    } else if (doublings_for(leader, member_successor(leader)) > DOUBLINGS_ENOUGH) {
+        world->settled = true;
     } else if (world->now_ns - later(since_ns, leader->lead_changed_ns) > delay_max_ns(leader)) {
         world_violation(world, "members: host %d leads, but should step down for host %d",
                         leader->host->index, member_successor(leader)->host->index);

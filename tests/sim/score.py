@@ -86,7 +86,7 @@ PROMISES_SEEDS = 300
 # lost lock, and a row with an older token. The row names the last grant, and the next candidate waits.
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
            *mistakes.locks.CHANGES, *mistakes.members.CHANGES]
-OF_MEMBERS = {change[0] for change in mistakes.members.CHANGES}  # only --members and --spread find these
+OF_MEMBERS = {change[0] for change in mistakes.members.CHANGES}  # only --members, --spread and --loops find these
 
 
 class Unsure(Exception):
@@ -172,7 +172,9 @@ class Score:
         """The same with the members' group."""
         path = self.link('sim', name, changed)
         seeds, max_s = self.seeds['sim'], self.max_s['members']
-        return (violation(path, seeds // 200, ['--spread'], max_s) or
+        in_loops = any(change[0] == name for change in mistakes.members.IN_LOOPS)
+        found = violation(path, seeds // 30, ['--loops'], max_s) if in_loops or not changed else None
+        return (found or violation(path, seeds // 200, ['--spread'], max_s) or
                 violation(path, seeds // 2, ['--members'], max_s) or
                 violation(path, seeds * 4, ['--members', '--cas', '--strained'], max_s))
 

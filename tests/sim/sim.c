@@ -11,6 +11,7 @@
  *   sim ... --cas                       on a compare-and-swap record, with store/cas/lock.c
  *   sim ... --members                   hosts also run the members' group, with its own faults
  *   sim ... --spread                    instead, replicas share many elections
+ *   sim ... --loops                     instead, applications crash in loops or warm up
  *   sim ... --strained                  skip all seeds but those with a slow or throttled store
  *   sim ... --off PARTS --without LIST  leave out parts and faults, to replay a shrunk schedule
  *   sim ... --whole                     do not shrink a failing schedule
@@ -19,6 +20,7 @@
  * Exit status: 0 success, 1 violation (printed with its seed), 64 usage.
  */
 #include "beside.h"
+#include "members_loops.h"
 #include "shares.h"
 #include "shrink.h"
 #include "trap.h"
@@ -39,7 +41,7 @@ struct options {
     uint64_t least; /* minimum number of schedules */
     bool whole;
     bool beside;
-    bool spread;
+    bool (*run_cluster)(const struct schedule *schedule, struct stats *stats); /* NULL: the world */
     bool strained;
 };
 
@@ -115,7 +117,13 @@ static bool read_members(char **words) {
 
 static bool read_spread(char **words) {
     (void)words;
-    options.spread = true;
+    options.run_cluster = shares_run;
+    return true;
+}
+
+static bool read_loops(char **words) {
+    (void)words;
+    options.run_cluster = loops_run;
     return true;
 }
 
@@ -143,6 +151,7 @@ static const struct {
     {"--trace", 0, read_trace},     {"--whole", 0, read_whole},
     {"--cas", 0, read_cas},         {"--strained", 0, read_strained},
     {"--members", 0, read_members}, {"--spread", 0, read_spread},
+    {"--loops", 0, read_loops},
 };
 
 /* False: invalid. */
@@ -163,9 +172,8 @@ static bool read_options(int count, char **words) {
 
 static int usage(void) {
     fputs("usage: sim (--seed N | --seeds FROM COUNT | --seconds S | --hours H | "
-          "--beside FROM COUNT)\n           [--cas] [--members] [--spread] [--strained] [--least "
-          "N] [--trace] [--whole]"
-          "\n           [--off PARTS] [--without LIST]\n",
+          "--beside FROM COUNT)\n           [--cas] [--members] [--spread] [--loops] [--strained]"
+          "\n           [--least N] [--trace] [--whole] [--off PARTS] [--without LIST]\n",
           stderr);
     return EXIT_USAGE;
 }
@@ -222,8 +230,8 @@ static bool play(struct stats *stats) {
         options.schedule.seed = first + i;
         if (options.beside) {
             violated = !beside_run(&options.schedule, stats);
-        } else if (options.spread) {
-            violated = !shares_run(&options.schedule, stats);
+        } else if (options.run_cluster != NULL) {
+            violated = !options.run_cluster(&options.schedule, stats);
         } else if (!options.strained || is_strained(&options.schedule)) {
             world_run(&world, &options.schedule, stats);
             violated = world.violation[0] != '\0';
@@ -249,7 +257,7 @@ int main(int count, char **words) {
     trap_watch(&options.schedule.seed);
     struct stats stats = {.counts = {0}};
     bool violated = play(&stats);
-    if (violated && !options.beside && !options.spread) {
+    if (violated && !options.beside && options.run_cluster == NULL) {
         printf("VIOLATION in seed %llu: %s\n", (unsigned long long)options.schedule.seed,
                world.violation);
         if (!options.whole) {

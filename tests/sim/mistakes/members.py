@@ -1,8 +1,40 @@
 """Mistakes that score.py plants in the members' group, and in the part of the core that takes its advice."""
 
-RANK, SEAT, BEAT, ROSTER, GROUP = (f'members-{name}.c' for name in ('rank', 'seat', 'beat', 'roster', 'group'))
+RANK, SEAT, BEAT, ROSTER, GROUP, STEADY = (f'members-{name}.c'
+                                           for name in ('rank', 'seat', 'beat', 'roster', 'group', 'steady'))
+
+# `sim --loops` finds these.
+IN_LOOPS: list[tuple[str, ...]] = [
+    ('rank-unready-not-quadrupled', RANK, 'UNREADY_NS << (2 * steps)', 'UNREADY_NS << (steps / 2)'),
+    ('rank-unready-never-forgiven', RANK, 'if (proven || ', 'if ('),
+    ('rank-unready-forgiven-early', RANK, '#define PROVEN_TTLS 10', '#define PROVEN_TTLS 1'),
+    ('rank-no-warm-up', RANK, 'member->hash == seat->predecessor && !seat->was_ready', 'false'),
+    ('rank-unready-forgotten-early', RANK, '#define UNREADY_MEMORY 64', '#define UNREADY_MEMORY 1'),
+    ('rank-patient-with-all', RANK, 'return !member->record.has_steadiness ||', 'return true ||'),
+    ('rank-untried-for-ever', RANK, 'steps > UNTRIED_STEPS ? steps - UNTRIED_STEPS : 0', '0'),
+    ('rank-unready-take-turns', RANK, '(field.untried && led_unready(group, seat, record))', 'false'),
+    ('rank-awaits-a-beat-unready', RANK, '!leaving && seat->after_release', 'false'),
+    ('rank-all-may-need-to-lead', RANK, ' && !group->readies_alone', ''),
+    ('rank-spread-no-claims', RANK, 'if (sharers->claims != 0) {', 'if (false) {'),
+    ('spread-equal-claims-lose', 'members-spread.c', 'claimant->load + 2 <= owner->load', 'false'),
+    ('seat-absence-loses-a-tie', SEAT, '*usual = (struct member_state){SIT_OUT_NO_APP, MEMBER_APP_NEVER_SEEN};', ''),
+    ('steady-short-fault-missed', STEADY, '!works || !seat->works || first_app', 'first_app'),
+    ('steady-pod-fault-missed', STEADY, 'later(seat->works_since_ns, group->cause_since_ns)', 'seat->works_since_ns'),
+    ('steady-elections-mixed', STEADY, 'return record->steady_parts[i].steadiness;',
+     'break;', STEADY, 'rest = {.ms = STEADY_MAX_MS};', 'rest = own_steadiness(group, group->seats);'),
+    ('steady-losses-not-counted', STEADY, 'seat->losses++;', ''),
+    ('steady-unready-is-no-loss', STEADY, 'reason == REASON_UNREADY || ', ''),
+    ('steady-restarts-not-counted', STEADY, 'handover->process != member->record.id ||', ''),
+    ('steady-no-delay-to-double', STEADY, 'if (doublings > 0) {', 'if (false) {'),
+    ('steady-losses-never-forgiven', STEADY, 'seat->losses = 0;', ''),
+    ('steady-restarts-never-forgiven', STEADY, 'remove_handover(seat, handover);', ''),
+    ('pause-not-checked-again', 'members-pause.c', 'group->roster.exchange != NULL ||', 'true ||'),
+    ('group-twin-unnoticed', GROUP, 'group->current && i < CELL_PAUSES', 'false'),
+    ('group-dead-twin', GROUP, 'cell->member.alive_ns >= cell->member.first_seen_ns', 'NEVER_NS > 0'),
+]
 
 CHANGES: list[tuple[str, ...]] = [
+    *IN_LOOPS,
     # the core
     ('advice-graces-ignored', 'election.c', 'take = take && step->now_ns >= turn_ns(election);', ''),
     ('advice-three-graces', 'election.c', 'vacant_since_ns + graces * election_grace_ns',
@@ -24,23 +56,18 @@ CHANGES: list[tuple[str, ...]] = [
     ('rank-equals-wait', RANK, 'if (rank > own_rank) {', 'if (rank >= own_rank) {', RANK, 'above += rank != highest;',
      'above++;'),
     ('rank-out-counts', RANK, '&member->record, state) && state->out == SIT_OUT_NONE;', '&member->record, state);'),
-    ('rank-app-ignored', RANK, 'any_attached && state.app == MEMBER_APP_NEVER_SEEN;', 'false;'),
+    ('rank-app-ignored', RANK, 'field.attached && state.app == MEMBER_APP_NEVER_SEEN', 'false'),
     ('rank-unready-app-counts', RANK, 'record->cause == CAUSE_NONE && state.app == MEMBER_APP_SEEN;',
      'state.app == MEMBER_APP_SEEN;'),
     ('rank-unready-races', RANK, 'own == CONDITION_UNREADY && !ready_above;', '0;'),
     # stepping down
     ('rank-unfit-stays', RANK, 'if (replaces_unfit(group, seat, member)) {', 'if (false) {'),
-    ('rank-leaving-waits', RANK, 'if (condition_of(&group->self) == CONDITION_LEAVING) {\n        /*',
-     'if (false) {\n        /*'),
+    ('rank-leaving-waits', RANK, 'if (leaving) {', 'if (false) {'),
     ('rank-leaving-rebalances', RANK, 'return false; /* all that are leaving', '/*'),
     ('rank-unready-at-once', RANK, '#define UNREADY_NS (3 * NS_PER_S)', '#define UNREADY_NS NS_PER_S'),
-    ('rank-unready-not-quadrupled', RANK, '(2 * seat->unready_steps)', 'seat->unready_steps'),
-    ('rank-unready-never-forgiven', RANK, 'seat->unready_steps = 0;', ''),
-    ('rank-unready-forgiven-early', RANK, '#define PROVEN_TTLS 10', '#define PROVEN_TTLS 1'),
-    ('rank-no-warm-up', RANK, 'if (predecessor && !seat->was_ready) {', 'if (false) {'),
     ('rank-always-preempts', RANK, '!group->config.preempt || member', 'member'),
-    ('rank-preempts-at-once', RANK, 'member->ready_since_ns + wait_ns', 'member->ready_since_ns'),
-    ('rank-never-preempts', RANK, 'return share || preempts(group, member);', 'return share;'),
+    ('rank-preempts-at-once', RANK, 'later(group->config.preempt_ns, time_to_be_known_ns(group))', '0'),
+    ('rank-never-preempts', RANK, 'return share || preempts(group, seat, member);', 'return share;'),
     ('rank-tries-do-not-double', RANK, '(group_ttl_ns(group) << seat->refusals)', 'group_ttl_ns(group)'),
     ('rank-refusal-forgotten', RANK, 'member->declined || member->hash == seat->successor;', 'false;'),
     ('roster-declined-for-good', ROSTER, 'member->declined = false;', ''),
@@ -52,10 +79,11 @@ CHANGES: list[tuple[str, ...]] = [
     ('rank-transfer-others-unaware', RANK, 'group_reached(group, known_ns) ? target : NULL', 'target'),
     ('rank-transfer-to-the-dead', RANK, ' || target->late || target->record.transfer != cell->transfer.id', ''),
     # --spread
-    ('rank-spread-at-once', RANK, 'group->sharers_since_ns + wait_ns', 'group->sharers_since_ns'),
+    ('rank-spread-at-once', RANK, 'seat->assigned_ns + wait_ns', 'seat->assigned_ns'),
     ('rank-spread-not-first', RANK, 'seat->assigned == hash ? PRIORITY_SPAN : 0', '0'),
-    ('rank-spread-among-all', RANK, 'rank_of(&unassigned, record, hash, condition_of(record));', '1;'),
+    ('rank-spread-among-all', RANK, 'rank_of(&unassigned, record, 1, condition_of(record));', '1;'),
     ('spread-no-limit', 'members-spread.c', 'sharing->share + (sharing->extras > 0);', 'sharing->share + 2;'),
+    ('steady-first-restart-counts', STEADY, ' - (restarts > 0)', ''),
     # our own state
     ('seat-out-unreported', SEAT, '(out ? election->view.sit_out : SIT_OUT_NONE)', 'SIT_OUT_NONE'),
     ('seat-pause-confirmed-early', SEAT, '!seat->holds && election->view.sit_out', 'election->view.sit_out'),

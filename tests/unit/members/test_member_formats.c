@@ -61,6 +61,28 @@ static void records_are_read_and_written_as_documented(void **state) {
     assert_string_equal(text, "gavel1 3 1000 billing pod-b 18 - - - app-gone");
 }
 
+static void steadiness_is_an_optional_last_word(void **state) {
+    (void)state;
+    static const char *const others[] = {
+        "",      " 5",          " 5/",           " /1",           " 5/31", " 10000000000/0",
+        " 5/1x", " 5/1,2a:1/0", " 5/1,0000002a", " 5/1,0000002a:"};
+    char text[RECORD_TEXT_SIZE];
+    struct member_record member;
+    assert_true(member_record_parse(MEMBER " 90000/0,0000002a:150/3u later", &member));
+    assert_true(member.has_steadiness && member.steadiness.ms == 90000 &&
+                !member.steadiness.led_unready);
+    const struct steady_part *part = member.steady_parts;
+    assert_true(member.steady_count == 1 && part->election == 42 && part->steadiness.ms == 150);
+    assert_true(part->steadiness.losses == 3 && part->steadiness.led_unready);
+    member_record_format(&member, text);
+    assert_string_equal(text, MEMBER " 90000/0,0000002a:150/3u");
+    for (size_t i = 0; i < sizeof others / sizeof *others; i++) {
+        (void)snprintf(text, sizeof text, MEMBER "%s", others[i]);
+        assert_true(member_record_parse(text, &member));
+        assert_true(!member.has_steadiness && member.steady_count == 0);
+    }
+}
+
 static void largest_member_keeps_the_parts_that_fit(void **state) {
     (void)state;
     struct member_record member = {.beat = RECORD_NUMBER_MAX,
@@ -70,7 +92,11 @@ static void largest_member_keeps_the_parts_that_fit(void **state) {
                                    .cause = CAUSE_POD_TERMINATING,
                                    .preempt = true,
                                    .spread = true,
-                                   .part_count = MEMBER_PARTS_MAX};
+                                   .part_count = MEMBER_PARTS_MAX,
+                                   .has_steadiness = true,
+                                   .steadiness = {STEADY_MAX_MS, 0, false},
+                                   .steady_count = 1,
+                                   .steady_parts = {{1, {STEADY_MAX_MS - 1, LOSSES_MAX, true}}}};
     char text[RECORD_TEXT_SIZE];
     memset(member.identity, 'i', IDENTITY_MAX);
     memset(member.address, 'a', ADDRESS_MAX);
@@ -78,6 +104,8 @@ static void largest_member_keeps_the_parts_that_fit(void **state) {
     member_record_format(&member, text);
     assert_true(member_record_parse(text, &member));
     assert_int_equal(strlen(member.address), ADDRESS_MAX);
+    assert_true(member.steady_count == 0 && member.steadiness.ms == STEADY_MAX_MS - 1);
+    assert_true(member.steadiness.losses == LOSSES_MAX && member.steadiness.led_unready);
     assert_in_range(strlen(text), STORE_RECORD_TEXT_MAX - 10, STORE_RECORD_TEXT_MAX);
 }
 
@@ -138,9 +166,33 @@ static void assignment_is_fixed_and_a_new_member_moves_few_elections(void **stat
     assert_string_equal(shown, "1130514042550103430443325225300512315142");
 }
 
+static void claims_are_granted_by_rank_and_load_whatever_the_order(void **state) {
+    (void)state;
+    uint64_t elections[8];
+    name("e", 8, elections);
+    for (size_t back = 0; back < 2; back++) {
+        /* Member 1 owns all. 2 is its equal, 3 ranks higher and 4 lower. */
+        uint64_t owners[8] = {1, 1, 1, 1, 1, 1, 1, 1};
+        const struct spread_claim list[] = {{0, 2, 5}, {1, 2, 5}, {2, 2, 5}, {3, 2, 5},
+                                            {4, 2, 5}, {6, 3, 9}, {7, 4, 1}};
+        struct spread_claim claims[7];
+        char shown[9] = "";
+        for (size_t i = 0; i < 7; i++) {
+            claims[i] = list[back ? 6 - i : i];
+        }
+        spread_grant_claims(elections, 8, claims, 7, 5, owners);
+        for (size_t i = 0; i < 8; i++) {
+            shown[i] = "01234"[owners[i]];
+        }
+        assert_string_equal(shown, "12222131");
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(records_are_read_and_written_as_documented),
+        cmocka_unit_test(steadiness_is_an_optional_last_word),
+        cmocka_unit_test(claims_are_granted_by_rank_and_load_whatever_the_order),
         cmocka_unit_test(largest_member_keeps_the_parts_that_fit),
         cmocka_unit_test(shares_differ_by_one_at_most_whatever_the_order),
         cmocka_unit_test(assignment_is_fixed_and_a_new_member_moves_few_elections),

@@ -1,6 +1,8 @@
 /* When a sidecar reads and writes the members' records. The ttl is 10 s. */
 #include "base/memory.h"
+#include "members/beat.h"
 #include "members/group.h"
+#include "members/steady.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -335,11 +337,66 @@ static void earlier_refusals_do_not_keep_a_leader_that_turns_unready(void **stat
     finish(rig);
 }
 
+/* The record of a preferred sidecar of 0.3.0, which competes only in e0. Returns the seconds until
+ * we step down for it. It is out for one second, `fault_s` after the start. */
+static unsigned preempt_for_old_member(struct rig *rig, unsigned fault_s) {
+    const struct seat *seat = rig->group.seats;
+    unsigned second = 0;
+    for (; second < 600 && seat->advice.step_down_token != seat->token; second++) {
+        (void)snprintf(stored_text(rig, "member.1"), RECORD_TEXT_SIZE,
+                       "gavel1 00000000000000b1 %lld 1 10000 pod-b 0.3.0 1 ready - "
+                       "0000000000000000 0000000000000000 - nn,%08x%ca",
+                       (long long)(rig->now.boot_ns / S), (unsigned)(uint32_t)seat->hash,
+                       second == fault_s ? 'n' : 'c');
+        beat_read_by(&rig->group, rig->now.boot_ns, false);
+        group_wake_at(&rig->group, rig->now.boot_ns);
+        (void)count_requests(rig, S);
+    }
+    see(rig, 0, "pod-b", seat->token + 1);
+    see(rig, 0, "pod-a", seat->token + 1);
+    return second;
+}
+
+static void member_without_steadiness_is_judged_by_what_we_have_seen(void **state) {
+    (void)state;
+    struct rig *rig = start(2, "pod-a", NULL);
+    rig->group.config.preempt = true;
+    rig->group.config.preempt_ns = 30 * S;
+    (void)count_requests(rig, 21 * S);
+    assert_in_range(preempt_for_old_member(rig, 20), 51, 53);
+    assert_in_range(preempt_for_old_member(rig, 0), 31, 33);
+    assert_in_range(preempt_for_old_member(rig, 0), 61, 63);
+    finish(rig);
+}
+
+/* The faults are over before the next beat. */
+static void record_shows_short_faults_in_a_few_of_many_elections(void **state) {
+    (void)state;
+    for (size_t count = MEMBER_PARTS_MAX; count <= ELECTIONS;
+         count += ELECTIONS - MEMBER_PARTS_MAX) {
+        struct rig *rig = start(count, "pod-b", NULL);
+        struct member_record record;
+        (void)count_requests(rig, 100 * S);
+        rig->elections[7].view.sit_out = SIT_OUT_APP_HUNG;
+        group_observe(&rig->group, 7, &rig->elections[7], rig->now);
+        see(rig, 7, "pod-b", 1);
+        (void)count_requests(rig, S);
+        assert_true(member_record_parse(stored_text(rig, "member.0"), &record));
+        for (size_t i = 0; i < count; i++) {
+            assert_int_equal(steady_reported(&rig->group.seats[i], &record).ms / 1000,
+                             i == 7 ? 0 : 100);
+        }
+        finish(rig);
+    }
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(follower_asks_once_per_ttl_and_leader_twice),
         cmocka_unit_test(busy_store_is_asked_less_and_not_around_a_handover),
         cmocka_unit_test(earlier_refusals_do_not_keep_a_leader_that_turns_unready),
+        cmocka_unit_test(member_without_steadiness_is_judged_by_what_we_have_seen),
+        cmocka_unit_test(record_shows_short_faults_in_a_few_of_many_elections),
         cmocka_unit_test(refusals_are_retried_rarely_until_the_lock_recovers),
         cmocka_unit_test(change_while_joining_is_written_soon),
         cmocka_unit_test(target_confirms_a_transfer_that_it_reads_after_its_grant),

@@ -1,0 +1,168 @@
+#include "members/steady.h"
+
+#include "base/memory.h"
+#include "members/beat.h"
+
+#include <string.h>
+
+/* Earlier faults no longer count for a member whose grant has lasted this long. */
+#define FORGIVEN_NS (86400 * NS_PER_S)
+
+/* A member for which we have stepped down by --preempt or --spread. */
+struct handover {
+    uint64_t member;  /* the hash of its identity */
+    uint64_t process; /* the id in its record, the last time */
+    unsigned restarts;
+};
+
+/* --- Our own faults --------------------------------------------------------------------------- */
+
+static bool is_fault(enum election_reason reason) {
+    return reason == REASON_UNREADY || reason == REASON_APP_GONE || reason == REASON_APP_HUNG ||
+           reason == REASON_APP_UNHEALTHY;
+}
+
+void steady_observe(struct group *group, struct seat *seat) {
+    const struct view *view = &seat->election->view;
+    bool works = view->state != STATE_UNKNOWN &&
+                 (view->sit_out == SIT_OUT_NONE || view->sit_out == SIT_OUT_APP_STOPPING);
+    bool first_app = seat->election->app_attached && seat->state.app != MEMBER_APP_SEEN;
+    if (!works || !seat->works || first_app) {
+        seat->works_since_ns = group->now.boot_ns;
+    }
+    seat->works = works;
+    if (seat->leads && view->state != STATE_LEADER) {
+        seat->failed = is_fault(view->reason);
+        if (group->now.boot_ns - seat->leads_since_ns >= FORGIVEN_NS) {
+            seat->losses = 0;
+        }
+    }
+}
+
+static struct steadiness own_steadiness(const struct group *group, const struct seat *seat) {
+    int64_t since_ns = later(seat->works_since_ns, group->cause_since_ns);
+    int64_t ms = seat->works ? (group->now.boot_ns - since_ns) / NS_PER_MS : 0;
+    return (struct steadiness){.ms = earlier(ms, STEADY_MAX_MS),
+                               .losses = seat->losses,
+                               .led_unready = seat->left_unready_ns != 0};
+}
+
+/* Lower is worse. */
+static int64_t merit(struct steadiness steadiness) {
+    return steadiness.ms >> (steadiness.losses + steadiness.led_unready);
+}
+
+static bool is_same(struct steadiness one, struct steadiness other) {
+    return one.ms == other.ms && one.losses == other.losses && one.led_unready == other.led_unready;
+}
+
+/* The worst elections are listed, so that their faults don't count against the others. */
+void steady_report(struct group *group) {
+    struct member_record *self = &group->self;
+    struct steady_part worst[STEADY_PARTS_MAX + 1];
+    struct steadiness rest = {.ms = STEADY_MAX_MS};
+    size_t count = 0;
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        const struct seat *seat = &group->seats[i];
+        if (seat->state.out != SIT_OUT_NONE) {
+            continue;
+        }
+        if (count > STEADY_PARTS_MAX) {
+            steadiness_merge(&rest, worst[--count].steadiness);
+        }
+        struct steady_part part = {(uint32_t)seat->hash, own_steadiness(group, seat)};
+        size_t at = count++;
+        for (; at > 0 && merit(part.steadiness) < merit(worst[at - 1].steadiness); at--) {
+            worst[at] = worst[at - 1];
+        }
+        worst[at] = part;
+    }
+    if (count == 0) {
+        rest.ms = 0;
+    } else {
+        steadiness_merge(&rest, worst[--count].steadiness);
+    }
+    while (count > 0 && is_same(worst[count - 1].steadiness, rest)) {
+        count--;
+    }
+    self->has_steadiness = true;
+    self->steadiness = rest;
+    self->steady_count = count;
+    memcpy(self->steady_parts, worst, count * sizeof *worst);
+}
+
+/* --- Other members ---------------------------------------------------------------------------- */
+
+struct steadiness steady_reported(const struct seat *seat, const struct member_record *record) {
+    for (size_t i = 0; i < record->steady_count; i++) {
+        if (record->steady_parts[i].election == (uint32_t)seat->hash) {
+            return record->steady_parts[i].steadiness;
+        }
+    }
+    return record->steadiness;
+}
+
+static struct handover *find_handover(const struct seat *seat, uint64_t member) {
+    for (size_t i = 0; i < seat->handover_count; i++) {
+        if (seat->handovers[i].member == member) {
+            return &seat->handovers[i];
+        }
+    }
+    return NULL;
+}
+
+static void remove_handover(struct seat *seat, struct handover *handover) {
+    size_t behind = --seat->handover_count - (size_t)(handover - seat->handovers);
+    memmove(handover, handover + 1, behind * sizeof *handover);
+}
+
+/* A sidecar of 0.3.0 doesn't count its losses, so each of them is taken for a restart. */
+static unsigned count_restarts(const struct seat *seat, const struct member *member) {
+    const struct handover *handover = find_handover(seat, member->hash);
+    if (handover == NULL) {
+        return 0;
+    }
+    bool restarted = handover->process != member->record.id || !member->record.has_steadiness;
+    return handover->restarts + (restarted && handover->restarts < LOSSES_MAX);
+}
+
+/* One restart is more likely an update than a crash loop, so it costs nothing. */
+unsigned steady_doublings(const struct seat *seat, const struct member *member) {
+    unsigned restarts = count_restarts(seat, member);
+    return steady_reported(seat, &member->record).losses + restarts - (restarts > 0);
+}
+
+/* The time since the member's last beat doesn't count, because it may have failed in it. */
+bool steady_has_lasted(const struct group *group, const struct seat *seat,
+                       const struct member *member, int64_t delay_ns) {
+    unsigned doublings = steady_doublings(seat, member);
+    int64_t lasted_ns = member->record.has_steadiness
+                            ? steady_reported(seat, &member->record).ms * NS_PER_MS
+                            : group->now.boot_ns - member->same_since_ns;
+    if (doublings > 0) {
+        delay_ns = later(delay_ns, group_ttl_ns(group));
+    }
+    return lasted_ns >> doublings >= delay_ns;
+}
+
+void steady_hand_over(struct seat *seat, const struct member *member) {
+    struct handover next = {member->hash, member->record.id, count_restarts(seat, member)};
+    struct handover *last = find_handover(seat, member->hash);
+    if (last != NULL || seat->handover_count == MEMBERS_MAX) {
+        remove_handover(seat, last != NULL ? last : seat->handovers);
+    }
+    seat->handovers = memory_grow(seat->handovers, seat->handover_count + 1, sizeof next);
+    seat->handovers[seat->handover_count++] = next;
+}
+
+void steady_new_holder(struct group *group, struct seat *seat, uint64_t holder) {
+    struct handover *handover = find_handover(seat, seat->holder);
+    if (handover != NULL && group->now.boot_ns - seat->seen_ns >= FORGIVEN_NS) {
+        remove_handover(seat, handover);
+    }
+    if (seat->failed && holder != group->hash && seat->losses < LOSSES_MAX) {
+        seat->losses++;
+        beat_soon(group, false);
+    }
+    seat->failed = false;
+}

@@ -1,0 +1,29 @@
+#ifndef GAVEL_MEMBERS_STEADY_H
+#define GAVEL_MEMBERS_STEADY_H
+
+#include "members/state.h"
+
+/*
+ * How long a member has worked without a fault, and how often it has failed as the leader. Each
+ * member measures this itself and puts it in its record, because readers would miss a short fault.
+ * A process can't count its own restarts, so the leader that steps down for it does that.
+ */
+
+/* Call it with each step of the election, before the seat is updated. */
+void steady_observe(struct group *group, struct seat *seat);
+/* Call it for a new grant, before the seat is updated. */
+void steady_new_holder(struct group *group, struct seat *seat, uint64_t holder);
+/* Sets the steadiness in our own record. */
+void steady_report(struct group *group);
+
+/* A member's steadiness in one election. All zero if its record has none. */
+struct steadiness steady_reported(const struct seat *seat, const struct member_record *record);
+/* How often the delay of --preempt and --spread is doubled for this member. */
+unsigned steady_doublings(const struct seat *seat, const struct member *member);
+/* Whether the member has worked for the delay, with its doublings. */
+bool steady_has_lasted(const struct group *group, const struct seat *seat,
+                       const struct member *member, int64_t delay_ns);
+/* We step down for this member by --preempt or --spread. */
+void steady_hand_over(struct seat *seat, const struct member *member);
+
+#endif

@@ -1,0 +1,67 @@
+#ifndef GAVEL_SIM_MEMBERS_CLUSTER_H
+#define GAVEL_SIM_MEMBERS_CLUSTER_H
+
+#include "members.h"
+
+/* A host of the world has one election. A replica of a cluster has many, on a store without faults.
+ * Idle time is skipped, so a schedule can last for days. */
+
+#define REPLICAS_MAX 5
+#define ELECTIONS_MAX 16
+
+/* A replica in one election. */
+struct place {
+    struct election election;
+    struct store_reply reply;
+    bool replied, woken, clean, advised, finished;
+    uint64_t revoked; /* the application is about to stop working under this token; 0: it is not */
+};
+
+struct replica {
+    char identity[16];
+    struct election_config config;
+    struct group_config options; /* only priority, --preempt and --spread are set */
+    enum member_cause first_cause;
+    bool running, draining, exchanging;
+    bool deaf; /* it is not notified of releases */
+    struct group group;
+    struct store_batch batch;
+    struct place places[ELECTIONS_MAX];
+};
+
+struct cluster {
+    struct rng rng;
+    struct instant now;
+    int64_t ttl_ns;
+    int replica_count;
+    size_t election_count;
+    struct replica replicas[REPLICAS_MAX];
+    struct model_store locks[ELECTIONS_MAX];
+    struct cells cells;
+    char texts[CELL_COUNT][RECORD_TEXT_SIZE]; /* of the cells */
+    unsigned grants[ELECTIONS_MAX];
+    const struct schedule *schedule;
+    const char *violation; /* NULL: none */
+};
+
+/* Seeds the random numbers. Set the ttl and the two counts next, then call cluster_plan(). */
+void cluster_begin(struct cluster *cluster, const struct schedule *schedule);
+void cluster_plan(struct cluster *cluster);
+/* False: there was a violation, and it has been printed. */
+bool cluster_end(struct cluster *cluster, const char *kind, struct stats *stats);
+void cluster_require(struct cluster *cluster, bool holds, const char *violation);
+void cluster_trace(const struct cluster *cluster, const struct replica *replica, const char *what,
+                   size_t election);
+
+/* Advances to the next event, but not far beyond `until_ns`. */
+void cluster_advance(struct cluster *cluster, int64_t until_ns);
+/* Returns the largest number of grants that an election has had in that time. */
+unsigned cluster_run_for(struct cluster *cluster, int64_t time_ns);
+
+void replica_start(struct cluster *cluster, struct replica *replica);
+void replica_kill(struct replica *replica);
+void replica_app(struct cluster *cluster, struct replica *replica, size_t election,
+                 enum app_event app);
+bool replica_leads(const struct replica *replica, size_t election);
+
+#endif
