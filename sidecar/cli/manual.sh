@@ -48,12 +48,14 @@ subsections() {
     }
     function finish() {
         flush()
-        if (count > 3) {
-            print ".PP\nThe options are those of\n.BR \"" escape(from[1]) "\" ."
-        } else {
-            for (i = 1; i <= count; i++) {
-                print ".TP\n.B " escape(shared[i]) "\nas for\n.B " escape(from[i])
-            }
+        split("", shares)
+        for (i = 1; i <= count; i++) shares[from[i]]++
+        for (i = 1; i <= count; i++) {
+            if (shares[from[i]] <= 3) print ".TP\n.B " escape(shared[i]) "\nas for\n.B " escape(from[i])
+        }
+        for (i = 1; i <= count; i++) {
+            if (shares[from[i]] > 3) print ".PP\nThe other options are those of\n.BR \"" escape(from[i]) "\" ."
+            shares[from[i]] = 0
         }
         count = 0
     }
