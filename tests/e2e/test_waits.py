@@ -87,7 +87,8 @@ def test_a_new_store_names_the_setting_and_outlasts_the_timeout(calls: Calls, re
 def test_a_wait_for_a_holder_is_silent_and_outlasts_the_timeout(calls: Calls, start: Start, closing: Closing) -> None:
     leader = start("a", *AT_ONCE)
     leader.wait_leader()
-    closing(Locker(leader.socket_path)).lock("x")
+    holder = closing(Locker(leader.socket_path))
+    holder.lock("x")
     follower = start("b", *AT_ONCE)
     follower.wait_state("follower")
     commands = calls("--socket", follower.socket_path, "--timeout", "2s", which=CALLS[:2])
@@ -95,5 +96,6 @@ def test_a_wait_for_a_holder_is_silent_and_outlasts_the_timeout(calls: Calls, st
     for number in signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2:  # a reload must not end the standby
         commands[0].process.send_signal(number)
     time.sleep(3)  # past the line and the timeout
+    holder.close()
     leader.terminate()
     expect_runs(commands)
