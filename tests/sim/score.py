@@ -50,10 +50,12 @@ JOBS = [*(path for path in (SIDECAR / 'jobs').glob('*.c') if path.name != 'dialo
         *(SIDECAR / 'base' / f'{name}.c' for name in ('memory', 'parse', 'text')),
         SIDECAR / 'store' / 'records.c', *(SIM / 'jobs').glob('*.c')]
 LOCKS = [*(SIDECAR / 'locks' / f'{name}.c' for name in ('queues', 'session', 'watch')),
-         SIDECAR / 'store' / 'lock_table.c', SIDECAR / 'base' / 'error.c', *(SIM / 'locks').glob('*.c')]
+         *(SIDECAR / 'store' / f'lock_{name}.c' for name in ('table', 'text')),
+         SIDECAR / 'base' / 'error.c', SIDECAR / 'net' / 'backoff.c', *(SIM / 'locks').glob('*.c')]
 GROUP = {f'members-{path.name}': path for path in (SIDECAR / 'members').glob('*.c')
          if path.stem not in ('dialogue', 'listing', 'members')}
-SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS}, **GROUP}
+KV = {f'kv-{path.name}': path for path in (SIDECAR / 'store' / 'kv').glob('*.c')}
+SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS}, **GROUP, **KV}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
               *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lock', 'quorum', 'round'))]
 VOTES = {path.name for path in SIM.glob('votes*.c')}
@@ -62,8 +64,9 @@ ELECTION = {path.name for path in CORE}
 BASE = {'memory.c', 'parse.c', 'text.c', 'records.c'}
 PARTS = {'sim': {path.name for path in MODELS} - VOTES | ELECTION | GROUP.keys() | BASE,
          'votes': VOTES | SHARED | ELECTION, 'jobs': {path.name for path in JOBS},
-         'locks': {path.name for path in LOCKS}}
-BORROWED = {'locks': {'clocks.c', 'lease.c', 'memory.c', 'queue.c', 'trap.c'}}  # linked, but not tested there
+         'locks': {path.name for path in LOCKS} | KV.keys()}
+# Linked, but not tested there.
+BORROWED = {'locks': {'clocks.c', 'lease.c', 'memory.c', 'parse.c', 'queue.c', 'text.c', 'trap.c'}}
 CAS = {'lock.c', *(path.name for path in SIM.glob('cas_*.c'))}  # only `sim --cas` runs these
 VOTING = {'quorum.c', 'round.c'}  # only `votes` runs these
 
@@ -85,7 +88,8 @@ PROMISES_SEEDS = 300
 # to a connection, these are: minting a token without checking the lock, a probe that does not notice a
 # lost lock, and a row with an older token. The row names the last grant, and the next candidate waits.
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
-           *mistakes.locks.CHANGES, *mistakes.members.CHANGES]
+           *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.members.CHANGES]
+ON_KV = {change[0] for change in mistakes.locks.ON_KV}  # only `locks --crowd` and `locks --kv` find these
 OF_MEMBERS = {change[0] for change in mistakes.members.CHANGES}  # only --members, --spread and --loops find these
 
 
@@ -145,7 +149,7 @@ class Score:
         self.folder = folder
         self.pool = pool
         self.seeds = {'sim': seeds, 'votes': seeds // 3, 'jobs': seeds * 2, 'locks': seeds * 5}
-        self.max_s = dict.fromkeys([*PARTS, 'members', 'unit'], 3600)
+        self.max_s = dict.fromkeys([*PARTS, 'members', 'kv', 'unit'], 3600)
         self.objects = self.compile_all(SOURCES)
         self.unit = {}
 
@@ -178,10 +182,16 @@ class Score:
                 violation(path, seeds // 2, ['--members'], max_s) or
                 violation(path, seeds * 4, ['--members', '--cas', '--strained'], max_s))
 
+    def play_kv(self, name, changed):
+        """The same with named locks on store/kv."""
+        path = self.link('locks', name, changed)
+        seeds, max_s = self.seeds['sim'], self.max_s['kv']
+        return violation(path, seeds // 100, ['--crowd'], max_s) or violation(path, seeds // 6, ['--kv'], max_s)
+
     def link(self, program, name, changed):
         path = self.folder / f'{program}-{name}'
         parts = [changed.get(part, self.objects[part]) for part in PARTS[program] | BORROWED.get(program, set())]
-        subprocess.run(['cc', *parts, '-o', path, '-lcrypto'], check=True)
+        subprocess.run(['cc', *parts, '-o', path, '-lcrypto', '-ljansson'], check=True)
         return path
 
     def unit_finds(self, name, changed):
@@ -226,7 +236,8 @@ class Score:
     def run_all(self, changes, with_unit):
         """{name: violation or failed test, or None}"""
         of_members = [change for change in changes if change[0] in OF_MEMBERS]
-        changes = [change for change in changes if change[0] not in OF_MEMBERS]
+        on_kv = [change for change in changes if change[0] in ON_KV]
+        changes = [change for change in changes if change[0] not in OF_MEMBERS | ON_KV]
         files = {file for change in changes for file in change[1::3]}
         if CAS & files:
             self.healthy('sim', lambda: self.play('sim', 'whole', {'lock.c': self.objects['lock.c']}))
@@ -245,6 +256,9 @@ class Score:
         if of_members:
             self.healthy('members', lambda: self.play_members('whole', {}))
             found.update(self.all_planted(of_members, self.play_members))
+        if on_kv:
+            self.healthy('kv', lambda: self.play_kv('whole', {}))
+            found.update(self.all_planted(on_kv, self.play_kv))
         return found
 
 

@@ -1,18 +1,22 @@
 # Simulates named locks. To run it by hand: build/release/tests/sim/locks/locks --seeds 1 1000000
-add_executable(locks locks_caller.c locks_checks.c locks_faults.c locks_host.c locks_sim.c
-    locks_store.c ../clocks.c ../queue.c ../trap.c)
-target_link_libraries(locks PRIVATE gavel_session)
+add_executable(locks locks_caller.c locks_checks.c locks_crowd.c locks_faults.c locks_host.c locks_kv.c
+    locks_server.c locks_sim.c locks_store.c ../clocks.c ../queue.c ../trap.c)
+target_link_libraries(locks PRIVATE gavel_session gavel_store_kv)
 target_include_directories(locks PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)
 set_target_properties(locks PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
 
-set(locks_seeds 15000)
-if(GAVEL_SANITIZE)
-    set(locks_seeds 800)
-endif()
-add_test(NAME sim.locks COMMAND locks --seeds 1 ${locks_seeds})
-set_tests_properties(sim.locks PROPERTIES LABELS sim TIMEOUT 300)
+# A schedule on store/kv costs about 15 plain ones, and a crowd about 60.
+function(locks_test name seeds sanitized_seeds long_seeds)
+    if(GAVEL_SANITIZE)
+        set(seeds ${sanitized_seeds})
+    else()
+        add_test(NAME ${name}.long COMMAND locks --seeds 1 ${long_seeds} ${ARGN})
+        set_tests_properties(${name}.long PROPERTIES LABELS "sim;long" TIMEOUT 7200)
+    endif()
+    add_test(NAME ${name} COMMAND locks --seeds 1 ${seeds} ${ARGN})
+    set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 300)
+endfunction()
 
-if(NOT GAVEL_SANITIZE)
-    add_test(NAME sim.locks.long COMMAND locks --seeds 1 200000)
-    set_tests_properties(sim.locks.long PROPERTIES LABELS "sim;long" TIMEOUT 7200)
-endif()
+locks_test(sim.locks 7500 400 100000)
+locks_test(sim.locks.kv 350 25 5000 --kv)
+locks_test(sim.locks.crowd 40 6 500 --crowd)

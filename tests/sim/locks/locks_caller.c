@@ -98,6 +98,9 @@ static void start_work(struct caller *caller) {
     bool lingers = world.phase == PHASE_CALLS && world.now_ns < world.end_ns && chance(200);
     int64_t work_ns = lingers ? random_ns(0, 25000) : rng_between(&world.rng, 0, world.hold_ns);
     caller->granted = true;
+    if (caller->stays) {
+        return;
+    }
     post_for(caller, world.now_ns < world.end_ns ? work_ns : work_ns / 16, on_end);
     if (lingers && chance(150)) {
         post_for(caller, rng_between(&world.rng, 0, work_ns / 2), on_abandon);
@@ -137,12 +140,12 @@ void callers_detach(const struct host *host) {
     }
 }
 
-void caller_add(struct host *host, int name, int64_t wait_ns) {
+struct caller *caller_add(struct host *host, int name, int64_t wait_ns) {
     if (sidecars_are_brief() && !host->up && world.now_ns >= host->paused_ns) {
         host_start(host);
     }
     if (!host->up || world.now_ns < host->paused_ns || world.caller_count == CALLERS_MAX) {
-        return;
+        return NULL;
     }
     struct caller *caller = pool;
     while (caller->serial != 0) {
@@ -169,6 +172,7 @@ void caller_add(struct host *host, int name, int64_t wait_ns) {
         int64_t after_ns = rng_between(&world.rng, 0, chance(500) ? 4 * host->way_ns : NS_PER_S);
         post_for(caller, after_ns, chance(800) ? on_end : on_abandon);
     }
+    return caller;
 }
 
 static void on_arrival(struct world *unused, const struct message *message) {
@@ -196,11 +200,14 @@ static void on_crowd(struct world *unused, const struct message *message) {
     }
 }
 
-void callers_plan(void) {
-    bool rush = chance(80); /* several grants in a tick */
+void callers_clear(void) {
     for (int i = 0; i < CALLERS_MAX; i++) {
         pool[i].serial = 0;
     }
+}
+
+void callers_plan(void) {
+    bool rush = chance(80); /* several grants in a tick */
     world.mixed_slots = chance(50);
     world.calls_left = (int)rng_between(&world.rng, 4, world.end_ns < 60 * NS_PER_S ? 60 : 16);
     world.call_pause_ns = rush ? 100000 : 3 * world.end_ns / world.calls_left;

@@ -64,8 +64,12 @@ static int64_t due_ns(const struct caller *caller) {
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
+static bool is_woken(const struct host *host) {
+    return world.wakes && (!world.kv || host->session.wakes);
+}
+
 static bool polls(const struct host *host) {
-    return !world.wakes || host->session.queues.put_off ||
+    return !is_woken(host) || host->session.queues.put_off ||
            (!host->session.open && !host->config.efficiency);
 }
 
@@ -116,7 +120,7 @@ static void note_first_call(struct host *host) {
     host->called_ns = world.now_ns;
     host->dead_count = 0;
     LIST_EACH (session, &world.table.sessions, lock_session, link) {
-        if (owner_of(session->id) == NULL) {
+        if (owner_of(session->id) == NULL && host->dead_count < SURVEY_MAX) {
             host->dead[host->dead_count++] = (struct lock_removal){session->id, session->beat};
         }
     }
@@ -275,8 +279,8 @@ static void check_change(const struct packet *packet, const struct lock_change *
             caller->overtaken = 0;
         }
         if (caller->host == packet->host) {
-            size_t users = entry->user_count;
-            for (size_t i = 0; i < entry->user_count; i++) {
+            size_t users = entry != NULL ? entry->user_count : 0;
+            for (size_t i = 0; entry != NULL && i < entry->user_count; i++) {
                 users -= entry->users[i].slot == LOCK_WAITER &&
                          entry->users[i].session == packet->step.session;
             }
@@ -310,9 +314,7 @@ void check_step(const struct packet *packet, uint64_t old_token) {
     const struct lock_step *step = &packet->step;
     const struct lock_table *table = &world.table;
     check_counter(packet, old_token);
-    check_allow(packet->host,
-                step->result.verdict == LOCK_STEP_DONE || packet->conflict != CONFLICT_NONE ? 0
-                                                                                            : 2);
+    check_allow(packet->host, step->result.verdict == LOCK_STEP_DONE ? 0 : 2);
     check_allow(packet->host, table->partial ? 1 + world.name_count / 2 : 0);
     if (step->close && world.harms == 0) {
         violate("S%d closes a table that has lost nothing", packet->host->index);
@@ -327,12 +329,25 @@ void check_step(const struct packet *packet, uint64_t old_token) {
             world.names[NAME_OF(entry->name)].changed_ns = world.now_ns;
         }
     }
-    if (world.items_max > 0 && items > world.items_max) {
+    if (!world.kv && world.items_max > 0 && items > world.items_max) {
         violate("the table has too many items");
     }
     for (size_t i = 0; step->result.verdict == LOCK_STEP_DONE && i < step->change_count; i++) {
         check_change(packet, &step->changes[i]);
     }
+}
+
+/* A step may have read the table at any time while it was in flight. */
+void check_table(void) {
+    LIST_EACH (caller, &world.callers, caller, link) {
+        if (caller_waits(caller) && !caller->crowded) {
+            caller->crowded = is_crowded(caller);
+        }
+    }
+}
+
+void check_contention(void) {
+    world.healthy_ns = latest(world.healthy_ns, world.now_ns + world.grace_ns);
 }
 
 /* --- Progress --------------------------------------------------------------------------------- */
@@ -368,7 +383,9 @@ static void check_waiter(const struct caller *caller) {
     }
     int64_t since_ns =
         latest(latest(caller->made_ns, world.names[caller->name].changed_ns), open_ns);
-    int64_t notice_ns = !world.wakes ? POLL_NS : world.loses_wakes ? renewal_ns : 0;
+    int64_t notice_ns = world.wakes && world.loses_wakes ? renewal_ns
+                        : is_woken(host)                 ? 0
+                                                         : POLL_NS;
     if (users_before(entry, host->session.id) < caller->call.slots &&
         is_overdue(since_ns, notice_ns)) {
         violate("call %" PRIu64 " waits for a free slot", caller->serial);

@@ -157,7 +157,7 @@ static void on_rivals(struct world *unused, const struct message *message) {
 }
 
 void faults_plan(void) {
-    if (world.renews && chance(800)) {
+    if (world.kv && chance(300)) {
         post((struct message){.at_ns = rng_between(&world.rng, 0, world.end_ns / 2),
                               .call = on_rivals});
     }

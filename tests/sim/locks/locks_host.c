@@ -8,6 +8,9 @@ struct instant host_now(const struct host *host) {
                             .real_ns = sim_clock_read(&host->wall, world.now_ns)};
 }
 
+static void on_done(struct lock_step *step, const struct store_event *event);
+static bool on_renewed(struct lock_step *step, struct instant sent);
+
 void host_start(struct host *host) {
     TRACE("S%d starts", host->index);
     session_init(&host->session, &host->config, rng_next(&world.rng));
@@ -15,8 +18,11 @@ void host_start(struct host *host) {
     host->called = host->failing = false;
     host->seen = 0;
     host->told_boot_ns = host->warns_until_ns = 0;
-
+    host->step = (struct lock_step){.done = on_done, .renewed = on_renewed, .context = host};
     host->timeout_ns = NEVER_NS;
+    if (world.kv) {
+        backend_start(host);
+    }
     host_wake(host);
 }
 
@@ -35,11 +41,17 @@ void host_stop(struct host *host) {
     bool orderly = !host->session.active && !host->session.in_flight;
     callers_detach(host);
     session_finish(&host->session);
+    if (world.kv) {
+        backend_stop(host);
+    }
     host->up = false;
     host->life++;
+    if (world.phase != PHASE_CALLS) {
+        return;
+    }
     if (sidecars_are_brief() && orderly) {
         post((struct message){.at_ns = world.end_ns, .host = host->index, .call = on_start});
-    } else if (world.phase == PHASE_CALLS) {
+    } else {
         int64_t back_ns = world.now_ns + random_ns(0, chance(700) ? 1000 : 15000);
         disturb(back_ns);
         post((struct message){.at_ns = back_ns, .host = host->index, .call = on_start});
@@ -74,9 +86,20 @@ bool host_puts_off(const struct host *host, const struct message *message) {
     return true;
 }
 
-int64_t host_next_ns(const struct host *host) {
+void host_woken(struct host *host, uint64_t session, const char *name) {
+    TRACE("S%d is woken for %s", host->index, name != NULL ? name : "all locks");
+    session_turn(&host->session, session, name);
+    check_allow(host, name == NULL ? NAMES_MAX : 2);
+    host_wake(host);
+}
+
+int64_t host_next_ns(struct host *host) {
+    if (!host->up) {
+        return NEVER_NS;
+    }
     int64_t next_ns = host->run_ns < host->timeout_ns ? host->run_ns : host->timeout_ns;
-    return host->up ? latest(next_ns, host->paused_ns) : NEVER_NS;
+    int64_t timer_ns = world.kv ? backend_next_ns(host) : NEVER_NS;
+    return latest(timer_ns < next_ns ? timer_ns : next_ns, host->paused_ns);
 }
 
 static bool has_callers(const struct host *host) {
@@ -88,20 +111,23 @@ static bool has_callers(const struct host *host) {
     return false;
 }
 
-static void begin_attempt(struct host *host, struct instant now) {
+static void submit(struct host *host, struct instant now) {
     host->sent = now;
+    check_request(host);
+    if (world.kv) {
+        backend_submit(host);
+        return;
+    }
     host->timeout_ns = sim_clock_reach(&host->boot, now.boot_ns + host->step.timeout_ns);
+    host->step_number++;
+    store_send(host);
 }
 
 static void run(struct host *host) {
     struct session *session = &host->session;
     struct instant now = host_now(host);
     if (session_step(session, &host->step, now)) {
-        begin_attempt(host, now);
-        host->step_number++;
-        host->conflicts = 0;
-        check_request(host);
-        store_send(host);
+        submit(host, now);
     }
     for (struct lock_call *call; (call = session_next_news(session)) != NULL;) {
         caller_told((struct caller *)call);
@@ -124,6 +150,8 @@ static void run(struct host *host) {
 void host_turn(struct host *host) {
     if (world.now_ns >= host->timeout_ns) {
         host_fail_step(host, false);
+    } else if (world.kv && world.now_ns >= backend_next_ns(host)) {
+        backend_fire(host);
     } else {
         run(host);
     }
@@ -133,55 +161,71 @@ static bool is_over(const struct session *session, struct instant now) {
     return session->id != 0 && lease_remaining_ns(&session->lease, now) == 0;
 }
 
-static void stepped(struct host *host, struct store_event *event) {
+static void record_reply(struct host *host) {
+    const struct lock_step *step = &host->step;
+    const struct lock_step_result *result = &step->result;
+    host->answered_ns = host->stepped_ns = world.now_ns;
+    host->failing = host->hidden && !host->config.efficiency;
+    host->seen = result->token > host->seen && !host->failing ? result->token : host->seen;
+    if (result->verdict == LOCK_STEP_GONE && result->open && step->confirmed > 0 &&
+        step->session == host->session.id && session_valid_ns(&host->session, host_now(host)) > 0) {
+        host->warns_until_ns = host->sent.boot_ns + step->timeout_ns;
+        host->warns_of = host->origin.harms;
+    }
+}
+
+static void on_done(struct lock_step *step, const struct store_event *event) {
+    struct host *host = step->context;
     struct session *session = &host->session;
     struct instant now = host_now(host);
     bool over = is_over(session, now);
-    event->reply.sent = host->sent;
+    uint64_t grants = session->queues.ended[CALL_HELD];
+    if (event->reply.outcome == OUTCOME_YES) {
+        TRACE("S%d has the reply to step %" PRIu64, host->index, host->step_number);
+        record_reply(host);
+    } else {
+        TRACE("S%d: step %" PRIu64 " fails: %s", host->index, host->step_number, event->text);
+        host->failing = !step->leave; /* that one is not repeated */
+    }
     host->timeout_ns = NEVER_NS;
-    session_stepped(session, &host->step, event, now);
+    session_stepped(session, step, event, now);
     if (over && session->id != 0) {
         violate("S%d goes on with a session that was over", host->index);
     }
     host_wake(host);
+    if (host->pauses_at_grant && session->queues.ended[CALL_HELD] != grants &&
+        world.now_ns < world.end_ns) {
+        host->pauses_at_grant = false;
+        host_pause(host, random_ns(100, 15000));
+    }
 }
 
 void host_fail_step(struct host *host, bool denied) {
     static struct store_event event = {.reply.outcome = OUTCOME_UNSURE, .text = "no reply"};
-    TRACE("S%d: step %" PRIu64 " fails", host->index, host->step_number);
     event.reply.denied = denied;
-    host->failing = !host->step.leave; /* that one is not repeated */
-    stepped(host, &event);
+    event.reply.sent = host->sent;
+    if (world.kv) {
+        backend_fail(host, &event);
+    } else {
+        on_done(&host->step, &event);
+    }
 }
 
-/* Only a request that is known to have made the beat counts from its own start. */
-static bool renew(struct host *host, const struct packet *packet) {
+static bool on_renewed(struct lock_step *step, struct instant sent) {
+    struct host *host = step->context;
     struct session *session = &host->session;
     struct instant now = host_now(host);
-    struct instant sent = packet->made_beat && chance(500) ? packet->sent : host->sent;
     bool over = is_over(session, now) || session->id == 0;
-    TRACE("S%d is renewed by step %" PRIu64, host->index, packet->number);
+    TRACE("S%d is renewed by step %" PRIu64, host->index, host->step_number);
     world.renewals++;
-    bool goes_on = session_renewed(session, &host->step, sent, now);
+    bool goes_on = session_renewed(session, step, sent, now);
     if (over && (goes_on || session_valid_ns(session, now) > 0)) {
         violate("S%d renews a session that was over", host->index);
     } else if (goes_on && now.boot_ns - session->sent_ns > 10 * host->lease_ns) {
         violate("a step of S%d never ends", host->index);
     }
-    begin_attempt(host, now);
     host_wake(host);
     return goes_on;
-}
-
-void host_conflict(struct host *host, const struct packet *packet) {
-    host->answered_ns = world.now_ns;
-    if (packet->has_beat && !renew(host, packet)) {
-        host_fail_step(host, false);
-        return;
-    }
-    host->step_number++;
-    host->conflicts++;
-    store_send_again(host);
 }
 
 static const struct lock_table *survey_of(const struct packet *packet) {
@@ -202,8 +246,6 @@ void host_reply(struct host *host, const struct packet *packet) {
     static struct store_event event = {.reply.outcome = OUTCOME_YES};
     struct lock_step *step = &host->step;
     const struct lock_step_result *result = &packet->step.result;
-    uint64_t grants = host->session.queues.ended[CALL_HELD];
-    TRACE("S%d has the reply to step %" PRIu64, host->index, packet->number);
     step->result = *result;
     step->result.table = result->table != NULL ? survey_of(packet) : NULL;
     step->result.wakes = world.wakes;
@@ -213,20 +255,7 @@ void host_reply(struct host *host, const struct packet *packet) {
         step->changes[i].other_slots = packet->changes[i].other_slots;
     }
     event.reply.server[0] = host->hidden || world.one_server ? '\0' : 's';
+    event.reply.sent = host->sent;
     host->origin = packet->origin;
-    host->answered_ns = host->stepped_ns = world.now_ns;
-    host->failing = host->hidden && !host->config.efficiency;
-    host->seen = result->token > host->seen && !host->failing ? result->token : host->seen;
-
-    if (result->verdict == LOCK_STEP_GONE && result->open && step->confirmed > 0 &&
-        step->session == host->session.id && session_valid_ns(&host->session, host_now(host)) > 0) {
-        host->warns_until_ns = host->sent.boot_ns + step->timeout_ns;
-        host->warns_of = packet->origin.harms;
-    }
-    stepped(host, &event);
-    if (host->pauses_at_grant && host->session.queues.ended[CALL_HELD] != grants &&
-        world.now_ns < world.end_ns) {
-        host->pauses_at_grant = false;
-        host_pause(host, random_ns(100, 15000));
-    }
+    on_done(step, &event);
 }

@@ -2,14 +2,15 @@
  * Simulates named locks: callers, sidecars, a network and a store that all fail, with the
  * unmodified sidecar/locks and lock_table.c in virtual time.
  *
- *   locks --seeds FROM COUNT [--trace | --whole]
+ *   locks --seeds FROM COUNT [--kv | --crowd] [--trace | --whole]
  *
  * See locks_checks.c for what it checks. A failing schedule is played again with a trace, unless
  * there is --whole. Exit status: 0 success, 1 violation, 64 usage.
  *
  * Up to four sidecars have different ttls. Steps are lost, late or repeated, and the table is lost,
- * moved or set back. In a quarter of the schedules, steps also lose against other writers, and the
- * store renews their sessions meanwhile. It assumes that:
+ * moved or set back. With --kv, the sidecars also run the unmodified store/kv against a server like
+ * etcd or Kubernetes, where writers conflict. --crowd does that with the many sidecars of
+ * locks_crowd.c. It assumes that:
  * - Clock rates are within 10 %. The wall clock isn't set back within a lease of a suspend that
  *   only it counts.
  * - There is one master, and the table is lost whole or not at all.
@@ -32,9 +33,13 @@
 #define AUDIT_NS (900 * NS_PER_MS)
 #define TURNS_MAX 1000000
 
+enum mode { MODE_STEPS, MODE_KV, MODE_CROWD };
+
 struct world world;
 const char *const lock_names[NAMES_MAX] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"};
 static struct queue messages;
+static struct host hosts[CROWD_MAX];
+static enum mode mode;
 
 void trace_line(const char *format, ...) {
     va_list arguments;
@@ -87,27 +92,33 @@ static void plan_host(struct host *host, int efficient, int hidden, size_t chang
 
 static void plan_hosts(void) {
     int efficient = chance(800) ? 0 : (int)rng_between(&world.rng, 300, 1300);
-    int hidden = chance(900) ? 0 : (int)rng_between(&world.rng, 300, 1300);
+    int hidden = world.kv || chance(900) ? 0 : (int)rng_between(&world.rng, 300, 1300);
     size_t changes_max = chance(500) ? (size_t)rng_between(&world.rng, 2, 4) : LOCK_CHANGES_MAX;
+    if (world.kv && changes_max >= world.layout.names_max) {
+        changes_max = world.layout.names_max - 1;
+    }
     int speed = rng_index(&world.rng, 8);
     int64_t way_ns = 0;
+    int64_t trips = world.kv ? 4 : 1; /* for a step */
     world.host_count = (int)rng_between(&world.rng, 2, HOSTS_MAX);
     for (int i = 0; i < world.host_count; i++) {
         struct host *host = &world.hosts[i];
-        host->index = i;
+        *host = (struct host){.index = i};
         plan_host(host, efficient, hidden, changes_max);
-        host->way_ns = speed == 0 && chance(700) ? host->lease_ns / 8
+        host->way_ns = speed == 0 && chance(700) ? host->lease_ns / (world.kv ? 18 : 8)
                        : speed <= 2              ? rng_between(&world.rng, 5000, 60000)
                                                  : random_ns(1, 40);
         way_ns = latest(way_ns, host->way_ns);
-        world.idles |= host->way_ns > host->lease_ns / 30; /* a drain would not wait for it */
+        world.idles |=
+            host->way_ns * trips > host->lease_ns / 30; /* a drain would not wait for it */
         TRACE("S%d: ttl %.3f, %+" PRId64 " ppm, %.6f to the store%s%s", i,
               seconds(host->config.ttl_ns), host->boot.ppm, seconds(host->way_ns),
               host->config.efficiency ? ", efficiency" : "", host->hidden ? ", hidden" : "");
         host_start(host);
     }
     world.grace_ns =
-        200 * NS_PER_MS + 2 * way_ns * (4 + 2 * (int64_t)((size_t)world.name_count / changes_max));
+        200 * NS_PER_MS +
+        2 * trips * way_ns * (4 + 2 * (int64_t)((size_t)world.name_count / changes_max));
 }
 
 static void plan(uint64_t seed, bool tracing) {
@@ -116,8 +127,16 @@ static void plan(uint64_t seed, bool tracing) {
     queue_init(&messages);
     world.trace = tracing;
     world.rng.state = rng_mix(seed + 1);
-    world.brief = seed % 5 == 4;
-    world.renews = seed % 4 == 3;
+    world.hosts = hosts;
+    world.kv = mode != MODE_STEPS;
+    world.crowd = mode == MODE_CROWD;
+    world.brief = world.crowd || seed % 5 == 4;
+    callers_clear();
+    if (world.crowd) {
+        store_plan();
+        crowd_plan();
+        return;
+    }
     /* In the long ones, sidecars fall idle between calls. */
     world.end_ns = random_ns(5000, chance(900) ? 40000 : 600000);
     world.idles = chance(100);
@@ -195,7 +214,9 @@ static void turn(void) {
 
 static void play(uint64_t seed, bool tracing) {
     plan(seed, tracing);
-    post((struct message){.at_ns = AUDIT_NS, .call = audit});
+    if (!world.crowd) {
+        post((struct message){.at_ns = AUDIT_NS, .call = audit});
+    }
     for (int turns = 0; world.phase != PHASE_OVER && world.violation[0] == '\0'; turns++) {
         turn();
         if (turns == TURNS_MAX) {
@@ -205,25 +226,37 @@ static void play(uint64_t seed, bool tracing) {
     for (int i = 0; i < world.host_count; i++) {
         host_stop(&world.hosts[i]);
     }
-    lock_table_finish(&world.table);
-    lock_table_finish(&world.copy);
+    store_finish();
 }
 
 static int usage(void) {
-    (void)fputs("usage: locks --seeds FROM COUNT [--trace | --whole]\n", stderr);
+    (void)fputs("usage: locks --seeds FROM COUNT [--kv | --crowd] [--trace | --whole]\n", stderr);
     return 64;
 }
 
 int main(int count, char **words) {
     static uint64_t seed;
-    bool tracing = count == 5 && strcmp(words[4], "--trace") == 0;
-    bool whole = count == 5 && strcmp(words[4], "--whole") == 0;
-    if (count < 4 || strcmp(words[1], "--seeds") != 0 || (count > 4 && !tracing && !whole)) {
+    bool tracing = false, whole = false;
+    if (count < 4 || strcmp(words[1], "--seeds") != 0) {
         return usage();
+    }
+    for (int i = 4; i < count; i++) {
+        if (strcmp(words[i], "--trace") == 0) {
+            tracing = true;
+        } else if (strcmp(words[i], "--whole") == 0) {
+            whole = true;
+        } else if (strcmp(words[i], "--kv") == 0) {
+            mode = MODE_KV;
+        } else if (strcmp(words[i], "--crowd") == 0) {
+            mode = MODE_CROWD;
+        } else {
+            return usage();
+        }
     }
     uint64_t first = strtoull(words[2], NULL, 10);
     uint64_t schedules = strtoull(words[3], NULL, 10);
-    unsigned long steps = 0, renewals = 0, grants = 0, busy = 0, lost = 0, excused = 0;
+    unsigned long steps = 0, requests = 0, renewals = 0, grants = 0, busy = 0, lost = 0,
+                  excused = 0;
     trap_watch(&seed);
     for (seed = first; seed < first + schedules; seed++) {
         play(seed, tracing);
@@ -235,14 +268,15 @@ int main(int count, char **words) {
             return 1;
         }
         steps += world.steps;
+        requests += world.requests;
         renewals += world.renewals;
         grants += world.grants;
         busy += world.busy;
         lost += world.lost;
         excused += world.excused;
     }
-    printf("%" PRIu64 " schedules from seed %" PRIu64 ", %lu steps, %lu renewals in steps, "
-           "%lu grants, %lu busy, %lu lost, %lu excused, no violation\n",
-           schedules, first, steps, renewals, grants, busy, lost, excused);
+    printf("%" PRIu64 " schedules from seed %" PRIu64 ", %lu steps, %lu transactions, "
+           "%lu renewals in steps, %lu grants, %lu busy, %lu lost, %lu excused, no violation\n",
+           schedules, first, steps, requests, renewals, grants, busy, lost, excused);
     return grants < schedules ? 1 : 0; /* else it would not test anything */
 }

@@ -14,27 +14,61 @@ static void change_server(void) {
     (void)snprintf(server_name, sizeof server_name, "%u", ++world.server);
 }
 
+static void release(int index) {
+    kv_txn_finish(&packets[index].txn);
+    kv_items_finish(&packets[index].answer.found.items);
+    spare[spare_count++] = index;
+}
+
+static void plan_server(void) {
+    bool whole = chance(500);
+    world.layout = (struct kv_layout){.whole = whole,
+                                      .items_max = whole ? world.items_max : 0,
+                                      .names_max = chance(500) ? 5 : 36};
+    world.items_max = world.layout.items_max;
+    world.own_clocks = true;
+    world.one_server = false;
+    TRACE("a server with %s", whole ? "patches" : "transactions");
+    server_start(world.crowd || chance(850));
+}
+
 void store_plan(void) {
     for (spare_count = 0; spare_count < PACKETS_MAX; spare_count++) {
         spare[spare_count] = spare_count;
     }
-    world.wakes = chance(880);
-    world.loses_wakes = chance(200);
-    world.hiccups = chance(200);
-    world.one_server = chance(150);
-    world.own_clocks = chance(150);
-    world.items_max = chance(80) ? (size_t)rng_between(&world.rng, 3, 12) : 0;
-    world.partial = world.items_max == 0 && chance(250);
+    world.wakes = world.crowd || chance(880);
+    if (!world.crowd) {
+        world.loses_wakes = chance(200);
+        world.hiccups = chance(200);
+        world.one_server = chance(150);
+        world.own_clocks = chance(150);
+        world.items_max = chance(80) ? (size_t)rng_between(&world.rng, 3, 12) : 0;
+        world.partial = world.items_max == 0 && chance(250);
+    }
     world.clock = world.high_clock = (struct sim_clock){0, WALL_NS, 0};
     world.harmed_ns = -DOUBT_NS;
     change_server();
-    if (chance(850)) {
+    if (world.kv) {
+        plan_server();
+    } else if (chance(850)) {
         world.table.epoch = ++world.epochs;
         world.table.open = true;
         memcpy(world.table.server, server_name, sizeof server_name);
     }
     TRACE("wakes %d, loses them %d, one server %d, the sidecars' clocks %d, items_max %zu",
           world.wakes, world.loses_wakes, world.one_server, world.own_clocks, world.items_max);
+}
+
+void store_finish(void) {
+    lock_table_finish(&world.table);
+    lock_table_finish(&world.copy);
+    if (world.kv) {
+        server_finish();
+        spare_count = 0;
+        for (int i = 0; i < PACKETS_MAX; i++) {
+            release(i);
+        }
+    }
 }
 
 /* --- Faults ----------------------------------------------------------------------------------- */
@@ -49,6 +83,9 @@ static void harm(void) {
 void store_lose(void) {
     TRACE("the table is lost");
     lock_table_finish(&world.table);
+    if (world.kv) {
+        server_lose();
+    }
     harm();
 }
 
@@ -57,6 +94,10 @@ void store_take_copy(void) {
     struct lock_table *copy = &world.copy;
     TRACE("the table is copied");
     world.has_copy = true;
+    if (world.kv) {
+        server_take_copy();
+        return;
+    }
     *copy = (struct lock_table){
         .epoch = table->epoch, .open = table->open, .token = table->token, .tick = table->tick};
     memcpy(copy->server, table->server, sizeof copy->server);
@@ -84,6 +125,9 @@ void store_use_copy(bool moves) {
     if (moves) {
         change_server();
     }
+    if (world.kv) {
+        server_use_copy(moves);
+    }
     harm();
 }
 
@@ -98,7 +142,7 @@ void store_step_clock(int64_t by_ns) {
 
 /* --- The way back ----------------------------------------------------------------------------- */
 
-static int64_t arrival_ns(const struct host *host) {
+int64_t store_arrival_ns(const struct host *host) {
     int64_t at_ns = world.now_ns + rng_between(&world.rng, host->way_ns / 3, host->way_ns);
     if (world.now_ns < host->storm_ns && chance(150)) {
         at_ns += rng_between(&world.rng, 0, host->lease_ns);
@@ -114,18 +158,18 @@ static bool is_awaited(const struct host *host, unsigned life, uint64_t number) 
 
 static void on_reply(struct world *unused, const struct message *message) {
     (void)unused;
-    const struct packet *packet = &packets[message->code];
+    struct packet *packet = &packets[message->code];
     if (is_awaited(packet->host, packet->life, packet->number)) {
         if (host_puts_off(packet->host, message)) {
             return;
         }
-        if (packet->conflict != CONFLICT_NONE) {
-            host_conflict(packet->host, packet);
+        if (world.kv) {
+            backend_reply(packet->host, packet);
         } else {
             host_reply(packet->host, packet);
         }
     }
-    spare[spare_count++] = message->code;
+    release(message->code);
 }
 
 static void on_refusal(struct world *unused, const struct message *message) {
@@ -140,21 +184,20 @@ static void on_wake(struct world *unused, const struct message *message) {
     (void)unused;
     struct host *host = &world.hosts[message->host];
     if (host->up && !host_puts_off(host, message)) {
-        TRACE("S%d is woken for %s", host->index, lock_names[message->code]);
-        session_turn(&host->session, message->number,
-                     message->flag ? NULL : lock_names[message->code]);
-        check_allow(host, message->flag ? NAMES_MAX : 2);
-        host_wake(host);
+        host_woken(host, message->number, message->flag ? NULL : lock_names[message->code]);
     }
+}
+
+bool store_may_wake(const struct host *host) {
+    return world.now_ns >= host->cut_ns && !(world.loses_wakes && chance(500));
 }
 
 static void announce(void *context, uint64_t session, const char *name) {
     (void)context;
     for (int i = 0; i < world.host_count; i++) {
         const struct host *host = &world.hosts[i];
-        if (host->session.id == session && world.now_ns >= host->cut_ns &&
-            !(world.loses_wakes && chance(500))) {
-            post((struct message){.at_ns = arrival_ns(host),
+        if (host->session.id == session && store_may_wake(host)) {
+            post((struct message){.at_ns = store_arrival_ns(host),
                                   .host = i,
                                   .number = session,
                                   .code = NAME_OF(name),
@@ -183,52 +226,9 @@ static void step_table(struct lock_step *step, const struct lock_site *site) {
     }
 }
 
-static bool can_renew(const struct lock_step *step) {
-    return world.renews && step->session != 0 && !step->leave;
-}
-
-/* Makes only the beat, under the conditions of the whole step. Returns false if they don't hold. */
-static bool step_beat(const struct lock_step *step, const struct lock_site *site) {
-    struct lock_change nothing = {.name = lock_names[0], .slots = 1, .keep = UINT64_MAX};
-    bool creates =
-        step->change_count > 0 && lock_table_session(&world.table, step->session) == NULL;
-    struct lock_step beat = {.epoch = step->epoch,
-                             .close = step->close,
-                             .session = step->session,
-                             .attempt = step->attempt,
-                             .confirmed = step->confirmed,
-                             .lease_ms = step->lease_ms,
-                             .changes = &nothing,
-                             .change_count = creates};
-    lock_table_step(&world.table, &beat, site);
-    return beat.result.verdict == LOCK_STEP_DONE;
-}
-
-/* A store that finds the step's own beat can't tell which request has made it. */
-static void step_with_rivals(struct packet *packet, const struct lock_site *site) {
-    struct lock_step *step = &packet->step;
-    step->result = (struct lock_step_result){.verdict = LOCK_STEP_STALE};
-    packet->made_beat = packet->conflict == CONFLICT_RENEWS && step_beat(step, site);
-    if (packet->conflict != CONFLICT_READS && !packet->made_beat) {
-        step_table(step, site);
-    }
-    const struct lock_session *session = lock_table_session(&world.table, step->session);
-    packet->has_beat = session != NULL && session->lease_ms != 0 &&
-                       session->beat == step->attempt && world.table.epoch == step->epoch;
-    if (packet->has_beat && step->result.verdict == LOCK_STEP_STALE) {
-        packet->conflict = CONFLICT_RENEWS;
-    } else if (!packet->has_beat && packet->conflict != CONFLICT_READS) {
-        packet->conflict = CONFLICT_NONE;
-    }
-}
-
 static void trace_step(const struct packet *packet) {
     static const char *const verdicts[] = {"done", "epoch", "gone", "stale", "full"};
     const struct lock_step *step = &packet->step;
-    if (packet->conflict != CONFLICT_NONE) {
-        trace_line("store: step %" PRIu64 " of S%d has conflict %d%s", packet->number,
-                   packet->host->index, packet->conflict, packet->made_beat ? ", and beats" : "");
-    }
     trace_line("store: step %" PRIu64 " of S%d, epoch %" PRIu64 ", session %04x %" PRIu64
                "/%" PRIu64 ", %zu removals%s%s%s: %s, epoch %" PRIu64 " %s",
                packet->number, packet->host->index, step->epoch, (unsigned)step->session & 0xffff,
@@ -244,11 +244,8 @@ static void trace_step(const struct packet *packet) {
     }
 }
 
-static void execute(struct packet *packet) {
+static void execute_step(struct packet *packet) {
     const struct host *host = packet->host;
-    struct lock_table *table = &world.table;
-    uint64_t old_epoch = table->epoch;
-    uint64_t old_token = table->token;
     struct lock_site site = {
         .server = host->hidden || world.one_server ? "" : server_name,
         .identity = "",
@@ -260,10 +257,32 @@ static void execute(struct packet *packet) {
     if (packet->warns && host->warns_of == world.harms && packet->step.epoch == world.blind_epoch) {
         world.blind_epoch = 0;
     }
-    if (can_renew(&packet->step)) {
-        step_with_rivals(packet, &site);
+    step_table(&packet->step, &site);
+    packet->origin.tick = site.now_us / LOCK_TICK_US;
+    packet->session_count = 0;
+    LIST_EACH (session, &world.table.sessions, lock_session, link) {
+        if (!session->deleted) {
+            assert(packet->session_count < SURVEY_MAX);
+            packet->sessions[packet->session_count].id = session->id;
+            packet->sessions[packet->session_count].beat = session->beat;
+            packet->sessions[packet->session_count++].lease_ms = session->lease_ms;
+        }
+    }
+}
+
+static void execute(struct packet *packet) {
+    const struct host *host = packet->host;
+    struct lock_table *table = &world.table;
+    uint64_t old_epoch = table->epoch;
+    uint64_t old_token = table->token;
+    if (!world.kv) {
+        execute_step(packet);
     } else {
-        step_table(&packet->step, &site);
+        server_execute(packet);
+        check_table();
+        if (!packet->makes_step || !packet->answer.written) {
+            return;
+        }
     }
     world.steps++;
     if (table->changed) {
@@ -272,7 +291,6 @@ static void execute(struct packet *packet) {
     }
     bool blind = table->epoch == world.blind_epoch && (world.set_back || host->hidden);
     packet->origin.harms = world.harms;
-    packet->origin.tick = site.now_us / LOCK_TICK_US;
     packet->origin.doubtful = world.now_ns < world.harmed_ns + DOUBT_NS &&
                               (blind || (host->config.efficiency && !table->open));
     if (world.trace) {
@@ -280,13 +298,6 @@ static void execute(struct packet *packet) {
     }
     check_step(packet, old_token);
     lock_table_settle(table);
-    packet->session_count = 0;
-    LIST_EACH (session, &table->sessions, lock_session, link) {
-        assert(packet->session_count < SURVEY_MAX);
-        packet->sessions[packet->session_count].id = session->id;
-        packet->sessions[packet->session_count].beat = session->beat;
-        packet->sessions[packet->session_count++].lease_ms = session->lease_ms;
-    }
 }
 
 /* An assumption: where a table goes back unnoticed, no earlier request is executed afterwards. */
@@ -295,18 +306,33 @@ static bool is_from_before(const struct packet *packet) {
            (world.set_back || packet->host->hidden);
 }
 
+static void enqueue(struct message message) {
+    world.busy_ns = latest(world.busy_ns, world.now_ns) + world.service_ns;
+    message.at_ns = world.busy_ns;
+    message.flag = true;
+    post(message);
+}
+
+/* `flag`: it has had its time on a server of limited capacity. */
 static void on_request(struct world *unused, const struct message *message) {
     (void)unused;
     struct packet *packet = &packets[message->code];
     bool dropped = is_from_before(packet);
+    if (world.service_ns > 0 && (server_starts_over(packet) || !message->flag)) {
+        dropped = world.now_ns >= packet->deadline_ns;
+        if (!dropped) {
+            enqueue(*message);
+            return;
+        }
+    }
     if (!dropped) {
         execute(packet);
     }
     if (dropped || packet->unanswered) {
-        spare[spare_count++] = message->code;
+        release(message->code);
     } else {
         post((struct message){
-            .at_ns = arrival_ns(packet->host), .code = message->code, .call = on_reply});
+            .at_ns = store_arrival_ns(packet->host), .code = message->code, .call = on_reply});
     }
 }
 
@@ -314,20 +340,6 @@ static void on_request(struct world *unused, const struct message *message) {
 
 static bool is_near(const struct host *host) {
     return host->way_ns < host->lease_ns / 30;
-}
-
-/* A single conflict on a fast store is no fault: nobody may notice. */
-static enum conflict next_conflict(const struct host *host) {
-    bool may_read = host->conflicts == 0 && is_near(host);
-    if (!can_renew(&host->step) || host->step.close) {
-        return CONFLICT_NONE;
-    }
-    if (world.now_ns < host->outrun_ns) {
-        return may_read && chance(300) ? CONFLICT_READS
-               : chance(150)           ? CONFLICT_UNSEEN
-                                       : CONFLICT_RENEWS;
-    }
-    return may_read && world.phase == PHASE_CALLS && chance(150) ? CONFLICT_RENEWS : CONFLICT_NONE;
 }
 
 static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
@@ -338,8 +350,8 @@ static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
     packet->life = host->life;
     packet->number = host->step_number;
     packet->unanswered = unanswered;
-    packet->conflict = next_conflict(host);
-    packet->sent = host_now(host);
+    packet->refused = false;
+    packet->answer.written = false;
     packet->warns = host->sent.boot_ns < host->warns_until_ns;
     packet->origin = (struct origin){.harms = world.harms, .seen = host->seen};
     packet->step = host->step;
@@ -348,7 +360,10 @@ static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
         packet->changes[i] = host->step.changes[i];
         packet->changes[i].name = lock_names[NAME_OF(host->step.changes[i].name)];
     }
-    int64_t at_ns = arrival_ns(host) + late_ns;
+    if (world.kv) {
+        backend_copy_request(host, packet);
+    }
+    int64_t at_ns = store_arrival_ns(host) + late_ns;
     if (late_ns > 0) {
         disturb(at_ns);
     }
@@ -376,7 +391,7 @@ void store_send(struct host *host) {
     }
     if (fate == REFUSED || fate == BROKEN || fate == LATE) {
         post(
-            (struct message){.at_ns = arrival_ns(host),
+            (struct message){.at_ns = store_arrival_ns(host),
                              .host = host->index,
                              .life = host->life,
                              .number = host->step_number,
@@ -389,21 +404,4 @@ void store_send(struct host *host) {
     if (fate >= UNANSWERED && fate != LATE) {
         send_copy(host, 0, fate < TWICE || (fate == TWICE && chance(300)));
     }
-}
-
-static void on_pause_over(struct world *unused, const struct message *message) {
-    (void)unused;
-    struct host *host = &world.hosts[message->host];
-    if (is_awaited(host, message->life, message->number) && !host_puts_off(host, message)) {
-        store_send(host);
-    }
-}
-
-void store_send_again(struct host *host) {
-    int64_t pause_ns = world.now_ns < host->outrun_ns ? host->lease_ns / 20 : 0;
-    post((struct message){.at_ns = world.now_ns + rng_between(&world.rng, 0, pause_ns),
-                          .host = host->index,
-                          .life = host->life,
-                          .number = host->step_number,
-                          .call = on_pause_over});
 }

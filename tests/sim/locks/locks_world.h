@@ -5,13 +5,16 @@
 #include "locks/session.h"
 #include "queue.h"
 #include "rng.h"
+#include "store/kv/kv.h"
 
 /*
  * Sidecars that share named locks, in virtual time. Each has the real session of sidecar/locks, and
- * the store runs the real lock_table.c. Times are true times unless they name a clock.
+ * the store runs the real lock_table.c, or each sidecar runs store/kv against a server. Times are
+ * true times unless they name a clock.
  */
 #define WALL_NS (INT64_C(1800000000) * NS_PER_S)
-#define HOSTS_MAX 4
+#define HOSTS_MAX 4 /* except in a crowd */
+#define CROWD_MAX 101
 #define NAMES_MAX 10
 #define CALLERS_MAX 120
 #define PACKETS_MAX 400
@@ -26,6 +29,18 @@ struct origin {
     int64_t tick;
     uint64_t seen; /* the largest token that its sidecar had heard of */
     bool doubtful; /* made without proof, shortly after the table lost something */
+};
+
+/* What a sidecar has on a server for store/kv. */
+struct backend {
+    struct kv kv;
+    struct store_setup setup;
+    struct open_handles handles;
+    char server[SERVER_ID_MAX];
+    struct kv_call *call; /* the last one */
+    uint64_t stream;      /* of its watch; 0: none */
+    unsigned changed;     /* the set of names that the next message shows */
+    bool notified;        /* that message is on its way */
 };
 
 struct host {
@@ -49,12 +64,13 @@ struct host {
     struct lock_step step;
     uint64_t step_number; /* rises with each request that the store makes for a step */
     struct instant sent;  /* when the step got its attempt */
-    unsigned conflicts;   /* of the step */
+    struct backend backend;
     int64_t run_ns, timeout_ns;
     int64_t told_boot_ns; /* the deadline that its holders have heard of */
 
     /* For the checks. */
     uint64_t seen;
+    unsigned long requests; /* to a server for store/kv */
     struct origin origin;   /* of the last reply */
     int64_t warns_until_ns; /* it knows that the table has gone back under its holders */
 
@@ -78,6 +94,7 @@ struct caller {
     int name;
     bool attached; /* its sidecar knows the call */
     bool granted, trusts;
+    bool stays; /* it never lets go */
     int64_t made_ns, made_boot_ns;
     struct instant deadline; /* of its trust */
     struct origin origin;
@@ -86,23 +103,12 @@ struct caller {
     int64_t served_ns; /* when it came, or its sidecar last got a slot of this lock */
 };
 
-/* What becomes of a step on a store where writers conflict. */
-enum conflict {
-    CONFLICT_NONE,
-    CONFLICT_READS,  /* nothing is written */
-    CONFLICT_RENEWS, /* only the beat is */
-    CONFLICT_UNSEEN, /* a copy has made the whole step, but the reply shows only the beat */
-};
-
-/* A step on its way to the store, and then its reply. */
+/* A step or a transaction on its way to the store, and then its reply. */
 struct packet {
     struct host *host;
     uint64_t number;
     unsigned life;
-    enum conflict conflict;
     bool unanswered, warns;
-    bool has_beat, made_beat; /* the table has the step's attempt; this packet has written it */
-    struct instant sent;
     struct lock_step step;
     struct lock_change changes[NAMES_MAX];
     struct origin origin;
@@ -111,6 +117,16 @@ struct packet {
         uint64_t id, beat;
         int64_t lease_ms;
     } sessions[SURVEY_MAX];
+
+    /* With store/kv, `step` has the results that were planned. */
+    struct kv_txn txn;
+    char birth[KV_BIRTH_MAX];
+    bool makes_step; /* if it is written; other writes only renew, claim or raise the counter */
+    int64_t deadline_ns;
+    uint64_t version; /* of the table when the server began with it */
+    bool refused;
+    struct kv_answer answer;
+    char server[SERVER_ID_MAX];
 };
 
 struct name {
@@ -122,7 +138,7 @@ struct name {
     } last[LOCK_SLOTS_MAX];
 };
 
-enum phase { PHASE_CALLS, PHASE_SWEEP, PHASE_LEAVE, PHASE_OVER };
+enum phase { PHASE_CALLS, PHASE_SWEEP, PHASE_LEAVE, PHASE_CROWD, PHASE_OVER };
 
 struct world {
     struct rng rng;
@@ -141,11 +157,14 @@ struct world {
     bool wakes, loses_wakes, partial, one_server, own_clocks, mixed_slots, idles;
     bool brief;   /* until end_ns, a sidecar starts for a call and exits after its last one */
     bool hiccups; /* single steps fail at once. That is no fault: nobody may notice */
-    bool renews;  /* writers conflict, and the store renews a session while its step waits */
+    bool kv;      /* the sidecars run store/kv, so writers conflict */
+    bool crowd;   /* see locks_crowd.c */
+    struct kv_layout layout;
+    int64_t service_ns; /* the server takes this long for each request, one at a time; 0: no time */
     size_t items_max;
     int64_t grace_ns; /* enough for a few steps */
 
-    struct host hosts[HOSTS_MAX];
+    struct host *hosts;
     struct list callers; /* in the order of their calls */
     int caller_count;
     uint64_t serial;
@@ -154,7 +173,9 @@ struct world {
     struct lock_table table, copy;
     bool has_copy;
     unsigned server;
-    uint64_t epochs;
+    uint64_t epochs, streams;
+    int64_t busy_ns; /* until when the server has work */
+    bool refuses_writes;
     struct sim_clock clock;
     struct sim_clock high_clock; /* the same, but it never steps back */
     int64_t harmed_ns, epoch_ns, opened_ns;
@@ -166,7 +187,7 @@ struct world {
 
     int64_t dead_ns; /* when the table was last seen with a session that has no sidecar */
 
-    unsigned long grants, steps, renewals, busy, lost, excused;
+    unsigned long grants, steps, requests, renewals, busy, lost, excused;
     struct name names[NAMES_MAX];
 };
 
@@ -215,16 +236,17 @@ void host_pause(struct host *host, int64_t for_ns);
 void host_wake(struct host *host);
 /* If the sidecar is paused, posts the message again for later. */
 bool host_puts_off(const struct host *host, const struct message *message);
-int64_t host_next_ns(const struct host *host);
+void host_woken(struct host *host, uint64_t session, const char *name);
+int64_t host_next_ns(struct host *host);
 void host_turn(struct host *host);
 void host_reply(struct host *host, const struct packet *packet);
-/* The step has lost against another writer. */
-void host_conflict(struct host *host, const struct packet *packet);
 void host_fail_step(struct host *host, bool denied);
 
 /* locks_caller.c */
+void callers_clear(void);
 void callers_plan(void);
-void caller_add(struct host *host, int name, int64_t wait_ns);
+/* NULL: the sidecar takes no calls now. */
+struct caller *caller_add(struct host *host, int name, int64_t wait_ns);
 void caller_told(struct caller *caller);
 bool caller_trusts(struct caller *caller);
 bool caller_waits(const struct caller *caller);
@@ -235,13 +257,44 @@ void callers_detach(const struct host *host);
 /* locks_store.c */
 void store_plan(void);
 void store_send(struct host *host);
-/* After a conflict. */
-void store_send_again(struct host *host);
+void store_finish(void);
+int64_t store_arrival_ns(const struct host *host);
+/* False if a message to this host is lost. */
+bool store_may_wake(const struct host *host);
 void store_lose(void);
 void store_take_copy(void);
 /* The copy replaces the table, on another server or on the same. */
 void store_use_copy(bool moves);
 void store_step_clock(int64_t by_ns);
+
+/* locks_kv.c */
+void backend_start(struct host *host);
+void backend_stop(struct host *host);
+void backend_submit(struct host *host);
+void backend_copy_request(const struct host *host, struct packet *packet);
+void backend_reply(struct host *host, struct packet *packet);
+void backend_fail(struct host *host, struct store_event *failure);
+/* Of its timers. */
+int64_t backend_next_ns(struct host *host);
+void backend_fire(struct host *host);
+/* The server has written, and changed this set of locks. */
+void backends_notify(unsigned names);
+
+/* locks_server.c */
+void server_start(bool open);
+void server_finish(void);
+void server_lose(void);
+void server_take_copy(void);
+void server_use_copy(bool moves);
+/* Whether the server has to do its work on this request again. Call it on arrival too. */
+bool server_starts_over(struct packet *packet);
+void server_execute(struct packet *packet);
+void server_read_locks(unsigned names, struct kv_items *found);
+bool server_has_version(const char *text);
+
+/* locks_crowd.c */
+void crowd_plan(void);
+void crowd_count_request(struct host *host);
 
 /* locks_checks.c */
 void check_call(struct caller *caller);
@@ -250,6 +303,10 @@ void check_request(struct host *host);
 void check_allow(struct host *host, int requests);
 /* Before the table is settled. */
 void check_step(const struct packet *packet, uint64_t old_token);
+/* With store/kv, after each request. */
+void check_table(void);
+/* A step is late because of other writers. */
+void check_contention(void);
 void check_progress(void);
 bool check_is_swept(void);
 void check_empty(void);

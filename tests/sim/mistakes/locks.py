@@ -71,20 +71,6 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-gone-not-closed', 'session.c', 'session->must_close = true;', ''),
     ('lock-no-back-off', 'session.c', 'back_off(session, session->failures, now.boot_ns);', ''),
     ('lock-old-failure-counts', 'session.c', 'session->failures = session->repeats = 0;', ''),
-    # renewals during a step
-    ('lock-renewal-from-reply', 'session.c', 'confirm(session, step, sent);', 'confirm(session, step, now);'),
-    ('lock-renewal-extends-nothing', 'session.c', 'confirm(session, step, sent);',
-     'session->confirmed = step->attempt;'),
-    ('lock-renewal-same-attempt', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
-     'step->timeout_ns = lease_remaining_ns(&session->lease, now);\n    return taken_ns'),
-    ('lock-renewal-attempt-forgotten', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
-     'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
-    ('lock-renewal-revives', 'session.c', 'check_lease(session, now);\n    if (step->session != session->id) {',
-     'if (step->session != session->id) {'),
-    ('lock-renewal-of-ended', 'session.c', 'if (step->session != session->id) {', 'if (false) {'),
-    ('lock-renewal-hides-trouble', 'session.c', 'if (taken_ns >= good_for_ns(session)) {', 'if (false) {'),
-    ('lock-renewal-is-trouble', 'session.c', 'if (taken_ns >= good_for_ns(session)) {', 'if (true) {'),
-    ('lock-step-never-ends', 'session.c', 'return taken_ns < STEP_LEASES_MAX * session->lease_ns;', 'return true;'),
     # dead sessions
     ('lock-dead-stay', 'session.c', 'watch_add_removals(&session->watch, session->id, step, now_ns);',
      'session->removal_ns = NEVER_NS;'),
@@ -139,4 +125,32 @@ CHANGES: list[tuple[str, ...]] = [
      '&session->queues, now.boot_ns);'),
     ('lock-drain-extends', 'session.c', 'return session->draining ? later(', 'return false ? later('),
     ('lock-drain-waits-for-ever', 'session.c', 'queues_limit_holds(&session->queues, session->valid_until_ns);', ''),
+]
+
+# These need writers that conflict.
+ON_KV: list[tuple[str, ...]] = [
+    # renewals during a step
+    ('lock-renewal-from-reply', 'session.c', 'confirm(session, step, sent);', 'confirm(session, step, now);'),
+    ('lock-renewal-extends-nothing', 'session.c', 'confirm(session, step, sent);',
+     'session->confirmed = step->attempt;'),
+    ('lock-renewal-same-attempt', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
+     'step->timeout_ns = lease_remaining_ns(&session->lease, now);\n    return taken_ns'),
+    ('lock-renewal-attempt-forgotten', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
+     'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
+    ('lock-renewal-revives', 'session.c', 'check_lease(session, now);\n    if (step->session != session->id) {',
+     'if (step->session != session->id) {'),
+    ('lock-renewal-of-ended', 'session.c', 'if (step->session != session->id) {', 'if (false) {'),
+    ('lock-renewal-hides-trouble', 'session.c', 'if (taken_ns >= good_for_ns(session)) {', 'if (false) {'),
+    ('lock-renewal-is-trouble', 'session.c', 'if (taken_ns >= good_for_ns(session)) {', 'if (true) {'),
+    ('lock-step-never-ends', 'session.c', 'return taken_ns < STEP_LEASES_MAX * session->lease_ns;', 'return true;'),
+    # conditional writes
+    ('kv-lock-not-compared', 'kv-plan.c', 'replace(work, ITEM_LOCK, entry->name, text);',
+     'kv_items_put_text(&work->txn->changes, ITEM_LOCK, entry->name, text);'),
+    ('kv-session-not-compared', 'kv-plan.c', 'replace(work, ITEM_SESSION, id, session->deleted',
+     'kv_items_put_text(&work->txn->changes, ITEM_SESSION, id, session->deleted'),
+    ('kv-low-bid-counts', 'kv-kv.c', 'bid != 0 && bid <= head.token && !run->raising', 'false'),
+    ('kv-bid-not-folded', 'kv-plan.c', 'if (bid != NULL) {', 'if (false) {'),
+    ('kv-uses-not-read', 'kv-plan.c', 'work->unread || ', ''),
+    ('kv-copy-keeps-epoch', 'kv-items.c', 'mix(mix(id, view->birth), view->server)', 'id'),
+    ('kv-turn-not-reported', 'kv-watch.c', 'report(watch, entry->name);', ''),
 ]

@@ -1,0 +1,205 @@
+/* A sidecar's backend for store/kv. It also replaces the clock, the timers and the random numbers
+ * that store/kv is linked with. */
+#include "locks_world.h"
+
+#include "base/clock.h"
+#include "base/random.h"
+
+#include <string.h>
+
+static struct host *running; /* whose code runs now */
+
+/* --- What store/kv takes from base/ ----------------------------------------------------------- */
+
+struct instant clock_now(void) {
+    return host_now(running);
+}
+
+void random_bytes(void *bytes, size_t count) {
+    uint64_t bits = rng_next(&world.rng);
+    assert(count <= sizeof bits);
+    memcpy(bytes, &bits, count);
+}
+
+void timer_init(struct timer *timer, uv_loop_t *loop, struct open_handles *handles,
+                void (*fired)(struct timer *timer), void *context) {
+    (void)loop;
+    *timer =
+        (struct timer){.due_ns = NEVER_NS, .context = context, .fired = fired, .handles = handles};
+}
+
+void timer_start(struct timer *timer, int64_t due_ns) {
+    timer->due_ns = due_ns;
+}
+
+void timer_start_after(struct timer *timer, int64_t delay_ns) {
+    timer->due_ns = clock_now().boot_ns + delay_ns;
+}
+
+void timer_close(struct timer *timer) {
+    timer->due_ns = NEVER_NS;
+}
+
+static struct timer *next_timer(struct host *host) {
+    struct kv *kv = &host->backend.kv;
+    return kv->pause.due_ns <= kv->watch.idle.due_ns ? &kv->pause : &kv->watch.idle;
+}
+
+int64_t backend_next_ns(struct host *host) {
+    return sim_clock_reach(&host->boot, next_timer(host)->due_ns);
+}
+
+void backend_fire(struct host *host) {
+    struct timer *timer = next_timer(host);
+    running = host;
+    if (timer == &host->backend.kv.pause) {
+        check_contention();
+    }
+    timer->due_ns = NEVER_NS;
+    timer->fired(timer);
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+static void transact(struct kv_call *call) {
+    running->backend.call = call;
+    running->step_number++;
+    running->timeout_ns = sim_clock_reach(&running->boot, call->deadline_ns);
+    crowd_count_request(running);
+    store_send(running);
+}
+
+void backend_copy_request(const struct host *host, struct packet *packet) {
+    const struct kv_call *call = host->backend.call;
+    const struct kv_txn *txn = call->txn;
+    const struct kv_run *run = &host->backend.kv.stepping;
+    struct kv_txn *copy = &packet->txn;
+    *copy = (struct kv_txn){.bid = txn->bid,
+                            .sessions = txn->sessions,
+                            .removals = packet->step.removals,
+                            .removal_count = txn->removal_count};
+    kv_items_merge(&copy->expected, &txn->expected);
+    kv_items_merge(&copy->changes, &txn->changes);
+    if (!world.layout.whole) {
+        kv_items_merge(&copy->renewal.expected, &txn->renewal.expected);
+        kv_items_merge(&copy->renewal.changes, &txn->renewal.changes);
+        kv_items_merge(&copy->claims, &txn->claims);
+        kv_items_merge(&copy->reads, &txn->reads);
+    }
+    memcpy(packet->birth, call->view->birth, sizeof packet->birth);
+    packet->makes_step = txn == &run->txn && !run->raising;
+    packet->deadline_ns = host->timeout_ns;
+    packet->origin.tick = host_now(host).real_ns / NS_PER_US / LOCK_TICK_US;
+}
+
+void backend_reply(struct host *host, struct packet *packet) {
+    struct backend *backend = &host->backend;
+    running = host;
+    host->timeout_ns = NEVER_NS;
+    host->answered_ns = world.now_ns;
+    if (packet->makes_step && packet->answer.written) {
+        host->origin = packet->origin;
+    } else if (backend->kv.stepping.conflicts > 0) {
+        check_contention();
+    }
+    if (packet->refused) {
+        kv_refused(backend->call, "a test has failed");
+    } else {
+        memcpy(backend->server, packet->server, sizeof backend->server);
+        kv_answered(backend->call, &packet->answer);
+    }
+}
+
+void backend_fail(struct host *host, struct store_event *failure) {
+    running = host;
+    kv_failed(host->backend.call, failure);
+}
+
+/* --- The watch -------------------------------------------------------------------------------- */
+
+/* A message shows the locks as they are when it arrives, so several changes may share one. */
+static void on_message(struct world *unused, const struct message *message) {
+    (void)unused;
+    struct host *host = &world.hosts[message->host];
+    struct backend *backend = &host->backend;
+    if (!host->up || backend->stream != message->number || host_puts_off(host, message)) {
+        return;
+    }
+    struct kv_view view = {.birth = ""};
+    server_read_locks(world.layout.whole ? ~0U : backend->changed, &view.items);
+    backend->changed = 0;
+    backend->notified = false;
+    running = host;
+    if (world.wakes) {
+        kv_watch_saw(&backend->kv.watch, &view);
+    } else {
+        kv_items_finish(&view.items);
+        backend->stream = 0;
+        kv_watch_ended(&backend->kv.watch, true);
+    }
+}
+
+static void notify(struct host *host, unsigned names) {
+    struct backend *backend = &host->backend;
+    backend->changed |= names;
+    if (!backend->notified) {
+        backend->notified = true;
+        post((struct message){.at_ns = store_arrival_ns(host),
+                              .host = host->index,
+                              .number = backend->stream,
+                              .call = on_message});
+    }
+}
+
+void backends_notify(unsigned names) {
+    for (int i = 0; i < world.host_count; i++) {
+        struct host *host = &world.hosts[i];
+        if (host->up && host->backend.stream != 0 &&
+            (names != 0 || !host->backend.kv.watch.listening) && store_may_wake(host)) {
+            notify(host, names);
+        }
+    }
+}
+
+/* etcd says when a watch has begun. Kubernetes is silent until the Lease has another version. */
+static void *start_watch(struct kv_watch *watch, const char *version) {
+    struct backend *backend = &running->backend;
+    (void)watch;
+    backend->stream = ++world.streams;
+    backend->changed = 0;
+    backend->notified = false;
+    if (!world.layout.whole || !world.wakes || !server_has_version(version)) {
+        notify(running, 0);
+    }
+    return backend;
+}
+
+static void cancel_watch(void *stream) {
+    ((struct backend *)stream)->stream = 0;
+}
+
+static void on_turn(void *host, uint64_t session, const char *name) {
+    host_woken(host, session, name);
+}
+
+/* --- Steps ------------------------------------------------------------------------------------ */
+
+void backend_start(struct host *host) {
+    static struct kv_ops ops = {
+        .transact = transact, .watch = start_watch, .cancel = cancel_watch, .damaged = "damaged"};
+    struct backend *backend = &host->backend;
+    ops.layout = world.layout;
+    *backend =
+        (struct backend){.setup = {.identity = "host", .on_lock_turn = on_turn, .context = host}};
+    kv_init(&backend->kv, &ops, &backend->setup, &backend->handles, backend->server);
+}
+
+void backend_submit(struct host *host) {
+    running = host;
+    kv_submit(&host->backend.kv, &host->step);
+}
+
+void backend_stop(struct host *host) {
+    kv_close(&host->backend.kv);
+    kv_finish(&host->backend.kv);
+}
