@@ -49,11 +49,26 @@ static void begin_session(struct session *session, struct instant now) {
     lease_extend(&session->lease, now, good_for_ns(session));
 }
 
-/* What it has left in the table is removed like any dead session's. */
+/* A whole lease after the last confirmed attempt, no holder trusts its lock any more. */
+static int64_t holders_done_ns(const struct session *session) {
+    return session->lease.boot_deadline_ns + session->lease_ns / 5;
+}
+
+static int64_t removal_due_ns(struct session *session) {
+    for (size_t i = 0; i < sizeof session->ended / sizeof session->ended[0]; i++) {
+        watch_expire(&session->watch, session->ended[i].id, session->ended[i].dead_ns);
+    }
+    return watch_due_ns(&session->watch, session->id);
+}
+
 static void end_session(struct session *session, enum call_cause cause) {
+    if (session->id != 0) {
+        session->ended[session->confirmed > 0] = (struct ended_session){
+            session->id, session->queues.held > 0 ? holders_done_ns(session) : 0};
+    }
     session->id = session->attempt = session->confirmed = 0;
     session->lease = (struct lease){.boot_deadline_ns = 0};
-    session->removal_ns = watch_due_ns(&session->watch, 0);
+    session->removal_ns = removal_due_ns(session);
     queues_reset(&session->queues, cause);
 }
 
@@ -191,6 +206,7 @@ static void add_table_work(struct session *session, struct lock_step *step, int6
 static void add_attempt(struct session *session, struct lock_step *step, struct instant now) {
     step->attempt = ++session->attempt;
     step->confirmed = session->confirmed;
+    step->holds = session->queues.held > 0;
     step->timeout_ns = lease_remaining_ns(&session->lease, now);
 }
 
@@ -335,8 +351,8 @@ static void learn_table(struct session *session, const struct lock_step *step,
     if (result->table != NULL && session->active) {
         watch_survey(&session->watch, result->table, now_ns);
         update_doubt(session);
-        session->removal_ns = later(watch_due_ns(&session->watch, session->id),
-                                    step->removal_count > 0 ? now_ns + RETRY_NS : 0);
+        session->removal_ns =
+            later(removal_due_ns(session), step->removal_count > 0 ? now_ns + RETRY_NS : 0);
         session->survey_ns = event->reply.sent.boot_ns + session->lease_ns / 3;
     }
 }
@@ -346,7 +362,7 @@ static void learn_table(struct session *session, const struct lock_step *step,
 static void session_forgotten(struct session *session) {
     if (session->confirmed > 0 && (session->open || session->epoch == session->confirmed_epoch)) {
         session->must_close = true;
-        session->close_by_ns = session->lease.boot_deadline_ns + session->lease_ns / 5;
+        session->close_by_ns = holders_done_ns(session);
     }
     end_session(session, CALL_CAUSE_FORGOTTEN);
 }

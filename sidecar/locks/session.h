@@ -35,6 +35,8 @@
  * - Dead sessions. Each renewal reads all sessions. A sidecar that has seen a beat stand still for
  *   that session's lease removes it with its locks, if the beat is still the same. No server's
  *   clock takes part. A removal that takes several steps first marks the session as dead.
+ *   A sidecar needn't watch a session of its own that has ended. It removes that at once if it had
+ *   no holders, and otherwise a lease after the last renewal, because they may still be at work.
  * - Tokens are at least the clock in tenths of a millisecond, and above the table's counter and all
  *   that the sidecar has seen. The grants of one step share a token. The counter rises once per
  *   tick at most, so it can't outrun the clock.
@@ -71,6 +73,12 @@ struct session {
     uint64_t attempt, confirmed;
     uint64_t confirmed_epoch;
     struct lease lease;
+    /* The last sessions that have ended, and may still be in the table: one that the store has
+     * never confirmed, and one that it has. An outage ends many of the first kind. */
+    struct ended_session {
+        uint64_t id;
+        int64_t dead_ns; /* BOOTTIME from which it may be removed */
+    } ended[2];
 
     /* The table, as last seen. */
     uint64_t epoch;

@@ -34,6 +34,14 @@ void watch_survey(struct session_watch *watch, const struct lock_table *table, i
     *watch = (struct session_watch){fresh, count, true};
 }
 
+void watch_expire(struct session_watch *watch, uint64_t id, int64_t dead_ns) {
+    for (size_t i = 0; i < watch->count; i++) {
+        if (watch->sessions[i].id == id && dead_ns < watch->sessions[i].dead_ns) {
+            watch->sessions[i].dead_ns = dead_ns;
+        }
+    }
+}
+
 int64_t watch_due_ns(const struct session_watch *watch, uint64_t own) {
     int64_t due_ns = NEVER_NS;
     for (size_t i = 0; i < watch->count; i++) {

@@ -19,6 +19,8 @@ struct session_watch {
 
 /* `arrived_ns` is when the reply with this survey has arrived. */
 void watch_survey(struct session_watch *watch, const struct lock_table *table, int64_t arrived_ns);
+/* This session, if it is listed, may be removed from `dead_ns` on, whatever its beat. */
+void watch_expire(struct session_watch *watch, uint64_t id, int64_t dead_ns);
 /* When a session other than `own` will have to be removed; NEVER_NS: there is none. */
 int64_t watch_due_ns(const struct session_watch *watch, uint64_t own);
 /* Whether each session but `own` has shown a sign of life since the watch began. */

@@ -92,6 +92,7 @@ struct lock_step {
     uint64_t attempt;   /* its new beat */
     uint64_t confirmed; /* the last attempt known to be done. Only 0 creates it, with a change */
     int64_t lease_ms;
+    bool holds;                  /* callers depend on its lease, so renewing it is urgent */
     bool leave;                  /* delete it; the changes release all that it has */
     bool even_if_closed;         /* --mode efficiency */
     uint64_t seen_token;         /* a new token must be larger */

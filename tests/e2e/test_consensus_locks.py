@@ -429,6 +429,17 @@ def test_a_patch_that_is_always_refused_is_reported(site: Site, server: FakeKube
 
 
 @pytest.mark.parametrize("server", ["fake_api"], indirect=True)
+def test_a_server_error_is_not_taken_for_a_conflict(site: Site, server: FakeKubernetes) -> None:
+    """A conflict would be followed by a read."""
+    pod = site.add()
+    cycle(site, pod, "x")
+    before = len(site.requests())
+    fault = server.fault("patch", when=lambda request: b"lock.gavel" in request.body, times=3, status=500)
+    pod.locker.lock("x")
+    assert fault.hits == 3 and {request.verb for request in site.requests()[before:]} == {"patch"}
+
+
+@pytest.mark.parametrize("server", ["fake_api"], indirect=True)
 def test_a_take_that_was_applied_but_not_answered(site: Site, server: FakeKubernetes) -> None:
     pod = site.add()
     first = cycle(site, pod, "x")

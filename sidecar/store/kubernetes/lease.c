@@ -134,9 +134,9 @@ bool leases_conflict(const struct rest_reply *reply) {
     return reply->status == 409 || leases_not_found(reply);
 }
 
-/* A failed test is 422, or 500 on old servers. */
+/* A failed test is 422. 500 is trouble in the server, which another request would only add to. */
 bool leases_patch_refused(const struct rest_reply *reply) {
-    return reply->status >= 400 && reply->status <= 500 && reply->status != 401 &&
+    return reply->status >= 400 && reply->status < 500 && reply->status != 401 &&
            reply->status != 403 && reply->status != 429;
 }
 

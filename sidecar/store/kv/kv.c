@@ -14,7 +14,7 @@
 #define CLAIM_AFTER_NS (10 * NS_PER_MS)
 #define CLAIM_DIGITS 5
 #define CLAIM_MAX_MS 99999
-#define CLAIM_POLL_MAX_NS (50 * NS_PER_MS)
+#define PAUSE_DOUBLINGS_MAX 10
 #define OUTRUN "timeout while other sidecars kept changing the same locks"
 
 static int64_t min_ns(int64_t a, int64_t b) {
@@ -212,23 +212,40 @@ static int64_t yield_until_ns(struct kv_run *run, const char *claim, int64_t now
                                        : run->call.deadline_ns - run->step->timeout_ns / 2);
 }
 
-/* Turns the write into a later read if another writer is to go first. */
-static bool yields(struct kv_run *run, int64_t now_ns) {
-    struct kv_txn *txn = &run->txn;
+/* Until when other writers are to go first. */
+static int64_t claimed_until_ns(struct kv_run *run, int64_t now_ns) {
     const char *name;
     json_t *claim;
-    json_object_foreach(txn->expected.of[ITEM_CLAIM], name, claim) {
-        int64_t left_ns = yield_until_ns(run, json_string_value(claim), now_ns) - now_ns;
-        if (left_ns > 0) {
-            kv_items_finish(&txn->expected);
-            kv_items_finish(&txn->changes);
-            txn->bid = 0;
-            timer_start_after(&run->call.kv->pause,
-                              backoff_spread(min_ns(left_ns / 2, CLAIM_POLL_MAX_NS)) + 1);
+    json_object_foreach(run->txn.expected.of[ITEM_CLAIM], name, claim) {
+        int64_t until_ns = yield_until_ns(run, json_string_value(claim), now_ns);
+        if (until_ns > now_ns) {
+            return until_ns;
+        }
+    }
+    return 0;
+}
+
+static bool has_claim(const struct kv_run *run) {
+    const char *name;
+    json_t *claim;
+    json_object_foreach(run->view.items.of[ITEM_CLAIM], name, claim) {
+        if (is_ours(run, json_string_value(claim))) {
             return true;
         }
     }
     return false;
+}
+
+/* Turns the write into a later read. The pause starts at a few round trips, which are longer on a
+ * busy server, and doubles each time. It leaves enough of the lease for a renewal. */
+static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
+    run->pauses += run->pauses < PAUSE_DOUBLINGS_MAX;
+    max_ns = min_ns(max_ns, (run->round_trip_ns + NS_PER_MS) << run->pauses);
+    max_ns = min_ns(max_ns, (run->call.deadline_ns - now_ns) / 8);
+    kv_items_finish(&run->txn.expected);
+    kv_items_finish(&run->txn.changes);
+    run->txn.bid = 0;
+    timer_start_after(&run->call.kv->pause, backoff_spread(max_ns > 0 ? max_ns : 0) + 1);
 }
 
 static void on_pause(struct timer *timer) {
@@ -283,27 +300,38 @@ static struct kv_plan plan_of(struct kv_run *run) {
                                      .items_max = kv->ops->layout.items_max}};
 }
 
-/* A renewal leaves 80 % of the lease, so this renews once 2 % has passed. On a fast store, most
- * conflicts are over sooner and need no extra write. */
-static int64_t renew_below_ns(const struct lock_step *step) {
-    return step->lease_ms * NS_PER_MS / 100 * 78;
+/* A renewal leaves 80 % of the lease. A session with holders renews once 2 % has passed: on a fast
+ * store, most conflicts are over sooner. Any other waits for the usual third, because in a crowd
+ * each write slows all others down. */
+static bool must_renew(const struct kv_run *run, int64_t now_ns) {
+    int64_t percent_ns = run->step->lease_ms * NS_PER_MS / 100;
+    int64_t below_ns = 78 * percent_ns;
+    if (!run->step->holds) {
+        below_ns = min_ns(below_ns, 47 * percent_ns + 3 * run->round_trip_ns);
+    }
+    return run->call.deadline_ns - now_ns < below_ns;
 }
 
 static void advance(struct kv_run *run) {
     struct kv_plan plan = plan_of(run);
     int64_t now_ns = clock_now().boot_ns;
-    plan.renews =
-        can_renew(run->step) && run->call.deadline_ns - now_ns < renew_below_ns(run->step);
+    plan.outrun = run->outrun;
+    plan.renews = can_renew(run->step) && (run->outrun || must_renew(run, now_ns));
     kv_txn_finish(&run->txn);
     run->raising = false;
     enum kv_next next = kv_plan_step(&plan, &run->txn);
+    int64_t claimed_ns = claimed_until_ns(run, now_ns);
     if (next == KV_NEXT_DONE) {
         succeed(run);
     } else if (next == KV_NEXT_DAMAGED) {
         refuse(run, run->call.kv->ops->damaged, true);
     } else if (run->conflicts > 0 && now_ns >= run->call.deadline_ns) {
         refuse(run, OUTRUN, false);
-    } else if (!yields(run, now_ns)) {
+    } else if (claimed_ns != 0) {
+        back_off(run, claimed_ns - now_ns, now_ns);
+    } else if (run->backs_off && !has_claim(run)) {
+        back_off(run, NEVER_NS, now_ns);
+    } else {
         if (next == KV_NEXT_WRITE) {
             add_claims(run, now_ns);
         }
@@ -316,6 +344,7 @@ static void check_write(struct kv_run *run) {
     struct lock_step_result *result = &run->step->result;
     struct lock_table head = {.epoch = 0};
     uint64_t bid = run->txn.bid;
+    run->call.kv->refusals = 0;
     if (!kv_view_load_head(&run->view, run->step->session, &head) ||
         (bid != 0 && head.token == TOKEN_MAX)) {
         refuse(run, run->call.kv->ops->damaged, true);
@@ -339,17 +368,32 @@ static void check_write(struct kv_run *run) {
     succeed(run);
 }
 
+/* Whether the write has failed only because some other session has left. */
+static bool lost_to_leavers(const struct kv_run *run) {
+    struct kv_items rest = {{NULL}};
+    kv_items_merge(&rest, &run->txn.expected);
+    bool lost = json_object_del(rest.of[ITEM_HEAD], HEAD_LEFT) == 0 &&
+                kv_items_match(&run->view.items, &rest);
+    kv_items_finish(&rest);
+    return lost && !kv_items_match(&run->view.items, &run->txn.expected);
+}
+
 static void check_read(struct kv_run *run) {
     struct kv_txn *txn = &run->txn;
     bool renewed = can_renew(run->step) && kv_view_has_beat(&run->view, run->step);
-    if (!kv_items_are_empty(&txn->expected)) {
+    bool conflict = !kv_items_are_empty(&txn->expected);
+    struct kv *kv = run->call.kv;
+    if (conflict) {
         if (renewed) { /* our own renewal doesn't explain why the write has failed */
             kv_items_apply(&txn->expected, &txn->renewal.changes);
         }
         run->conflicts++;
-        run->refusals = kv_items_match(&run->view.items, &txn->expected) ? run->refusals + 1 : 0;
+        kv->refusals = kv_items_match(&run->view.items, &txn->expected) ? kv->refusals + 1 : 0;
     }
-    if (run->refusals == REFUSALS_MAX) {
+    /* A write on a guess has lost no race. After a renewal, the write gets one try at once. */
+    run->backs_off = conflict && !kv_items_are_empty(&run->fresh) && !renewed;
+    run->outrun = conflict && lost_to_leavers(run);
+    if (conflict && kv->refusals >= REFUSALS_MAX) {
         const char *why = run->refusal.text;
         refuse(run, why[0] != '\0' ? why : "the store refuses a write for no reason", false);
         return;
@@ -442,6 +486,7 @@ static void learn(struct kv_run *run, const struct kv_answer *answer) {
 
 void kv_answered(struct kv_call *call, struct kv_answer *answer) {
     struct kv_run *run = (struct kv_run *)call;
+    run->round_trip_ns = clock_now().boot_ns - run->sent.boot_ns;
     if (call->txn == &run->fallback) {
         if (answer->written && !kv_items_are_empty(&run->txn.renewal.changes)) {
             run->attempted = run->sent; /* no earlier request has made this beat */

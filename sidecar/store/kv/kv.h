@@ -8,6 +8,9 @@
  * Named locks on a key-value server with conditional writes. This plans a step on what is known of
  * the table, sends it, and plans again after a conflict. A backend implements kv_ops, and only
  * translates requests and replies.
+ *
+ * A write that has lost a race, or has to give way to a claim, is followed by a random pause that
+ * grows. A server's error ends the step, and the session backs off.
  */
 struct kv;
 
@@ -54,7 +57,10 @@ struct kv_run {
     struct kv_items fresh;    /* what the last reply has read */
     bool raising;             /* this is the second write */
     unsigned conflicts;
-    unsigned refusals;            /* in a row, although all was as expected */
+    unsigned pauses;
+    bool outrun;                  /* see kv_plan */
+    bool backs_off;               /* the last write has lost a race */
+    int64_t round_trip_ns;        /* of the last request */
     struct error refusal;         /* what the server said about the last write */
     char claim[32];               /* ours; empty: none yet */
     json_t *yields;               /* for the claims of others: until when, in BOOTTIME */
@@ -70,6 +76,7 @@ struct kv {
     struct kv_run stepping, listing; /* private, like the rest */
     uint64_t session;                /* whose locks are in the view */
     bool vacant;                     /* see kv_plan */
+    unsigned refusals;               /* of writes in a row, although all was as expected */
     struct timer pause;              /* before the step's next request */
     struct kv_watch watch;
 };

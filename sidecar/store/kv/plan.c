@@ -134,19 +134,19 @@ static void add_bid(const struct kv_plan *plan, uint64_t token, struct kv_txn *t
     }
 }
 
-/* Moves the bid of a deleted session into the head. */
+/* Moves the bid of a deleted session into the head. The head's counter only rises, so one that is
+ * high enough needs no condition, which a distant writer might never meet. */
 static void fold_bid(struct work *work, const char *id) {
     struct kv_items *changes = &work->txn->changes;
-    const json_t *bid = kv_item(work->known, ITEM_BID, id);
     char text[KV_TOKEN_SIZE];
-    uint64_t token = 0;
+    uint64_t bid = 0, token = 0;
+    (void)kv_token_raise(&bid, kv_item(work->known, ITEM_BID, id));
+    (void)kv_token_raise(&token, kv_item(work->known, ITEM_HEAD, HEAD_TOKEN));
+    (void)kv_token_raise(&token, kv_item(changes, ITEM_HEAD, HEAD_TOKEN));
     replace(work, ITEM_BID, id, NULL);
-    if (bid != NULL) {
-        (void)kv_token_raise(&token, bid);
-        (void)kv_token_raise(&token, kv_item(work->known, ITEM_HEAD, HEAD_TOKEN));
-        (void)kv_token_raise(&token, kv_item(changes, ITEM_HEAD, HEAD_TOKEN));
+    if (bid > token) {
         expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_TOKEN);
-        kv_items_put_text(changes, ITEM_HEAD, HEAD_TOKEN, kv_token_format(token, text));
+        kv_items_put_text(changes, ITEM_HEAD, HEAD_TOKEN, kv_token_format(bid, text));
     }
 }
 
@@ -213,7 +213,9 @@ static void write_renewal(struct work *work) {
         if (work->plan->fresh == NULL) {
             return; /* the cached view may not list all sessions */
         }
-        expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_LEFT);
+        if (!work->plan->outrun) {
+            expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_LEFT);
+        }
     }
     char *text = lock_session_format(session);
     expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_TABLE);

@@ -11,6 +11,10 @@
  * be undone, so a second copy of it fails. A new session also compares HEAD_LEFT, or a copy would
  * bring it back after its end.
  *
+ * While other sessions keep leaving, a distant newcomer would never meet that condition. Once it
+ * has lost for that reason alone, it creates its session without locks, and without the condition.
+ * Late copies can then bring the session back, until it is removed like any dead one.
+ *
  * The counter is never compared, since everybody raises it. The write that takes a slot raises it
  * to the token that was planned, the bid, and reads what it was before. Each earlier holder of the
  * slot raised the counter to its token before it used it, and while it had the slot. So the bid is
@@ -59,6 +63,7 @@ struct kv_plan {
     struct lock_site site;
     bool vacant; /* the last step found room for a new session, and its locks unused */
     bool renews; /* renew the session even if the write fails */
+    bool outrun; /* the last write has failed only because of HEAD_LEFT */
 };
 
 enum kv_next {

@@ -51,6 +51,13 @@ void kv_watch_for(struct kv_watch *watch, uint64_t session, const char *version)
     watch->stream = watch->kv->ops->watch(watch, watch->version_in_doubt ? version : "");
 }
 
+/* The next step can then take the lock with its first request. Its write compares the guess. */
+static void guess_lock(struct kv *kv, const char *name, json_t *value) {
+    if (kv->stepping.step == NULL) {
+        kv_items_put(&kv->stepping.view.items, ITEM_LOCK, name, json_incref(value));
+    }
+}
+
 /* A turn is reported once, although each message may show all locks. Otherwise a waiter in a closed
  * table would wake itself with each step. */
 void kv_watch_saw(struct kv_watch *watch, struct kv_view *view) {
@@ -67,6 +74,7 @@ void kv_watch_saw(struct kv_watch *watch, struct kv_view *view) {
         if (lock_entry_is_turn_of(entry, watch->session)) {
             kv_items_put(&turns, ITEM_LOCK, entry->name, json_incref(value));
             if (!json_equal(value, kv_item(&watch->turns, ITEM_LOCK, entry->name))) {
+                guess_lock(watch->kv, entry->name, value);
                 report(watch, entry->name);
             }
         }

@@ -8,8 +8,8 @@ static struct caller pool[CALLERS_MAX];
 bool caller_trusts(struct caller *caller) {
     if (caller->trusts) {
         struct instant now = host_now(caller->host);
-        caller->trusts =
-            now.boot_ns < caller->deadline.boot_ns && now.real_ns < caller->deadline.real_ns;
+        caller->trusts = now.boot_ns < caller->deadline.boot_ns &&
+                         (world.callers_ignore_wall || now.real_ns < caller->deadline.real_ns);
     }
     return caller->trusts;
 }

@@ -7,6 +7,7 @@
  * - If the store is silent, a timed wait ends within a lease after its time. If it only renews the
  *   session, within two.
  * - Conflicts with other writers cost no lease, and each step ends.
+ * - A sidecar that sees its own ended session removes it, once its holders have stopped.
  * - Callers in one sidecar are served in their order.
  * - A sidecar sends nothing before the first call, and then few requests.
  * While all faults are over:
@@ -337,6 +338,35 @@ void check_step(const struct packet *packet, uint64_t old_token) {
     }
 }
 
+void check_renewal(struct host *host) {
+    const struct session *session = &host->session;
+    if (session->confirmed == 0) {
+        return;
+    }
+    if (session->id != host->session_id) {
+        host->session_id = session->id;
+        host->session_end_ns = 0;
+        host->leftover_beat = 0;
+    }
+    if (session->queues.held > 0 || host->session_end_ns != 0) {
+        host->session_end_ns = session->lease.boot_deadline_ns + host->lease_ns / 5;
+    }
+}
+
+void check_reply(struct host *host) {
+    const struct lock_table *survey = host->step.result.table;
+    if (survey != NULL && host->session_id != host->session.id && !host->failing) {
+        const struct lock_session *left = lock_table_session(survey, host->session_id);
+        bool due = left != NULL && left->lease_ms != 0 && host->sent.boot_ns > host->session_end_ns;
+        if (due && left->beat == host->leftover_beat) {
+            violate("S%d leaves its ended session in the table", host->index);
+        }
+        /* The next step may come too soon after other removals. */
+        host->leftover_beat = due && host->step.removal_count == 0 ? left->beat : 0;
+    }
+    check_renewal(host);
+}
+
 /* A step may have read the table at any time while it was in flight. */
 void check_table(void) {
     LIST_EACH (caller, &world.callers, caller, link) {
@@ -426,6 +456,11 @@ static void check_silence(const struct caller *caller) {
 }
 
 void check_progress(void) {
+    for (int i = 0; world.kv && i < world.host_count; i++) {
+        if (world.hosts[i].up && world.hosts[i].backend.kv.pause.due_ns != NEVER_NS) {
+            check_contention();
+        }
+    }
     LIST_EACH (session, &world.table.sessions, lock_session, link) {
         world.dead_ns = owner_of(session->id) == NULL ? world.now_ns : world.dead_ns;
     }

@@ -1,68 +1,161 @@
 /*
- * Many sidecars on store/kv, without faults. Each one starts for a call and exits after it, while
- * the first holds an unrelated lock. Every call must be served, and no lock may be lost or left.
- * - Rush: all call for one name at the same moment, on a server of limited capacity.
+ * Many sidecars on store/kv. Each one starts for a call and exits after it, while the first holds
+ * an unrelated lock. Every call must be served, and no lock may be left behind. There are three
+ * kinds:
+ * - Rush: all call for one name at the same moment, on a server of limited capacity. They need few
+ *   requests each, and no lock is lost.
+ * - Distance: near sidecars keep coming and going. A distant one soon has an unused name anyway.
+ * - Errors: the server fails or refuses each write for a while, and gets few requests meanwhile.
  */
 #include "locks_world.h"
 
 #define BEGIN_NS NS_PER_S
 #define LIMIT_NS (120 * NS_PER_S)
-#define AUDIT_NS (100 * NS_PER_MS)
+#define AUDIT_NS (20 * NS_PER_MS)
 
-enum { NAME_KEPT, NAME_WANTED };
+#define RUSH_ON_ETCD 100
+#define RUSH_ON_KUBERNETES 35
+#define RUSH_REQUESTS_MAX (world.layout.whole ? 28UL : 20UL) /* for each caller, on average */
+#define DISTANT_WAY_NS (112 * NS_PER_MS)                     /* 150 ms there and back, on average */
+#define DISTANT_LIMIT_NS (4 * NS_PER_S)                      /* from its start to its exit */
+#define ERRORS_SETTLE_NS (2 * NS_PER_S)
+#define ERRORS_COUNT_S 15
+#define ERRORS_RATE_MAX 7 /* requests of a sidecar per second */
 
-void crowd_count_request(struct host *host) {
-    host->requests++;
-    world.requests++;
-}
+enum { NAME_KEPT, NAME_WANTED, NAME_OTHERS };
+enum kind { RUSH, DISTANCE, ERRORS, KINDS };
+
+static enum kind kind;
 
 static void on_call(struct world *unused, const struct message *message) {
     (void)unused;
     (void)caller_add(&world.hosts[message->host], message->code, NEVER_NS);
 }
 
-static void audit(struct world *unused, const struct message *message) {
-    (void)unused;
-    int up = 0;
-    for (int i = 0; i < world.host_count; i++) {
-        up += world.hosts[i].up;
+/* --- Distance --------------------------------------------------------------------------------- */
+
+static void on_near_call(struct world *unused, const struct message *message) {
+    struct message next = *message;
+    if (world.now_ns > BEGIN_NS && !world.hosts[1].up) {
+        return;
     }
-    if (world.now_ns > LIMIT_NS) {
-        violate("%d calls are starved", world.caller_count - 1);
-    } else if (up > 1) {
-        post((struct message){.at_ns = world.now_ns + AUDIT_NS, .call = message->call});
-    } else if (lock_table_entry(&world.table, lock_names[NAME_WANTED]) != NULL) {
-        violate("a lock is left behind");
-    } else {
-        world.phase = PHASE_OVER;
+    if (world.now_ns > BEGIN_NS + DISTANT_LIMIT_NS) {
+        violate("the distant sidecar is starved");
+    } else if (!world.hosts[message->host].up) {
+        on_call(unused, message);
+    }
+    next.at_ns += random_ns(10, 100);
+    post(next);
+}
+
+static void plan_distance(void) {
+    world.hosts[1].way_ns = DISTANT_WAY_NS;
+    post((struct message){.at_ns = BEGIN_NS, .host = 1, .code = NAME_WANTED, .call = on_call});
+    for (int i = 2; i < world.host_count; i++) {
+        post((struct message){.at_ns = BEGIN_NS - random_ns(0, 100),
+                              .host = i,
+                              .code = NAME_OTHERS + i,
+                              .call = on_near_call});
     }
 }
 
-void crowd_plan(void) {
+/* --- Errors ----------------------------------------------------------------------------------- */
+
+static void on_errors_end(struct world *unused, const struct message *message) {
+    (void)unused;
+    (void)message;
+    world.refuses_writes = world.fails_writes = false;
+    for (int i = 0; i < world.host_count; i++) {
+        if (world.hosts[i].requests > (unsigned long)ERRORS_RATE_MAX * ERRORS_COUNT_S) {
+            violate("S%d sends %lu requests to a server in trouble", i, world.hosts[i].requests);
+        }
+    }
+}
+
+static void on_errors_settled(struct world *unused, const struct message *message) {
+    (void)unused;
+    for (int i = 0; i < world.host_count; i++) {
+        world.hosts[i].requests = 0;
+    }
+    post((struct message){.at_ns = message->at_ns + ERRORS_COUNT_S * NS_PER_S,
+                          .call = on_errors_end});
+}
+
+static void on_errors(struct world *unused, const struct message *message) {
+    (void)unused;
+    world.refuses_writes = chance(500);
+    world.fails_writes = !world.refuses_writes;
+    TRACE("the server %s all writes", world.fails_writes ? "fails" : "refuses");
+    disturb(LIMIT_NS);
+    post((struct message){.at_ns = message->at_ns + ERRORS_SETTLE_NS, .call = on_errors_settled});
+}
+
+/* --- All kinds -------------------------------------------------------------------------------- */
+
+static void check_end(void) {
+    unsigned long callers = (unsigned long)world.host_count - 1;
+    TRACE("%lu callers have sent %lu requests", callers, world.requests);
+    if (lock_table_entry(&world.table, lock_names[NAME_WANTED]) != NULL) {
+        violate("a lock is left behind");
+    } else if (kind == DISTANCE && world.table.session_count > 1) {
+        violate("a session is left behind");
+    } else if (world.grants <= callers && kind != DISTANCE) {
+        violate("some calls have failed");
+    } else if (kind == RUSH && world.requests > RUSH_REQUESTS_MAX * callers) {
+        violate("%lu callers need %lu requests", callers, world.requests);
+    }
+    world.phase = PHASE_OVER;
+}
+
+static void audit(struct world *unused, const struct message *message) {
+    (void)unused;
+    bool busy = false;
+    for (int i = 1; i < world.host_count; i++) {
+        busy |= world.hosts[i].up;
+    }
+    if (!busy) {
+        check_end();
+    } else if (world.now_ns > LIMIT_NS) {
+        violate("some calls are starved");
+    } else {
+        post((struct message){.at_ns = world.now_ns + AUDIT_NS, .call = message->call});
+    }
+}
+
+static void plan_hosts(void) {
+    int max = kind != RUSH ? 6 : world.layout.whole ? RUSH_ON_KUBERNETES : RUSH_ON_ETCD;
+    world.host_count = 1 + (int)rng_between(&world.rng, 4, max);
+    for (int i = 0; i < world.host_count; i++) {
+        world.hosts[i] =
+            (struct host){.index = i,
+                          .boot = {0, random_ns(1, 100000), 0},
+                          .wall = {0, WALL_NS + random_ns(-5, 5), 0},
+                          .config = {.ttl_ns = 10 * NS_PER_S, .changes_max = 2, .brief = true},
+                          .lease_ns = 10 * NS_PER_S,
+                          .way_ns = random_ns(1, 3)};
+    }
+}
+
+void crowd_plan(uint64_t seed) {
+    kind = (enum kind)(seed % KINDS);
     world.phase = PHASE_CROWD;
     world.end_ns = NEVER_NS;
     world.name_count = NAMES_MAX;
-    world.host_count = (int)rng_between(&world.rng, 4, 12);
     world.service_ns = rng_between(&world.rng, 200, 2000) * NS_PER_US;
     world.hold_ns = random_ns(1, 20);
     for (int i = 0; i < world.name_count; i++) {
         world.names[i].slots = 1;
     }
-    for (int i = 0; i < world.host_count; i++) {
-        struct host *host = &world.hosts[i];
-        *host = (struct host){.index = i,
-                              .boot = {0, random_ns(1, 100000), 0},
-                              .wall = {0, WALL_NS + random_ns(-50, 50), 0},
-                              .config = {.ttl_ns = 10 * NS_PER_S, .changes_max = 32, .brief = true},
-                              .lease_ns = 10 * NS_PER_S,
-                              .way_ns = random_ns(1, 3)};
-        if (i > 0) {
-            post((struct message){.at_ns = BEGIN_NS + random_ns(0, 20),
-                                  .host = i,
-                                  .code = NAME_WANTED,
-                                  .call = on_call});
-        }
-    }
+    plan_hosts();
     caller_add(&world.hosts[0], NAME_KEPT, NEVER_NS)->stays = true;
-    post((struct message){.at_ns = BEGIN_NS + AUDIT_NS, .call = audit});
+    if (kind == DISTANCE) {
+        plan_distance();
+    } else if (kind == ERRORS) {
+        post((struct message){.at_ns = BEGIN_NS, .call = on_errors});
+    }
+    for (int i = 1; kind != DISTANCE && i < world.host_count; i++) {
+        post((struct message){
+            .at_ns = BEGIN_NS + random_ns(1, 20), .host = i, .code = NAME_WANTED, .call = on_call});
+    }
+    post((struct message){.at_ns = BEGIN_NS + 2 * AUDIT_NS, .call = audit});
 }

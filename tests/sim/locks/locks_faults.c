@@ -164,8 +164,11 @@ void faults_plan(void) {
     if (chance(200)) {
         return;
     }
+    world.callers_ignore_wall = chance(500);
     for (int count = (int)rng_between(&world.rng, 1, 6); count > 0; count--) {
-        world.fault_kinds |= 1U << rng_index(&world.rng, KINDS);
+        int kind = rng_index(&world.rng, KINDS);
+        world.fault_kinds |= 1U << kind;
+        world.callers_ignore_wall &= faults[kind] != freeze;
     }
     world.fault_pause_ns = random_ns(2000, 20000);
     post((struct message){.at_ns = rng_between(&world.rng, 0, world.end_ns / 2), .call = on_fault});

@@ -16,7 +16,7 @@ void host_start(struct host *host) {
     session_init(&host->session, &host->config, rng_next(&world.rng));
     host->up = true;
     host->called = host->failing = false;
-    host->seen = 0;
+    host->seen = host->session_id = 0;
     host->told_boot_ns = host->warns_until_ns = 0;
     host->step = (struct lock_step){.done = on_done, .renewed = on_renewed, .context = host};
     host->timeout_ns = NEVER_NS;
@@ -186,9 +186,13 @@ static void on_done(struct lock_step *step, const struct store_event *event) {
     } else {
         TRACE("S%d: step %" PRIu64 " fails: %s", host->index, host->step_number, event->text);
         host->failing = !step->leave; /* that one is not repeated */
+        host->leftover_beat = 0; /* it may fall idle, and forget the survey */
     }
     host->timeout_ns = NEVER_NS;
     session_stepped(session, step, event, now);
+    if (event->reply.outcome == OUTCOME_YES) {
+        check_reply(host);
+    }
     if (over && session->id != 0) {
         violate("S%d goes on with a session that was over", host->index);
     }
@@ -219,6 +223,7 @@ static bool on_renewed(struct lock_step *step, struct instant sent) {
     TRACE("S%d is renewed by step %" PRIu64, host->index, host->step_number);
     world.renewals++;
     bool goes_on = session_renewed(session, step, sent, now);
+    check_renewal(host);
     if (over && (goes_on || session_valid_ns(session, now) > 0)) {
         violate("S%d renews a session that was over", host->index);
     } else if (goes_on && now.boot_ns - session->sent_ns > 10 * host->lease_ns) {

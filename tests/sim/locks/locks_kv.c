@@ -65,7 +65,8 @@ static void transact(struct kv_call *call) {
     running->backend.call = call;
     running->step_number++;
     running->timeout_ns = sim_clock_reach(&running->boot, call->deadline_ns);
-    crowd_count_request(running);
+    running->requests++;
+    world.requests++;
     store_send(running);
 }
 

@@ -134,7 +134,7 @@ static void plan(uint64_t seed, bool tracing) {
     callers_clear();
     if (world.crowd) {
         store_plan();
-        crowd_plan();
+        crowd_plan(seed);
         return;
     }
     /* In the long ones, sidecars fall idle between calls. */

@@ -377,6 +377,8 @@ void store_send(struct host *host) {
     int64_t late_ns = 0;
     if (world.now_ns < host->cut_ns) {
         fate = (enum fate)host->cut_kind;
+    } else if (world.fails_writes && !kv_items_are_empty(&host->backend.call->txn->changes)) {
+        fate = REFUSED;
     } else if (world.now_ns < host->storm_ns && chance(450)) {
         fate = chance(80) ? LOST : (enum fate)rng_between(&world.rng, REFUSED, TWICE);
         fate = fate == UNANSWERED && chance(700) ? LATE : fate;

@@ -72,6 +72,9 @@ struct host {
     uint64_t seen;
     unsigned long requests; /* to a server for store/kv */
     struct origin origin;   /* of the last reply */
+    uint64_t session_id;    /* the last one that the store has confirmed */
+    int64_t session_end_ns; /* BOOTTIME at which its holders have stopped; 0: it has had none */
+    uint64_t leftover_beat; /* with which the last survey has shown it after that; 0: it has not */
     int64_t warns_until_ns; /* it knows that the table has gone back under its holders */
 
     int64_t answered_ns; /* when it last got a reply */
@@ -157,8 +160,9 @@ struct world {
     bool wakes, loses_wakes, partial, one_server, own_clocks, mixed_slots, idles;
     bool brief;   /* until end_ns, a sidecar starts for a call and exits after its last one */
     bool hiccups; /* single steps fail at once. That is no fault: nobody may notice */
-    bool kv;      /* the sidecars run store/kv, so writers conflict */
-    bool crowd;   /* see locks_crowd.c */
+    bool callers_ignore_wall; /* they count on BOOTTIME alone, which then never stands still */
+    bool kv;                  /* the sidecars run store/kv, so writers conflict */
+    bool crowd;               /* see locks_crowd.c */
     struct kv_layout layout;
     int64_t service_ns; /* the server takes this long for each request, one at a time; 0: no time */
     size_t items_max;
@@ -174,8 +178,9 @@ struct world {
     bool has_copy;
     unsigned server;
     uint64_t epochs, streams;
-    int64_t busy_ns; /* until when the server has work */
-    bool refuses_writes;
+    int64_t busy_ns;     /* until when the server has work */
+    bool refuses_writes; /* as if an item were not as expected */
+    bool fails_writes;   /* with an error */
     struct sim_clock clock;
     struct sim_clock high_clock; /* the same, but it never steps back */
     int64_t harmed_ns, epoch_ns, opened_ns;
@@ -293,12 +298,14 @@ void server_read_locks(unsigned names, struct kv_items *found);
 bool server_has_version(const char *text);
 
 /* locks_crowd.c */
-void crowd_plan(void);
-void crowd_count_request(struct host *host);
+void crowd_plan(uint64_t seed);
 
 /* locks_checks.c */
 void check_call(struct caller *caller);
 void check_news(struct caller *caller);
+/* After the session has had the reply to a step. */
+void check_reply(struct host *host);
+void check_renewal(struct host *host);
 void check_request(struct host *host);
 void check_allow(struct host *host, int requests);
 /* Before the table is settled. */

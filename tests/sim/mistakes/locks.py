@@ -81,6 +81,9 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-any-beat-removed', 'lock_table.c', '(session->lease_ms != 0 && session->beat != removal->beat)', 'false'),
     ('lock-dead-waits-stay', 'lock_table.c', 'session->id, 0, false)', 'session->id, 0, true)'),
     ('lock-part-is-all', 'lock_table.c', 'if (!table->partial) {', 'if (true) {'),
+    ('lock-own-session-watched', 'session.c',
+     'watch_expire(&session->watch, session->ended[i].id, session->ended[i].dead_ns);', ''),
+    ('lock-own-holders-ignored', 'session.c', 'session->queues.held > 0 ? holders_done_ns(session) : 0', '0'),
     # brief sidecars
     ('lock-brief-trusts-all', 'watch.c', '!watch->sessions[i].alive', 'false'),
     ('lock-brief-first-sight-counts', 'watch.c', ': watch->surveyed;', ': true;'),
@@ -149,8 +152,17 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-session-not-compared', 'kv-plan.c', 'replace(work, ITEM_SESSION, id, session->deleted',
      'kv_items_put_text(&work->txn->changes, ITEM_SESSION, id, session->deleted'),
     ('kv-low-bid-counts', 'kv-kv.c', 'bid != 0 && bid <= head.token && !run->raising', 'false'),
-    ('kv-bid-not-folded', 'kv-plan.c', 'if (bid != NULL) {', 'if (false) {'),
+    ('kv-bid-not-folded', 'kv-plan.c', 'if (bid > token) {', 'if (false) {'),
     ('kv-uses-not-read', 'kv-plan.c', 'work->unread || ', ''),
     ('kv-copy-keeps-epoch', 'kv-items.c', 'mix(mix(id, view->birth), view->server)', 'id'),
     ('kv-turn-not-reported', 'kv-watch.c', 'report(watch, entry->name);', ''),
+    # crowds
+    ('kv-no-pause', 'kv-kv.c', 'backoff_spread(max_ns > 0 ? max_ns : 0) + 1', '1'),
+    ('kv-pause-never-grows', 'kv-kv.c', '<< run->pauses', '<< 1'),
+    ('kv-refusals-forgotten', 'kv-kv.c', '    run->step = step;', '    run->step = step; kv->refusals = 0;'),
+    ('kv-error-no-back-off', 'session.c', 'back_off(session, session->failures, now.boot_ns);', ''),
+    ('kv-waiter-hurries', 'kv-kv.c', 'if (!run->step->holds) {', 'if (false) {'),
+    ('kv-race-no-pause', 'kv-kv.c', 'run->backs_off && !has_claim(run)', 'false'),
+    ('kv-newcomer-starves', 'kv-plan.c', 'if (!work->plan->outrun) {', 'if (true) {'),
+    ('kv-leaver-starves', 'kv-plan.c', 'if (bid > token) {', 'if (bid != 0) { bid = bid > token ? bid : token;'),
 ]
