@@ -396,16 +396,25 @@ static enum call_cause cause_of(const struct lock_change *change, unsigned grant
     return CALL_CAUSE_DAMAGED;
 }
 
+/* Whether the answer might be another one if the stale sessions were gone. The survey may be newer
+ * than the answer, so the step's suspects count even if they have gone since. */
+static bool is_doubtful(const struct lock_queues *queues, const struct lock_step *step,
+                        const struct lock_change *change) {
+    unsigned needed = change->result == LOCK_OTHER_SLOTS ? 1 : change->slots;
+    bool explained = change->result != LOCK_NO_ROOM && change->ahead >= needed;
+    return change->result != LOCK_DAMAGED &&
+           (queues->has_unnamed || (step->suspect_count > 0 && !explained));
+}
+
 /* Decides about the calls that got no slot. */
 static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
-                        const struct lock_change *change, enum call_cause cause) {
+                        const struct lock_change *change, enum call_cause cause, bool stays) {
     bool refused = change->result != LOCK_SERVED && change->result != LOCK_HELD_BACK;
-    bool stays = queues->in_doubt && change->result != LOCK_DAMAGED;
     queue->cause = refused ? CALL_CAUSE_NONE : cause;
     queue->barred = refused && stays;
     LIST_EACH (call, &queue->waiting, lock_call, in_queue) {
         bool asked = call->number <= queues->asked_number;
-        call->crowded |= asked && cause == CALL_CAUSE_TAKEN;
+        call->crowded |= asked && cause == CALL_CAUSE_TAKEN && !stays;
         bool ends = asked && (refused || (cause == CALL_CAUSE_TAKEN && !call->patient));
         if (ends && stays) {
             queues->put_off = true;
@@ -437,7 +446,8 @@ bool queues_answered(struct lock_queues *queues, const struct lock_step *step) {
         held_back |= change->result == LOCK_HELD_BACK && open;
         if (change->slots == queue->slots) {
             hand_out(queues, queue, granted, step->result.token);
-            answer_rest(queues, queue, change, cause_of(change, count, open));
+            answer_rest(queues, queue, change, cause_of(change, count, open),
+                        is_doubtful(queues, step, change));
         } else {
             queue->dirty = true; /* its callers have gone, and others have come */
         }

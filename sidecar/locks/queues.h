@@ -21,9 +21,10 @@ struct lock_queues {
     struct list asked;   /* in the step under way, in the order of its changes */
     size_t count;
 
-    /* Those in our way may be dead, so no call is turned away for them. session.c sets it. */
-    bool in_doubt;
-    bool put_off; /* a call has stayed for that reason */
+    /* session.c sets the first two. */
+    bool in_doubt;    /* some session is stale, and no call is turned away for such a one */
+    bool has_unnamed; /* ... and was not among the suspects of the last step */
+    bool put_off;     /* a call has stayed for that reason */
 
     struct list news; /* of calls */
     uint64_t last_number, asked_number;

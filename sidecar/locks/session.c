@@ -54,11 +54,12 @@ static int64_t holders_done_ns(const struct session *session) {
     return session->lease.boot_deadline_ns + session->lease_ns / 5;
 }
 
-static int64_t removal_due_ns(struct session *session) {
+static void update_watch(struct session *session) {
     for (size_t i = 0; i < sizeof session->ended / sizeof session->ended[0]; i++) {
         watch_expire(&session->watch, session->ended[i].id, session->ended[i].dead_ns);
     }
-    return watch_due_ns(&session->watch, session->id);
+    session->removal_ns = watch_due_ns(&session->watch, session->id);
+    session->stale_ns = watch_stale_ns(&session->watch, session->id);
 }
 
 static void end_session(struct session *session, enum call_cause cause) {
@@ -68,7 +69,7 @@ static void end_session(struct session *session, enum call_cause cause) {
     }
     session->id = session->attempt = session->confirmed = 0;
     session->lease = (struct lease){.boot_deadline_ns = 0};
-    session->removal_ns = removal_due_ns(session);
+    update_watch(session);
     queues_reset(&session->queues, cause);
 }
 
@@ -78,6 +79,7 @@ static void check_lease(struct session *session, struct instant now) {
         end_session(session, CALL_CAUSE_EXPIRED);
     }
     session->must_close &= now.boot_ns < session->close_by_ns;
+    session->queues.in_doubt = now.boot_ns >= session->stale_ns;
 }
 
 int64_t session_valid_ns(const struct session *session, struct instant now) {
@@ -94,7 +96,6 @@ static void activate(struct session *session, struct instant now) {
         session->active = true;
         session->failures = session->repeats = 0;
         session->survey_ns = now.boot_ns;
-        session->queues.in_doubt = session->config.brief;
     }
     session->used_ns = now.boot_ns;
 }
@@ -204,7 +205,8 @@ static void add_table_work(struct session *session, struct lock_step *step, int6
 }
 
 static void add_attempt(struct session *session, struct lock_step *step, struct instant now) {
-    step->attempt = ++session->attempt;
+    session->attempt = (uint64_t)later((int64_t)session->attempt + 1, now.real_ns / NS_PER_MS);
+    step->attempt = session->attempt;
     step->confirmed = session->confirmed;
     step->holds = session->queues.held > 0;
     step->timeout_ns = lease_remaining_ns(&session->lease, now);
@@ -231,6 +233,9 @@ static void add_session_work(struct session *session, struct lock_step *step, st
     step->seen_token = session->seen_token;
     step->leave = session->draining && !has_calls(session) && session->confirmed > 0 &&
                   step->change_count == session->queues.count;
+    if (session->queues.in_doubt && session->queues.waiting > 0) {
+        watch_add_suspects(&session->watch, session->id, step, now.boot_ns);
+    }
     add_attempt(session, step, now);
 }
 
@@ -321,9 +326,11 @@ static void repeat_step(struct session *session, const char *why, int64_t now_ns
     }
 }
 
-static void update_doubt(struct session *session) {
+static void update_doubt(struct session *session, const struct lock_step *step, int64_t now_ns) {
     struct lock_queues *queues = &session->queues;
-    queues->in_doubt = session->config.brief && !watch_all_alive(&session->watch, session->id);
+    queues->in_doubt = now_ns >= session->stale_ns;
+    queues->has_unnamed =
+        queues->in_doubt && !watch_has_suspects(&session->watch, session->id, step, now_ns);
     if (queues->put_off && !queues->in_doubt) {
         session->polled_ns = 0;
     }
@@ -333,8 +340,9 @@ static void update_doubt(struct session *session) {
 /* Whoever was granted a lock before this epoch began has stopped when we have seen it for the
  * longest lease. */
 static void learn_table(struct session *session, const struct lock_step *step,
-                        const struct store_event *event, int64_t now_ns) {
+                        const struct store_event *event, struct instant now) {
     const struct lock_step_result *result = &step->result;
+    int64_t now_ns = now.boot_ns;
     if (result->epoch != session->epoch || (session->open && !result->open)) {
         session->open_at_ns = now_ns + CLOSED_NS;
     }
@@ -349,12 +357,13 @@ static void learn_table(struct session *session, const struct lock_step *step,
         session->seen_token = result->token;
     }
     if (result->table != NULL && session->active) {
-        watch_survey(&session->watch, result->table, now_ns);
-        update_doubt(session);
+        watch_survey(&session->watch, result->table, now, !session->config.brief);
+        update_watch(session);
         session->removal_ns =
-            later(removal_due_ns(session), step->removal_count > 0 ? now_ns + RETRY_NS : 0);
+            later(session->removal_ns, step->removal_count > 0 ? now_ns + RETRY_NS : 0);
         session->survey_ns = event->reply.sent.boot_ns + session->lease_ns / 3;
     }
+    update_doubt(session, step, now_ns);
 }
 
 /* Nobody removes a session while its lease runs, so the table has lost something. Our owners may
@@ -466,10 +475,12 @@ void session_stepped(struct session *session, const struct lock_step *step,
     } else {
         session->failures = 0;
         session->problem.text[0] = '\0';
-        learn_table(session, step, event, now.boot_ns);
+        learn_table(session, step, event, now);
+        bool was_put_off = session->queues.put_off;
         handle_verdict(session, step, event, now.boot_ns);
-        if (session->queues.put_off) {
-            session->survey_ns = earlier(session->survey_ns, now.boot_ns + PROBE_NS);
+        if (session->queues.put_off) { /* a new survey, or the right suspects, may tell at once */
+            int64_t probe_ns = now.boot_ns + (was_put_off ? PROBE_NS : 0);
+            session->survey_ns = earlier(session->survey_ns, probe_ns);
         }
     }
     queues_unanswered(&session->queues);

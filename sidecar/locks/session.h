@@ -25,11 +25,11 @@
  *   ends for good on either clock, because a holder that was notified of a loss doesn't resume.
  * - Steps. One is in flight at a time, with all pending changes. It names what the session wants to
  *   keep and take, so repeating it does no harm. Each attempt has a higher number, which is also
- *   the beat. The table refuses any other, or a late take would hold a lock that nobody owns. Only
- *   a step with a change, and before any was confirmed, creates the session. At a shutdown, the
- *   step with the last releases also deletes it.
- *   Where writers can conflict, a step may last longer than a lease. The store then renews the
- *   session in between, each time with a new attempt.
+ *   the beat, and at least the wall clock in milliseconds. The table refuses any other, or a late
+ * take would hold a lock that nobody owns. Only a step with a change, and before any was confirmed,
+ * creates the session. At a shutdown, the step with the last releases also deletes it. Where
+ * writers can conflict, a step may last longer than a lease. The store then renews the session in
+ * between, each time with a new attempt.
  * - Going back. A step also names the last confirmed number. If the table has a lower one or no
  *   such session while the lease still runs, the sidecar ends its locks and closes the table.
  * - Dead sessions. Each renewal reads all sessions. A sidecar that has seen a beat stand still for
@@ -37,6 +37,11 @@
  *   clock takes part. A removal that takes several steps first marks the session as dead.
  *   A sidecar needn't watch a session of its own that has ended. It removes that at once if it had
  *   no holders, and otherwise a lease after the last renewal, because they may still be at work.
+ * - Busy. A session is fresh if its beat is within its lease of our wall clock, or if we have seen
+ * it come or change within that lease. Otherwise it is stale. A call is busy, or refused for its
+ *   number of slots, only if fresh sessions alone explain that, and for lack of room only if all
+ * are fresh. Until then it waits for the stale ones to beat or be removed. So the wall clock only
+ *   chooses between answering now and looking longer.
  * - Tokens are at least the clock in tenths of a millisecond, and above the table's counter and all
  *   that the sidecar has seen. The grants of one step share a token. The counter rises once per
  *   tick at most, so it can't outrun the clock.
@@ -52,9 +57,8 @@ struct session_config {
     uint64_t token_floor;
     size_t changes_max; /* in one step */
     bool efficiency;
-    /* The sidecar may exit after one call. If that call gave way to a dead session, nobody might
-     * ever watch it for a lease. So a call is busy, or refused for lack of room or for its number
-     * of slots, only once all sessions have shown a sign of life or are removed. */
+    /* The beats of 0.3.0 tell no time, and count as fresh. But a brief sidecar may exit after one
+     * call, and nobody might ever remove a dead session. So it must see such a beat change. */
     bool brief;
     bool one_server; /* as in store_ops, like the next */
     const char *identity_cure;
@@ -95,6 +99,7 @@ struct session {
     size_t polled_names;
     /* BOOTTIME */
     int64_t sent_ns, not_before_ns, survey_ns, removal_ns;
+    int64_t stale_ns;    /* from when on some other session is stale */
     int64_t polled_ns;   /* 0: poll now */
     int64_t progress_ns; /* of the last grant, or first waiter for a name */
     int64_t used_ns;     /* when it last had a call */

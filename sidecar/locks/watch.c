@@ -4,40 +4,64 @@
 
 #include <stdlib.h>
 
+#define WALL_BEAT_MIN UINT64_C(1000000000000) /* below it, a beat only counts the attempts */
+
 static int compare_ids(const void *one, const void *other) {
     uint64_t a = ((const struct watched_session *)one)->id;
     uint64_t b = ((const struct watched_session *)other)->id;
     return (a > b) - (a < b);
 }
 
-void watch_survey(struct session_watch *watch, const struct lock_table *table, int64_t arrived_ns) {
+/* For a beat that we have not seen change. */
+static int64_t stale_by_clock_ns(const struct lock_session *session, struct instant now,
+                                 bool trusts_counters) {
+    if (session->beat < WALL_BEAT_MIN) {
+        return trusts_counters ? NEVER_NS : 0;
+    }
+    int64_t age_ms = now.real_ns / NS_PER_MS - (int64_t)session->beat;
+    return llabs(age_ms) < session->lease_ms
+               ? now.boot_ns + (session->lease_ms - age_ms) * NS_PER_MS
+               : 0;
+}
+
+static void expire(struct watched_session *session, int64_t dead_ns) {
+    session->dead_ns = dead_ns < session->dead_ns ? dead_ns : session->dead_ns;
+    session->stale_ns = dead_ns < session->stale_ns ? dead_ns : session->stale_ns;
+}
+
+void watch_survey(struct session_watch *watch, const struct lock_table *table,
+                  struct instant arrived, bool trusts_counters) {
     struct watched_session *fresh = memory_zeroed(table->session_count + 1, sizeof *fresh);
     size_t count = 0;
+    /* After a gap, we can't tell when a beat has changed. */
+    bool watched =
+        watch->surveyed && arrived.boot_ns - watch->surveyed_ns < LOCK_LEASE_MAX_MS * NS_PER_MS;
     LIST_EACH (session, &table->sessions, lock_session, link) {
         if (session->deleted) {
             continue;
         }
         assert(count < table->session_count);
         /* Its owner has sent this beat before we saw it, and counts its lease from then. */
-        struct watched_session seen = {session->id, session->beat,
-                                       arrived_ns + session->lease_ms * NS_PER_MS, false};
+        int64_t dead_ns = arrived.boot_ns + session->lease_ms * NS_PER_MS;
+        struct watched_session seen = {
+            session->id, session->beat, NEVER_NS,
+            watched ? NEVER_NS : stale_by_clock_ns(session, arrived, trusts_counters)};
         const struct watched_session *old =
             watch->count > 0
                 ? bsearch(&seen, watch->sessions, watch->count, sizeof seen, compare_ids)
                 : NULL;
-        seen.alive = old != NULL ? old->alive || old->beat != seen.beat : watch->surveyed;
-        bool still = old != NULL && old->beat == seen.beat && old->dead_ns < seen.dead_ns;
-        fresh[count++] = still ? *old : seen;
+        fresh[count] = old != NULL && old->beat == seen.beat ? *old : seen;
+        expire(&fresh[count++], dead_ns);
     }
     qsort(fresh, count, sizeof *fresh, compare_ids);
     free(watch->sessions);
-    *watch = (struct session_watch){fresh, count, true};
+    *watch = (struct session_watch){fresh, count, true, arrived.boot_ns};
 }
 
 void watch_expire(struct session_watch *watch, uint64_t id, int64_t dead_ns) {
     for (size_t i = 0; i < watch->count; i++) {
-        if (watch->sessions[i].id == id && dead_ns < watch->sessions[i].dead_ns) {
-            watch->sessions[i].dead_ns = dead_ns;
+        if (watch->sessions[i].id == id) {
+            expire(&watch->sessions[i], dead_ns);
         }
     }
 }
@@ -52,9 +76,31 @@ int64_t watch_due_ns(const struct session_watch *watch, uint64_t own) {
     return due_ns;
 }
 
-bool watch_all_alive(const struct session_watch *watch, uint64_t own) {
+int64_t watch_stale_ns(const struct session_watch *watch, uint64_t own) {
+    int64_t stale_ns = watch->surveyed ? NEVER_NS : 0;
     for (size_t i = 0; i < watch->count; i++) {
-        if (watch->sessions[i].id != own && !watch->sessions[i].alive) {
+        if (watch->sessions[i].id != own && watch->sessions[i].stale_ns < stale_ns) {
+            stale_ns = watch->sessions[i].stale_ns;
+        }
+    }
+    return stale_ns;
+}
+
+void watch_add_suspects(const struct session_watch *watch, uint64_t own, struct lock_step *step,
+                        int64_t now_ns) {
+    for (size_t i = 0; i < watch->count && step->suspect_count < LOCK_SUSPECTS_MAX; i++) {
+        if (watch->sessions[i].id != own && now_ns >= watch->sessions[i].stale_ns) {
+            step->suspects[step->suspect_count++] = watch->sessions[i].id;
+        }
+    }
+}
+
+bool watch_has_suspects(const struct session_watch *watch, uint64_t own,
+                        const struct lock_step *step, int64_t now_ns) {
+    for (size_t i = 0; i < watch->count; i++) {
+        const struct watched_session *session = &watch->sessions[i];
+        if (session->id != own && now_ns >= session->stale_ns &&
+            !lock_step_suspects(step, session->id)) {
             return false;
         }
     }

@@ -3,28 +3,37 @@
 
 #include "store/lock_table.h"
 
-/* Finds the sessions whose beat has stood still for their lease, by our own clock. Pure, except
- * that it allocates. Zeroed at the start. For session.c. */
+/* Finds the sessions whose beat has stood still for their lease, by our own clock, and those that
+ * are stale: see session.h. Pure, except that it allocates. Zeroed at the start. For session.c. */
 struct watched_session {
     uint64_t id, beat;
-    int64_t dead_ns; /* BOOTTIME from which this beat proves that its lease is over */
-    bool alive;      /* it has come or beaten since the first survey */
+    int64_t dead_ns;  /* BOOTTIME from which this beat proves that its lease is over */
+    int64_t stale_ns; /* BOOTTIME until which it is fresh; not after dead_ns */
 };
 
 struct session_watch {
     struct watched_session *sessions; /* sorted by id */
     size_t count;
     bool surveyed;
+    int64_t surveyed_ns; /* BOOTTIME of the last survey */
 };
 
-/* `arrived_ns` is when the reply with this survey has arrived. */
-void watch_survey(struct session_watch *watch, const struct lock_table *table, int64_t arrived_ns);
+/* `arrived` is when the reply with this survey has arrived. With `trusts_counters`, a beat that is
+ * no time counts as fresh. */
+void watch_survey(struct session_watch *watch, const struct lock_table *table,
+                  struct instant arrived, bool trusts_counters);
 /* This session, if it is listed, may be removed from `dead_ns` on, whatever its beat. */
 void watch_expire(struct session_watch *watch, uint64_t id, int64_t dead_ns);
 /* When a session other than `own` will have to be removed; NEVER_NS: there is none. */
 int64_t watch_due_ns(const struct session_watch *watch, uint64_t own);
-/* Whether each session but `own` has shown a sign of life since the watch began. */
-bool watch_all_alive(const struct session_watch *watch, uint64_t own);
+/* From when on a session other than `own` is stale; 0 before the first survey. */
+int64_t watch_stale_ns(const struct session_watch *watch, uint64_t own);
+/* Names the stale sessions as the step's suspects, as far as there is room. */
+void watch_add_suspects(const struct session_watch *watch, uint64_t own, struct lock_step *step,
+                        int64_t now_ns);
+/* Whether all sessions that are stale now are among the step's suspects. */
+bool watch_has_suspects(const struct session_watch *watch, uint64_t own,
+                        const struct lock_step *step, int64_t now_ns);
 /* Adds the removals that are due to the step. */
 void watch_add_removals(const struct session_watch *watch, uint64_t own, struct lock_step *step,
                         int64_t now_ns);

@@ -14,6 +14,7 @@
 #define LOCK_SESSIONS_MAX 1000  /* in a table */
 #define LOCK_CHANGES_MAX 500    /* in a step */
 #define LOCK_REMOVALS_MAX 8     /* in a step */
+#define LOCK_SUSPECTS_MAX 16    /* in a step */
 #define LOCK_LIST_MAX 1000      /* locks in a listing */
 #define LOCK_LEASE_MAX_MS 10000 /* of a session; a new table stays closed for this long */
 #define LOCK_TICK_US 100        /* tokens count the clock in this unit */
@@ -37,6 +38,9 @@ struct lock_change {
     enum lock_result result; /* after the last three, it is not on the list */
     uint64_t held;           /* its slots now */
     unsigned other_slots;    /* LOCK_OTHER_SLOTS */
+    /* The holders, and the waiters that come before it, without those of the step's suspects. It is
+     * 0 if the step has no suspects. */
+    unsigned ahead;
 };
 
 /* Removes a session with its locks and waits, if it still has this beat or is marked as dead. A
@@ -98,6 +102,8 @@ struct lock_step {
     uint64_t seen_token;         /* a new token must be larger */
     struct lock_change *changes; /* each name at most once */
     size_t change_count;
+    uint64_t suspects[LOCK_SUSPECTS_MAX]; /* other sessions, which may be dead; see `ahead` */
+    size_t suspect_count;
 
     struct lock_step_result {
         enum lock_verdict verdict;
@@ -113,6 +119,7 @@ struct lock_step {
     } result;
 };
 
+bool lock_step_suspects(const struct lock_step *step, uint64_t session);
 /* Whether the step has left its session on a list of waiters. */
 bool lock_step_waits(const struct lock_step *step);
 

@@ -243,13 +243,34 @@ static enum lock_result serve(struct work *work, struct lock_entry *entry,
     return result;
 }
 
+bool lock_step_suspects(const struct lock_step *step, uint64_t session) {
+    for (size_t i = 0; i < step->suspect_count; i++) {
+        if (step->suspects[i] == session) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static unsigned count_ahead(const struct lock_entry *entry, const struct lock_step *step) {
+    unsigned count = 0;
+    bool behind = false;
+    for (size_t i = 0; step->suspect_count > 0 && i < entry->user_count; i++) {
+        const struct lock_user *user = &entry->users[i];
+        bool waits = user->slot == LOCK_WAITER;
+        behind |= waits && user->session == step->session;
+        count += !(waits && behind) && !lock_step_suspects(step, user->session);
+    }
+    return count;
+}
+
 static void apply_change(struct work *work, struct lock_change *change) {
     assert(change->slots >= 1 && change->slots <= LOCK_SLOTS_MAX && change->wait <= change->take);
     uint64_t session = work->step->session;
     struct lock_entry *entry = lock_table_add_entry(work->table, change->name);
     if (entry->damaged) {
         change->result = LOCK_DAMAGED;
-        change->held = 0;
+        change->held = change->ahead = 0;
         return;
     }
     bool stays = change->take > 0 && change->slots == entry->slots;
@@ -267,6 +288,7 @@ static void apply_change(struct work *work, struct lock_change *change) {
     }
     change->other_slots = entry->slots;
     change->held = standing_of(entry, session).own;
+    change->ahead = count_ahead(entry, work->step);
     if (entry->changed) {
         announce_turns(entry, session, work->site);
     }

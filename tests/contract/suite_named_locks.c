@@ -194,6 +194,7 @@ static struct lock_step_result check_step(struct party *party, struct lock_step 
     for (size_t i = 0; result.verdict == LOCK_STEP_DONE && i < step.change_count; i++) {
         assert_int_equal(step.changes[i].result, changes[i].result);
         assert_int_equal(step.changes[i].held, changes[i].held);
+        assert_int_equal(step.changes[i].ahead, changes[i].ahead);
         assert_true(changes[i].result != LOCK_OTHER_SLOTS ||
                     step.changes[i].other_slots == changes[i].other_slots);
     }
@@ -423,6 +424,11 @@ static void random_steps_follow_the_rules(void **state) {
         step.survey = below(&seed, 4) == 0;
         step.close = below(&seed, 40) == 0;
         step.open = below(&seed, 6) == 0;
+        for (size_t i = 0; i < SESSIONS; i++) {
+            if (&parties[i] != party && below(&seed, 3) == 0) {
+                step.suspects[step.suspect_count++] = parties[i].id;
+            }
+        }
         check_step(party, step);
         if (round % 20 == 0) {
             check_listing(party);

@@ -43,8 +43,8 @@ def test_a_live_holder_is_busy_and_a_dead_one_is_removed(store: str, folder: str
     attempt = ("-n", *AT_ONCE, "x", "--", "echo", "ran")
     assert gavel(crew.route, "lock", *attempt).returncode == 1
     pod.kill9()
-    done = gavel(crew.route, "lock", *attempt)
-    assert (done.returncode, done.stdout) == (0, "ran\n"), done
+    assert gavel(crew.route, "lock", *attempt).returncode == 1, "its beat is still fresh, so nobody waits for the next"
+    wait_until(lambda: gavel(crew.route, "lock", *attempt).stdout == "ran\n", PATIENCE_S, "it is removed", poll=1)
     if boottime_ns() < holder.deadline_ns:
         raise Violation("it ran before the last holder's deadline")
     assert listing(crew.route, "locks") == [], "the release is in the store"

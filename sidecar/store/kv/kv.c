@@ -307,7 +307,7 @@ static bool must_renew(const struct kv_run *run, int64_t now_ns) {
     int64_t percent_ns = run->step->lease_ms * NS_PER_MS / 100;
     int64_t below_ns = 78 * percent_ns;
     if (!run->step->holds) {
-        below_ns = min_ns(below_ns, 47 * percent_ns + 3 * run->round_trip_ns);
+        below_ns = min_ns(below_ns, 47 * percent_ns + 3 * run->call.kv->shortest_ns);
     }
     return run->call.deadline_ns - now_ns < below_ns;
 }
@@ -368,14 +368,15 @@ static void check_write(struct kv_run *run) {
     succeed(run);
 }
 
-/* Whether the write has failed only because some other session has left. */
+/* Whether the write has failed because some other session has left, while its locks stayed as
+ * they were. */
 static bool lost_to_leavers(const struct kv_run *run) {
-    struct kv_items rest = {{NULL}};
-    kv_items_merge(&rest, &run->txn.expected);
-    bool lost = json_object_del(rest.of[ITEM_HEAD], HEAD_LEFT) == 0 &&
-                kv_items_match(&run->view.items, &rest);
-    kv_items_finish(&rest);
-    return lost && !kv_items_match(&run->view.items, &run->txn.expected);
+    const struct kv_items *expected = &run->txn.expected;
+    const json_t *left = json_object_get(expected->of[ITEM_HEAD], HEAD_LEFT);
+    const json_t *found = kv_item(&run->view.items, ITEM_HEAD, HEAD_LEFT);
+    struct kv_items locks = {{[ITEM_LOCK] = expected->of[ITEM_LOCK]}};
+    return left != NULL && found != NULL && !json_equal(left, found) &&
+           kv_items_match(&run->view.items, &locks);
 }
 
 static void check_read(struct kv_run *run) {
@@ -392,7 +393,8 @@ static void check_read(struct kv_run *run) {
     }
     /* A write on a guess has lost no race. After a renewal, the write gets one try at once. */
     run->backs_off = conflict && !kv_items_are_empty(&run->fresh) && !renewed;
-    run->outrun = conflict && lost_to_leavers(run);
+    /* One such loss may hit a whole crowd, which must not create all its sessions at once. */
+    run->outrun = conflict && !renewed && run->conflicts > 1 && lost_to_leavers(run);
     if (conflict && kv->refusals >= REFUSALS_MAX) {
         const char *why = run->refusal.text;
         refuse(run, why[0] != '\0' ? why : "the store refuses a write for no reason", false);
@@ -487,6 +489,7 @@ static void learn(struct kv_run *run, const struct kv_answer *answer) {
 void kv_answered(struct kv_call *call, struct kv_answer *answer) {
     struct kv_run *run = (struct kv_run *)call;
     run->round_trip_ns = clock_now().boot_ns - run->sent.boot_ns;
+    call->kv->shortest_ns = min_ns(call->kv->shortest_ns, run->round_trip_ns);
     if (call->txn == &run->fallback) {
         if (answer->written && !kv_items_are_empty(&run->txn.renewal.changes)) {
             run->attempted = run->sent; /* no earlier request has made this beat */
@@ -542,6 +545,7 @@ void kv_init(struct kv *kv, const struct kv_ops *ops, const struct store_setup *
     kv->ops = ops;
     kv->setup = setup;
     kv->server = server;
+    kv->shortest_ns = LOCK_LEASE_MAX_MS * NS_PER_MS;
     kv->stepping.call.kv = kv->listing.call.kv = kv;
     timer_init(&kv->pause, setup->loop, handles, on_pause, kv);
     kv_watch_init(&kv->watch, kv, handles);

@@ -77,7 +77,8 @@ struct kv {
     uint64_t session;                /* whose locks are in the view */
     bool vacant;                     /* see kv_plan */
     unsigned refusals;               /* of writes in a row, although all was as expected */
-    struct timer pause;              /* before the step's next request */
+    int64_t shortest_ns; /* of all round trips, which tells the distance rather than the load */
+    struct timer pause;  /* before the step's next request */
     struct kv_watch watch;
 };
 

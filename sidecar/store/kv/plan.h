@@ -11,9 +11,9 @@
  * be undone, so a second copy of it fails. A new session also compares HEAD_LEFT, or a copy would
  * bring it back after its end.
  *
- * While other sessions keep leaving, a distant newcomer would never meet that condition. Once it
- * has lost for that reason alone, it creates its session without locks, and without the condition.
- * Late copies can then bring the session back, until it is removed like any dead one.
+ * While other sessions keep leaving, a distant newcomer would never meet that condition. If it
+ * loses again, for that reason alone, it creates its session without locks, and without the
+ * condition. Late copies can then bring the session back, until it is removed like any dead one.
  *
  * The counter is never compared, since everybody raises it. The write that takes a slot raises it
  * to the token that was planned, the bid, and reads what it was before. Each earlier holder of the

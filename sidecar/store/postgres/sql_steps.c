@@ -84,10 +84,11 @@ static_assert(LOCK_STEP_DONE == 0 && LOCK_STEP_GONE == 2 && LOCK_STEP_STALE == 3
  * $2 open                        $6 confirmed                 $10 seen token
  * $3 session, or NULL            $7 its text, if it is new    $11 to $16: part, key, slots, keep,
  * $4 its part                    $8 leave                     take and wait of the changes
+ * $17 the IDs of the suspects as a regular expression, or NULL
  *
  * OFFSET 0 keeps the planner from copying an expression to each place where it is used.
  */
-#define WORK_ARGUMENTS 16
+#define WORK_ARGUMENTS 17
 static const char *const work[] = {
     /* The header, and the session. */
     "WITH h AS MATERIALIZED (SELECT open AS was_open, open OR $2 AS open, token, tick,"
@@ -157,7 +158,9 @@ static const char *const work[] = {
     " header AS (UPDATE $T SET (open, token, tick) = (SELECT open, token, tick FROM r)"
     "  WHERE " HEADER " AND (SELECT changed FROM r))"
     " SELECT verdict, open, token, $S AS server, (SELECT string_agg(concat(result, ' ', held, ' ',"
-    "  slots, ' '), '' ORDER BY i) FROM c) AS changes, " WAKE " FROM r",
+    "  slots, ' ', CASE WHEN $17 IS NULL OR damaged THEN 0 ELSE (SELECT count(*) FROM"
+    "   unnest(users[1 : coalesce(array_position(users, $3) - 1, cardinality(users))]) u"
+    "   WHERE u !~ $17) END, ' '), '' ORDER BY i) FROM c) AS changes, " WAKE " FROM r",
     NULL};
 
 /* $1: the epoch to close, or 0. What is left of a table with a missing row is emptied. */
@@ -349,6 +352,15 @@ static void add_text(struct pg_sql *sql, const char *text) {
     pg_sql_add(sql, "%s::text", text != NULL ? "" : "NULL");
 }
 
+static void add_suspects(struct pg_sql *sql, const struct lock_step *step) {
+    struct pg_sql ids = {0};
+    for (size_t i = 0; i < step->suspect_count; i++) {
+        pg_sql_add(&ids, "%s%016" PRIx64, i > 0 ? "|" : "", step->suspects[i]);
+    }
+    add_text(sql, ids.text);
+    free(ids.text);
+}
+
 static void add_work(struct pg_sql *sql, const struct pg_step_message *message) {
     const struct lock_step *step = message->step;
     struct pg_sql arguments[WORK_ARGUMENTS] = {{0}};
@@ -370,6 +382,7 @@ static void add_work(struct pg_sql *sql, const struct pg_step_message *message) 
     pg_sql_add(&arguments[8], "%s", step->even_if_closed ? "true" : "false");
     add_int8(&arguments[9], step->seen_token);
     add_changes(&arguments[10], step);
+    add_suspects(&arguments[16], step);
     add_statement(sql, message, work, "work", arguments, WORK_ARGUMENTS);
     free(text);
 }
@@ -414,7 +427,7 @@ void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_step_message *messa
     add_template(sql, message, lock_header, NULL);
     pg_sql_add(sql,
                "PREPARE %s_work (int4[], bool, text, int4, int8, int8, text, bool, bool, int8,"
-               " int4[], text[], int4[], int8[], int4[], int4[]) AS ",
+               " int4[], text[], int4[], int8[], int4[], int4[], text) AS ",
                prefix);
     add_template(sql, message, work, NULL);
     pg_sql_add(sql, "COMMIT");

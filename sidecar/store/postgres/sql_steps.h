@@ -30,7 +30,8 @@ void pg_sql_step_check(struct pg_sql *sql, const struct pg_step_message *message
 void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_step_message *message,
                          const char *prefix);
 /* Returns verdict(open, token, server, changes), and item(part, text) for a survey. `changes` has
- * "RESULT HELD SLOTS " for each. There is no row if the step needs pg_sql_step_epoch() instead. */
+ * "RESULT HELD SLOTS AHEAD " for each. There is no row if the step needs pg_sql_step_epoch()
+ * instead. */
 void pg_sql_step(struct pg_sql *sql, const struct pg_step_message *message, bool listen);
 /* Begins a new epoch if one is due. Returns epoch(open, token, server). */
 void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_step_message *message);

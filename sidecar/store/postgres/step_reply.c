@@ -5,6 +5,7 @@
 #include "store/postgres/link.h"
 #include "store/postgres/sql_steps.h"
 
+#include <limits.h>
 #include <string.h>
 
 static bool read_number(const PGresult *result, int row, const char *column, uint64_t max,
@@ -40,9 +41,12 @@ static bool cut_number(const char **rest, uint64_t max, uint64_t *number) {
 static bool cut_change(const char **rest, struct lock_change *change) {
     uint64_t result = 0;
     uint64_t slots = 0;
-    bool valid =
-        cut_number(rest, LOCK_DAMAGED, &result) && cut_number(rest, UINT64_MAX, &change->held) &&
-        cut_number(rest, LOCK_SLOTS_MAX, &slots) && slots > 0 && change->held >> (slots - 1) <= 1;
+    uint64_t ahead = 0;
+    bool valid = cut_number(rest, LOCK_DAMAGED, &result) &&
+                 cut_number(rest, UINT64_MAX, &change->held) &&
+                 cut_number(rest, LOCK_SLOTS_MAX, &slots) && slots > 0 &&
+                 change->held >> (slots - 1) <= 1 && cut_number(rest, UINT_MAX, &ahead);
+    change->ahead = (unsigned)ahead;
     change->result = valid ? (enum lock_result)result : LOCK_DAMAGED;
     change->other_slots = (unsigned)slots;
     return valid;

@@ -6,6 +6,7 @@
 #include "store/redis/scripts.h"
 
 #include <inttypes.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -36,7 +37,8 @@ struct head {
     char epoch[sizeof "l:" + LOCK_NAME_MAX];
     char session[LOCK_ID_DIGITS + 1];
     char numbers[4][NUMBER_SIZE];
-    char removals[LOCK_REMOVALS_MAX * (LOCK_ID_DIGITS + NUMBER_SIZE)];
+    char others[LOCK_REMOVALS_MAX * (LOCK_ID_DIGITS + NUMBER_SIZE) +
+                LOCK_SUSPECTS_MAX * (LOCK_ID_DIGITS + 2)];
 };
 
 struct wish {
@@ -49,9 +51,9 @@ static void format_head(struct head *head, const struct lock_step *step) {
                           step->survey,  step->leave, step->even_if_closed};
     const uint64_t numbers[] = {step->attempt, step->confirmed, (uint64_t)step->lease_ms,
                                 step->seen_token};
-    for (size_t i = 0, used = 0; i < sizeof flags / sizeof flags[0]; i++) {
+    for (size_t i = 0, count = 0; i < sizeof flags / sizeof flags[0]; i++) {
         if (flags[i]) {
-            head->flags[used++] = "lcosxe"[i];
+            head->flags[count++] = "lcosxe"[i];
         }
     }
     if (!step->listing) {
@@ -65,10 +67,15 @@ static void format_head(struct head *head, const struct lock_step *step) {
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
         (void)snprintf(head->numbers[i], NUMBER_SIZE, "%" PRIu64, numbers[i]);
     }
-    for (size_t i = 0, used = 0; i < step->removal_count; i++) {
-        used += (size_t)snprintf(head->removals + used, sizeof head->removals - used,
+    size_t used = 0;
+    for (size_t i = 0; i < step->removal_count; i++) {
+        used += (size_t)snprintf(head->others + used, sizeof head->others - used,
                                  "%016" PRIx64 ":%" PRIu64 " ", step->removals[i].session,
                                  step->removals[i].beat);
+    }
+    for (size_t i = 0; i < step->suspect_count; i++) {
+        used += (size_t)snprintf(head->others + used, sizeof head->others - used,
+                                 "?%016" PRIx64 " ", step->suspects[i]);
     }
 }
 
@@ -116,7 +123,7 @@ struct redis_command redis_locks_command(const struct store_setup *setup,
                                                head.numbers[2],
                                                head.numbers[3],
                                                step->confirmed == 0 ? setup->identity : "",
-                                               head.removals};
+                                               head.others};
     size_t count = HEAD_ARGUMENTS;
     memcpy((void *)arguments, (const void *)first, sizeof first);
     for (size_t i = 0; i < step->change_count; i++) {
@@ -138,15 +145,22 @@ static struct text_part part_of(const redisReply *raw, size_t member) {
 static bool parse_result(struct text_part line, struct lock_change *change) {
     uint64_t result = 0;
     uint64_t slots = 0;
+    uint64_t ahead = 0;
     if (!parse_cut_whole(&line, ' ', LOCK_DAMAGED, &result) ||
-        !parse_cut_whole(&line, ' ', LOCK_SLOTS_MAX, &slots) || line.length > slots) {
+        !parse_cut_whole(&line, ' ', LOCK_SLOTS_MAX, &slots)) {
         return false;
     }
+    struct text_part held = parse_cut(&line, ' ');
+    if (held.length > slots ||
+        (line.length > 0 && !parse_whole(line.text, line.length, UINT_MAX, &ahead))) {
+        return false;
+    }
+    change->ahead = (unsigned)ahead;
     change->result = (enum lock_result)result;
     change->other_slots = (unsigned)slots;
     change->held = 0;
-    for (size_t i = 0; i < line.length; i++) {
-        change->held |= (uint64_t)(line.text[i] == '1') << i;
+    for (size_t i = 0; i < held.length; i++) {
+        change->held |= (uint64_t)(held.text[i] == '1') << i;
     }
     return true;
 }

@@ -3,7 +3,7 @@
  * - No slot has two holders that trust it, and all holders of a lock agree on its slots.
  * - Tokens of a name and slot rise, and the counter doesn't outrun the clock.
  * - "Busy" is true and not early. Each failure and loss has its reason.
- * - A brief sidecar turns no call away for a session that was dead when it started.
+ * - No call is turned away for a session that was dead and stale when its sidecar began to watch.
  * - If the store is silent, a timed wait ends within a lease after its time. If it only renews the
  *   session, within two.
  * - Conflicts with other writers cost no lease, and each step ends.
@@ -12,16 +12,19 @@
  * - A sidecar sends nothing before the first call, and then few requests.
  * While all faults are over:
  * - Nothing is lost. A free slot is soon taken, and one without an owner soon freed.
- * - Each other sidecar overtakes a waiter at most once. Timed waits end on time.
+ * - Each other sidecar overtakes a waiter at most once. Timed waits end on time, unless a session
+ *   in their way looks stale.
  * - In the end, the table and the sidecars are empty.
  */
 #include "locks_world.h"
 
 #include <inttypes.h>
+#include <stdlib.h>
 
 #define CLOSED_NS (LOCK_LEASE_MAX_MS * NS_PER_MS * 10 / 9) /* on the slowest clock */
 #define POLL_NS (300 * NS_PER_MS)
 #define CREDIT_MAX 60
+#define WALL_BEAT_MIN UINT64_C(1000000000000)
 
 static bool is_healthy(void) {
     return world.now_ns >= world.healthy_ns;
@@ -54,6 +57,10 @@ static unsigned users_before(const struct lock_entry *entry, uint64_t session) {
         count += user->slot != LOCK_WAITER || !passed;
     }
     return count;
+}
+
+static bool is_overdue(int64_t since_ns, int64_t limit_ns) {
+    return world.now_ns - latest(since_ns, world.healthy_ns) > limit_ns + world.grace_ns;
 }
 
 /* When its wait ends. */
@@ -100,6 +107,27 @@ static void allow_polls(struct host *host) {
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
+/* Whether the beat is further from the host's wall clock than this part of the session's lease. */
+static bool looks_stale(const struct host *host, const struct lock_session *session, int percent) {
+    int64_t age_ms = host_now(host).real_ns / NS_PER_MS - (int64_t)session->beat;
+    return session->beat < WALL_BEAT_MIN ? host->config.brief
+                                         : llabs(age_ms) > session->lease_ms * percent / 100;
+}
+
+/* Whether the host has no reason to take this session for alive. */
+static bool is_long_dead(const struct host *host, uint64_t id) {
+    if (host->called_ns <= world.harmed_ns || host->called_ns <= host->clock_set_ns) {
+        return false;
+    }
+    for (size_t i = 0; i < host->dead_count; i++) {
+        if (host->dead[i].session == id) {
+            const struct lock_session *session = lock_table_session(&world.table, id);
+            return session != NULL && session->beat == host->dead[i].beat;
+        }
+    }
+    return false;
+}
+
 /* By the table for other sessions, and by the callers for its own. */
 static bool is_crowded(const struct caller *caller) {
     const struct host *host = caller->host;
@@ -108,7 +136,8 @@ static bool is_crowded(const struct caller *caller) {
                      host->let_go_ns[caller->name] > world.now_ns;
     unsigned count = 0;
     for (size_t i = 0; entry != NULL && i < entry->user_count; i++) {
-        count += entry->users[i].session != host->session.id || abandoned;
+        uint64_t id = entry->users[i].session;
+        count += id != host->session.id ? !is_long_dead(host, id) : abandoned;
     }
     LIST_EACH (other, &world.callers, caller, link) {
         count += other->host == host && other->name == caller->name && other->attached &&
@@ -121,34 +150,38 @@ static void note_first_call(struct host *host) {
     host->called_ns = world.now_ns;
     host->dead_count = 0;
     LIST_EACH (session, &world.table.sessions, lock_session, link) {
-        if (owner_of(session->id) == NULL && host->dead_count < SURVEY_MAX) {
+        bool past = (int64_t)session->beat < host_now(host).real_ns / NS_PER_MS;
+        if (owner_of(session->id) == NULL && past && looks_stale(host, session, 101) &&
+            host->dead_count < SURVEY_MAX) {
             host->dead[host->dead_count++] = (struct lock_removal){session->id, session->beat};
         }
     }
 }
 
-static void check_turned_away(const struct caller *caller) {
+/* is_crowded() covers "busy". Later calls may meet those of the same sidecar. */
+static void check_refused(const struct caller *caller) {
     const struct host *host = caller->host;
-    enum call_cause cause = caller->call.cause;
-    bool for_others = cause == CALL_CAUSE_TAKEN || cause == CALL_CAUSE_OTHER_SLOTS ||
-                      cause == CALL_CAUSE_TABLE_FULL;
-    /* Later calls may meet those of the same sidecar. */
-    if (!world.brief || !for_others || host->called_ns <= world.harmed_ns ||
-        host->session.queues.last_number > 1 || caller->call.number != 1) {
-        return;
-    }
-    for (size_t i = 0; i < host->dead_count; i++) {
-        const struct lock_session *session =
-            lock_table_session(&world.table, host->dead[i].session);
-        if (session != NULL && session->beat == host->dead[i].beat) {
-            violate("call %" PRIu64 " gives way to a dead session", caller->serial);
+    const struct lock_entry *entry = entry_of(caller->name);
+    bool wrong = false;
+    if (caller->call.cause == CALL_CAUSE_TABLE_FULL) {
+        for (size_t i = 0; i < host->dead_count; i++) {
+            wrong |= is_long_dead(host, host->dead[i].session);
         }
+    } else if (caller->call.cause == CALL_CAUSE_OTHER_SLOTS && entry != NULL) {
+        wrong = world.names[caller->name].changed_ns < caller->made_ns;
+        for (size_t i = 0; i < entry->user_count; i++) {
+            wrong &= is_long_dead(host, entry->users[i].session);
+        }
+    }
+    if (wrong && caller->made_ns == host->called_ns &&
+        caller->call.number == host->session.queues.last_number) {
+        violate("call %" PRIu64 " gives way to a dead session", caller->serial);
     }
 }
 
 void check_call(struct caller *caller) {
     bool joins = false;
-    if (!caller->host->called) {
+    if (!caller->host->session.active) {
         note_first_call(caller->host);
     }
     caller->crowded = is_crowded(caller);
@@ -256,8 +289,8 @@ void check_news(struct caller *caller) {
     } else if ((call->state == CALL_LOST) != caller->granted) {
         violate("call %" PRIu64 " loses what it never had, or the reverse", caller->serial);
     }
-    if (call->state == CALL_BUSY || call->state == CALL_FAILED) {
-        check_turned_away(caller);
+    if (call->state == CALL_FAILED) {
+        check_refused(caller);
     }
     world.lost += call->state == CALL_LOST;
 }
@@ -268,8 +301,8 @@ static void check_change(const struct packet *packet, const struct lock_change *
     int name = NAME_OF(change->name);
     const struct lock_entry *entry = entry_of(name);
     bool grants = (change->held & ~change->keep) != 0;
-    /* A brief sidecar stays when it is refused, but has no place among the waiters. */
-    bool fair = !world.brief || (world.items_max == 0 && !world.mixed_slots);
+    /* A call may stay when it is refused, but has no place among the waiters. */
+    bool fair = world.items_max == 0 && !world.mixed_slots;
     check_allow(packet->host, change->result == LOCK_HELD_BACK && !polls(packet->host));
     LIST_EACH (caller, &world.callers, caller, link) {
         if (caller->name != name || !caller_waits(caller)) {
@@ -282,8 +315,9 @@ static void check_change(const struct packet *packet, const struct lock_change *
         if (caller->host == packet->host) {
             size_t users = entry != NULL ? entry->user_count : 0;
             for (size_t i = 0; entry != NULL && i < entry->user_count; i++) {
-                users -= entry->users[i].slot == LOCK_WAITER &&
-                         entry->users[i].session == packet->step.session;
+                const struct lock_user *user = &entry->users[i];
+                users -= (user->slot == LOCK_WAITER && user->session == packet->step.session) ||
+                         is_long_dead(caller->host, user->session);
             }
             caller->crowded |= users >= caller->call.slots;
             caller->overtaken *= !grants;
@@ -367,11 +401,39 @@ void check_reply(struct host *host) {
     check_renewal(host);
 }
 
-/* A step may have read the table at any time while it was in flight. */
+/* By then, each stale session has beaten or is removed. */
+static bool may_doubt(const struct caller *caller) {
+    return !is_overdue(caller->made_ns, 2 * CLOSED_NS);
+}
+
+/* If the table can be full, every session is in the way. */
+static bool has_suspect_in_way(const struct caller *caller) {
+    const struct lock_entry *entry = entry_of(caller->name);
+    LIST_EACH (session, &world.table.sessions, lock_session, link) {
+        if (session->id == caller->host->session.id ||
+            (owner_of(session->id) != NULL && !looks_stale(caller->host, session, 60))) {
+            continue;
+        }
+        bool in_way = world.items_max > 0;
+        for (size_t i = 0; entry != NULL && i < entry->user_count; i++) {
+            in_way |= entry->users[i].session == session->id;
+        }
+        if (in_way) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* On store/kv, a step may have read the table at any time while it was in flight. */
 void check_table(void) {
     LIST_EACH (caller, &world.callers, caller, link) {
-        if (caller_waits(caller) && !caller->crowded) {
+        if (world.kv && caller_waits(caller) && !caller->crowded) {
             caller->crowded = is_crowded(caller);
+        }
+        if (!world.crowd && caller_waits(caller) && may_doubt(caller) &&
+            has_suspect_in_way(caller)) {
+            caller->doubt_ns = world.now_ns;
         }
     }
 }
@@ -381,17 +443,6 @@ void check_contention(void) {
 }
 
 /* --- Progress --------------------------------------------------------------------------------- */
-
-static bool is_overdue(int64_t since_ns, int64_t limit_ns) {
-    return world.now_ns - latest(since_ns, world.healthy_ns) > limit_ns + world.grace_ns;
-}
-
-/* Until then, a call to a brief sidecar may wait for signs of life. */
-static bool may_doubt(const struct caller *caller) {
-    int64_t watch_ns =
-        world.dead_ns + NS_PER_S >= caller->made_ns ? CLOSED_NS + world.grace_ns : CLOSED_NS / 3;
-    return world.brief && !is_overdue(caller->made_ns, watch_ns + POLL_NS + world.grace_ns);
-}
 
 static void check_waiter(const struct caller *caller) {
     const struct host *host = caller->host;
@@ -404,7 +455,7 @@ static void check_waiter(const struct caller *caller) {
         }
         return;
     }
-    if (may_doubt(caller)) {
+    if (caller->doubt_ns != 0 && !is_overdue(caller->doubt_ns, POLL_NS + world.grace_ns)) {
         return;
     }
     int64_t open_ns = world.opened_ns > 0 ? world.opened_ns + POLL_NS : 0;
@@ -461,9 +512,7 @@ void check_progress(void) {
             check_contention();
         }
     }
-    LIST_EACH (session, &world.table.sessions, lock_session, link) {
-        world.dead_ns = owner_of(session->id) == NULL ? world.now_ns : world.dead_ns;
-    }
+    check_table();
     LIST_EACH (caller, &world.callers, caller, link) {
         if (caller_waits(caller) && is_healthy()) {
             check_waiter(caller);

@@ -124,7 +124,7 @@ static void audit(struct world *unused, const struct message *message) {
 
 static void plan_hosts(void) {
     int max = kind != RUSH ? 6 : world.layout.whole ? RUSH_ON_KUBERNETES : RUSH_ON_ETCD;
-    world.host_count = 1 + (int)rng_between(&world.rng, 4, max);
+    world.host_count = 1 + (chance(500) ? max : (int)rng_between(&world.rng, 4, max));
     for (int i = 0; i < world.host_count; i++) {
         world.hosts[i] =
             (struct host){.index = i,

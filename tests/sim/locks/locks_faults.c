@@ -58,6 +58,7 @@ static void step_wall_clock(struct host *host) {
     TRACE("S%d: the wall clock steps by %.3f", host->index, seconds(by_ns));
     look_at_clocks();
     sim_clock_set(&host->wall, world.now_ns, host_now(host).real_ns + by_ns);
+    host->clock_set_ns = world.now_ns;
     host->no_freeze_ns = by_ns < 0 ? world.now_ns + DOUBT_NS : host->no_freeze_ns;
     disturb(world.now_ns);
     host_wake(host);

@@ -114,6 +114,10 @@ static bool has_callers(const struct host *host) {
 static void submit(struct host *host, struct instant now) {
     host->sent = now;
     check_request(host);
+    if (host->step.session != 0 && !host->step.leave &&
+        (int64_t)host->step.attempt < now.real_ns / NS_PER_MS) {
+        violate("the beat of S%d is behind its wall clock", host->index);
+    }
     if (world.kv) {
         backend_submit(host);
         return;
@@ -186,7 +190,7 @@ static void on_done(struct lock_step *step, const struct store_event *event) {
     } else {
         TRACE("S%d: step %" PRIu64 " fails: %s", host->index, host->step_number, event->text);
         host->failing = !step->leave; /* that one is not repeated */
-        host->leftover_beat = 0; /* it may fall idle, and forget the survey */
+        host->leftover_beat = 0;      /* it may fall idle, and forget the survey */
     }
     host->timeout_ns = NEVER_NS;
     session_stepped(session, step, event, now);
@@ -222,6 +226,10 @@ static bool on_renewed(struct lock_step *step, struct instant sent) {
     bool over = is_over(session, now) || session->id == 0;
     TRACE("S%d is renewed by step %" PRIu64, host->index, host->step_number);
     world.renewals++;
+    if (world.crowd && session->confirmed > 0 && !step->holds &&
+        session_valid_ns(session, now) > host->lease_ns * 7 / 10) {
+        violate("S%d hurries to renew, although it holds nothing", host->index);
+    }
     bool goes_on = session_renewed(session, step, sent, now);
     check_renewal(host);
     if (over && (goes_on || session_valid_ns(session, now) > 0)) {
@@ -257,6 +265,7 @@ void host_reply(struct host *host, const struct packet *packet) {
     for (size_t i = 0; i < step->change_count; i++) {
         step->changes[i].result = packet->changes[i].result;
         step->changes[i].held = packet->changes[i].held;
+        step->changes[i].ahead = packet->changes[i].ahead;
         step->changes[i].other_slots = packet->changes[i].other_slots;
     }
     event.reply.server[0] = host->hidden || world.one_server ? '\0' : 's';

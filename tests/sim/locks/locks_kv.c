@@ -68,6 +68,11 @@ static void transact(struct kv_call *call) {
     running->requests++;
     world.requests++;
     store_send(running);
+    if (running->pauses_at_grant && world.now_ns < world.end_ns &&
+        !kv_items_are_empty(&running->backend.kv.stepping.txn.renewal.changes)) {
+        running->pauses_at_grant = false; /* the reply to a renewal is as good a moment */
+        host_pause(running, random_ns(100, 15000));
+    }
 }
 
 void backend_copy_request(const struct host *host, struct packet *packet) {

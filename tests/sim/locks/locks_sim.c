@@ -77,6 +77,9 @@ static void plan_host(struct host *host, int efficient, int hidden, size_t chang
                               : rng_between(&world.rng, -PPM_MAX, PPM_MAX);
     host->boot = (struct sim_clock){0, random_ns(1, 100000), ppm};
     host->wall = (struct sim_clock){0, WALL_NS + random_ns(-3000, 3000), ppm};
+    if (chance(50)) { /* its beats look like those of 0.3.0 */
+        host->wall.value_ns = random_ns(1, 3000) + NS_PER_S * 3600 * 24 * 30;
+    }
     host->hidden = !world.one_server && chance(hidden);
     host->config = (struct session_config){
         .ttl_ns = chance(100) ? random_ns(1000, 3000) : random_ns(3000, 20000),

@@ -279,10 +279,10 @@ static void execute(struct packet *packet) {
         execute_step(packet);
     } else {
         server_execute(packet);
-        check_table();
-        if (!packet->makes_step || !packet->answer.written) {
-            return;
-        }
+    }
+    check_table();
+    if (world.kv && (!packet->makes_step || !packet->answer.written)) {
+        return;
     }
     world.steps++;
     if (table->changed) {

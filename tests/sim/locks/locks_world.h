@@ -80,8 +80,9 @@ struct host {
     int64_t answered_ns; /* when it last got a reply */
     int64_t stepped_ns;  /* ... that was more than a renewal */
     bool called, failing;
-    int64_t called_ns;                    /* its first call */
-    struct lock_removal dead[SURVEY_MAX]; /* the sessions without a sidecar at that time */
+    int64_t called_ns;                    /* the call with which it began to watch the table */
+    int64_t clock_set_ns;                 /* when its wall clock last stepped */
+    struct lock_removal dead[SURVEY_MAX]; /* the stale sessions without a sidecar at that call */
     size_t dead_count;
     unsigned warns_of; /* world.harms at that time */
     double credit;     /* requests that it may send */
@@ -101,7 +102,8 @@ struct caller {
     int64_t made_ns, made_boot_ns;
     struct instant deadline; /* of its trust */
     struct origin origin;
-    bool crowded; /* at some time, others had or came first for all slots */
+    bool crowded;     /* at some time, others had or came first for all slots */
+    int64_t doubt_ns; /* when a session in its way last looked stale, or nearly so */
     int overtaken;
     int64_t served_ns; /* when it came, or its sidecar last got a slot of this lock */
 };
@@ -189,8 +191,6 @@ struct world {
     unsigned harms;       /* how often the table has lost something */
     int64_t healthy_ns;   /* from when on all faults so far are over, with their effects */
     int64_t renewable_ns; /* the same, apart from conflicts, which must cost no lease */
-
-    int64_t dead_ns; /* when the table was last seen with a session that has no sidecar */
 
     unsigned long grants, steps, requests, renewals, busy, lost, excused;
     struct name names[NAMES_MAX];
@@ -310,7 +310,7 @@ void check_request(struct host *host);
 void check_allow(struct host *host, int requests);
 /* Before the table is settled. */
 void check_step(const struct packet *packet, uint64_t old_token);
-/* With store/kv, after each request. */
+/* After each request. */
 void check_table(void);
 /* A step is late because of other writers. */
 void check_contention(void);

@@ -5,8 +5,8 @@
 --   s:ID      a session, see store/lock_text.h. A dead one has the cursor of its removal as identity
 --   l:NAME    a lock
 -- ARGV: letters for the flags, epoch, session, attempt, confirmed, lease, seen token, identity, the
--- removals as "ID:BEAT ...", and for each change its field and "SLOTS TAKE WAIT KEEP". A set of slots
--- is a row of 0 and 1. A listing has the field to list in place of the epoch.
+-- removals and suspects as "ID:BEAT ... ?ID ...", and for each change its field and "SLOTS TAKE WAIT
+-- KEEP". A set of slots is a row of 0 and 1. A listing has the field to list in place of the epoch.
 local HASH, flags, me = KEYS[1], ARGV[1], ARGV[3]
 local FIRST_CHANGE, ID_DIGITS, SLOTS_MAX, SESSIONS_MAX, LEASE_MAX_MS = 10, 16, 64, 1000, 10000
 local SCAN_COUNT, LIST_LOCKS, LIST_BYTES = 500, 1000, 64000
@@ -248,13 +248,29 @@ local function serve(lock, take, wait)
   return result
 end
 
--- Returns "RESULT SLOTS HELD". Most changes take or release a lock with one slot that nobody else
--- wants. They need no parsing, which would be most of the work.
+local has_suspects = find(ARGV[9], '?', 1, true)
+
+local function count_ahead(lock)
+  local count = 0
+  for _, id in pairs(lock.taken) do
+    count = count + (find(ARGV[9], '?' .. id, 1, true) and 0 or 1)
+  end
+  for _, id in ipairs(lock.waiters) do
+    if id == me then
+      break
+    end
+    count = count + (find(ARGV[9], '?' .. id, 1, true) and 0 or 1)
+  end
+  return count
+end
+
+-- Returns "RESULT SLOTS HELD", and " AHEAD" if there are suspects. Most changes take or release a lock
+-- with one slot that nobody else wants. They need no parsing, which would be most of the work.
 local function change(field, wish)
   local text = texts[field]
   if not text and (wish == '1 1 1 ' or wish == '1 1 0 ') and mint() == SERVED then
     put(field, ours_alone)
-    return '0 1 1'
+    return has_suspects and '0 1 1 1' or '0 1 1'
   elseif text and wish == '1 0 0 ' and find(text, OURS_ALONE) then
     put(field, false)
     return '0 1 '
@@ -275,7 +291,7 @@ local function change(field, wish)
   for slot = 0, #lock.holders > 0 and lock.slots - 1 or -1 do
     held = held .. (lock.taken[slot] == me and '1' or '0')
   end
-  return result .. ' ' .. lock.slots .. ' ' .. held
+  return result .. ' ' .. lock.slots .. ' ' .. held .. (has_suspects and ' ' .. count_ahead(lock) or '')
 end
 
 local results = {}
