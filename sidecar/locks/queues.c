@@ -16,10 +16,12 @@ struct lock_queue {
 
     struct list *list; /* that it is in; NULL: none */
     struct list_link link;
-    bool dirty;  /* it wants something else than the store has heard */
-    bool stored; /* the table may have our session in this lock */
-    bool listed; /* ... among the waiters */
-    bool barred; /* the table won't list it now, so only polls ask again */
+    bool dirty;   /* it wants something else than the store has heard */
+    bool stored;  /* the table may have our session in this lock */
+    bool listed;  /* ... among the waiters */
+    bool barred;  /* the table won't list it now, so only polls ask again */
+    bool crowded; /* ... for its many waiters, and polls can wait */
+    bool returns; /* see lock_change */
 };
 
 /* --- Queues ----------------------------------------------------------------------------------- */
@@ -64,7 +66,7 @@ static void free_queue(struct lock_queues *queues, struct lock_queue *queue) {
 static void settle(struct lock_queues *queues, struct lock_queue *queue) {
     if (queue->waiting_count == 0) {
         queue->cause = CALL_CAUSE_NONE;
-        queue->barred = false;
+        queue->barred = queue->crowded = false;
     }
     if (queue->list == &queues->asked) {
         return;
@@ -79,7 +81,7 @@ static void settle(struct lock_queues *queues, struct lock_queue *queue) {
     } else if (queue->waiting_count == 0) {
         move(queue, NULL);
     } else if (queue->list == NULL) {
-        move(queue, &queues->resting);
+        move(queue, queue->crowded ? &queues->outside : &queues->resting);
     }
 }
 
@@ -153,9 +155,8 @@ static void set_cause(struct lock_queues *queues, struct lock_call *call, enum c
     call->cause = cause;
 }
 
-static bool is_taken(const struct lock_queues *queues, const struct lock_call *call,
-                     const struct lock_queue *queue) {
-    return (call->crowded && queue->cause == CALL_CAUSE_TAKEN && !queues->in_doubt) ||
+static bool is_taken(const struct lock_call *call, const struct lock_queue *queue) {
+    return (call->crowded && queue->cause == CALL_CAUSE_TAKEN) ||
            (unsigned)__builtin_popcountll(queue->held) == queue->slots;
 }
 
@@ -183,7 +184,7 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
     /* What the store has said earlier proves nothing: more slots may be free than we wait for. */
     call->crowded =
         in_use && (size_t)__builtin_popcountll(queue->held) + queue->waiting_count >= queue->slots;
-    if (in_use && call->wait_ns == 0 && is_taken(queues, call, queue)) {
+    if (in_use && call->wait_ns == 0 && is_taken(call, queue)) {
         queues_refuse(queues, call, CALL_CAUSE_TAKEN);
         return false;
     }
@@ -244,7 +245,7 @@ static void end_wait(struct lock_queues *queues, struct lock_call *call, enum ca
     struct lock_queue *queue = call->queue;
     if (trouble != CALL_CAUSE_NONE) {
         end_call(queues, call, CALL_FAILED, trouble);
-    } else if (is_taken(queues, call, queue)) {
+    } else if (is_taken(call, queue)) {
         end_call(queues, call, CALL_BUSY, CALL_CAUSE_TAKEN);
     } else {
         call->patient = false;
@@ -304,7 +305,7 @@ void queues_reset(struct lock_queues *queues, enum call_cause cause) {
         }
     }
     struct list *const lists[] = {&queues->urgent, &queues->polled, &queues->resting,
-                                  &queues->asked};
+                                  &queues->outside, &queues->asked};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
         LIST_EACH (queue, lists[i], lock_queue, link) {
             queue->stored = queue->listed = false;
@@ -334,6 +335,13 @@ size_t queues_poll(struct lock_queues *queues) {
     return count;
 }
 
+void queues_return(struct lock_queues *queues) {
+    LIST_EACH (queue, &queues->outside, lock_queue, link) {
+        queue->returns = true;
+        move(queue, &queues->polled);
+    }
+}
+
 static unsigned at_most_all_slots_and_one(size_t count) {
     return count <= LOCK_SLOTS_MAX ? (unsigned)count : LOCK_SLOTS_MAX + 1;
 }
@@ -349,8 +357,10 @@ static size_t ask_from(struct lock_queues *queues, struct list *list, struct loc
             (struct lock_change){.name = queue->name,
                                  .slots = queue->slots,
                                  .keep = queue->held,
+                                 .returns = queue->returns,
                                  .take = at_most_all_slots_and_one(queue->waiting_count),
                                  .wait = at_most_all_slots_and_one(queue->patient_count)};
+        queue->returns = false;
     }
     return count;
 }
@@ -383,6 +393,7 @@ static void hand_out(struct lock_queues *queues, struct lock_queue *queue, uint6
 static enum call_cause cause_of(const struct lock_change *change, unsigned granted, bool open) {
     switch (change->result) {
     case LOCK_SERVED:
+    case LOCK_CROWDED:
         return granted < change->take ? CALL_CAUSE_TAKEN : CALL_CAUSE_NONE;
     case LOCK_HELD_BACK:
         return open ? CALL_CAUSE_NONE : CALL_CAUSE_CLOSED;
@@ -409,15 +420,18 @@ static bool is_doubtful(const struct lock_queues *queues, const struct lock_step
 /* Decides about the calls that got no slot. */
 static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
                         const struct lock_change *change, enum call_cause cause, bool stays) {
-    bool refused = change->result != LOCK_SERVED && change->result != LOCK_HELD_BACK;
+    queue->crowded = change->result == LOCK_CROWDED;
+    bool refused =
+        change->result != LOCK_SERVED && change->result != LOCK_HELD_BACK && !queue->crowded;
     queue->cause = refused ? CALL_CAUSE_NONE : cause;
-    queue->barred = refused && stays;
+    queue->barred = (refused && stays) || queue->crowded;
     LIST_EACH (call, &queue->waiting, lock_call, in_queue) {
         bool asked = call->number <= queues->asked_number;
         call->crowded |= asked && cause == CALL_CAUSE_TAKEN && !stays;
         bool ends = asked && (refused || (cause == CALL_CAUSE_TAKEN && !call->patient));
         if (ends && stays) {
             queues->put_off = true;
+            queue->crowded = false;
             call->cause = queue->cause;
         } else if (ends && refused) {
             call->other_slots = change->other_slots;

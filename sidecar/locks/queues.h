@@ -18,12 +18,12 @@ struct lock_queues {
     struct list urgent;  /* the store must hear from it */
     struct list polled;  /* it asks again when there is room */
     struct list resting; /* it waits for its turn */
+    struct list outside; /* the lock has too many waiters to list it */
     struct list asked;   /* in the step under way, in the order of its changes */
     size_t count;
 
-    /* session.c sets the first two. */
-    bool in_doubt;    /* some session is stale, and no call is turned away for such a one */
-    bool has_unnamed; /* ... and was not among the suspects of the last step */
+    /* No call is turned away for a stale session. */
+    bool has_unnamed; /* the last step has not named all of them as suspects; session.c sets it */
     bool put_off;     /* a call has stayed for that reason */
 
     struct list news; /* of calls */
@@ -56,6 +56,8 @@ void queues_reset(struct lock_queues *queues, enum call_cause cause);
 void queues_wake(struct lock_queues *queues, const char *name);
 /* All resting queues ask again. Returns their number. */
 size_t queues_poll(struct lock_queues *queues);
+/* The same for those outside. */
+void queues_return(struct lock_queues *queues);
 
 static inline bool queues_have_work(const struct lock_queues *queues) {
     return !list_is_empty(&queues->urgent) || !list_is_empty(&queues->polled);

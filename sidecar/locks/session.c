@@ -62,14 +62,19 @@ static void update_watch(struct session *session) {
     session->stale_ns = watch_stale_ns(&session->watch, session->id);
 }
 
-static void end_session(struct session *session, enum call_cause cause) {
+static void drop_session(struct session *session) {
     if (session->id != 0) {
         session->ended[session->confirmed > 0] = (struct ended_session){
             session->id, session->queues.held > 0 ? holders_done_ns(session) : 0};
     }
     session->id = session->attempt = session->confirmed = 0;
     session->lease = (struct lease){.boot_deadline_ns = 0};
+    session->unsure = false;
     update_watch(session);
+}
+
+static void end_session(struct session *session, enum call_cause cause) {
+    drop_session(session);
     queues_reset(&session->queues, cause);
 }
 
@@ -79,7 +84,7 @@ static void check_lease(struct session *session, struct instant now) {
         end_session(session, CALL_CAUSE_EXPIRED);
     }
     session->must_close &= now.boot_ns < session->close_by_ns;
-    session->queues.in_doubt = now.boot_ns >= session->stale_ns;
+    session->in_doubt = now.boot_ns >= session->stale_ns;
 }
 
 int64_t session_valid_ns(const struct session *session, struct instant now) {
@@ -171,6 +176,9 @@ static int64_t step_due_ns(const struct session *session) {
     }
     int64_t due_ns = earlier(session->survey_ns, session->removal_ns);
     due_ns = earlier(due_ns, earlier(poll_due_ns(session), leave_due_ns(session)));
+    if (!list_is_empty(&session->queues.outside)) {
+        due_ns = earlier(due_ns, session->return_ns);
+    }
     if (session->epoch != 0 && !session->open) {
         due_ns = earlier(due_ns, session->open_at_ns);
     }
@@ -202,12 +210,18 @@ static void add_table_work(struct session *session, struct lock_step *step, int6
         session->polled_names = queues_poll(&session->queues);
         session->polled_ns = now_ns;
     }
+    if (now_ns >= session->return_ns) {
+        queues_return(&session->queues);
+        session->return_ns = NEVER_NS;
+    }
 }
 
 static void add_attempt(struct session *session, struct lock_step *step, struct instant now) {
     session->attempt = (uint64_t)later((int64_t)session->attempt + 1, now.real_ns / NS_PER_MS);
     step->attempt = session->attempt;
     step->confirmed = session->confirmed;
+    step->may_look = !session->unsure;
+    session->unsure = true;
     step->holds = session->queues.held > 0;
     step->timeout_ns = lease_remaining_ns(&session->lease, now);
 }
@@ -233,7 +247,7 @@ static void add_session_work(struct session *session, struct lock_step *step, st
     step->seen_token = session->seen_token;
     step->leave = session->draining && !has_calls(session) && session->confirmed > 0 &&
                   step->change_count == session->queues.count;
-    if (session->queues.in_doubt && session->queues.waiting > 0) {
+    if (session->in_doubt && session->queues.waiting > 0) {
         watch_add_suspects(&session->watch, session->id, step, now.boot_ns);
     }
     add_attempt(session, step, now);
@@ -328,13 +342,13 @@ static void repeat_step(struct session *session, const char *why, int64_t now_ns
 
 static void update_doubt(struct session *session, const struct lock_step *step, int64_t now_ns) {
     struct lock_queues *queues = &session->queues;
-    queues->in_doubt = now_ns >= session->stale_ns;
+    session->in_doubt = now_ns >= session->stale_ns;
     queues->has_unnamed =
-        queues->in_doubt && !watch_has_suspects(&session->watch, session->id, step, now_ns);
-    if (queues->put_off && !queues->in_doubt) {
+        session->in_doubt && !watch_has_suspects(&session->watch, session->id, step, now_ns);
+    if (queues->put_off && !session->in_doubt) {
         session->polled_ns = 0;
     }
-    queues->put_off &= queues->in_doubt && queues->waiting > 0;
+    queues->put_off &= session->in_doubt && queues->waiting > 0;
 }
 
 /* Whoever was granted a lock before this epoch began has stopped when we have seen it for the
@@ -387,6 +401,7 @@ static bool has_kept_slots(const struct lock_step *step) {
 
 static void confirm(struct session *session, const struct lock_step *step, struct instant sent) {
     session->confirmed = step->attempt;
+    session->unsure = false;
     session->confirmed_epoch = session->epoch;
     lease_extend(&session->lease, sent, good_for_ns(session));
 }
@@ -394,7 +409,13 @@ static void confirm(struct session *session, const struct lock_step *step, struc
 static void step_done(struct session *session, const struct lock_step *step,
                       const struct store_event *event, int64_t now_ns) {
     uint64_t grants = session->queues.ended[CALL_HELD];
-    confirm(session, step, event->reply.sent);
+    if (step->result.verdict == LOCK_STEP_DONE) {
+        confirm(session, step, event->reply.sent);
+    } else if (session->confirmed > 0) {
+        session->unsure = false;
+    } else {
+        drop_session(session);
+    }
     if (queues_answered(&session->queues, step)) {
         repeat_step(session, "the store's clock stands still, so it makes no tokens", now_ns);
     } else {
@@ -409,6 +430,7 @@ static void handle_verdict(struct session *session, const struct lock_step *step
                            const struct store_event *event, int64_t now_ns) {
     enum lock_verdict verdict = step->result.verdict;
     if (verdict == LOCK_STEP_EPOCH) {
+        session->unsure &= step->epoch != 0; /* no table has that epoch */
         repeat_step(session, "the table of locks is lost or moved again and again", now_ns);
     } else if (step->session == 0 || step->session != session->id) {
         session->repeats = 0;
@@ -417,7 +439,7 @@ static void handle_verdict(struct session *session, const struct lock_step *step
     } else if (step->leave) { /* if it is gone, an earlier attempt has deleted it */
         end_session(session, CALL_CAUSE_NONE);
     } else if (verdict == LOCK_STEP_FULL) {
-        if (session->queues.in_doubt) {
+        if (session->in_doubt) {
             session->queues.put_off = true;
             session->not_before_ns = now_ns + PROBE_NS;
         } else {
@@ -484,6 +506,9 @@ void session_stepped(struct session *session, const struct lock_step *step,
         }
     }
     queues_unanswered(&session->queues);
+    if (session->return_ns == NEVER_NS && !list_is_empty(&session->queues.outside)) {
+        session->return_ns = now.boot_ns + (int64_t)(next_random(session) % SESSION_OUTSIDE_NS);
+    }
     if (session->problem.text[0] != '\0' && session->id == 0 && !has_calls(session)) {
         session->used_ns = now.boot_ns - SESSION_IDLE_NS; /* no use in asking on */
     }
@@ -500,6 +525,7 @@ void session_init(struct session *session, const struct session_config *config, 
                                 .queues.due_ns = NEVER_NS,
                                 .seen_token = config->token_floor > 0 ? config->token_floor - 1 : 0,
                                 .removal_ns = NEVER_NS,
+                                .return_ns = NEVER_NS,
                                 .give_up_ns = NEVER_NS};
 }
 

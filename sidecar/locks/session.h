@@ -49,8 +49,11 @@
  *   session that is served rejoins at the end. Callers queue inside their sidecar. A release wakes
  *   the next session, and each renewal is also a poll. Without messages from the store, polls are 5
  *   to 250 ms apart.
+ * - Crowds. A store may limit that list. Further sidecars wait outside, and look again after a
+ * random pause that doesn't grow, so all have the same chance. A look creates no session.
  */
-#define SESSION_IDLE_NS (60 * NS_PER_S) /* how long it outlasts its last call */
+#define SESSION_IDLE_NS (60 * NS_PER_S)   /* how long it outlasts its last call */
+#define SESSION_OUTSIDE_NS (2 * NS_PER_S) /* the longest pause outside */
 
 struct session_config {
     int64_t ttl_ns;
@@ -76,6 +79,7 @@ struct session {
     uint64_t id; /* 0: there is no session */
     uint64_t attempt, confirmed;
     uint64_t confirmed_epoch;
+    bool unsure; /* the store may still make an attempt after the confirmed one */
     struct lease lease;
     /* The last sessions that have ended, and may still be in the table: one that the store has
      * never confirmed, and one that it has. An outage ends many of the first kind. */
@@ -93,6 +97,7 @@ struct session {
 
     bool active; /* it sends steps, also without a session */
     bool in_flight;
+    bool in_doubt;     /* some other session is stale */
     unsigned failures; /* in a row, like `repeats` */
     unsigned repeats;  /* replies that asked for another step at once */
     struct error problem;
@@ -100,6 +105,7 @@ struct session {
     /* BOOTTIME */
     int64_t sent_ns, not_before_ns, survey_ns, removal_ns;
     int64_t stale_ns;    /* from when on some other session is stale */
+    int64_t return_ns;   /* of the queues outside; NEVER_NS: not chosen yet */
     int64_t polled_ns;   /* 0: poll now */
     int64_t progress_ns; /* of the last grant, or first waiter for a name */
     int64_t used_ns;     /* when it last had a call */

@@ -4,8 +4,6 @@
 
 #include <stdlib.h>
 
-#define WALL_BEAT_MIN UINT64_C(1000000000000) /* below it, a beat only counts the attempts */
-
 static int compare_ids(const void *one, const void *other) {
     uint64_t a = ((const struct watched_session *)one)->id;
     uint64_t b = ((const struct watched_session *)other)->id;
@@ -15,13 +13,12 @@ static int compare_ids(const void *one, const void *other) {
 /* For a beat that we have not seen change. */
 static int64_t stale_by_clock_ns(const struct lock_session *session, struct instant now,
                                  bool trusts_counters) {
-    if (session->beat < WALL_BEAT_MIN) {
+    if (session->beat < LOCK_WALL_BEAT_MIN) {
         return trusts_counters ? NEVER_NS : 0;
     }
-    int64_t age_ms = now.real_ns / NS_PER_MS - (int64_t)session->beat;
-    return llabs(age_ms) < session->lease_ms
-               ? now.boot_ns + (session->lease_ms - age_ms) * NS_PER_MS
-               : 0;
+    int64_t now_ms = now.real_ns / NS_PER_MS;
+    int64_t left_ms = (int64_t)session->beat + session->lease_ms - now_ms;
+    return lock_session_is_fresh(session, now_ms) ? now.boot_ns + left_ms * NS_PER_MS : 0;
 }
 
 static void expire(struct watched_session *session, int64_t dead_ns) {

@@ -17,7 +17,8 @@
 #define LOCK_SUSPECTS_MAX 16    /* in a step */
 #define LOCK_LIST_MAX 1000      /* locks in a listing */
 #define LOCK_LEASE_MAX_MS 10000 /* of a session; a new table stays closed for this long */
-#define LOCK_TICK_US 100        /* tokens count the clock in this unit */
+#define LOCK_WALL_BEAT_MIN UINT64_C(1000000000000) /* a lower beat is no time: see session.h */
+#define LOCK_TICK_US 100                           /* tokens count the clock in this unit */
 
 enum lock_result {
     LOCK_SERVED,      /* it has all that it can get now */
@@ -25,6 +26,7 @@ enum lock_result {
     LOCK_OTHER_SLOTS, /* others use it with another number of slots */
     LOCK_NO_ROOM,     /* the table is full */
     LOCK_DAMAGED,     /* gavel cannot have written this lock, or there are no more tokens */
+    LOCK_CROWDED,     /* like LOCK_SERVED, but the list of waiters is full: ask again later */
 };
 
 /* What a session wants of one lock. It names the goal, so repeating it does no harm. */
@@ -34,8 +36,9 @@ struct lock_change {
     unsigned slots;
     unsigned take; /* how many more it wants */
     unsigned wait; /* it is on the list of waiters afterwards if it gets fewer than this */
+    bool returns;  /* it has paused after LOCK_CROWDED */
 
-    enum lock_result result; /* after the last three, it is not on the list */
+    enum lock_result result; /* after the last four, it is not on the list */
     uint64_t held;           /* its slots now */
     unsigned other_slots;    /* LOCK_OTHER_SLOTS */
     /* The holders, and the waiters that come before it, without those of the step's suspects. It is
@@ -56,6 +59,9 @@ enum lock_verdict {
     LOCK_STEP_GONE,  /* the session is missing, dead, or has a beat below `confirmed` */
     LOCK_STEP_STALE, /* its beat is not below `attempt` */
     LOCK_STEP_FULL,  /* there is no room for a new session */
+    /* Only with `may_look`. The changes have their results, but would have altered no lock. So
+     * nothing was written, and the session has no new beat, or does not exist. */
+    LOCK_STEP_LOOKED,
 };
 
 struct lock_table;
@@ -96,10 +102,11 @@ struct lock_step {
     uint64_t attempt;   /* its new beat */
     uint64_t confirmed; /* the last attempt known to be done. Only 0 creates it, with a change */
     int64_t lease_ms;
-    bool holds;                  /* callers depend on its lease, so renewing it is urgent */
-    bool leave;                  /* delete it; the changes release all that it has */
-    bool even_if_closed;         /* --mode efficiency */
-    uint64_t seen_token;         /* a new token must be larger */
+    bool holds;          /* callers depend on its lease, so renewing it is urgent */
+    bool may_look;       /* no earlier attempt can still be made, so this one needs no beat */
+    bool leave;          /* delete it; the changes release all that it has */
+    bool even_if_closed; /* --mode efficiency */
+    uint64_t seen_token; /* a new token must be larger */
     struct lock_change *changes; /* each name at most once */
     size_t change_count;
     uint64_t suspects[LOCK_SUSPECTS_MAX]; /* other sessions, which may be dead; see `ahead` */

@@ -30,6 +30,11 @@ struct lock_session *lock_table_add_session(struct lock_table *table, uint64_t i
     return session;
 }
 
+bool lock_session_is_fresh(const struct lock_session *session, int64_t now_ms) {
+    return session->beat >= LOCK_WALL_BEAT_MIN &&
+           llabs(now_ms - (int64_t)session->beat) < session->lease_ms;
+}
+
 struct lock_entry *lock_table_entry(const struct lock_table *table, const char *name) {
     struct lock_entry key = {.name = name};
     struct lock_entry *const *node = tfind(&key, &table->by_name, compare_names);
@@ -211,6 +216,20 @@ static bool add_user(struct work *work, struct lock_entry *entry, int slot) {
     return true;
 }
 
+/* Sidecars of 0.3.0 know no limit, so they don't count. Otherwise they could fill the list. */
+static bool is_crowded(const struct work *work, const struct lock_entry *entry,
+                       const struct lock_change *change) {
+    const struct lock_site *site = work->site;
+    size_t count = 0;
+    for (size_t i = 0; site->waiters_max > 0 && i < entry->user_count; i++) {
+        const struct lock_user *user = &entry->users[i];
+        const struct lock_session *session = lock_table_session(work->table, user->session);
+        count += user->slot == LOCK_WAITER && session != NULL &&
+                 lock_session_is_fresh(session, site->now_us / 1000);
+    }
+    return site->waiters_max > 0 && count >= site->waiters_max + change->returns;
+}
+
 /* Waiters get one free slot each, first come first served. Anyone may take the rest. */
 static enum lock_result serve(struct work *work, struct lock_entry *entry,
                               const struct lock_change *change) {
@@ -237,6 +256,8 @@ static enum lock_result serve(struct work *work, struct lock_entry *entry,
     }
     if (granted >= change->wait) {
         work->room += drop_users(entry, session, UINT64_MAX, false);
+    } else if (!standing.listed && result == LOCK_SERVED && is_crowded(work, entry, change)) {
+        return LOCK_CROWDED;
     } else if (!standing.listed && !add_user(work, entry, LOCK_WAITER)) {
         return LOCK_NO_ROOM;
     }

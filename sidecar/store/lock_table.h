@@ -58,6 +58,9 @@ struct lock_site {
     int64_t now_us;       /* since 1970 */
     uint64_t new_epoch;   /* not 0, and never used before */
     size_t items_max;     /* sessions, holders and waiters together; 0: no limit */
+    /* A lock lists so many waiters with a fresh beat, and one more that `returns`. So a session
+     * that was just served can't keep the others out. 0: no limit. */
+    size_t waiters_max;
     /* A slot has become free for this waiter. May be NULL. */
     void (*turn)(void *context, uint64_t session, const char *name);
     void *context;
@@ -75,6 +78,8 @@ struct lock_session *lock_table_add_session(struct lock_table *table, uint64_t i
 struct lock_entry *lock_table_add_entry(struct lock_table *table, const char *name);
 void lock_entry_add_user(struct lock_entry *entry, struct lock_user user);
 
+/* By the wall clock alone: whether its beat is within its lease of this time. */
+bool lock_session_is_fresh(const struct lock_session *session, int64_t now_ms);
 /* Whether this session waits, and a free slot is kept for it. */
 bool lock_entry_is_turn_of(const struct lock_entry *entry, uint64_t session);
 

@@ -176,6 +176,9 @@ static void succeed(struct kv_run *run) {
     } else if (lock_step_waits(step)) {
         kv_watch_for(&run->call.kv->watch, step->session, run->view.version);
     }
+    if (!step->listing) {
+        run->call.kv->pauses = 0;
+    }
     step->result.wakes = run->call.kv->watch.listening;
     end_run(run, &(struct store_event){.reply.outcome = OUTCOME_YES});
     lock_table_finish(&table);
@@ -236,16 +239,36 @@ static bool has_claim(const struct kv_run *run) {
     return false;
 }
 
+/* The step needs no write after all. The others would wait for it in vain. */
+static void withdraw_claims(struct kv_run *run) {
+    struct kv_txn *txn = &run->txn;
+    const char *name;
+    json_t *claim;
+    kv_items_finish(&txn->renewal.changes);
+    kv_items_put(&txn->expected, ITEM_HEAD, HEAD_TABLE,
+                 json_incref(kv_item(&run->view.items, ITEM_HEAD, HEAD_TABLE)));
+    json_object_foreach(run->view.items.of[ITEM_CLAIM], name, claim) {
+        if (is_ours(run, json_string_value(claim))) {
+            kv_items_put(&txn->expected, ITEM_CLAIM, name, json_incref(claim));
+            kv_items_put(&txn->changes, ITEM_CLAIM, name, NULL);
+        }
+    }
+    send_txn(run);
+}
+
 /* Turns the write into a later read. The pause starts at a few round trips, which are longer on a
- * busy server, and doubles each time. It leaves enough of the lease for a renewal. */
+ * busy server, and doubles each time. It leaves enough of the lease for a renewal. A new session
+ * has nothing to lose, and may be one of a crowd, so it waits longer. */
 static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
-    run->pauses += run->pauses < PAUSE_DOUBLINGS_MAX;
-    max_ns = min_ns(max_ns, (run->round_trip_ns + NS_PER_MS) << run->pauses);
-    max_ns = min_ns(max_ns, (run->call.deadline_ns - now_ns) / 8);
+    struct kv *kv = run->call.kv;
+    bool is_new = run->step->confirmed == 0;
+    kv->pauses += kv->pauses < PAUSE_DOUBLINGS_MAX;
+    max_ns = min_ns(max_ns, (run->round_trip_ns + NS_PER_MS) << (kv->pauses + (is_new ? 2 : 0)));
+    max_ns = min_ns(max_ns, (run->call.deadline_ns - now_ns) / (is_new ? 3 : 8));
     kv_items_finish(&run->txn.expected);
     kv_items_finish(&run->txn.changes);
     run->txn.bid = 0;
-    timer_start_after(&run->call.kv->pause, backoff_spread(max_ns > 0 ? max_ns : 0) + 1);
+    timer_start_after(&kv->pause, backoff_spread(max_ns > 0 ? max_ns : 0) + 1);
 }
 
 static void on_pause(struct timer *timer) {
@@ -293,21 +316,26 @@ static struct kv_plan plan_of(struct kv_run *run) {
                             .fresh = kv_items_are_empty(&run->fresh) ? NULL : &run->fresh,
                             .step = run->step,
                             .vacant = kv->vacant,
+                            .has_sessions = run->has_sessions,
+                            .has_written = run->conflicts > 0,
                             .site = {.server = "", /* it is part of the epoch */
                                      .identity = kv->setup->identity,
                                      .now_us = clock_now().real_ns / NS_PER_US,
                                      .new_epoch = random_id(),
-                                     .items_max = kv->ops->layout.items_max}};
+                                     .items_max = kv->ops->layout.items_max,
+                                     .waiters_max = kv->ops->layout.waiters_max}};
 }
 
 /* A renewal leaves 80 % of the lease. A session with holders renews once 2 % has passed: on a fast
- * store, most conflicts are over sooner. Any other waits for the usual third, because in a crowd
- * each write slows all others down. */
+ * store, most conflicts are over sooner. In a crowd each write slows all others down, so any other
+ * session waits for the usual third. A new one only renews if its way is long. */
 static bool must_renew(const struct kv_run *run, int64_t now_ns) {
     int64_t percent_ns = run->step->lease_ms * NS_PER_MS / 100;
+    int64_t trip_ns = run->call.kv->shortest_ns;
     int64_t below_ns = 78 * percent_ns;
     if (!run->step->holds) {
-        below_ns = min_ns(below_ns, 47 * percent_ns + 3 * run->call.kv->shortest_ns);
+        below_ns = min_ns(below_ns,
+                          run->step->confirmed > 0 ? 47 * percent_ns + 3 * trip_ns : 6 * trip_ns);
     }
     return run->call.deadline_ns - now_ns < below_ns;
 }
@@ -321,7 +349,9 @@ static void advance(struct kv_run *run) {
     run->raising = false;
     enum kv_next next = kv_plan_step(&plan, &run->txn);
     int64_t claimed_ns = claimed_until_ns(run, now_ns);
-    if (next == KV_NEXT_DONE) {
+    if (next == KV_NEXT_DONE && run->step->result.verdict == LOCK_STEP_LOOKED && has_claim(run)) {
+        withdraw_claims(run);
+    } else if (next == KV_NEXT_DONE) {
         succeed(run);
     } else if (next == KV_NEXT_DAMAGED) {
         refuse(run, run->call.kv->ops->damaged, true);
@@ -391,10 +421,11 @@ static void check_read(struct kv_run *run) {
         run->conflicts++;
         kv->refusals = kv_items_match(&run->view.items, &txn->expected) ? kv->refusals + 1 : 0;
     }
-    /* A write on a guess has lost no race. After a renewal, the write gets one try at once. */
-    run->backs_off = conflict && !kv_items_are_empty(&run->fresh) && !renewed;
     /* One such loss may hit a whole crowd, which must not create all its sessions at once. */
     run->outrun = conflict && !renewed && run->conflicts > 1 && lost_to_leavers(run);
+    /* A session's write on a guess has lost no race. After a renewal, it gets one try at once. */
+    run->backs_off = conflict && !renewed && !run->outrun &&
+                     (!kv_items_are_empty(&run->fresh) || run->step->confirmed == 0);
     if (conflict && kv->refusals >= REFUSALS_MAX) {
         const char *why = run->refusal.text;
         refuse(run, why[0] != '\0' ? why : "the store refuses a write for no reason", false);
@@ -419,6 +450,7 @@ static void check_read(struct kv_run *run) {
     }
     kv_items_finish(&run->fresh);
     run->fresh = txn->reads;
+    run->has_sessions = txn->sessions || is_whole(run);
     txn->reads = (struct kv_items){{NULL}};
     advance(run);
 }

@@ -55,9 +55,9 @@ struct kv_run {
     struct instant attempted; /* the session has not had the step's beat before this */
     struct instant sent;      /* the current request */
     struct kv_items fresh;    /* what the last reply has read */
+    bool has_sessions;        /* see kv_plan */
     bool raising;             /* this is the second write */
     unsigned conflicts;
-    unsigned pauses;
     bool outrun;                  /* see kv_plan */
     bool backs_off;               /* the last write has lost a race */
     int64_t round_trip_ns;        /* of the last request */
@@ -76,6 +76,7 @@ struct kv {
     struct kv_run stepping, listing; /* private, like the rest */
     uint64_t session;                /* whose locks are in the view */
     bool vacant;                     /* see kv_plan */
+    unsigned pauses;                 /* since the last step that has succeeded */
     unsigned refusals;               /* of writes in a row, although all was as expected */
     int64_t shortest_ns; /* of all round trips, which tells the distance rather than the load */
     struct timer pause;  /* before the step's next request */

@@ -14,7 +14,7 @@ struct work {
     struct kv_txn *txn;
     struct lock_table table;
     struct kv_items uses; /* of dead sessions, which this step deletes */
-    bool unread;          /* a lock that they name */
+    bool unread;          /* a lock that they name, or the sessions of waiters */
 };
 
 static bool names_session(const char *text, uint64_t session) {
@@ -232,7 +232,8 @@ static bool may_guess(const struct work *work) {
     const struct lock_step *step = work->plan->step;
     char id[LOCK_ID_DIGITS + 1];
     for (size_t i = 0; i < step->change_count; i++) {
-        if (step->changes[i].result == LOCK_NO_ROOM || step->changes[i].result == LOCK_DAMAGED) {
+        const struct lock_change *change = &step->changes[i];
+        if (change->result == LOCK_NO_ROOM || change->result == LOCK_DAMAGED || change->returns) {
             return false;
         }
     }
@@ -240,6 +241,41 @@ static bool may_guess(const struct work *work) {
            step->session != 0 &&
            (work->plan->vacant ||
             kv_item(work->known, ITEM_SESSION, lock_id_format(step->session, id)) != NULL);
+}
+
+/* Whether the step would make a list of waiters too long, unless some of them are stale. */
+static bool needs_sessions(const struct work *work) {
+    size_t max = work->plan->layout->waiters_max;
+    LIST_EACH (entry, &work->table.entries, lock_entry, link) {
+        size_t waiters = 0;
+        for (size_t i = 0; entry->changed && i < entry->user_count; i++) {
+            waiters += entry->users[i].slot == LOCK_WAITER;
+        }
+        if (max > 0 && waiters > max &&
+            entry->users[entry->user_count - 1].session == work->plan->step->session) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Whether the step can do without a write. The beat of a session that exists keeps late requests
+ * out, and each survey is a renewal. A new session that only looks is given up. */
+static bool only_looks(const struct work *work) {
+    const struct kv_plan *plan = work->plan;
+    const struct lock_step *step = plan->step;
+    char id[LOCK_ID_DIGITS + 1];
+    if (!step->may_look || step->result.verdict != LOCK_STEP_DONE || step->leave ||
+        step->removal_count > 0 || work->table.changed) {
+        return false;
+    }
+    LIST_EACH (entry, &work->table.entries, lock_entry, link) {
+        if (entry->changed) {
+            return false;
+        }
+    }
+    return kv_item(work->known, ITEM_SESSION, lock_id_format(step->session, id)) == NULL ||
+           (!step->survey && !plan->has_written);
 }
 
 static enum kv_next plan_write(struct work *work) {
@@ -261,8 +297,16 @@ static enum kv_next plan_write(struct work *work) {
     if (plan->renews && plan->step->result.verdict == LOCK_STEP_DONE) {
         write_renewal(work);
     }
+    if (needs_sessions(work)) {
+        txn->sessions = true;
+        work->unread |= !plan->has_sessions;
+    }
     if (work->unread || (plan->fresh == NULL && !may_guess(work))) {
         return KV_NEXT_READ;
+    }
+    if (only_looks(work)) {
+        plan->step->result.verdict = LOCK_STEP_LOOKED;
+        return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
     }
     if (table->changed) {
         kv_items_put(&txn->changes, ITEM_HEAD, HEAD_TABLE,

@@ -23,6 +23,10 @@
  * round trip, which is slower than the clock.
  */
 
+/* All writers of a lock conflict, and on Kubernetes all writers of the table slow each other down.
+ * So further sidecars wait outside, and only read. */
+#define KV_WAITERS_MAX 8
+
 /* How a backend keeps the table. */
 struct kv_layout {
     /* Each reply has all items, and the counter is the largest of HEAD_TOKEN and the bids. A write
@@ -30,8 +34,9 @@ struct kv_layout {
      * another write. If not whole, replies have what was asked for, and the server can raise
      * HEAD_TOKEN. */
     bool whole;
-    size_t items_max; /* if whole: see lock_site */
-    size_t names_max; /* if not: locks in one request; more than a step has changes */
+    size_t items_max;   /* if whole: see lock_site */
+    size_t names_max;   /* if not: locks in one request; more than a step has changes */
+    size_t waiters_max; /* see lock_site */
 };
 
 /* One atomic request. Starts zeroed. */
@@ -61,9 +66,11 @@ struct kv_plan {
     const struct kv_items *fresh;
     struct lock_step *step;
     struct lock_site site;
-    bool vacant; /* the last step found room for a new session, and its locks unused */
-    bool renews; /* renew the session even if the write fails */
-    bool outrun; /* the last write has failed only because of HEAD_LEFT */
+    bool vacant;       /* the last step found room for a new session, and its locks unused */
+    bool has_sessions; /* `fresh` was read together with all sessions */
+    bool has_written;  /* a copy of an earlier write of this step may still arrive */
+    bool renews;       /* renew the session even if the write fails */
+    bool outrun;       /* the last write has failed only because of HEAD_LEFT */
 };
 
 enum kv_next {

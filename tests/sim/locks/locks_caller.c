@@ -61,6 +61,9 @@ static void on_end(struct world *unused, const struct message *message) {
         host_wake(caller->host);
     }
     forget(caller);
+    if (world.crowd) {
+        crowd_call_ended(caller->host);
+    }
 }
 
 /* The sidecar closes the connection. A holder doesn't notice. */

@@ -12,8 +12,8 @@
  * - A sidecar sends nothing before the first call, and then few requests.
  * While all faults are over:
  * - Nothing is lost. A free slot is soon taken, and one without an owner soon freed.
- * - Each other sidecar overtakes a waiter at most once. Timed waits end on time, unless a session
- *   in their way looks stale.
+ * - Each other sidecar overtakes a listed waiter at most once. Timed waits end on time, unless a
+ * session in their way looks stale.
  * - In the end, the table and the sidecars are empty.
  */
 #include "locks_world.h"
@@ -24,7 +24,6 @@
 #define CLOSED_NS (LOCK_LEASE_MAX_MS * NS_PER_MS * 10 / 9) /* on the slowest clock */
 #define POLL_NS (300 * NS_PER_MS)
 #define CREDIT_MAX 60
-#define WALL_BEAT_MIN UINT64_C(1000000000000)
 
 static bool is_healthy(void) {
     return world.now_ns >= world.healthy_ns;
@@ -32,6 +31,11 @@ static bool is_healthy(void) {
 
 static bool is_unsupported(const struct host *host) {
     return host->hidden && !host->config.efficiency;
+}
+
+/* Whether a sidecar may have to wait outside. */
+static bool may_be_outside(void) {
+    return world.kv && world.layout.waiters_max < (size_t)world.host_count;
 }
 
 static const struct lock_entry *entry_of(int name) {
@@ -90,6 +94,7 @@ void check_request(struct host *host) {
     double per_lease = host->failing ? 25 : 4 * (1 + (double)world.name_count / 2);
     double per_second = per_lease / seconds(host->lease_ns) + (polls(host) ? 5 : 0);
     per_second *= polls(host) ? 1 + (double)world.name_count / 2 : 1;
+    per_second += may_be_outside() ? 2 * (1 + (double)world.name_count / 2) : 0;
     double earned = per_second * seconds(world.now_ns - host->credit_ns);
     double room = host->credit < CREDIT_MAX ? CREDIT_MAX - host->credit : 0;
     host->credit += (earned < room ? earned : room) - 1;
@@ -110,8 +115,8 @@ static void allow_polls(struct host *host) {
 /* Whether the beat is further from the host's wall clock than this part of the session's lease. */
 static bool looks_stale(const struct host *host, const struct lock_session *session, int percent) {
     int64_t age_ms = host_now(host).real_ns / NS_PER_MS - (int64_t)session->beat;
-    return session->beat < WALL_BEAT_MIN ? host->config.brief
-                                         : llabs(age_ms) > session->lease_ms * percent / 100;
+    return session->beat < LOCK_WALL_BEAT_MIN ? host->config.brief
+                                              : llabs(age_ms) > session->lease_ms * percent / 100;
 }
 
 /* Whether the host has no reason to take this session for alive. */
@@ -297,12 +302,24 @@ void check_news(struct caller *caller) {
 
 /* --- Steps ------------------------------------------------------------------------------------ */
 
+/* By the table alone, apart from this session's place among the waiters. */
+static bool is_full(const struct caller *caller, uint64_t session) {
+    const struct lock_entry *entry = entry_of(caller->name);
+    unsigned count = 0;
+    for (size_t i = 0; entry != NULL && i < entry->user_count; i++) {
+        const struct lock_user *user = &entry->users[i];
+        count += (user->slot != LOCK_WAITER || user->session != session) &&
+                 !is_long_dead(caller->host, user->session);
+    }
+    return count >= caller->call.slots;
+}
+
 static void check_change(const struct packet *packet, const struct lock_change *change) {
     int name = NAME_OF(change->name);
     const struct lock_entry *entry = entry_of(name);
     bool grants = (change->held & ~change->keep) != 0;
     /* A call may stay when it is refused, but has no place among the waiters. */
-    bool fair = world.items_max == 0 && !world.mixed_slots;
+    bool fair = world.items_max == 0 && !world.mixed_slots && !may_be_outside();
     check_allow(packet->host, change->result == LOCK_HELD_BACK && !polls(packet->host));
     LIST_EACH (caller, &world.callers, caller, link) {
         if (caller->name != name || !caller_waits(caller)) {
@@ -313,13 +330,7 @@ static void check_change(const struct packet *packet, const struct lock_change *
             caller->overtaken = 0;
         }
         if (caller->host == packet->host) {
-            size_t users = entry != NULL ? entry->user_count : 0;
-            for (size_t i = 0; entry != NULL && i < entry->user_count; i++) {
-                const struct lock_user *user = &entry->users[i];
-                users -= (user->slot == LOCK_WAITER && user->session == packet->step.session) ||
-                         is_long_dead(caller->host, user->session);
-            }
-            caller->crowded |= users >= caller->call.slots;
+            caller->crowded |= is_full(caller, packet->step.session);
             caller->overtaken *= !grants;
             caller->served_ns = grants ? world.now_ns : caller->served_ns;
         } else if (grants && fair && is_healthy() &&
@@ -345,6 +356,16 @@ static void check_counter(const struct packet *packet, uint64_t old_token) {
     }
 }
 
+static void check_announced(const struct lock_entry *entry, uint64_t writer) {
+    for (size_t i = 0; world.wakes && !world.kv && i < entry->user_count; i++) {
+        uint64_t session = entry->users[i].session;
+        if (session != writer && lock_entry_is_turn_of(entry, session) &&
+            world.names[NAME_OF(entry->name)].announced_ns != world.now_ns) {
+            violate("the next waiter for %s is not woken", entry->name);
+        }
+    }
+}
+
 void check_step(const struct packet *packet, uint64_t old_token) {
     const struct lock_step *step = &packet->step;
     const struct lock_table *table = &world.table;
@@ -362,6 +383,7 @@ void check_step(const struct packet *packet, uint64_t old_token) {
         items += entry->user_count;
         if (entry->changed) {
             world.names[NAME_OF(entry->name)].changed_ns = world.now_ns;
+            check_announced(entry, step->session);
         }
     }
     if (!world.kv && world.items_max > 0 && items > world.items_max) {
@@ -429,7 +451,8 @@ static bool has_suspect_in_way(const struct caller *caller) {
 void check_table(void) {
     LIST_EACH (caller, &world.callers, caller, link) {
         if (world.kv && caller_waits(caller) && !caller->crowded) {
-            caller->crowded = is_crowded(caller);
+            caller->crowded = is_crowded(caller) || (caller->host->session.in_flight &&
+                                                     is_full(caller, caller->host->session.id));
         }
         if (!world.crowd && caller_waits(caller) && may_doubt(caller) &&
             has_suspect_in_way(caller)) {
@@ -455,7 +478,9 @@ static void check_waiter(const struct caller *caller) {
         }
         return;
     }
-    if (caller->doubt_ns != 0 && !is_overdue(caller->doubt_ns, POLL_NS + world.grace_ns)) {
+    bool may_end = caller->call.wait_ns != NEVER_NS || world.items_max > 0 || world.mixed_slots;
+    if (may_end && caller->doubt_ns != 0 &&
+        !is_overdue(caller->doubt_ns, POLL_NS + world.grace_ns)) {
         return;
     }
     int64_t open_ns = world.opened_ns > 0 ? world.opened_ns + POLL_NS : 0;
@@ -467,6 +492,7 @@ static void check_waiter(const struct caller *caller) {
     int64_t notice_ns = world.wakes && world.loses_wakes ? renewal_ns
                         : is_woken(host)                 ? 0
                                                          : POLL_NS;
+    notice_ns += may_be_outside() ? SESSION_OUTSIDE_NS * 10 / 9 : 0;
     if (users_before(entry, host->session.id) < caller->call.slots &&
         is_overdue(since_ns, notice_ns)) {
         violate("call %" PRIu64 " waits for a free slot", caller->serial);

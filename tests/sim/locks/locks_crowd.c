@@ -1,21 +1,25 @@
 /*
  * Many sidecars on store/kv. Each one starts for a call and exits after it, while the first holds
- * an unrelated lock. Every call must be served, and no lock may be left behind. There are three
+ * an unrelated lock. Every call must be served, and no lock may be left behind. There are four
  * kinds:
  * - Rush: all call for one name at the same moment, on a server of limited capacity. They need few
  *   requests each, and no lock is lost.
+ * - Loop: more sidecars than a lock lists keep calling for it. Each one soon has its turn.
  * - Distance: near sidecars keep coming and going. A distant one soon has an unused name anyway.
  * - Errors: the server fails or refuses each write for a while, and gets few requests meanwhile.
  */
 #include "locks_world.h"
 
+#include <string.h>
+
 #define BEGIN_NS NS_PER_S
 #define LIMIT_NS (120 * NS_PER_S)
 #define AUDIT_NS (20 * NS_PER_MS)
 
-#define RUSH_ON_ETCD 100
-#define RUSH_ON_KUBERNETES 35
-#define RUSH_REQUESTS_MAX (world.layout.whole ? 28UL : 20UL) /* for each caller, on average */
+#define RUSH_MAX 100
+#define LOOP_SIDECARS 12
+#define LOOP_LIMIT_NS (15 * NS_PER_S)
+#define RUSH_REQUESTS_MAX (world.layout.whole ? 26UL : 18UL) /* for each caller, on average */
 #define DISTANT_WAY_NS (112 * NS_PER_MS)                     /* 150 ms there and back, on average */
 #define DISTANT_LIMIT_NS (4 * NS_PER_S)                      /* from its start to its exit */
 #define ERRORS_SETTLE_NS (2 * NS_PER_S)
@@ -23,13 +27,30 @@
 #define ERRORS_RATE_MAX 7 /* requests of a sidecar per second */
 
 enum { NAME_KEPT, NAME_WANTED, NAME_OTHERS };
-enum kind { RUSH, DISTANCE, ERRORS, KINDS };
+enum kind { RUSH, LOOP, DISTANCE, ERRORS, KINDS };
 
 static enum kind kind;
 
 static void on_call(struct world *unused, const struct message *message) {
     (void)unused;
     (void)caller_add(&world.hosts[message->host], message->code, NEVER_NS);
+}
+
+/* --- Loop ------------------------------------------------------------------------------------- */
+
+void crowd_call_ended(struct host *host) {
+    bool all_served = true;
+    host->grants++;
+    for (int i = 1; i < world.host_count; i++) {
+        all_served &= world.hosts[i].grants > 0;
+    }
+    if (kind != LOOP || all_served) {
+        return;
+    }
+    if (world.now_ns > BEGIN_NS + LOOP_LIMIT_NS) {
+        violate("a sidecar outside is starved");
+    }
+    (void)caller_add(host, NAME_WANTED, NEVER_NS);
 }
 
 /* --- Distance --------------------------------------------------------------------------------- */
@@ -107,11 +128,28 @@ static void check_end(void) {
     world.phase = PHASE_OVER;
 }
 
+static void check_rush(void) {
+    const struct lock_entry *entry = lock_table_entry(&world.table, lock_names[NAME_WANTED]);
+    const char *claim = server_claim(NAME_WANTED);
+    bool abandoned = claim != NULL;
+    for (int i = 1; abandoned && i < world.host_count; i++) {
+        abandoned = strcmp(claim, world.hosts[i].backend.kv.stepping.claim) != 0;
+    }
+    if (abandoned) {
+        violate("a claim is left behind");
+    } else if (entry != NULL && entry->user_count > entry->slots + KV_WAITERS_MAX + 1) {
+        violate("a lock lists too many waiters");
+    }
+}
+
 static void audit(struct world *unused, const struct message *message) {
     (void)unused;
     bool busy = false;
     for (int i = 1; i < world.host_count; i++) {
         busy |= world.hosts[i].up;
+    }
+    if (kind == RUSH) {
+        check_rush();
     }
     if (!busy) {
         check_end();
@@ -123,8 +161,9 @@ static void audit(struct world *unused, const struct message *message) {
 }
 
 static void plan_hosts(void) {
-    int max = kind != RUSH ? 6 : world.layout.whole ? RUSH_ON_KUBERNETES : RUSH_ON_ETCD;
+    int max = kind != RUSH ? 6 : RUSH_MAX;
     world.host_count = 1 + (chance(500) ? max : (int)rng_between(&world.rng, 4, max));
+    world.host_count = kind == LOOP ? 1 + LOOP_SIDECARS : world.host_count;
     for (int i = 0; i < world.host_count; i++) {
         world.hosts[i] =
             (struct host){.index = i,
@@ -142,7 +181,7 @@ void crowd_plan(uint64_t seed) {
     world.end_ns = NEVER_NS;
     world.name_count = NAMES_MAX;
     world.service_ns = rng_between(&world.rng, 200, 2000) * NS_PER_US;
-    world.hold_ns = random_ns(1, 20);
+    world.hold_ns = kind == LOOP ? 100 * NS_PER_MS : random_ns(1, 20);
     for (int i = 0; i < world.name_count; i++) {
         world.names[i].slots = 1;
     }
@@ -156,6 +195,10 @@ void crowd_plan(uint64_t seed) {
     for (int i = 1; kind != DISTANCE && i < world.host_count; i++) {
         post((struct message){
             .at_ns = BEGIN_NS + random_ns(1, 20), .host = i, .code = NAME_WANTED, .call = on_call});
+        if (kind == LOOP) { /* with a second caller, it asks again in the step that serves it */
+            post((struct message){
+                .at_ns = BEGIN_NS, .host = i, .code = NAME_WANTED, .call = on_call});
+        }
     }
     post((struct message){.at_ns = BEGIN_NS + 2 * AUDIT_NS, .call = audit});
 }

@@ -230,7 +230,12 @@ static bool on_renewed(struct lock_step *step, struct instant sent) {
         session_valid_ns(session, now) > host->lease_ns * 7 / 10) {
         violate("S%d hurries to renew, although it holds nothing", host->index);
     }
+    int64_t limit_ns =
+        latest(session->lease.boot_deadline_ns, sent.boot_ns + host->lease_ns - host->lease_ns / 5);
     bool goes_on = session_renewed(session, step, sent, now);
+    if (session->lease.boot_deadline_ns > limit_ns) {
+        violate("S%d counts its lease from later than the request", host->index);
+    }
     check_renewal(host);
     if (over && (goes_on || session_valid_ns(session, now) > 0)) {
         violate("S%d renews a session that was over", host->index);

@@ -126,6 +126,10 @@ void server_read_locks(unsigned names, struct kv_items *found) {
     }
 }
 
+const char *server_claim(int name) {
+    return kv_item_text(&stored.items, ITEM_CLAIM, lock_names[name]);
+}
+
 bool server_has_version(const char *text) {
     return text[0] != '\0' && strtoull(text, NULL, 10) == version;
 }

@@ -22,9 +22,11 @@ static void release(int index) {
 
 static void plan_server(void) {
     bool whole = chance(500);
-    world.layout = (struct kv_layout){.whole = whole,
-                                      .items_max = whole ? world.items_max : 0,
-                                      .names_max = chance(500) ? 5 : 36};
+    world.layout =
+        (struct kv_layout){.whole = whole,
+                           .items_max = whole ? world.items_max : 0,
+                           .names_max = chance(500) ? 5 : 36,
+                           .waiters_max = world.crowd || chance(600) ? KV_WAITERS_MAX : 1};
     world.items_max = world.layout.items_max;
     world.own_clocks = true;
     world.one_server = false;
@@ -194,6 +196,7 @@ bool store_may_wake(const struct host *host) {
 
 static void announce(void *context, uint64_t session, const char *name) {
     (void)context;
+    world.names[NAME_OF(name)].announced_ns = world.now_ns;
     for (int i = 0; i < world.host_count; i++) {
         const struct host *host = &world.hosts[i];
         if (host->session.id == session && store_may_wake(host)) {
@@ -307,7 +310,8 @@ static bool is_from_before(const struct packet *packet) {
 }
 
 static void enqueue(struct message message) {
-    world.busy_ns = latest(world.busy_ns, world.now_ns) + world.service_ns;
+    bool reads = kv_items_are_empty(&packets[message.code].txn.expected);
+    world.busy_ns = latest(world.busy_ns, world.now_ns) + world.service_ns / (reads ? 3 : 1);
     message.at_ns = world.busy_ns;
     message.flag = true;
     post(message);

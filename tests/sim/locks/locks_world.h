@@ -71,6 +71,7 @@ struct host {
     /* For the checks. */
     uint64_t seen;
     unsigned long requests; /* to a server for store/kv */
+    unsigned long grants;
     struct origin origin;   /* of the last reply */
     uint64_t session_id;    /* the last one that the store has confirmed */
     int64_t session_end_ns; /* BOOTTIME at which its holders have stopped; 0: it has had none */
@@ -136,7 +137,8 @@ struct packet {
 
 struct name {
     unsigned slots;
-    int64_t changed_ns; /* in the table */
+    int64_t changed_ns;   /* in the table */
+    int64_t announced_ns; /* when the store last reported a turn */
     struct last_grant {
         uint64_t token;
         struct origin origin;
@@ -166,7 +168,7 @@ struct world {
     bool kv;                  /* the sidecars run store/kv, so writers conflict */
     bool crowd;               /* see locks_crowd.c */
     struct kv_layout layout;
-    int64_t service_ns; /* the server takes this long for each request, one at a time; 0: no time */
+    int64_t service_ns; /* the server takes this long for a write, a third for a read; 0: no time */
     size_t items_max;
     int64_t grace_ns; /* enough for a few steps */
 
@@ -295,10 +297,14 @@ void server_use_copy(bool moves);
 bool server_starts_over(struct packet *packet);
 void server_execute(struct packet *packet);
 void server_read_locks(unsigned names, struct kv_items *found);
+/* NULL: there is none. */
+const char *server_claim(int name);
 bool server_has_version(const char *text);
 
 /* locks_crowd.c */
 void crowd_plan(uint64_t seed);
+/* A caller of this host has let go. */
+void crowd_call_ended(struct host *host);
 
 /* locks_checks.c */
 void check_call(struct caller *caller);

@@ -3,6 +3,8 @@
 Three safeguards are missing, because no schedule needs them. An unconfirmed session holds nothing, so its lease could
 count from any attempt. A session that is marked as dead could take a late step, because the last part of its removal
 sees all locks. And a session loses a slot that it keeps only if someone damages the table.
+
+One more is missing because the schedule is too rare: a step that only looks although an earlier write may still arrive.
 """
 
 CHANGES: list[tuple[str, ...]] = [
@@ -87,7 +89,7 @@ CHANGES: list[tuple[str, ...]] = [
     # busy
     ('lock-beat-tells-no-time', 'session.c', 'now.real_ns / NS_PER_MS);', '0);'),
     ('lock-first-sight-is-fresh', 'watch.c', 'watched ? NEVER_NS : stale_by', 'true ? NEVER_NS : stale_by'),
-    ('lock-first-sight-is-stale', 'watch.c', 'llabs(age_ms) < session->lease_ms', 'false'),
+    ('lock-first-sight-is-stale', 'watch.c', 'lock_session_is_fresh(session, now_ms) ?', 'false ?'),
     ('lock-change-unnoticed', 'watch.c', 'watched ? NEVER_NS : stale_by', 'false ? NEVER_NS : stale_by'),
     ('lock-brief-trusts-counters', 'session.c', '!session->config.brief);', 'true);'),
     ('lock-counters-are-stale', 'session.c', '!session->config.brief);', 'false);'),
@@ -95,10 +97,9 @@ CHANGES: list[tuple[str, ...]] = [
      'expire(&fresh[count], fresh[count].stale_ns == 0 ? 0 : dead_ns); count++;'),
     ('lock-any-stale-delays', 'queues.c', 'change->ahead >= needed;', 'needed == 0;'),
     ('lock-suspects-count', 'lock_table.c', ' && !lock_step_suspects(step, user->session)', ''),
-    ('lock-doubt-wait-ends', 'queues.c', ' && !queues->in_doubt', ''),
     ('lock-doubt-refused', 'queues.c', 'if (ends && stays) {', 'if (ends && stays && !refused) {'),
-    ('lock-doubt-asks-on', 'queues.c', 'queue->barred = refused && stays;', ''),
-    ('lock-doubt-table-full', 'session.c', 'if (session->queues.in_doubt) {', 'if (false) {'),
+    ('lock-doubt-asks-on', 'queues.c', '(refused && stays) || queue->crowded;', 'queue->crowded;'),
+    ('lock-doubt-table-full', 'session.c', 'if (session->in_doubt) {', 'if (false) {'),
     ('lock-doubt-full-asks-on', 'session.c', 'session->not_before_ns = now_ns + PROBE_NS;', ''),
     ('lock-doubt-looks-rarely', 'session.c', 'if (session->queues.put_off) {', 'if (false) {'),
     # tokens
@@ -122,7 +123,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-release-wakes-nobody', 'lock_table.c', 'announce_turns(entry, session, work->site);', ''),
     ('lock-removal-wakes-nobody', 'lock_table.c', 'announce_turns(entry, 0, site);', ''),
     ('lock-no-poll', 'session.c', '        return session->survey_ns;', '        return NEVER_NS;'),
-    ('lock-busy-without-proof', 'queues.c', '} else if (is_taken(queues, call, queue)) {', '} else if (true) {'),
+    ('lock-busy-without-proof', 'queues.c', '} else if (is_taken(call, queue)) {', '} else if (true) {'),
     ('lock-busy-by-old-proof', 'queues.c', 'call->crowded && ', ''),
     ('lock-wait-never-ends', 'queues.c', 'timed ? now_ns + call->wait_ns : NEVER_NS', 'NEVER_NS'),
     ('lock-silence-never-ends', 'queues.c', 'end_and_settle(queues, call, CALL_FAILED, CALL_CAUSE_STORE);', ''),
@@ -163,11 +164,19 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-turn-not-reported', 'kv-watch.c', 'report(watch, entry->name);', ''),
     # crowds
     ('kv-no-pause', 'kv-kv.c', 'backoff_spread(max_ns > 0 ? max_ns : 0) + 1', '1'),
-    ('kv-pause-never-grows', 'kv-kv.c', '<< run->pauses', '<< 1'),
+    ('kv-pause-never-grows', 'kv-kv.c', 'kv->pauses += kv->pauses < PAUSE_DOUBLINGS_MAX;', ''),
     ('kv-refusals-forgotten', 'kv-kv.c', '    run->step = step;', '    run->step = step; kv->refusals = 0;'),
     ('kv-error-no-back-off', 'session.c', 'back_off(session, session->failures, now.boot_ns);', ''),
     ('kv-waiter-hurries', 'kv-kv.c', 'if (!run->step->holds) {', 'if (false) {'),
     ('kv-race-no-pause', 'kv-kv.c', 'run->backs_off && !has_claim(run)', 'false'),
+    ('kv-list-unbounded', 'lock_table.c', 'result == LOCK_SERVED && is_crowded(work, entry, change)', 'false'),
+    ('kv-no-place-for-outsiders', 'lock_table.c', ' + change->returns', ''),
+    ('kv-outside-never-returns', 'session.c', 'queues_return(&session->queues);', ''),
+    ('kv-outside-polls', 'queues.c', 'queue->crowded ? &queues->outside : &queues->resting', '&queues->resting'),
+    ('kv-look-writes', 'kv-plan.c', 'if (only_looks(work)) {', 'if (false) {'),
+    ('kv-look-renews', 'session.c', 'if (step->result.verdict == LOCK_STEP_DONE) {\n        confirm',
+     'if (true) {\n        confirm'),
+    ('kv-claim-left-behind', 'kv-kv.c', 'LOCK_STEP_LOOKED && has_claim(run)', 'LOCK_STEP_LOOKED && false'),
     ('kv-newcomer-starves', 'kv-plan.c', 'if (!work->plan->outrun) {', 'if (true) {'),
     ('kv-leaver-starves', 'kv-plan.c', 'if (bid > token) {', 'if (bid != 0) { bid = bid > token ? bid : token;'),
 ]
