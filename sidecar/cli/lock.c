@@ -24,6 +24,7 @@ struct locker {
     struct gavel_line grant;      /* as a lease; its token is 0 while we wait */
     int64_t started_ns, wait_until_ns;
     int64_t reply_by_ns; /* of this connection's call */
+    bool confirms;       /* the sidecar answers `unlock` */
 };
 
 /* Each connection makes one call. After a restart of the sidecar, a waiter asks again. */
@@ -32,6 +33,7 @@ static void on_connected(struct supervisor *supervisor) {
     const struct arguments *arguments = supervisor->arguments;
     char wait[24] = "-";
     locker->grant.token = 0;
+    locker->confirms = false;
     locker->reply_by_ns = NEVER_NS;
     if (locker->wait_until_ns != NEVER_NS) {
         int64_t left_ns = locker->wait_until_ns - gavel_now_ns();
@@ -152,6 +154,10 @@ static void on_line(struct supervisor *supervisor, const struct gavel_line *line
                         supervisor->arguments->socket);
         return;
     }
+    if (parse_is(verb, "features")) {
+        locker->confirms |= gavel_has_feature(line, "released");
+        return;
+    }
     if (parse_is(verb, "lease")) {
         if (locker->grant.token != 0 && cut_validity(&rest, &locker->grant)) {
             command_extend(&supervisor->command, &locker->grant);
@@ -175,6 +181,12 @@ static void on_line(struct supervisor *supervisor, const struct gavel_line *line
 
 static void on_ended(struct supervisor *supervisor) {
     struct command *command = &supervisor->command;
+    /* A private sidecar releases the lock as it stops, and we wait for that anyway. */
+    if (((struct locker *)supervisor)->confirms && supervisor->connected &&
+        !supervisor->arguments->is_private) {
+        gavel_send(supervisor->connection.fd, "unlock 1");
+        gavel_await_release(&supervisor->connection);
+    }
     if (command->run.lost) {
         command_print(command, "the lock was lost, so the command was stopped: %s",
                       supervisor->connected ? "it was not extended in time; the sidecar is "

@@ -9,7 +9,9 @@
 enum call_state {
     CALL_WAITING,
     CALL_HELD,
-    CALL_BUSY, /* this and the rest are final */
+    CALL_RELEASING, /* its owner has let go, and waits until the store has that */
+    CALL_RELEASED,  /* this and the rest are final */
+    CALL_BUSY,
     CALL_FAILED,
     CALL_LOST,
 };
@@ -46,7 +48,7 @@ struct lock_call {
 
     struct lock_queue *queue; /* private, like the rest; NULL: it is over */
     struct list_link in_queue, in_all, in_news;
-    uint64_t number; /* rises with each call */
+    uint64_t number; /* rises with each call and release */
     int64_t due_ns;  /* BOOTTIME at which its wait ends, or its slot is taken away */
     bool patient;    /* its wait has not ended */
     bool crowded;    /* since it came, all slots were once taken or promised */

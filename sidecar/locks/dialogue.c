@@ -188,7 +188,12 @@ static void on_told(struct lock_call *told) {
         caller->held++;
         return;
     }
-    if (told->state == CALL_BUSY) {
+    if (told->state == CALL_RELEASING) {
+        return; /* the news was its grant */
+    }
+    if (told->state == CALL_RELEASED) {
+        say(caller, "released %" PRIu64 "\n", call->id);
+    } else if (told->state == CALL_BUSY) {
         say(caller, "busy %" PRIu64 "\n", call->id);
     } else if (told->cause != CALL_CAUSE_NONE) {
         struct error text;
@@ -219,12 +224,27 @@ static const char *check_call(uint64_t slots, struct word name) {
                : "the lock's name is not valid; use " LOCK_NAME_SHAPE;
 }
 
+static bool is_unlocked(const struct numbered_call *call) {
+    return call->call.state == CALL_RELEASING || call->call.state == CALL_RELEASED;
+}
+
+/* A client that doesn't wait for `released` may use an ID again right after `unlock`. */
+static bool free_id(struct caller *caller, uint64_t id) {
+    struct numbered_call *call = find_call(caller, id);
+    if (call == NULL || !is_unlocked(call)) {
+        return call == NULL;
+    }
+    locks_end_call(caller->desk->locks, &call->call);
+    free_call(caller, call);
+    return true;
+}
+
 static bool handle_lock(struct caller *caller, uint64_t id, struct word rest) {
     struct word wait = word_cut(&rest, ' ');
     uint64_t wait_ms = UINT64_MAX;
     uint64_t slots;
     if ((!word_is(wait, "-") && !parse_whole(wait.text, wait.length, UINT64_MAX, &wait_ms)) ||
-        !cut_number(&rest, &slots) || find_call(caller, id) != NULL) {
+        !cut_number(&rest, &slots) || !free_id(caller, id)) {
         return false;
     }
     const char *problem = check_call(slots, rest);
@@ -251,10 +271,17 @@ static bool handle_lock(struct caller *caller, uint64_t id, struct word rest) {
 /* An unknown ID is no error: the call may have ended while this line was on its way. */
 static void handle_unlock(struct caller *caller, uint64_t id) {
     struct numbered_call *call = find_call(caller, id);
+    if (call != NULL &&
+        (is_unlocked(call) || locks_release_call(caller->desk->locks, &call->call))) {
+        caller->held -= call->counted;
+        call->counted = false;
+        return;
+    }
     if (call != NULL) {
-        locks_end_call(caller->desk->locks, &call->call);
         free_call(caller, call);
     }
+    say(caller, "released %" PRIu64 "\n", id);
+    locks_wake(caller->desk->locks);
 }
 
 static void handle_line(struct client *client, struct word line) {
@@ -281,6 +308,7 @@ static void start(struct client *client, const struct word words[WORDS_MAX], siz
     caller->client = client;
     caller->desk = client->context;
     list_append(&caller->desk->callers, &caller->link);
+    say(caller, "features released\n");
     handle_line(client, client->request);
 }
 

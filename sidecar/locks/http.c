@@ -10,6 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define RELEASE_NS NS_PER_S /* how long DELETE waits for the store */
+
 /* The call of one id for one lock. It outlives requests. */
 struct claim {
     struct lock_call call; /* the first member */
@@ -17,6 +19,7 @@ struct claim {
     const char *name, *id;
     struct pending *pending; /* NULL: no request waits for it */
     int64_t trusted_ns;      /* BOOTTIME at which all validity handed out ends; 0: none was */
+    bool deleted;            /* it is no longer in routes->claims, and DELETE waits for the store */
     struct timer expiry;
     struct open_handles handles;
 };
@@ -72,7 +75,7 @@ static void leave_claim(struct pending *pending) {
     if (claim != NULL) {
         pending->claim = NULL;
         claim->pending = NULL;
-        if (claim->trusted_ns == 0) {
+        if (claim->trusted_ns == 0 || claim->deleted) {
             release(claim);
         }
     }
@@ -118,7 +121,9 @@ static void forget(struct claim *claim, unsigned status, const char *code, const
         claim->pending->claim = NULL;
         fail(claim->pending, status, code, text);
     }
-    (void)tdelete(claim, &claim->routes->claims, compare_claims);
+    if (!claim->deleted) {
+        (void)tdelete(claim, &claim->routes->claims, compare_claims);
+    }
     claim->handles.closing = true;
     timer_close(&claim->expiry);
 }
@@ -151,7 +156,10 @@ static bool check_claim(struct claim *claim) {
 
 static void on_told(struct lock_call *call) {
     struct claim *claim = (struct claim *)call;
-    if (check_claim(claim) && call->state == CALL_HELD && claim->pending != NULL) {
+    if (call->state == CALL_RELEASED) {
+        release(claim);
+    } else if (!claim->deleted && check_claim(claim) && call->state == CALL_HELD &&
+               claim->pending != NULL) {
         resume_soon(claim->pending);
     }
 }
@@ -270,8 +278,17 @@ static void answer_delete(struct lock_routes *routes, const struct lock_query *q
         reply_not_held(reply);
         return;
     }
-    release(claim);
-    reply->status = 204;
+    if (claim->call.state != CALL_HELD || claim->pending != NULL || !http_can_hold(routes->http)) {
+        release(claim);
+        reply->status = 204;
+        return;
+    }
+    (void)locks_release_call(routes->locks, &claim->call);
+    (void)tdelete(claim, &routes->claims, compare_claims);
+    claim->deleted = true;
+    claim->pending = hold(routes, reply);
+    claim->pending->claim = claim;
+    timer_start(&claim->expiry, claim->pending->came_ns + RELEASE_NS);
 }
 
 /* --- The listing ------------------------------------------------------------------------------ */
@@ -307,8 +324,10 @@ static void answer_held(const struct httpd_request *request, const struct lock_q
                         struct httpd_reply *reply) {
     struct pending *pending = (struct pending *)request->hold;
     struct claim *claim = pending->claim;
-    if (claim != NULL && check_claim(claim) && claim->call.state == CALL_HELD &&
-        !request->hung_up) {
+    if (strcmp(request->method_name, "DELETE") == 0) {
+        reply->status = 204; /* a release that stays unconfirmed is no error */
+    } else if (claim != NULL && check_claim(claim) && claim->call.state == CALL_HELD &&
+               !request->hung_up) {
         reply_grant(claim, query->ttl_ns, pending->came_ns, reply);
     } else if (pending->listing.text != NULL) {
         reply_json(reply, &pending->listing);

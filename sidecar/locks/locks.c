@@ -209,6 +209,16 @@ void locks_end_call(struct locks *locks, struct lock_call *call) {
     locks_wake(locks);
 }
 
+bool locks_release_call(struct locks *locks, struct lock_call *call) {
+    if (call->state != CALL_HELD) {
+        locks_end_call(locks, call);
+        return false;
+    }
+    queues_release(&locks->session.queues, call);
+    locks_wake(locks);
+    return true;
+}
+
 void locks_abandon_call(struct locks *locks, struct lock_call *call) {
     session_abandon_call(&locks->session, call);
     locks_wake(locks);

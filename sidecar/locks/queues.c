@@ -10,7 +10,7 @@ struct lock_queue {
     const char *name;
     unsigned slots;
     uint64_t held; /* by our calls */
-    struct list waiting;
+    struct list waiting, releasing;
     size_t waiting_count, patient_count;
     enum call_cause cause; /* why they wait, as far as the store has said */
 
@@ -62,6 +62,8 @@ static void free_queue(struct lock_queues *queues, struct lock_queue *queue) {
     free(queue);
 }
 
+static void confirm_releases(struct lock_queues *queues, struct lock_queue *queue, uint64_t number);
+
 /* Puts the queue where it belongs after a change, or frees it. */
 static void settle(struct lock_queues *queues, struct lock_queue *queue) {
     if (queue->waiting_count == 0) {
@@ -73,6 +75,7 @@ static void settle(struct lock_queues *queues, struct lock_queue *queue) {
     }
     queue->dirty |= !queue->barred && queue->listed != (queue->patient_count > 0);
     if (queue->waiting_count == 0 && queue->held == 0 && !queue->stored) {
+        confirm_releases(queues, queue, UINT64_MAX);
         free_queue(queues, queue);
     } else if (queue->dirty) {
         if (queue->list != &queues->urgent) {
@@ -95,6 +98,18 @@ static void tell(struct lock_queues *queues, struct lock_call *call, enum call_s
     if (!call->has_news) {
         call->has_news = true;
         list_append(&queues->news, &call->in_news);
+    }
+}
+
+/* Those up to this number. */
+static void confirm_releases(struct lock_queues *queues, struct lock_queue *queue,
+                             uint64_t number) {
+    LIST_EACH (call, &queue->releasing, lock_call, in_queue) {
+        if (call->number <= number) {
+            list_remove(&queue->releasing, &call->in_queue);
+            call->queue = NULL;
+            tell(queues, call, CALL_RELEASED, CALL_CAUSE_NONE);
+        }
     }
 }
 
@@ -215,6 +230,11 @@ void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t k
     if (queue == NULL) {
         return;
     }
+    if (call->state == CALL_RELEASING) {
+        list_remove(&queue->releasing, &call->in_queue);
+        call->queue = NULL;
+        return;
+    }
     if (call->state != CALL_HELD || keep_until_ns == 0) {
         detach(queues, call);
         settle(queues, queue);
@@ -227,6 +247,17 @@ void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t k
     list_append(&queues->calls, &orphan->in_all);
     set_due(queues, orphan, keep_until_ns < call->due_ns ? keep_until_ns : call->due_ns);
     call->queue = NULL;
+}
+
+void queues_release(struct lock_queues *queues, struct lock_call *call) {
+    struct lock_queue *queue = call->queue;
+    assert(call->state == CALL_HELD);
+    detach(queues, call);
+    call->state = CALL_RELEASING;
+    call->queue = queue;
+    call->number = ++queues->last_number;
+    list_append(&queue->releasing, &call->in_queue);
+    settle(queues, queue);
 }
 
 struct lock_call *queues_next_news(struct lock_queues *queues) {
@@ -457,6 +488,7 @@ bool queues_answered(struct lock_queues *queues, const struct lock_step *step) {
         bool served = change->result == LOCK_SERVED || change->result == LOCK_HELD_BACK;
         queue->listed = served && count < change->wait;
         queue->stored = change->held != 0 || queue->listed;
+        confirm_releases(queues, queue, queues->asked_number);
         held_back |= change->result == LOCK_HELD_BACK && open;
         if (change->slots == queue->slots) {
             hand_out(queues, queue, granted, step->result.token);

@@ -38,6 +38,9 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
 void queues_refuse(struct lock_queues *queues, struct lock_call *call, enum call_cause cause);
 /* Forgets a call in any state. Its slot stays taken until `keep_until_ns`, if that is not 0. */
 void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t keep_until_ns);
+/* Frees the slot of a held call, which becomes CALL_RELEASED when a step has carried that to the
+ * store, or the session has ended. */
+void queues_release(struct lock_queues *queues, struct lock_call *call);
 /* NULL: there is none. */
 struct lock_call *queues_next_news(struct lock_queues *queues);
 

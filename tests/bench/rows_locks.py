@@ -3,8 +3,7 @@
 All have their defaults, and the peers use ioredis. The kernel places the processes. The new tables of all stores open
 together, before anything is measured.
 
-redlock gets the others' 10 s, and a call that gives up is made again. A peer's unlock waits for Redis, and gavel's
-doesn't.
+redlock gets the others' 10 s, and a call that gives up is made again. Each release waits for Redis.
 """
 
 import contextlib

@@ -144,6 +144,35 @@ def test_a_lock_is_held_until_its_work_ends(callers: Callers) -> None:
         caller.wait_released()
 
 
+def test_a_scope_waits_for_the_release_if_the_sidecar_confirms_it(callers: Callers) -> None:
+    def release(caller: Caller, features: str) -> float:
+        caller.call()
+        caller.reply("features " + features)
+        caller.grant()
+        caller.next("locked")
+        began = time.monotonic()
+        caller.program.send("finish")
+        caller.wait_released()
+        return began
+
+    def check(caller: Caller) -> None:
+        for features, end in (("unreleased", None), ("more released", lambda: caller.reply("released ID")),
+                              ("released", lambda: caller.connection.shutdown(socket.SHUT_RDWR))):
+            ended = len(caller.program.lines("lock"))
+            began = release(caller, features)
+            if end:
+                caller.reply("released 999")
+                time.sleep(0.2)  # to see that nothing happens
+                assert len(caller.program.lines("lock")) == ended, caller.kind
+                end()
+            assert caller.next("lock") == ["done"] and time.monotonic() - began < 0.95, (caller.kind, features)
+        began = release(caller, "released")
+        assert caller.next("lock") == ["done"] and 0.95 < time.monotonic() - began < 3, caller.kind
+
+    with ThreadPoolExecutor(len(KINDS)) as pool:
+        list(pool.map(check, callers()))
+
+
 def test_each_failure_has_its_code(callers: Callers) -> None:
     for caller in callers():
         for text in ("- 1 a|unlock 1", "- 1 a|", "- 1 ", "- 1 a\tb", "- 1 " + "é" * 101, "- 65 a"):

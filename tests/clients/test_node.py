@@ -64,7 +64,7 @@ def test_locks_write_once_in_each_turn_and_let_an_idle_process_end(start: Callab
         await Promise.all(['b', 'c'].map((name) => gavel.lock(name, () => {})))
         await new Promise(setImmediate)
         Socket.prototype.write = write
-        console.log(JSON.stringify(sent.slice(0, 2)), process.getActiveResourcesInfo().includes('Timeout'))"""
+        console.log(JSON.stringify(sent.slice(0, 3)), process.getActiveResourcesInfo().includes('Timeout'))"""
     done = subprocess.run(["node", "--input-type=module", "-e", script, CLIENTS + "/node/gavel.mjs",
                            pod.socket_path], capture_output=True, text=True, timeout=60, env=clean_env())
-    assert done.stdout == r'["lock 1 - 1 a\n","unlock 1\nlock 2 - 1 b\nlock 3 - 1 c\n"] false' + "\n", done.stderr
+    assert done.stdout == r'["lock 1 - 1 a\n","unlock 1\n","lock 2 - 1 b\nlock 3 - 1 c\n"] false' + "\n", done.stderr

@@ -14,6 +14,7 @@ from kit.clock import wait_until
 from kit.gavel_exec import Exec, is_running
 from kit.locker import Locker
 from kit.redis_server import Redis
+from kit.relay import Relay
 from kit.sidecar import GAVELCTL, Sidecar, run
 from kit.violation import Violation
 
@@ -59,6 +60,25 @@ def test_statuses_and_environment(pod: Sidecar, closing: Closing) -> None:
                             (["-w", "20ms", "-E", "9"], 9)):
         done = lock(pod, *options, "x", "--", "echo", "ran")
         assert (done.returncode, done.stdout, done.stderr) == (status, "", ""), options
+
+
+@pytest.mark.parametrize("way", ["command", "http"])
+def test_a_release_waits_for_the_store_but_not_for_long(way: str, start: Start, redis: Redis, relay: Relay,
+                                                        closing: Closing) -> None:
+    pod = start("a", *AT_ONCE, "--http-locks", store=relay.url)
+    for fault, is_left in (lambda: relay.delay(request_ms=200), 0), (relay.freeze, 1):
+        if way == "command":
+            command, _ = hold(pod, closing, "trap 'exit 7' TERM; ")
+            fault()
+            command.process.terminate()
+            assert command.process.wait(5) == 7
+        else:
+            assert pod.request("/v1/locks/x?id=a&ttl=1m", method="POST").status == 200
+            fault()
+            assert pod.request("/v1/locks/x?id=a", method="DELETE").status == 204
+        assert redis.cli("HEXISTS", "gavel:{default}:locks", "l:x") == is_left
+        assert pod.metrics()["gavel_locks_held"] == 0
+    relay.thaw()
 
 
 @pytest.mark.parametrize("arguments, text", [

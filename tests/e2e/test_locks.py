@@ -119,6 +119,23 @@ def test_a_grant_that_nobody_waits_for_is_released(start: Start, connect: Connec
     assert not stayer.has(1, "lost")
 
 
+def test_a_release_is_confirmed_by_the_step_that_carries_it(start: Start, connect: Connect, redis: Redis,
+                                                            relay: Relay) -> None:
+    a = connect(start("a", *AT_ONCE, store=relay.url))
+    first, second = a.lock("x", slots=2), a.lock("x", slots=2)
+    relay.delay(request_ms=150, reply_ms=150)
+    a.send(f"unlock {first.call}\n")
+    wait_until(lambda: locks_in(redis)["x"].count(" ") == 1, PATIENCE_S)  # the reply is on its way
+    a.send(f"unlock {second.call}\n")
+    a.release(second.call)
+    assert a.has(first.call, "released") and not locks_in(redis)
+    a.release(first.call)  # an unknown ID
+    a.send("lock 9 - 1 y\n")
+    a.granted(9)
+    a.send("unlock 9\nlock 9 0 0 y\n")
+    assert a.told(9, "failed").startswith("failed bad-request"), "an ID is free at once"
+
+
 def test_a_poll_covers_a_lost_message(start: Start, connect: Connect, redis: Redis) -> None:
     redis.cli("ACL", "SETUSER", "default", "-publish")
     a, b = (connect(start(name, *AT_ONCE, *SHORT)) for name in "ab")
@@ -257,6 +274,7 @@ def test_a_client_that_lags_is_not_closed(start: Start) -> None:
         slow.connect(start("a", *AT_ONCE).socket_path)
         replies = slow.makefile("rb")
         slow.sendall(b"lock 1 0 0 x\n" * 40000)
+        assert replies.readline() == b"features released\n"
         for _ in range(150):
             slow.sendall(b"lock 1 0 0 x\n" * 1000)
             assert all(replies.readline().startswith(b"failed 1 ") for _ in range(1000))

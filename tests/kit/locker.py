@@ -53,7 +53,9 @@ class Locker:
         with self._news:
             if words[0] in ("lease", "locked"):
                 self.deadline_ns = int(words[2 if words[0] == "lease" else 5])
-            if words[0] not in ("lease", "error"):
+            if words[0] == "released" and int(words[1]) not in self._lines:
+                return  # unlock() has forgotten the call
+            if words[0] not in ("lease", "error", "features"):
                 self._lines.setdefault(int(words[1]), []).append((boottime_ns(), [words[0], *words[2:]]))
             self._news.notify_all()
 
@@ -105,6 +107,11 @@ class Locker:
         with self._news:
             for call in calls:
                 self._lines.pop(call, None)
+
+    def release(self, call: int) -> None:
+        """Unlocks, and waits until the store has that."""
+        self.send(f"unlock {call}\n")
+        self.told(call, "released")
 
     def half_close(self) -> None:
         self._socket.shutdown(socket.SHUT_WR)

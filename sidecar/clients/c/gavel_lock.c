@@ -37,6 +37,7 @@ struct gavel_grant {
     int error;          /* for errno */
     int cancel_state;   /* the caller's; pthread_cancel() acts only in the wait and in the work */
     int lost_fd, ended; /* eventfds: the work is to stop; it has ended */
+    bool confirms;      /* the sidecar answers `unlock` */
     bool has_thread;
     pthread_t thread;
     pthread_mutex_t mutex; /* guards the rest */
@@ -94,6 +95,10 @@ static void disconnect_grant(struct gavel_grant *grant) {
         return;
     }
     gavel_send(grant->connection.fd, "unlock 1");
+    if (grant->confirms && grant->token != 0) {
+        gavel_await_release(&grant->connection);
+    }
+    grant->confirms = false;
     lock_grants();
     *grant->link = grant->next;
     if (grant->next != NULL) {
@@ -197,6 +202,7 @@ static bool handle_reply(struct gavel_grant *grant, const struct gavel_line *lin
         set_refusal(grant, after(line, "error "), true);
     } else {
         const char *code = after(line, "wait 1 ");
+        grant->confirms |= gavel_has_feature(line, "released");
         if (code != NULL && strchr(code, ' ') != NULL) {
             report_wait(grant, code, strchr(code, ' ') + 1);
         }

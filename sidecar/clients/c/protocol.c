@@ -312,6 +312,24 @@ enum gavel_result gavel_wait(int fd, int wake, int64_t deadline_ns) {
     }
 }
 
+bool gavel_has_feature(const struct gavel_line *line, const char *word) {
+    size_t length = strlen(word);
+    const char *at = strncmp(line->raw, "features ", 9) == 0 ? line->raw + 8 : NULL;
+    while (at != NULL && (strcspn(at + 1, " ") != length || strncmp(at + 1, word, length) != 0)) {
+        at = strchr(at + 1, ' ');
+    }
+    return at != NULL;
+}
+
+void gavel_await_release(struct gavel_connection *connection) {
+    int64_t deadline_ns = gavel_deadline_ns(NS_PER_S);
+    struct gavel_line line;
+    connection->wake = -1;
+    while (gavel_read(connection, deadline_ns, &line) == GAVEL_OK &&
+           strcmp(line.raw, "released 1") != 0 && gavel_now_ns() < deadline_ns) {
+    }
+}
+
 void gavel_close(struct gavel_connection *connection) {
     if (connection->fd >= 0) {
         (void)close(connection->fd);

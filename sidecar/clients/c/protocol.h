@@ -139,6 +139,12 @@ void gavel_send(int fd, const char *format, ...) __attribute__((format(printf, 2
 enum gavel_result gavel_read(struct gavel_connection *connection, int64_t deadline_ns,
                              struct gavel_line *line);
 
+/* Whether the line is `features`, and lists this word. */
+bool gavel_has_feature(const struct gavel_line *line, const char *word);
+
+/* After `unlock 1`: waits until the store has the release, for one second at most. */
+void gavel_await_release(struct gavel_connection *connection);
+
 /* Parses the reply to `status`. Returns false for any other line. The identity is "" if the holder
  * is unknown. */
 bool gavel_parse_holder(const char *json, struct gavel_holder *holder);

@@ -71,6 +71,7 @@ var (
 
 const (
 	lockReplyTimeout = 20 * time.Second // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
+	releaseTimeout   = time.Second      // how long to wait until the store has a release
 	lockIdleTimeout  = time.Second      // how long the connection stays open without locks
 )
 
@@ -1100,7 +1101,9 @@ func (c *lockCall) isOverdue(by time.Duration) bool {
 type lockLink struct {
 	conn      net.Conn
 	calls     map[uint64]*lockCall
-	output    []byte // what the socket has not taken yet
+	releases  map[uint64]chan struct{} // each is closed when the store has it
+	output    []byte                   // what the socket has not taken yet
+	confirms  bool                     // the sidecar answers `unlock`
 	hasWorked bool
 	logged    string // the code of the last wait that was logged; only for the reading goroutine
 }
@@ -1150,11 +1153,31 @@ func (s *locks) take(g *Gavel, call *lockCall) {
 	}
 }
 
-// release releases the lock, or withdraws the call.
+// release releases the lock and waits until the store has that, or withdraws the call.
 func (s *locks) release(call *lockCall) {
 	s.mutex.Lock()
-	defer s.mutex.Unlock()
+	link := call.link
 	s.end(call, "lost", "it is lost: its work has ended")
+	if call.token == 0 || link == nil || link != s.link || !link.confirms {
+		s.mutex.Unlock()
+		return
+	}
+	released := make(chan struct{})
+	link.releases[call.id] = released
+	s.mutex.Unlock()
+	timer := time.NewTimer(releaseTimeout)
+	defer timer.Stop()
+	select {
+	case <-released:
+	case <-timer.C:
+	}
+}
+
+func (k *lockLink) endRelease(id uint64) {
+	if released := k.releases[id]; released != nil {
+		close(released)
+		delete(k.releases, id)
+	}
 }
 
 // The caller of end, send, withdraw, postpone, tick and handle holds the mutex.
@@ -1218,7 +1241,7 @@ func (s *locks) serve(g *Gavel) {
 		}
 	}
 	for s.keepsServing() {
-		link := &lockLink{calls: map[uint64]*lockCall{}}
+		link := &lockLink{calls: map[uint64]*lockCall{}, releases: map[uint64]chan struct{}{}}
 		var err error
 		if link.conn, err = g.dial(); err == nil {
 			if err = s.talk(link, worked); err == nil {
@@ -1244,6 +1267,9 @@ func (s *locks) retire(link *lockLink, why *LockError, final bool) {
 	s.mutex.Lock()
 	defer s.mutex.Unlock()
 	s.link = nil
+	for id := range link.releases {
+		link.endRelease(id)
+	}
 	if link.conn != nil && len(link.calls) == 0 {
 		link.conn.Close()
 	}
@@ -1342,6 +1368,11 @@ func (s *locks) handle(line string) error {
 				}
 			}
 		}
+	case "released":
+		s.link.endRelease(id)
+	case "features":
+		s.link.confirms = s.link.confirms || strings.Contains(line+" ", " released ")
+		return nil
 	case "busy", "failed", "lost":
 		switch {
 		case call == nil:

@@ -32,6 +32,7 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.TimeUnit;
 import java.util.function.LongConsumer;
 import java.util.function.Supplier;
 import java.util.regex.Matcher;
@@ -72,6 +73,8 @@ public class Gavel implements Closeable {
     private static final long UPTIME_NS = 10 * NS_PER_MS;
     // After the wait for a lock: a sidecar may need 10 s for a new table, 8 s for a silent store.
     private static final long LOCK_REPLY_NS = 20_000 * NS_PER_MS;
+    // How long to wait until the store has a release.
+    private static final long RELEASE_MS = 1000;
     // How long the connection stays open without locks.
     private static final long LOCK_IDLE_NS = 1000 * NS_PER_MS;
     private static final Pattern LEADER =
@@ -85,6 +88,7 @@ public class Gavel implements Closeable {
     private static final Pattern LOCK_LEASE = Pattern.compile("lease ([0-9]{1,10}) ([0-9]{1,18})");
     private static final Pattern LOCK_END =
         Pattern.compile("(?:busy|failed|lost) ([0-9]{1,18})(?: (\\S+) (.*))?");
+    private static final Pattern RELEASED = Pattern.compile("released ([0-9]{1,18})");
     private static final Pattern LOCK_WAIT = Pattern.compile("wait [0-9]{1,18} (\\S+) (.*)");
     // The one reason to wait for a job that is not logged.
     private static final String LAST_RUN = "the last run may still be going on";
@@ -911,7 +915,16 @@ public class Gavel implements Closeable {
                 throw lock.interrupted ? lock.failure() : e;
             }
         } finally {
-            locks.release(lock);
+            awaitRelease(locks.release(lock));
+        }
+    }
+
+    /** An interrupt ends the wait, and is left for the caller. */
+    private static void awaitRelease(CountDownLatch released) {
+        try {
+            released.await(RELEASE_MS, TimeUnit.MILLISECONDS);
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
         }
     }
 
@@ -1013,9 +1026,11 @@ public class Gavel implements Closeable {
     /** A connection for locks. No line may be dropped, so it keeps what the socket doesn't take. */
     private static final class Link {
         private final Map<Long, Lock> calls = new HashMap<>();
+        private final Map<Long, CountDownLatch> releases = new HashMap<>();
         private final Queue<ByteBuffer> output = new ArrayDeque<>();
         private Connection connection; // null: there is no sidecar
         private boolean hasWorked;
+        private boolean confirms; // the sidecar answers `unlock`
         private String logged; // the code of the last wait that was logged
 
         /** Logs why calls wait, once for all of them. Only for the reading thread. */
@@ -1069,13 +1084,19 @@ public class Gavel implements Closeable {
             }
         }
 
-        /** Releases the lock, or withdraws the call. */
-        synchronized void release(Lock call) {
+        /** Releases the lock, or withdraws the call. The latch opens when the store has that. */
+        synchronized CountDownLatch release(Lock call) {
+            boolean waits = call.token != 0 && link != null && call.link == link && link.confirms;
+            CountDownLatch released = new CountDownLatch(waits ? 1 : 0);
+            if (waits) {
+                link.releases.put(call.id, released);
+            }
             call.worker = null;
             if (call.interrupted) {
                 Thread.interrupted(); // the interrupt was for the work
             }
             end(call, "lost", "its work has ended");
+            return released;
         }
 
         /** Ends the waits and cancels the work. Each lock is released when its work has ended. */
@@ -1167,6 +1188,7 @@ public class Gavel implements Closeable {
          */
         private synchronized void retire(Link old, String code, String why, boolean isFinal) {
             link = null;
+            old.releases.values().forEach(CountDownLatch::countDown);
             if (old.connection != null && old.calls.isEmpty()) {
                 old.connection.close();
             }
@@ -1207,7 +1229,8 @@ public class Gavel implements Closeable {
 
         /** Does what is due. Returns the time until the next tick, or 0 if the link is idle. */
         private synchronized long tick(Link opened) {
-            if (calls.isEmpty() && (closed || System.nanoTime() - usedNs > LOCK_IDLE_NS)) {
+            boolean isDone = closed && opened.releases.isEmpty();
+            if (calls.isEmpty() && (isDone || System.nanoTime() - usedNs > LOCK_IDLE_NS)) {
                 link = null;
                 return 0;
             }
@@ -1241,6 +1264,11 @@ public class Gavel implements Closeable {
                     call.graceNs = graceFor(number(match, 6));
                     call.decided.countDown();
                 }
+            } else if ((match = RELEASED.matcher(line)).matches()) {
+                CountDownLatch released = link.releases.remove(number(match, 1));
+                if (released != null) {
+                    released.countDown();
+                }
             } else if ((match = LOCK_LEASE.matcher(line)).matches()) {
                 Validity renewed = parsePushed(0, number(match, 1), number(match, 2));
                 Clocks now = Clocks.now();
@@ -1258,6 +1286,7 @@ public class Gavel implements Closeable {
                     stop(call, code, match.group(3));
                 }
             } else {
+                link.confirms |= line.startsWith("features ") && (line + " ").contains(" released ");
                 return false;
             }
             return true;

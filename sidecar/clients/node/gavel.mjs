@@ -34,6 +34,7 @@ const REPORT_MS = 10_000 // how long to try to report the end of a job
 const MAX_SLEEP_MS = 100 // while work runs: timers do not count the time a host is suspended
 const UPTIME_MS = 10 // resolution of /proc/uptime, which rounds down
 const LOCK_REPLY_MS = 20_000 // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
+const RELEASE_MS = 1000 // how long to wait until the store has a release
 const LOCK_IDLE_MS = 1000 // how long the connection stays open without locks
 const MAX_LINE = 4096
 const LOCK_NAME = /^[^\p{Cc}\p{Cs}]+$/u
@@ -45,6 +46,7 @@ const LEADER = new RegExp(`^leader ([0-9]{1,15}) ${NUMBER} ([0-9]{1,19})$`)
 const LEASE = new RegExp(`^lease ([0-9]{1,15}) ${NUMBER} ([0-9]{1,19}) ${NUMBER}$`)
 const LOCKED = new RegExp(`^locked ([0-9]{1,15}) ([0-9]{1,15}) ([0-9]{1,2}) ${NUMBER} ([0-9]{1,19}) ${NUMBER}$`)
 const LOCK_LEASE = new RegExp(`^lease ${NUMBER} ([0-9]{1,19})$`)
+const RELEASED = /^released ([0-9]{1,15})$/
 const LOCK_WAIT = /^wait [0-9]{1,15} (\S+) (.*)$/
 const LOCK_END = /^(busy|failed|lost) ([0-9]{1,15})(?: (\S+) (.*))?$/
 
@@ -425,7 +427,7 @@ class Lock {
 class Locks {
   #path; #report
   #calls = new Set()
-  #link = null // { socket, calls by ID, output, answered, the code of the last wait that was logged }
+  #link = null // see #connect()
   #lastId = 0
   #timer = null // keeps the process alive while there are calls, unless the sidecar is a fake
   #used = 0 // when the timer last saw a call
@@ -455,7 +457,25 @@ class Locks {
     this.#calls.delete(call)
     this.#withdraw(call)
     if (call.abort) call.lose('its work has ended')
-    if (this.#calls.size === 0 && !this.#link?.output) this.#timer?.unref()
+    if (!this.#hasWork() && !this.#link?.output) this.#timer?.unref()
+  }
+
+  /** As end(). If the sidecar confirms releases, it returns a promise for that. */
+  release (call) {
+    const { link } = call
+    this.end(call)
+    if (!call.token || link !== this.#link || !link?.confirms) return
+    return new Promise((resolve) => link.releases.set(call.id, { resolve, end: performance.now() + RELEASE_MS }))
+  }
+
+  #hasWork () {
+    return this.#calls.size > 0 || this.#link?.releases.size > 0
+  }
+
+  #endRelease (link, id) {
+    link.releases.get(id)?.resolve()
+    link.releases.delete(id)
+    if (!this.#hasWork() && !link.output) this.#timer?.unref()
   }
 
   /** Ends the waits and cancels the work. The connection stays open until that has stopped. */
@@ -496,12 +516,20 @@ class Locks {
   #flush = (link) => {
     if (!link.socket.destroyed) link.socket.write(link.output)
     link.output = ''
-    if (this.#calls.size && !isFake(this.#path)) this.#timer?.ref()
+    if (this.#hasWork() && !isFake(this.#path)) this.#timer?.ref()
     else this.#timer?.unref()
   }
 
   #connect () {
-    const link = { socket: null, calls: new Map(), output: '', answered: false, logged: null }
+    const link = {
+      socket: null,
+      calls: new Map(), // by ID, like the releases that wait for the store
+      releases: new Map(),
+      output: '',
+      answered: false,
+      confirms: false, // the sidecar answers `unlock`
+      logged: null // the code of the last wait that was logged
+    }
     const broken = ({ code, error }) => {
       if (link !== this.#link) return
       this.#noted ||= !link.answered
@@ -524,6 +552,7 @@ class Locks {
    */
   #retire (link, code, why) {
     this.#link = null
+    for (const id of link.releases.keys()) this.#endRelease(link, id)
     if (link.calls.size === 0) link.socket.destroy()
     for (const call of link.calls.values()) {
       if (call.token) call.lose('the connection to the sidecar has ended')
@@ -550,6 +579,8 @@ class Locks {
         call.extend(quickNow(), Number(match[4]), Number(match[5]))
         call.resolve()
       }
+    } else if ((match = RELEASED.exec(line))) {
+      this.#endRelease(link, Number(match[1]))
     } else if ((match = LOCK_LEASE.exec(line))) {
       const clocks = quickNow()
       for (const call of link.calls.values()) {
@@ -566,6 +597,7 @@ class Locks {
       link.logged = match[1]
       return
     } else {
+      if (line.startsWith('features ')) link.confirms ||= line.split(' ').includes('released')
       if ((match = /^error (\S+) (.*)$/.exec(line))) this.#refused(link, match[1], match[2])
       return
     }
@@ -585,7 +617,7 @@ class Locks {
   #tick = () => {
     const clocks = quickNow()
     let sleepMs = MAX_SLEEP_MS
-    if (this.#calls.size || this.#seenId !== this.#lastId) [this.#used, this.#seenId] = [clocks[0], this.#lastId]
+    if (this.#hasWork() || this.#seenId !== this.#lastId) [this.#used, this.#seenId] = [clocks[0], this.#lastId]
     for (const call of [...this.#calls]) {
       if (call.ended) continue // by a listener of a signal
       if (call.token) {
@@ -596,10 +628,14 @@ class Locks {
         this.#send(call)
       }
     }
+    for (const [id, { end }] of this.#link?.releases ?? []) {
+      if (clocks[0] >= end) this.#endRelease(this.#link, id)
+      else sleepMs = Math.min(sleepMs, end - clocks[0])
+    }
     const idle = clocks[0] - this.#used > LOCK_IDLE_MS
     if (idle && this.#link) this.#retire(this.#link)
     this.#timer = idle ? null : setTimeout(this.#tick, sleepMs + 1)
-    if (this.#calls.size === 0 || isFake(this.#path)) this.#timer?.unref()
+    if (!this.#hasWork() || isFake(this.#path)) this.#timer?.unref()
   }
 }
 
@@ -923,7 +959,8 @@ export class Gavel {
       throw call.token && call.lost && error?.name === 'AbortError' ? call.lost : error
     } finally {
       signal?.removeEventListener('abort', cancel)
-      locks.end(call)
+      const released = locks.release(call)
+      if (released) await released
     }
   }
 

@@ -62,6 +62,7 @@ _BUSY_RETRY_S = 1.0  # while another process is attached
 _REPORT_S = 10.0     # how long to try to report the end of a job
 _MAX_SLEEP_S = 0.1  # while work runs: sleeps do not count the time a host is suspended
 _LOCK_REPLY_S = 20.0  # after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
+_RELEASE_S = 1.0      # how long to wait until the store has a release
 _LOCK_IDLE_S = 1.0    # how long the connection stays open without locks
 _LEADER = re.compile(rb"leader ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19})")
 _LEASE = re.compile(rb"lease ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19}) ([0-9]{1,10})")
@@ -71,6 +72,7 @@ _BEAT = re.compile(rb"beat ([0-9]{1,9})")
 _LOCKED = re.compile(rb"locked ([0-9]{1,19}) ([0-9]{1,15}) ([0-9]{1,2}) ([0-9]{1,10}) ([0-9]{1,19}) ([0-9]{1,10})")
 _LOCK_LEASE = re.compile(rb"lease ([0-9]{1,10}) ([0-9]{1,19})")
 _LOCK_END = re.compile(rb"(?:busy|failed|lost) ([0-9]{1,19})(?: (\S+) (.*))?")
+_RELEASED = re.compile(rb"released ([0-9]{1,19})")
 _LOCK_WAIT = re.compile(rb"wait [0-9]{1,19} (\S+) (.*)")
 _LOCK_NAME = re.compile(r"[^\x00-\x1f\x7f-\x9f\ud800-\udfff]+")
 _JOB_NAME = re.compile(r"(?!-)[^\x00-\x20\x7f-\x9f\ud800-\udfff]+")
@@ -716,13 +718,15 @@ class _LockCall:
         assert self._locks
         self._locks.take(self)
 
-    def _end(self) -> LockError | None:
-        """Releases the lock, or withdraws the call. Returns the loss, if any. A forked child does nothing."""
+    def _end(self, released: Callable[[], object] = lambda: None) -> LockError | None:
+        """Releases the lock, or withdraws the call. Returns the loss, if any. A forked child does nothing.
+        Any thread calls released() when there is no more reason to wait for the store."""
         if not self._locks or self._is_inherited():
+            released()
             return None
         loss = self._failure() if self.cancelled() else None
         self._lose("its block has ended")  # for threads that still use it
-        self._locks.end(self)
+        self._locks.release(self, released)
         return loss
 
 
@@ -745,7 +749,9 @@ class Lock(_LockCall):
         return self
 
     def __exit__(self, kind: object, error: object = None, *_: object) -> None:
-        loss = self._end()
+        released = threading.Event()
+        loss = self._end(released.set)
+        released.wait(_RELEASE_S)
         if loss and _exit_status(error) == 0:
             raise loss
 
@@ -791,7 +797,12 @@ class AsyncLock(_LockCall):
     async def __aexit__(self, kind: object, error: BaseException | None, _: object) -> None:
         task, self._task = self._task, None
         only_ours = self._interrupted and getattr(task, "uncancel", int)() <= self._cancellations
-        loss = self._end()
+        released = asyncio.Event()
+        loss = self._end(lambda: _call_in_loop(self._loop, released.set))
+        if not isinstance(error, GeneratorExit):  # a coroutine that is being closed cannot wait
+            timer = self._loop.call_later(_RELEASE_S, released.set)
+            await released.wait()
+            timer.cancel()
         if loss and (_exit_status(error) == 0 or (only_ours and isinstance(error, asyncio.CancelledError))):
             raise loss from error
 
@@ -811,7 +822,13 @@ class _LockLink(_Connection):
         super().__init__(path, timeout)
         self.calls: dict[int, _LockCall] = {}
         self.has_worked = False
+        self.confirms = False  # the sidecar answers `unlock`
+        self.releases: dict[int, Callable[[], object]] = {}  # what to call then
         self._output = bytearray()
+
+    def end_releases(self) -> None:
+        while self.releases:
+            self.releases.popitem()[1]()
 
     def write(self, text: str = "") -> None:
         self._output += text.encode()
@@ -860,6 +877,15 @@ class _Locks:
             self._calls.pop(call, None)
             self._withdraw(call)
             self._used = time.monotonic()
+
+    def release(self, call: _LockCall, released: Callable[[], object]) -> None:
+        with self.mutex:
+            link = call._link
+            self.end(call)
+            if link and link is self._link and link.confirms:
+                link.releases[call._id] = released
+            else:
+                released()
 
     def close(self) -> None:
         """Ends the waits and cancels the work. Each lock is released when its block ends."""
@@ -926,6 +952,8 @@ class _Locks:
         worked before, the sidecar may be back already, and even calls whose wait is over try again."""
         with self.mutex:
             self._link = None
+            if link:
+                link.end_releases()
             if link and not link.calls:
                 link.close()
             for call in list(self._calls):
@@ -944,7 +972,8 @@ class _Locks:
         while os.getpid() == self.pid:
             if time.monotonic() >= next_tick:
                 with self.mutex:
-                    if not self._calls and (self._gavel._closed or time.monotonic() > self._used + _LOCK_IDLE_S):
+                    closed = self._gavel._closed and not link.releases
+                    if not self._calls and (closed or time.monotonic() > self._used + _LOCK_IDLE_S):
                         self._link = None
                         link.close()
                         return
@@ -988,6 +1017,9 @@ class _Locks:
                 call._lease, call._grace_ns = _parse_pushed(token, valid_ms, deadline_ns), _grace_for(lease_ms)
                 call.slot, call.token = slot, token
                 call._changed()
+        elif match := _RELEASED.fullmatch(line):
+            if released := link.releases.pop(int(match[1]), None):
+                released()
         elif match := _LOCK_LEASE.fullmatch(line):
             lease = _parse_pushed(0, int(match[1]), int(match[2]))
             for held in list(link.calls.values()):
@@ -999,6 +1031,8 @@ class _Locks:
                 call._lose(why)
             elif call:
                 (self._postpone if code == "shutting-down" else self._refuse)(call, code, why)
+        elif line.startswith(b"features "):
+            link.confirms |= b"released" in line.split()
         elif line.startswith(b"error "):
             code, _, why = line[6:].decode("latin-1").partition(" ")
             if why.startswith("unknown verb"):

@@ -39,8 +39,8 @@ class _Link(_LockLink):
     """A connection without a socket. Each request is handled in the thread that sends it."""
 
     def __init__(self, fake: FakeGavel) -> None:
-        self.answered = self.closed_by_peer = self.has_worked = False
-        self.calls = {}
+        self.answered = self.closed_by_peer = self.has_worked = self.confirms = False
+        self.calls, self.releases = {}, {}
         self.replies: queue.Queue[str] = queue.Queue()  # "" ends the connection
         self._fake = fake
 
