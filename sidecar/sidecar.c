@@ -682,7 +682,7 @@ static void fill_settings(struct sidecar *sidecar) {
     }
 }
 
-/* candidates_setup.server_changed */
+/* candidates_setup.server_changed, store_setup.on_server_changed */
 static void on_server_changed(void *context) {
     const struct sidecar *sidecar = context;
     locks_check_table(sidecar->locks);
@@ -740,6 +740,7 @@ static bool open_store(struct sidecar *sidecar, struct error *error) {
                                 .on_event = on_store_event,
                                 .on_refused = on_refused,
                                 .on_lock_turn = on_lock_turn,
+                                .on_server_changed = on_server_changed,
                                 .context = sidecar};
     sidecar->store = sidecar->store_ops->open(&setup, error);
     if (sidecar->store == NULL) {

@@ -102,6 +102,9 @@ struct store_setup {
     /* A hint: a slot of this named lock may be free for that session. NULL stands for any lock and
      * session, for example when the store has begun to listen. Calls nothing of the store. */
     void (*on_lock_turn)(void *context, uint64_t session, const char *name);
+    /* A hint, for a store that reconnects by itself: the server is another one, as after a restart.
+     * Calls nothing of the store. May be NULL. */
+    void (*on_server_changed)(void *context);
     void *context;
 };
 

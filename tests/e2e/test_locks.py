@@ -339,7 +339,7 @@ def test_a_removal_goes_on_at_any_cursor(cursor: int, used: int, start: Start, c
 @pytest.mark.full
 def test_an_idle_sidecar_reopens_the_table_after_a_restart(start: Start, connect: Connect, redis: Redis) -> None:
     """A step that fails after the last call ends the requests for locks, as a minute without calls does."""
-    pod = start("a", *AT_ONCE, "--ttl", "1s")
+    pod = start("a", *AT_ONCE, "--ttl", "1s", "--no-election", elections=())
     locker = connect(pod)
     locker.unlock(locker.lock("x").call)
     redis.stop()

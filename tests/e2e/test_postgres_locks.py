@@ -1,5 +1,6 @@
 """What PostgreSQL adds to the contract of named locks: poolers, rights, failovers and lost rows."""
 
+import time
 from pathlib import Path
 
 import pytest
@@ -53,6 +54,20 @@ def test_behind_a_transaction_pooler(locker, postgres, folder, closing) -> None:
     after = closing(Session(pooler.port, "app", "app"))  # gets the same server connection
     assert after.ask("SELECT (SELECT count(*) FROM pg_prepared_statements), current_setting('enable_seqscan'),"
                      " (SELECT count(*) FROM pg_listening_channels())") == ["0|on|0"]
+
+
+@pytest.mark.full
+def test_an_idle_sidecar_sees_a_restart_in_its_election(start, postgres, closing) -> None:
+    """A step that fails after the last call ends the requests for locks, as a minute without calls does."""
+    pod = start("a", *EAGER, "--ttl", "1s", store=postgres.url)
+    calls = closing(Locker(pod.socket_path))
+    calls.unlock(calls.lock("x").call)
+    epoch = postgres.sql("SELECT epoch " + HEADER)
+    postgres.stop()
+    wait_until(lambda: pod.event("locks"), 60, "the outage is noticed")
+    time.sleep(3)  # until the session has expired
+    postgres.start()
+    wait_until(lambda: postgres.sql("SELECT epoch " + HEADER) != epoch, 30, "the 10 s have started", poll=0.2)
 
 
 def test_behind_a_session_pooler(locker, postgres, folder, closing) -> None:

@@ -498,6 +498,11 @@ static void on_open(void *context, struct redis_pipeline *pipeline,
         return;
     }
     pipeline->peer.is_process = connector->handshake.is_process;
+    const char *run_id = connector->handshake.run_id; /* an identity starts with it */
+    if (store->locks != NULL && store->setup.on_server_changed != NULL &&
+        strncmp(pipeline->peer.server, run_id, strlen(run_id)) != 0) {
+        store->setup.on_server_changed(store->setup.context);
+    }
     store->setup.status->version[0] = '\0'; /* this server may hide its own */
     struct log_field address = LOG_TEXT("address", connector->address);
     store_status_connected(store->setup.status, connector->handshake.version, &address, 1);
