@@ -16,6 +16,7 @@ struct finding {
     const char *problem; /* in it; NULL: the store has replied */
     bool failed;         /* a request has */
     bool refused;        /* by the store itself */
+    bool lists_locks;    /* the store has refused the election, but not this */
 };
 
 /* A follower keeps its reason after the store has replied, but not its detail. */
@@ -35,8 +36,16 @@ static void examine(struct finding *finding) {
     }
 }
 
-/* With --timeout it keeps trying for that long, so that a script can wait for a store. */
-static struct finding await_reply(const struct arguments *arguments) {
+static bool can_list_locks(const struct arguments *arguments) {
+    json_t *locks = request_json(arguments, "locks", STORE_TIMEOUT_NS);
+    bool listed = locks != NULL;
+    json_decref(locks);
+    return listed;
+}
+
+/* With --timeout it keeps trying for that long, so that a script can wait for a store. After a
+ * refused login, each request waits for the next attempt, so the locks are tried meanwhile. */
+static struct finding await_reply(const struct arguments *arguments, bool try_locks) {
     struct finding finding = {.overview = NULL};
     int64_t end_ns =
         gavel_deadline_ns(arguments->timeout_given ? arguments->timeout_ns : STORE_TIMEOUT_NS);
@@ -47,6 +56,10 @@ static struct finding await_reply(const struct arguments *arguments) {
         examine(&finding);
         if (finding.failed && !arguments->timeout_given && gavel_deadline_ns(RETRY_NS) < end_ns) {
             end_ns = gavel_deadline_ns(RETRY_NS);
+        }
+        if (try_locks && finding.problem != NULL && finding.refused) {
+            finding.lists_locks = can_list_locks(arguments);
+            try_locks = !finding.lists_locks && arguments->timeout_given;
         }
     } while (finding.problem != NULL && gavel_now_ns() < end_ns);
     return finding;
@@ -137,7 +150,7 @@ static void warn_of_missing_rights(const struct arguments *arguments) {
 /* --- The tests -------------------------------------------------------------------------------- */
 
 int store_test(const struct arguments *arguments) {
-    struct finding finding = await_reply(arguments);
+    struct finding finding = await_reply(arguments, false);
     int status = print_problem(arguments, &finding);
     if (status == 0 && arguments->tests_store && !arguments->json) {
         warn_of_missing_rights(arguments);
@@ -163,20 +176,18 @@ static void print_store(const json_t *overview, json_t *rights, bool as_json) {
 }
 
 int store_test_print(const struct arguments *arguments) {
-    struct finding finding = await_reply(arguments);
-    json_t *rights = NULL;
-    if (finding.overview != NULL && (finding.problem == NULL || finding.refused)) {
+    struct finding finding = await_reply(arguments, true);
+    const char *elections_problem = finding.problem;
+    if (finding.refused && finding.lists_locks) {
         /* The user's rights may end at the elections that exist, or at the named locks. */
-        rights = request_rights(arguments, finding.problem);
-        finding.problem = can_use(rights, LOCKS) ? NULL : finding.problem;
+        finding.problem = NULL;
     }
     int status = print_problem(arguments, &finding);
     if (status == 0) {
+        json_t *rights = request_rights(arguments, elections_problem);
         print_store(finding.overview, rights, arguments->json);
-        bool any = can_use(rights, ELECTIONS) || can_use(rights, JOBS) || can_use(rights, LOCKS);
-        status = any ? 0 : EXIT_NO_ANSWER;
+        json_decref(rights);
     }
-    json_decref(rights);
     json_decref(finding.overview);
     return status;
 }

@@ -10,7 +10,7 @@
 int store_test(const struct arguments *arguments);
 
 /* For `status` without an election. Prints which store has replied, and what the login could be
- * used for. Fails if that is nothing. */
+ * used for. A login that can only read is no failure. */
 int store_test_print(const struct arguments *arguments);
 
 #endif

@@ -545,8 +545,9 @@ static void step_advice(struct step *step) {
     }
 }
 
+/* An observer never competes, so it needs none. */
 static bool awaits_advice(const struct election *election) {
-    return election->advice.pending && election->grant == GRANT_NONE;
+    return election->advice.pending && election->grant == GRANT_NONE && !election->config->observes;
 }
 
 /* --- The holder that readers see -------------------------------------------------------------- */

@@ -12,6 +12,7 @@ import pytest
 
 from e2e.crew import PATIENCE_S
 from e2e.replicas import Closing
+from kit.clock import S, boottime_ns
 from kit.etcd import PASSWORD, USER, Etcd, encode
 from kit.kubernetes import lease_rules
 from kit.postgres_server import Postgres
@@ -27,10 +28,8 @@ needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def refused(url: str, *options: str, env: dict[str, str] | None = None) -> dict[str, str]:
     """The parts that the login can't be used for, and why."""
     done = run(GAVEL, "status", "--json", "--store", url, *options, env=env, timeout=PATIENCE_S)
-    assert done.stdout, done
-    parts = {part: right["detail"] for part, right in json.loads(done.stdout)["rights"].items() if not right["usable"]}
-    assert done.returncode == (2 if len(parts) == 3 else 0), done
-    return parts
+    assert done.returncode == 0, done  # also for a login that only reads, as a monitor's does
+    return {part: right["detail"] for part, right in json.loads(done.stdout)["rights"].items() if not right["usable"]}
 
 
 def test_redis(redis: Redis) -> None:
@@ -41,6 +40,19 @@ def test_redis(redis: Redis) -> None:
         assert list(found) == parts.split() and all(command.upper() in why for why in found.values()), found
     redis.cli("ACL", "SETUSER", "default", "+@all", "-info")
     assert list(refused(redis.url)) == ["locks"] and not refused(redis.url, *AT_ONCE)
+
+
+def test_a_login_that_only_reads_the_locks(redis: Redis) -> None:
+    redis.cli("ACL", "SETUSER", "default", "resetkeys", "~*locks*", "-hset")
+    assert list(refused(redis.url)) == ["elections", "jobs", "locks"]
+
+
+@pytest.mark.parametrize("name", [(), ("a",)])
+def test_a_refused_login_is_tried_for_one_second(name: tuple[str, ...], redis: Redis, timely: object) -> None:
+    began = boottime_ns()
+    done = run(GAVEL, "status", *name, "--store", redis.url, "--store-user", "who", env={"GAVEL_STORE_PASSWORD": "x"})
+    assert done.returncode == 2 and "WRONGPASS" in done.stderr, done
+    assert boottime_ns() - began < 2 * S
 
 
 def test_a_trial_leaves_the_leader_alone(redis: Redis, start: Callable[..., Sidecar]) -> None:
@@ -59,6 +71,8 @@ def test_postgres(postgres: Postgres) -> None:
     assert "needs SELECT, INSERT and UPDATE" in refused(postgres.url)["locks"]
     done = run(GAVEL, "status", "--store", postgres.url, "--pg-schema", "other")
     assert done.returncode == 2 and "grant CREATE on the database" in done.stderr, done
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+    assert run(GAVEL, "status", "--store", postgres.url, "--pg-schema", "pg_reserved").returncode == 2
 
 
 def test_etcd(folder: str, closing: Closing) -> None:
@@ -97,9 +111,11 @@ def home(folder: str) -> Path:
 def test_a_folder_of_another_user(home: Path, folder: str) -> None:
     program = shutil.copy(GAVEL, folder)
 
-    def status(path: object) -> str:
-        return str(run(program, "status", "--store", f"local:{path}", user=NOBODY, group=NOBODY, cwd="/").stdout)
-    assert status(folder + "/new").count("no: cannot create") == 3
+    def status(path: object, code: int = 0) -> str:
+        done = run(program, "status", "--store", f"local:{path}", user=NOBODY, group=NOBODY, cwd="/")
+        assert done.returncode == code, done
+        return str(done.stdout + done.stderr)
+    assert "cannot create" in status(folder + "/new", 2)
     (home / "default/named.locks").mkdir(0o700, parents=True)
     os.chown(home / "default", NOBODY, NOBODY)
     assert re.search(r"members +yes\n +locks +no: cannot use .*named.locks: permission denied", status(home))
@@ -117,18 +133,23 @@ def test_what_root_writes_belongs_to_the_stores_user(home: Path) -> None:
 
 
 @needs_root
-def test_root_follows_a_users_link_only_to_that_users_folder(home: Path, folder: str) -> None:
+def test_only_roots_orders_avoid_a_users_link_to_another_users_folder(home: Path, folder: str) -> None:
     outside = Path(folder, "outside")
     (outside / "default").mkdir(parents=True)
+    (outside / "users").mkdir()
+    os.chown(outside / "users", NOBODY, NOBODY)
     for name, target, owner in (("out", outside, NOBODY), ("own", ".", NOBODY), ("via", "out", 0)):
         (home / name).symlink_to(target)
         os.lchown(home / name, owner, owner)
 
-    def lock(path: Path) -> subprocess.CompletedProcess[str]:
-        done: subprocess.CompletedProcess[str] = run(GAVEL, "lock", "x", "--store", f"local:{path}", *AT_ONCE, "--",
-                                                     "true")
+    def gavel(path: str, command: str, *words: str) -> subprocess.CompletedProcess[str]:
+        done: subprocess.CompletedProcess[str] = run(GAVEL, command, "--store", f"local:{home / path}", *words)
         return done
+    pause = "pause", "--election", "a", "--force", "pod-a"
     for path in "out", "out/new", "via":
-        assert "root does not follow" in lock(home / path).stderr
-    assert [path.name for path in outside.rglob("*")] == ["default"]
-    assert lock(home / "own").returncode == 0
+        assert "use the real path" in gavel(path, *pause).stderr
+        assert gavel(path, "status").returncode == 0
+    assert sorted(path.name for path in outside.rglob("*")) == ["default", "users"]
+    for path in "own", "out/users":
+        assert gavel(path, *pause).returncode == 0 and (home / path / "default/a.jobs").exists()
+    assert gavel("out", "lock", *AT_ONCE, "x", "--", "true").returncode == 0

@@ -19,7 +19,7 @@
 
 static const char *explain_errno(int error_number, char *why, size_t size) {
     return error_number == ROOT_FOREIGN_LINK
-               ? "root does not follow a user's symbolic link to another user's folder"
+               ? "a user's symbolic link leads to another user's folder; use the real path"
                : uv_strerror_r(-error_number, why, size);
 }
 
@@ -118,10 +118,9 @@ static const char *last_name(const char *path) {
     return strrchr(path, '/') + 1;
 }
 
-static int open_parent(const struct directory *directory) {
+static int open_parent(const char *path) {
     char parent[DIRECTORY_PATH_MAX + 1];
-    snprintf(parent, sizeof parent, "%.*s", (int)(last_name(directory->path) - directory->path),
-             directory->path);
+    snprintf(parent, sizeof parent, "%.*s", (int)(last_name(path) - path), path);
     return root_open_path(parent);
 }
 
@@ -140,7 +139,10 @@ static bool settle_folder(int parent, int made) {
 
 /* A new store has no user yet, so DIR belongs to its creator, even if that is root. */
 static bool create_dir(const struct directory *directory) {
-    int parent = open_parent(directory);
+    if (access(directory->path, F_OK) == 0) {
+        return true;
+    }
+    int parent = open_parent(directory->path);
     return parent >= 0 && settle_folder(parent, mkdirat(parent, last_name(directory->path), 0700));
 }
 
@@ -321,9 +323,9 @@ static bool check_file_system(const struct directory *directory, int fd, struct 
 
 /* --- DIR/NS ----------------------------------------------------------------------------------- */
 
-static int open_folder(const struct directory *directory, struct problem *problem,
+static int open_folder(const struct directory *directory, bool to_write, struct problem *problem,
                        bool log_limits) {
-    int dir = root_open_path(directory->path);
+    int dir = root_open_path(to_write ? directory->path : directory->dir);
     int fd = -1;
     if (dir >= 0) {
         fd = openat(dir, last_name(directory->folder),
@@ -351,20 +353,20 @@ static int open_folder(const struct directory *directory, struct problem *proble
 
 int directory_open(const struct directory *directory, bool create, struct problem *problem) {
     assert(directory->folder != NULL);
-    int fd = open_folder(directory, problem, false);
+    int fd = open_folder(directory, create, problem, false);
     if (fd < 0 && errno == ENOENT && create) {
         if (!create_dir(directory) || !create_namespace(directory)) {
             problem_set_errno(problem, "cannot create", directory->folder, "", errno);
             return -1;
         }
-        fd = open_folder(directory, problem, false);
+        fd = open_folder(directory, create, problem, false);
     }
     return fd;
 }
 
 bool directory_may_create(const struct directory *directory, struct problem *problem) {
-    int fd = root_open_path(directory->path);
-    fd = fd < 0 && errno == ENOENT ? open_parent(directory) : fd;
+    int fd = root_open_path(directory->dir);
+    fd = fd < 0 && errno == ENOENT ? open_parent(directory->dir) : fd;
     bool writable = fd >= 0 && faccessat(fd, ".", R_OK | W_OK | X_OK, AT_EACCESS) == 0;
     if (!writable) {
         problem_set_errno(problem, "cannot create", directory->folder, "", errno);
@@ -384,14 +386,16 @@ static bool prepare_folders(const struct directory *directory, bool create, stru
     if (create && !create_namespace(directory)) {
         return fail(error, "create", directory->folder);
     }
-    int fd = open_folder(directory, &problem, true);
+    int fd = open_folder(directory, create, &problem, true);
     if (fd < 0) {
-        bool may_be_missing = errno == ENOENT && !create;
+        if (errno == ENOENT && !create && directory_may_create(directory, &problem)) {
+            return true;
+        }
         error_set(error, "local store: %s", problem.text);
-        return may_be_missing;
+        return false;
     }
     close(fd);
-    if (create && faccessat(AT_FDCWD, directory->folder, R_OK | W_OK | X_OK, AT_EACCESS) != 0) {
+    if (faccessat(AT_FDCWD, directory->folder, R_OK | W_OK | X_OK, AT_EACCESS) != 0) {
         return fail(error, "write in", directory->folder);
     }
     return true;
@@ -411,8 +415,9 @@ bool directory_init(struct directory *directory, const char *url, const char *na
     if (directory->dir == NULL) {
         return false;
     }
-    directory->path = copy_without_last_slashes(geteuid() == 0 ? url + sizeof DIRECTORY_SCHEME - 1
-                                                               : directory->dir);
+    bool checks_links = geteuid() == 0 && !create;
+    directory->path = copy_without_last_slashes(checks_links ? url + sizeof DIRECTORY_SCHEME - 1
+                                                             : directory->dir);
     size_t size = strlen(directory->dir) + strlen(namespace_) + 2;
     directory->folder = memory_zeroed(size, 1);
     snprintf(directory->folder, size, "%s/%s", directory->dir, namespace_);

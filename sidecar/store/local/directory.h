@@ -25,7 +25,7 @@ void problem_set_errno(struct problem *problem, const char *what, const char *fo
 struct directory {
     char *dir;    /* absolute, without links; owned */
     char *folder; /* DIR/NS; owned */
-    char *path;   /* by which DIR is opened; for root, with the links that it must check; owned */
+    char *path;   /* of DIR, for writing; with the links to check if root is a guest; owned */
     bool in_pod;  /* this process runs in Kubernetes */
 };
 
@@ -46,8 +46,9 @@ bool directory_check(const char *url, struct error *error);
 bool directory_name_valid(const char *name);
 
 /* Creates DIR (its parent must exist) and DIR/NS with mode 0700, and checks that they are usable.
- * Without `create` they may be missing or read-only. Blocks briefly. Logs a warning about file
- * systems with limits. On false, error says what to do, and there is nothing to free. */
+ * Without `create`, as for a guest, it is enough that this user could create them. Blocks briefly.
+ * Logs a warning about file systems with limits. On false, error says what to do, and there is
+ * nothing to free. */
 bool directory_init(struct directory *directory, const char *url, const char *namespace_,
                     bool create, struct error *error);
 void directory_finish(struct directory *directory);

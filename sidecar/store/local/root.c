@@ -20,30 +20,43 @@ static int close_and_fail(int fd, int error_number) {
 
 /* --- Paths ------------------------------------------------------------------------------------ */
 
-static int walk(int from, char *path, unsigned *links);
+struct way {
+    unsigned links;
+    uid_t user; /* has a link to another user's folder, and so must own the last one; 0: nobody */
+};
+
+static bool belongs_to(int fd, uid_t user) {
+    struct stat status;
+    return fstat(fd, &status) == 0 && status.st_uid == user;
+}
+
+static int walk(int from, char *path, struct way *way);
 
 /* `link` is open, and lies in the folder `from`. Its target may only be read through that
  * descriptor, because the name may stand for another link by now. */
-static int follow(int from, int link, uid_t owner, unsigned *links) {
+static int follow(int from, int link, uid_t owner, struct way *way) {
     char target[DIRECTORY_PATH_MAX + 1];
-    struct stat status;
     ssize_t length = readlinkat(link, "", target, sizeof target);
     if (length < 0) {
         return -1;
     }
-    if ((size_t)length == sizeof target || ++*links > LINKS_MAX) {
+    if ((size_t)length == sizeof target || ++way->links > LINKS_MAX) {
         errno = (size_t)length == sizeof target ? ENAMETOOLONG : ELOOP;
         return -1;
     }
     target[length] = '\0';
-    int fd = walk(from, target, links);
-    if (fd >= 0 && owner != 0 && (fstat(fd, &status) != 0 || status.st_uid != owner)) {
+    int fd = walk(from, target, way);
+    if (fd < 0 || owner == 0 || belongs_to(fd, owner)) {
+        return fd;
+    }
+    if (way->user != 0 && way->user != owner) {
         return close_and_fail(fd, ROOT_FOREIGN_LINK);
     }
+    way->user = owner;
     return fd;
 }
 
-static int enter(int from, const char *name, unsigned *links) {
+static int enter(int from, const char *name, struct way *way) {
     struct stat status;
     /* With O_DIRECTORY, the kernel also mounts what is mounted on demand. */
     int fd = openat(from, name, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
@@ -57,18 +70,18 @@ static int enter(int from, const char *name, unsigned *links) {
     if (fstat(link, &status) != 0 || !S_ISLNK(status.st_mode)) {
         return close_and_fail(link, ENOTDIR);
     }
-    fd = follow(from, link, status.st_uid, links);
+    fd = follow(from, link, status.st_uid, way);
     (void)close_and_fail(link, errno);
     return fd;
 }
 
 /* Opens one name of the path after the other. Overwrites `path`. */
-static int walk(int from, char *path, unsigned *links) {
+static int walk(int from, char *path, struct way *way) {
     char *rest = NULL;
     int fd = openat(from, path[0] == '/' ? "/" : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
     for (const char *name = strtok_r(path, "/", &rest); fd >= 0 && name != NULL;
          name = strtok_r(NULL, "/", &rest)) {
-        int next = enter(fd, name, links);
+        int next = enter(fd, name, way);
         (void)close_and_fail(fd, errno);
         fd = next;
     }
@@ -77,12 +90,14 @@ static int walk(int from, char *path, unsigned *links) {
 
 int root_open_path(const char *path) {
     char copy[DIRECTORY_PATH_MAX + 1];
-    unsigned links = 0;
+    struct way way = {.links = 0};
     if (geteuid() != 0) {
         return open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
     }
     (void)snprintf(copy, sizeof copy, "%s", path);
-    return walk(AT_FDCWD, copy, &links);
+    int fd = walk(AT_FDCWD, copy, &way);
+    bool foreign = fd >= 0 && way.user != 0 && !belongs_to(fd, way.user);
+    return foreign ? close_and_fail(fd, ROOT_FOREIGN_LINK) : fd;
 }
 
 /* --- Creating --------------------------------------------------------------------------------- */

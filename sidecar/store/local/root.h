@@ -12,7 +12,7 @@
  */
 
 /* Opens the folder at an absolute path, with O_PATH. Root follows another user's symbolic link only
- * if it leads to a folder of that user, and otherwise fails with ROOT_FOREIGN_LINK. */
+ * if that user owns its target or the last folder, and otherwise fails with ROOT_FOREIGN_LINK. */
 #define ROOT_FOREIGN_LINK EXDEV
 int root_open_path(const char *path);
 

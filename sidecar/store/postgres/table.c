@@ -24,7 +24,8 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
                        "schema %.40s does not exist: create it, grant CREATE on the database to "
                        "role %.30s, or change --pg-schema",
                        schema, role);
-        return creates ? PG_TABLE_MISSING : PG_TABLE_UNUSABLE;
+        bool reserved = strncmp(schema, "pg_", strlen("pg_")) == 0; /* nobody can create it */
+        return creates && !reserved ? PG_TABLE_MISSING : PG_TABLE_UNUSABLE;
     }
     const char *kind = pg_value(found, 0, "kind");
     if (!pg_is_true(pg_value(found, 0, "usage"))) {
