@@ -47,8 +47,22 @@ static void wipe_variable(const char *name) {
     }
 }
 
+/* Some stores take the name in NAME@HOST for the password, but none does in NAME:@HOST. */
+static bool may_have_password(const char *url) {
+    const char *at = strrchr(url, '@');
+    const char *slashes = strstr(url, "://");
+    if (at == NULL || slashes == NULL) {
+        return at != NULL;
+    }
+    const char *user = slashes + strlen("://");
+    const char *end = user + strspn(user, NAME_LETTERS ".");
+    return *end != ':' || end + 1 != at;
+}
+
+/* A text with " -" is a pasted command line, where any option may have a password as its value. */
 static bool may_have_secret(const char *url) {
-    return strchr(url, '@') != NULL || environment_names_secret(url);
+    return may_have_password(url) || strstr(url, " -") != NULL || strstr(url, "options=") != NULL ||
+           environment_names_secret(url);
 }
 
 void environment_wipe_secrets(bool (*url_has_secret)(const char *url)) {

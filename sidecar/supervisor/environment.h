@@ -5,8 +5,8 @@
 
 /* Removes the GAVEL_ variables with a secret from our environment, and from what /proc shows of it,
  * so that the command cannot read them. All other variables are meant for the command.
- * `url_has_secret` judges GAVEL_STORE. It is NULL in a program without stores, where any user name
- * counts as a secret, since some stores take it for the password. */
+ * `url_has_secret` judges GAVEL_STORE. It is NULL in a program without stores, which withholds
+ * whatever may be a secret for some store. */
 void environment_wipe_secrets(bool (*url_has_secret)(const char *url));
 
 /* Whether the text has a setting with the name of a secret, as in "?sentinel_password=x". */

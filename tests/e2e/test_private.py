@@ -404,6 +404,19 @@ def test_no_secret_reaches_the_command_of_a_shared_sidecar(program: str, start: 
         assert ("GAVEL_STORE=redis://localhost" in seen) == (PASSWORD not in store)
 
 
+@pytest.mark.parametrize("program", [GAVEL, GAVELCTL])
+def test_only_a_store_with_a_secret_is_withheld(program: str, start: Callable[..., Sidecar]) -> None:
+    socket_path = start("a", *AT_ONCE).socket_path
+    plain = ["postgres://app:@localhost/db", "redis://app:@localhost", "postgres://localhost/db?user=app"]
+    secret = ["postgres://app:x@localhost/db", "postgres://app:x:@localhost/db", "redis://x@localhost",
+              "redis://app:x@y:@localhost", "host=localhost password = x", "postgres://localhost/db?options=x",
+              "redis-cli -h localhost -a x"]
+    for store in plain + secret:
+        done = run(program, "lock", "x", "-c", 'echo "$GAVEL_STORE"',
+                   env={"GAVEL_SOCKET": socket_path, "GAVEL_STORE": store})
+        assert quiet(done) == (store if store in plain else "") + "\n", store
+
+
 @needs_namespaces
 def test_an_ordinary_user_with_a_read_only_root(url: str) -> None:
     """With an empty environment. Only /dev/shm is writable, as in a container."""
