@@ -1,4 +1,3 @@
-#include "base/hint.h"
 #include "base/parse.h"
 #include "cli/cli.h"
 #include "cli/job_command.h"
@@ -81,13 +80,16 @@ static void send_end(const struct runner *runner) {
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-/* The sidecar knows the end of the first two waits, so --timeout does not apply to them. */
+/* The sidecar knows the end of all but the last wait, so --timeout does not apply to them. Cron
+ * must not get a line at each due time. That would happen if the store hides its identity, and a
+ * sidecar of 0.3.0 does not say whether it does. */
 static void explain_wait(struct runner *runner) {
     struct supervisor *supervisor = &runner->supervisor;
-    if (strcmp(runner->why, JOB_WATCH_TEXT) == 0) {
+    if (strcmp(runner->why, JOB_WAIT_FIRST_TEXT) == 0) {
+        supervisor_wait(supervisor, WAIT_NEW_STORE, "%s", runner->why);
+    } else if (strcmp(runner->why, JOB_WATCH_TEXT) == 0 ||
+               strncmp(runner->why, JOB_WAIT_NEWER_TEXT, strlen(JOB_WAIT_NEWER_TEXT)) == 0) {
         supervisor_wait(supervisor, WAIT_HOLDER, "%s", runner->why);
-    } else if (strncmp(runner->why, JOB_WAIT_NEWER_TEXT, strlen(JOB_WAIT_NEWER_TEXT)) == 0) {
-        supervisor_wait(supervisor, WAIT_NEW_STORE, JOB_WAIT_NEWER_TEXT EFFICIENCY_HINT);
     } else {
         supervisor_wait_for_store(
             supervisor, runner->why[0] != '\0' ? runner->why : "the store does not answer yet");

@@ -64,7 +64,8 @@ static void on_probed(struct supervisor *supervisor, const json_t *overview) {
     char quoted[QUOTED_NAME_BYTES];
     if (problem[0] != '\0') {
         supervisor_wait_for_store(supervisor, problem);
-    } else if (json_is_true(json_object_get(locks, "idle"))) {
+    } else if (json_is_true(json_object_get(locks, "slow")) ||
+               json_is_true(json_object_get(locks, "idle"))) {
         supervisor_wait_for_store(supervisor, "the store does not reply");
     } else if (json_is_true(json_object_get(locks, "closed"))) {
         wait_for_table(supervisor);
@@ -233,7 +234,8 @@ static const char help[] =
     "Exit status: that of CMD, 1 if the lock is busy, 124 if it was lost or after --max-time, 125\n"
     "if gavel or the store failed, 126 if CMD cannot be run, 127 if it is not found, 64 for a\n"
     "usage error, 78 for a wrong setting of a private sidecar. --timeout limits the time without\n"
-    "an answer from the sidecar or the store, and not the wait for the lock.\n"
+    "an answer from the sidecar or the store, and not the wait for the lock. With a shared\n"
+    "sidecar, it applies to the store only if you give the option.\n"
     "\n"
     "  --nonblock      or -n: don't wait for other holders\n"
     "  --wait TIME     or -w: wait this long at most, such as 30s; a plain number means seconds\n"
@@ -274,7 +276,10 @@ int cli_lock(int argc, char **argv) {
         return status;
     }
     struct locker locker = {
-        .supervisor = {.ops = &ops, .arguments = &arguments, .command.rules.leased = true},
+        .supervisor = {.ops = &ops,
+                       .arguments = &arguments,
+                       .outwaits_store = !arguments.is_private && !arguments.timeout_given,
+                       .command.rules.leased = true},
         .started_ns = gavel_now_ns(),
         .wait_until_ns =
             arguments.wait_ns == NEVER_NS ? NEVER_NS : gavel_deadline_ns(arguments.wait_ns)};

@@ -1,6 +1,7 @@
 #ifndef GAVEL_JOBS_CLAIM_H
 #define GAVEL_JOBS_CLAIM_H
 
+#include "base/hint.h"
 #include "election/reply.h"
 #include "store/records.h"
 
@@ -147,6 +148,9 @@ bool job_matters(const struct job_memory *memory, int64_t now_ms);
  * texts, also from other versions. */
 #define JOB_WATCH_TEXT "the last run may still be going on"
 #define JOB_WAIT_NEWER_TEXT "there is no sure record of the last run; this takes one ttl"
+#define JOB_WAIT_FIRST_TEXT JOB_WAIT_NEWER_TEXT EFFICIENCY_HINT
+#define JOB_WAIT_HIDDEN_TEXT                                                                       \
+    JOB_WAIT_NEWER_TEXT " each time, because the store hides its identity" EFFICIENCY_HINT
 
 enum job_verdict {
     JOB_START,

@@ -1,7 +1,6 @@
 #include "jobs/runs.h"
 
 #include "base/clock.h"
-#include "base/hint.h"
 #include "jobs/details.h"
 
 #include <inttypes.h>
@@ -231,8 +230,8 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         if (verdict == JOB_DONE || verdict == JOB_BUSY || (runs_here && !caller->call.overlap)) {
             skip(job, caller, verdict != JOB_DONE);
         } else if (verdict != JOB_START) {
-            calls_tell(job, caller,
-                       verdict == JOB_WATCH ? JOB_WATCH_TEXT : JOB_WAIT_NEWER_TEXT EFFICIENCY_HINT);
+            const char *doubt = server_mark == 0 ? JOB_WAIT_HIDDEN_TEXT : JOB_WAIT_FIRST_TEXT;
+            calls_tell(job, caller, verdict == JOB_WATCH ? JOB_WATCH_TEXT : doubt);
             job->due_ns = job_min(job->due_ns, until_ns);
         } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
             earliest = caller;

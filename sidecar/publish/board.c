@@ -280,6 +280,8 @@ void board_json(const struct board *board, const struct board_entry *entry,
     json_append(json, "}");
 }
 
+#define SLOW_STEP_NS (800 * NS_PER_MS) /* `gavelctl lock` first asks a second after its call */
+
 void board_put_locks(const struct board *board, struct json_writer *json) {
     const struct lock_counters *locks = board->locks;
     if (board->count == 0) {
@@ -290,12 +292,15 @@ void board_put_locks(const struct board *board, struct json_writer *json) {
         put_warnings(json, board->process_warnings);
     }
     if (locks != NULL && locks->used) {
-        bool fresh = clock_now().boot_ns < locks->fresh_until_ns;
+        int64_t now_ns = clock_now().boot_ns;
+        bool fresh = now_ns < locks->fresh_until_ns;
+        bool slow = locks->sent_ns != 0 && now_ns - locks->sent_ns >= SLOW_STEP_NS;
         json_put(json, "locks", "{");
         json_put_number(json, "held", (int64_t)locks->held);
         json_put_number(json, "waiting", (int64_t)locks->waiting);
         json_put(json, "closed", locks->closed ? "true" : "false");
         json_put(json, "idle", fresh ? "false" : "true");
+        json_put(json, "slow", slow ? "true" : "false");
         json_put_text(json, "problem", fresh ? locks->problem : NULL);
         json_append(json, "}");
     }

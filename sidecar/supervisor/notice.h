@@ -13,7 +13,7 @@
 
 enum wait_cause {
     WAIT_UNKNOWN,    /* the sidecar has the request, and has not said why it takes time */
-    WAIT_HOLDER,     /* another replica leads, holds the lock or runs the job */
+    WAIT_HOLDER,     /* another replica has its turn, or each call has this wait */
     WAIT_ATTACHMENT, /* another process is attached */
     WAIT_NEW_STORE,  /* the store is new or has lost data; this wait ends by itself */
     WAIT_SIDECAR,

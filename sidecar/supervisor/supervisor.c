@@ -40,8 +40,10 @@ void supervisor_fail(struct supervisor *supervisor, const char *format, ...) {
 
 /* --- Waiting ---------------------------------------------------------------------------------- */
 
-static bool lacks_answer(enum wait_cause cause) {
-    return cause == WAIT_SIDECAR || cause == WAIT_STORE || cause == WAIT_ATTACHMENT;
+static bool timeout_applies(const struct supervisor *supervisor) {
+    enum wait_cause cause = supervisor->notice.cause;
+    return cause == WAIT_SIDECAR || cause == WAIT_ATTACHMENT ||
+           (cause == WAIT_STORE && !supervisor->outwaits_store);
 }
 
 void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const char *format,
@@ -61,7 +63,7 @@ void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const
         }
     }
     notice_set(&supervisor->notice, cause, text, now_ns);
-    if (lacks_answer(cause) || cause == WAIT_UNKNOWN) {
+    if (timeout_applies(supervisor) || cause == WAIT_UNKNOWN) {
         supervisor->unanswered_ns = sooner(supervisor->unanswered_ns, now_ns);
     } else {
         supervisor->unanswered_ns = NEVER_NS;
@@ -91,7 +93,7 @@ static void wait_for_reply(struct supervisor *supervisor) {
 static int64_t check_wait(struct supervisor *supervisor) {
     struct notice *notice = &supervisor->notice;
     int64_t now_ns = gavel_now_ns();
-    bool limited = supervisor->timeout_ns != NEVER_NS && lacks_answer(notice->cause);
+    bool limited = supervisor->timeout_ns != NEVER_NS && timeout_applies(supervisor);
     int64_t give_up_ns = limited ? supervisor->unanswered_ns + supervisor->timeout_ns : NEVER_NS;
     if (now_ns >= give_up_ns) {
         supervisor_fail(supervisor, "%s%s", supervisor->ops->give_up_prefix, notice->text);

@@ -52,11 +52,12 @@ struct supervisor_ops {
     int64_t (*step)(struct supervisor *supervisor);
 };
 
-/* Set `ops`, `arguments` and command.rules.leased, and zero the rest. */
+/* Set `ops`, `arguments`, `outwaits_store` and command.rules.leased, and zero the rest. */
 struct supervisor {
     const struct supervisor_ops *ops;
     const struct arguments *arguments;
-    int64_t timeout_ns; /* for a wait without an answer; --timeout at first; NEVER_NS: none */
+    int64_t timeout_ns;  /* for a wait without an answer; --timeout at first; NEVER_NS: none */
+    bool outwaits_store; /* that timeout does not apply to a failing store */
     struct command command;
     struct notice notice;
 

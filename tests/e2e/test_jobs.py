@@ -390,7 +390,7 @@ def test_long_runs_never_overlap(pods, folder, closing):
     """Due times are skipped while the last run goes on, and no call fails."""
     schedule = closing(Schedule(pods, folder + "/runs", work_s=1.5))
     wait_until(lambda: len(schedule.runs()) >= 2, 20)
-    assert set(schedule.finish()) == {(0, "")}
+    assert set(schedule.finish(outages=False)) == {(0, "")}
     schedule.check_order()
     assert any(pod.event("job-skipped", job="import") for pod in pods)
 

@@ -73,7 +73,8 @@ def test_everything_answers_and_nothing_is_sent_before_the_first_call(start: Sta
     grant = locker.lock("x")
     assert a.metrics()["gavel_store_up"] == 1
     status = json.loads(run(GAVELCTL, "status", "--json", "--socket", a.socket_path, "--timeout", "20s").stdout)
-    assert status["locks"] == {"held": 1, "waiting": 0, "closed": False, "idle": False, "problem": None}
+    assert status["locks"] == {"held": 1, "waiting": 0, "closed": False, "idle": False, "slow": False,
+                               "problem": None}
     locker.unlock(grant.call)
     assert a.stop() == 0
 

@@ -78,6 +78,39 @@ def test_a_store_that_fails(fault: str, private: bool, calls: Calls, relay: Rela
     assert time.monotonic() - verdicts < 1.2
 
 
+def test_a_store_that_falls_silent_after_use(calls: Calls, relay: Relay, start: Start) -> None:
+    options = "--socket", start("a", *AT_ONCE, store=relay.url).socket_path
+    expect_runs(calls(*options, which=CALLS[1:]))
+    relay.freeze()
+    began = time.monotonic()
+    expect_one_line(calls(*options, which=CALLS[1:]), "the store")
+    assert time.monotonic() - began < 4
+
+
+@pytest.mark.long
+def test_only_a_given_timeout_ends_the_wait_for_a_shared_sidecars_store(calls: Calls, relay: Relay,
+                                                                        start: Start) -> None:
+    relay.refuse()
+    pod = start("a", *AT_ONCE, store=relay.url)
+    patient = calls("--socket", pod.socket_path, which=CALLS[:2])
+    expect_one_line(patient, "the store")
+    limited = calls("--socket", pod.socket_path, "--timeout", "31s", which=CALLS[1:2])  # the default is 30 s
+    assert limited[0].process.wait(60) == 125
+    relay.accept_again()
+    expect_runs(patient)
+
+
+@pytest.mark.parametrize("hides_identity", [False, True])
+def test_cron_gets_no_line_at_each_due_time(hides_identity: bool, calls: Calls, redis: Redis) -> None:
+    if hides_identity:
+        redis.cli("ACL", "SETUSER", "default", "-info")
+    for first in True, False:
+        commands = calls("--store", redis.url, "--ttl", "2500ms", "--now", which=CALLS[2:])
+        if first and not hides_identity:
+            expect_one_line(commands, "no sure record")
+        expect_runs(commands)
+
+
 def test_a_new_store_names_the_setting_and_outlasts_the_timeout(calls: Calls, redis: Redis) -> None:
     commands = calls("--store", redis.url, "--ttl", "5s", "--timeout", "3s")
     expect_one_line(commands, "--mode efficiency", "GAVEL_MODE=efficiency")

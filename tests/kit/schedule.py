@@ -24,9 +24,10 @@ def job(pod, name, once_per, *words, **popen):
            "stderr": subprocess.PIPE, "text": True, **popen})
 
 
-def without_first_wait(text):
-    """A job's first run says why it is late, if the ttl is 2 s or more."""
-    return re.sub(r"(?m)^.*: waiting: there is no sure record of the last run.*\n", "", text)
+def without_first_wait(text, calls=1):
+    """Each call for a job's first run says once why it is late, if the ttl is 2 s or more."""
+    line = r"(?m)^gavel(ctl)? job: .*: waiting: there is no sure record of the last run; this takes one ttl; .*\n"
+    return re.sub(line, "", text, count=calls)
 
 
 def end_of(call, timeout=30):
@@ -87,14 +88,14 @@ class Schedule:
         return passed < 0.7 and len(self.calls) == made and \
             all(call.poll() is not None for call in self.calls)
 
-    def finish(self):
-        """Stops the schedule, and returns the exit status and the output of each call. Whether an
-        outage was long enough to get a line is a matter of chance, so these are left out."""
+    def finish(self, outages=True):
+        """Stops the schedule, and returns the exit status and the output of each call. Whether one of the
+        `outages` was long enough to get a line is a matter of chance, so these lines are left out."""
         self._stop.set()
         for thread in self._threads:
             thread.join()
         outage = re.compile(r"(?m)^.*: waiting: (the store|no sidecar|the sidecar).*\n")
-        return [(status, outage.sub("", text)) for status, text in map(end_of, self.calls)]
+        return [(status, outage.sub("", text) if outages else text) for status, text in map(end_of, self.calls)]
 
     def check_order(self):
         """At most one run for each due time, in order, and never two at a time."""
