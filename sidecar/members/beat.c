@@ -1,7 +1,6 @@
 #include "members/beat.h"
 
 #include "base/text.h"
-#include "members/history.h"
 #include "members/rank.h"
 #include "members/steady.h"
 
@@ -235,11 +234,10 @@ static void add_beat(struct group *group) {
     }
 }
 
-void beat_begin(struct group *group, struct store_batch *batch) {
+void beat_begin(struct group *group, bool unsaved, struct store_batch *batch) {
     struct beat *beat = &group->beat;
     bool all = beat->read_all || ++beat->exchanges % READ_ALL_EVERY == 0;
-    roster_begin(&group->roster, group->now.boot_ns,
-                 all && (!group->stopping || history_is_unsaved(group)));
+    roster_begin(&group->roster, group->now.boot_ns, all && (!group->stopping || unsaved));
     beat->began_ns = group->now.boot_ns;
     beat->sent = beat->read_all = false;
     beat->read_ns = NEVER_NS;

@@ -27,8 +27,9 @@ void beat_read_by(struct group *group, int64_t at_ns, bool all);
 int64_t beat_timeout_ns(const struct group *group);
 /* When the next exchange is due. */
 int64_t beat_due_ns(const struct group *group);
-/* Begins the exchange, with our beat if that is due, and sets the batch's use and timeout. */
-void beat_begin(struct group *group, struct store_batch *batch);
+/* Begins the exchange, with our beat if that is due, and sets the batch's use and timeout.
+ * `unsaved`: the history has something to write. */
+void beat_begin(struct group *group, bool unsaved, struct store_batch *batch);
 /* Lets a beat also delete the records that nobody needs any more. Call it after other replaces. */
 void beat_clean_up(struct group *group);
 /* These end the exchange. */

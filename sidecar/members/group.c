@@ -304,7 +304,7 @@ static void advise_all(struct group *group) {
 }
 
 static void begin_exchange(struct group *group, struct store_batch *batch) {
-    beat_begin(group, batch);
+    beat_begin(group, history_is_unsaved(group), batch);
     history_write(group);
     LIST_EACH (order, &group->orders, order, link) {
         if (rules_of(order)->write != NULL) {
