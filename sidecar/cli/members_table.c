@@ -81,6 +81,18 @@ static void print_unknown(const json_t *members) {
     }
 }
 
+static void print_doublings(const json_t *members) {
+    for (size_t i = 0; i < json_array_size(members); i++) {
+        const json_t *member = json_array_get(members, i);
+        json_int_t doublings = json_integer_value(json_object_get(member, "doublings"));
+        if (doublings > 0 && doublings < 63) {
+            print_line("%s has failed as the leader, so --preempt and --spread wait %lld times as "
+                       "long for it. A transfer doesn't wait.",
+                       text_of(member, "identity"), 1LL << doublings);
+        }
+    }
+}
+
 static void print_notes(const json_t *reply, size_t held) {
     const json_t *pauses = json_object_get(reply, "pauses");
     const json_t *transfer = json_object_get(reply, "transfer");
@@ -118,6 +130,7 @@ void members_print(const struct json_t *reply) {
     }
     table_print(members, columns, sizeof columns / sizeof columns[0] - (held > 1 ? 0 : 1));
     print_unknown(members);
+    print_doublings(members);
     print_notes(reply, held);
 }
 

@@ -2,6 +2,7 @@
 
 #include "members/history.h"
 #include "members/rank.h"
+#include "members/steady.h"
 #include "members/transfer.h"
 
 #include <stdlib.h>
@@ -67,6 +68,38 @@ static void put_leads(const struct group *group, size_t election, const struct r
     json_put_text(json, "role", !any ? "follower" : silent ? "unknown" : "leader");
 }
 
+/* How often the holder's delay is doubled for this member; 0 if it would not step down anyway. */
+static unsigned find_doublings(const struct group *group, const struct seat *seat,
+                               const struct row *row) {
+    const struct member *other = roster_find(&group->roster, seat->holder);
+    if (!seat->held || seat->holder == row->hash || (!seat->holds && other == NULL)) {
+        return 0;
+    }
+    const struct member_record *holder = seat->holds ? &group->self : &other->record;
+    bool shares = holder->spread && row->record->spread &&
+                  (group->config.spread ? seat->assigned == row->hash
+                                        : row->record->priority >= holder->priority);
+    if (!shares && !(holder->preempt && row->record->priority > holder->priority)) {
+        return 0;
+    }
+    const struct member *member = roster_find(&group->roster, row->hash);
+    return member != NULL ? steady_doublings(seat, member)
+                          : steady_reported(seat, row->record).losses;
+}
+
+static void put_doublings(const struct group *group, size_t election, const struct row *row,
+                          struct json_writer *json) {
+    int64_t max = 0;
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        struct member_state state;
+        if ((election == ALL_ELECTIONS || election == i) &&
+            rank_state(group, &group->seats[i], row->record, &state) && state.out == SIT_OUT_NONE) {
+            max = later(max, find_doublings(group, &group->seats[i], row));
+        }
+    }
+    json_put_number(json, "doublings", max);
+}
+
 static void put_member(const struct group *group, size_t election, const struct row *row,
                        struct json_writer *json) {
     const struct member_record *record = row->record;
@@ -85,6 +118,7 @@ static void put_member(const struct group *group, size_t election, const struct 
                   row->instead != NULL ? row->instead : condition_name(condition));
     json_put_text(json, "reason", row->instead != NULL ? NULL : reason);
     json_put_number(json, "priority", record->priority);
+    put_doublings(group, election, row, json);
     put_optional(json, "address", record->address);
     put_optional(json, "version", record->version);
     json_put_time(json, "last_beat", record->beat_ms);
