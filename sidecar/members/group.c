@@ -6,6 +6,7 @@
 #include "members/pause.h"
 #include "members/rank.h"
 #include "members/seat.h"
+#include "members/steady.h"
 #include "members/transfer.h"
 
 #include <stdio.h>
@@ -84,6 +85,7 @@ void group_granted(struct group *group, size_t election, const char *previous_ho
 void group_app_ended(struct group *group, size_t election, enum app_end end, struct instant now) {
     assert(election < group->config.election_count);
     group->now = now;
+    steady_app_ended(&group->seats[election], end);
     history_app_ended(group, &group->seats[election], end);
 }
 

@@ -3,6 +3,7 @@
 #include "base/memory.h"
 #include "members/beat.h"
 #include "members/rank.h"
+#include "members/steady.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -355,8 +356,20 @@ static void settle_why(const struct group *group, struct news *news) {
     }
 }
 
+static void report_changes(const struct group *group, struct seat *seat) {
+    for (size_t i = CELL_HISTORY; seat->handover_count > 0 && i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        if (cell != NULL && strcmp(cell->leader.election, seat_name(group, seat)) == 0) {
+            steady_see_change(seat, &cell->leader, history_why(group, &cell->leader));
+        }
+    }
+}
+
 void history_exchanged(struct group *group) {
     struct history *history = &group->history;
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        report_changes(group, &group->seats[i]);
+    }
     for (size_t i = history->count; i-- > 0;) {
         struct news *news = &history->news[i];
         const struct leader_record *record = &news->record;

@@ -87,7 +87,9 @@ static void see_grant(struct group *group, struct seat *seat, uint64_t holder, u
     } else if (!own && any_address(group)) {
         read_address_soon(group);
     }
-    steady_new_holder(group, seat, holder);
+    if (steady_new_holder(group, seat, holder)) {
+        beat_soon(group, false);
+    }
     seat->holder = holder;
     seat->token = token;
     seat->seen_ns = group->now.boot_ns;

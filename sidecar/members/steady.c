@@ -1,7 +1,6 @@
 #include "members/steady.h"
 
 #include "base/memory.h"
-#include "members/beat.h"
 
 #include <string.h>
 
@@ -12,7 +11,9 @@
 struct handover {
     uint64_t member;  /* the hash of its identity */
     uint64_t process; /* the id in its record, the last time */
+    uint64_t token;   /* changes of leader with lower ones are out of date */
     unsigned restarts;
+    bool left_on_purpose; /* so its next process does not count as a restart */
 };
 
 /* --- Our own faults --------------------------------------------------------------------------- */
@@ -32,10 +33,17 @@ void steady_observe(struct group *group, struct seat *seat) {
     }
     seat->works = works;
     if (seat->leads && view->state != STATE_LEADER) {
-        seat->failed = is_fault(view->reason);
+        seat->failed = seat->failed || is_fault(view->reason);
         if (group->now.boot_ns - seat->leads_since_ns >= FORGIVEN_NS) {
             seat->losses = 0;
         }
+    }
+}
+
+/* gavel exec resigns however its command ends, so the reason for stepping down doesn't show it. */
+void steady_app_ended(struct seat *seat, enum app_end end) {
+    if (end != APP_END_SHUTDOWN && seat->led_token != 0 && seat->led_token == seat->token) {
+        seat->failed = true;
     }
 }
 
@@ -116,17 +124,40 @@ static void remove_handover(struct seat *seat, struct handover *handover) {
     memmove(handover, handover + 1, behind * sizeof *handover);
 }
 
+static bool is_planned(const char *why) {
+    const char *const planned[] = {
+        app_end_name(APP_END_SHUTDOWN),          member_cause_name(CAUSE_POD_TERMINATING),
+        member_cause_name(CAUSE_RESIGN_LEAVING), sit_out_name(SIT_OUT_PAUSED),
+        election_reason_name(REASON_RESIGNED),   election_reason_name(REASON_TRANSFERRED),
+        election_reason_name(REASON_PREEMPTED),  election_reason_name(REASON_REBALANCED)};
+    for (size_t i = 0; i < sizeof planned / sizeof *planned; i++) {
+        if (strcmp(why, planned[i]) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void steady_see_change(struct seat *seat, const struct leader_record *change, const char *why) {
+    struct handover *handover = find_handover(seat, record_hash(change->previous_holder));
+    if (handover != NULL && change->token >= handover->token) {
+        handover->token = change->token;
+        handover->left_on_purpose = is_planned(why);
+    }
+}
+
 /* A sidecar of 0.3.0 doesn't count its losses, so each of them is taken for a restart. */
 static unsigned count_restarts(const struct seat *seat, const struct member *member) {
     const struct handover *handover = find_handover(seat, member->hash);
     if (handover == NULL) {
         return 0;
     }
-    bool restarted = handover->process != member->record.id || !member->record.has_steadiness;
+    bool crashed = handover->process != member->record.id && !handover->left_on_purpose;
+    bool restarted = crashed || !member->record.has_steadiness;
     return handover->restarts + (restarted && handover->restarts < LOSSES_MAX);
 }
 
-/* One restart is more likely an update than a crash loop, so it costs nothing. */
+/* One restart is not a crash loop, so it costs nothing. */
 unsigned steady_doublings(const struct seat *seat, const struct member *member) {
     unsigned restarts = count_restarts(seat, member);
     return steady_reported(seat, &member->record).losses + restarts - (restarts > 0);
@@ -146,7 +177,8 @@ bool steady_has_lasted(const struct group *group, const struct seat *seat,
 }
 
 void steady_hand_over(struct seat *seat, const struct member *member) {
-    struct handover next = {member->hash, member->record.id, count_restarts(seat, member)};
+    struct handover next = {member->hash, member->record.id, seat->token + 1,
+                            count_restarts(seat, member), false};
     struct handover *last = find_handover(seat, member->hash);
     if (last != NULL || seat->handover_count == MEMBERS_MAX) {
         remove_handover(seat, last != NULL ? last : seat->handovers);
@@ -155,14 +187,15 @@ void steady_hand_over(struct seat *seat, const struct member *member) {
     seat->handovers[seat->handover_count++] = next;
 }
 
-void steady_new_holder(struct group *group, struct seat *seat, uint64_t holder) {
+bool steady_new_holder(const struct group *group, struct seat *seat, uint64_t holder) {
     struct handover *handover = find_handover(seat, seat->holder);
     if (handover != NULL && group->now.boot_ns - seat->seen_ns >= FORGIVEN_NS) {
         remove_handover(seat, handover);
     }
-    if (seat->failed && holder != group->hash && seat->losses < LOSSES_MAX) {
+    bool lost = seat->failed && holder != group->hash && seat->losses < LOSSES_MAX;
+    if (lost) {
         seat->losses++;
-        beat_soon(group, false);
     }
     seat->failed = false;
+    return lost;
 }

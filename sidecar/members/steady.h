@@ -11,8 +11,10 @@
 
 /* Call it with each step of the election, before the seat is updated. */
 void steady_observe(struct group *group, struct seat *seat);
-/* Call it for a new grant, before the seat is updated. */
-void steady_new_holder(struct group *group, struct seat *seat, uint64_t holder);
+/* Call it for a new grant, before the seat is updated. True: our record has changed. */
+bool steady_new_holder(const struct group *group, struct seat *seat, uint64_t holder);
+/* The application has ended under our last grant. */
+void steady_app_ended(struct seat *seat, enum app_end end);
 /* Sets the steadiness in our own record. */
 void steady_report(struct group *group);
 
@@ -25,5 +27,7 @@ bool steady_has_lasted(const struct group *group, const struct seat *seat,
                        const struct member *member, int64_t delay_ns);
 /* We step down for this member by --preempt or --spread. */
 void steady_hand_over(struct seat *seat, const struct member *member);
+/* The history has this change of leader, and `why` the previous holder has left. */
+void steady_see_change(struct seat *seat, const struct leader_record *change, const char *why);
 
 #endif

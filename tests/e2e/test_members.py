@@ -87,6 +87,17 @@ def test_preempt_and_a_transfer_against_it(crew: Crew) -> None:
     assert low.check().token == token != 0
 
 
+def test_crash_under_exec_doubles_the_delay_and_members_says_so(crew: Crew, folder: str, closing: Closing) -> None:
+    low = crew.add("low", "--preempt", "500ms")
+    low.wait_leader(PATIENCE_S)
+    high = crew.add("high", "--priority", "1", "--require-app")
+    assert closing(Command(["exec", "--socket", high.socket_path], "exit 3", folder)).end()[0] == 3
+    low.wait_leader(PATIENCE_S)
+    closing(Command(["exec", "--socket", high.socket_path], "exec sleep 600", folder))
+    wait_until(lambda: members_of(low)["high"]["doublings"] == 1, PATIENCE_S, "high has to wait", poll=0.1)
+    assert members_of(low)["low"]["doublings"] == 0
+
+
 def test_execs_that_share_their_members_are_told_apart_and_preempt(crew: Crew, folder: str, closing: Closing) -> None:
     """Each is out in the election that has the records."""
     options = ("--namespace", os.path.basename(folder), "--members", "home")  # other tests run on this host, too

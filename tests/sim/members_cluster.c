@@ -113,8 +113,10 @@ static void deliver(struct cluster *cluster, struct replica *replica, size_t ele
     place->advised = false;
     struct election_actions actions = election_step(&place->election, &event);
     if (!held && place->election.grant == GRANT_HELD) {
-        group_granted(&replica->group, election, "",
+        const char **holder = &cluster->holders[election];
+        group_granted(&replica->group, election, *holder != NULL ? *holder : "",
                       event.reply.prior == PRIOR_CLEAN ? "released" : "unknown");
+        *holder = replica->identity;
     }
     group_observe(&replica->group, election, &place->election, cluster->now);
     place->finished = actions.finished;

@@ -40,6 +40,7 @@ struct cluster {
     struct cells cells;
     char texts[CELL_COUNT][RECORD_TEXT_SIZE]; /* of the cells */
     unsigned grants[ELECTIONS_MAX];
+    const char *holders[ELECTIONS_MAX]; /* the last ones; NULL: none so far */
     const struct schedule *schedule;
     const char *violation; /* NULL: none */
 };

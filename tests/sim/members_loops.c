@@ -5,6 +5,7 @@
  *   The delay doubles each time that it fails as the leader, so handovers become rarer without end.
  * - No unready replica leads for more than 10 s.
  * - A fault in one election does not delay another, and a replica that has recovered leads again.
+ * - Planned restarts do not make the delay longer.
  * - If all are paused at once in the end, one still leads.
  *
  * In other schedules, each application is unready for a time after it has become the leader. One of
@@ -18,8 +19,10 @@
 #include <string.h>
 
 #define LOOPS 10
+#define PLANNED_RESTARTS 6
 #define DAY_NS (86400 * NS_PER_S)
 #define UNREADY_MAX_NS (10 * NS_PER_S)
+#define PATIENCE_NS (3 * NS_PER_S)
 #define SPREAD_TTLS 3
 #define PROVEN_TTLS 10
 #define NOTICE_TTLS 6        /* until a handover that is due has happened */
@@ -29,7 +32,8 @@ enum fault {
     FAULT_POD,  /* the pod turns unready */
     FAULT_APP,  /* the application of election 0 detaches */
     FAULT_HANG, /* it misses its beats */
-    FAULT_EXIT, /* the sidecar exits with its command, like gavel exec */
+    FAULT_EXEC, /* its command crashes under gavel exec, and the sidecar runs on */
+    FAULT_EXIT, /* the same with a private sidecar, which exits */
     FAULT_KILL, /* the sidecar is killed */
     FAULT_COUNT
 };
@@ -82,6 +86,14 @@ static void set_ready(struct cluster *cluster, struct replica *replica, bool rea
 
 /* --- Crash loops ------------------------------------------------------------------------------ */
 
+static void crash_command(struct cluster *cluster, struct replica *replica, size_t election) {
+    if (replica_leads(replica, election)) {
+        replica_app(cluster, replica, election, APP_RESIGNS);
+        group_app_ended(&replica->group, election, APP_END_CRASHED, cluster->now);
+    }
+    replica_app(cluster, replica, election, APP_GONE);
+}
+
 static void flip(struct scene *scene, int index) {
     struct cluster *cluster = &scene->cluster;
     struct replica *replica = &cluster->replicas[index];
@@ -94,13 +106,18 @@ static void flip(struct scene *scene, int index) {
     cluster_trace(cluster, replica, down ? "fails" : "works", 0);
     if (scene->fault == FAULT_POD) {
         set_ready(cluster, replica, !down);
-    } else if (scene->fault == FAULT_APP) {
+    } else if (scene->fault == FAULT_EXEC && down) {
+        crash_command(cluster, replica, 0);
+    } else if (scene->fault == FAULT_APP || scene->fault == FAULT_EXEC) {
         replica_app(cluster, replica, 0, down ? APP_GONE : APP_ATTACHED);
     } else if (scene->fault == FAULT_HANG) {
         replica_app(cluster, replica, 0, down ? APP_HUNG : APP_BEATS);
     } else if (!down) {
         start(scene, replica);
     } else if (scene->fault == FAULT_EXIT) {
+        for (size_t i = 0; i < scene->working; i++) {
+            crash_command(cluster, replica, i);
+        }
         replica->draining = true;
     } else {
         replica_kill(replica);
@@ -178,7 +195,7 @@ static void run_loops(struct scene *scene, unsigned faults) {
     struct cluster *cluster = &scene->cluster;
     int64_t due_ns = cluster->now.boot_ns + scene->delay_ns + NOTICE_TTLS * cluster->ttl_ns;
     bool unharmed = scene->working > 1 && cluster->replicas[0].options.preempt &&
-                    (scene->fault == FAULT_APP || scene->fault == FAULT_HANG);
+                    scene->fault != FAULT_POD && scene->fault < FAULT_EXIT;
     for (int64_t next_ns = 0; next_ns != NEVER_NS && cluster->violation == NULL;) {
         cluster_advance(cluster, next_ns);
         next_ns = NEVER_NS;
@@ -234,6 +251,24 @@ static void check_forgiveness(struct scene *scene) {
     check_recovery(scene, 1);
 }
 
+/* It is shut down while it leads, or after it has stepped down for a terminating pod. */
+static void check_planned_restarts(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    struct replica *replica = &cluster->replicas[1];
+    for (int i = 0; i < PLANNED_RESTARTS; i++) {
+        check_recovery(scene, 0);
+        cluster_run_for(cluster, 2 * cluster->ttl_ns);
+        if (rng_chance(&cluster->rng, 500)) {
+            group_set_cause(&replica->group, CAUSE_POD_TERMINATING, cluster->now);
+            cluster_run_for(cluster, 2 * cluster->ttl_ns);
+        }
+        replica->draining = true;
+        cluster_run_for(cluster, 2 * cluster->ttl_ns);
+        start(scene, replica);
+    }
+    check_recovery(scene, 0);
+}
+
 static void check_pauses_at_once(struct cluster *cluster) {
     int leaders = 0;
     for (int i = 0; i < cluster->replica_count; i++) {
@@ -267,13 +302,25 @@ static void plan_loops(struct scene *scene) {
                                   .preempt = !spread,
                                   .preempt_ns = scene->delay_ns};
         loop->hasty = scene->fault == FAULT_POD && rng_chance(rng, 300);
-        loop->up_ns = pick_time(rng, cluster->ttl_ns / 4, 9);
+        loop->up_ns = rng_chance(rng, 100) ? pick_time(rng, 10 * NS_PER_MS, 8)
+                                           : pick_time(rng, cluster->ttl_ns / 4, 9);
         loop->down_ns = rng_chance(rng, 500) ? pick_time(rng, 10 * NS_PER_MS, 10)
                                              : pick_time(rng, UNREADY_MAX_NS, 3);
         if (i > 1 && rng_chance(rng, 500)) { /* so that they may take turns */
             loop->up_ns = loop[-1].up_ns;
             loop->down_ns = loop[-1].down_ns;
         }
+    }
+}
+
+/* Each of two pods fails while the other one works, so they could take turns. */
+static void plan_turns(struct scene *scene) {
+    for (int i = 1; i <= 2; i++) {
+        struct loop *loop = &scene->loops[i];
+        loop->hasty = false;
+        loop->down_ns = 3 * UNREADY_MAX_NS / 2;
+        loop->up_ns = 3 * loop->down_ns;
+        loop->next_ns = loop->changed_ns + (2 * i - 1) * loop->down_ns;
     }
 }
 
@@ -288,10 +335,18 @@ static void play_loops(struct scene *scene) {
         loop->changed_ns = cluster->now.boot_ns;
         loop->next_ns = loop->changed_ns + rng_between(&cluster->rng, 0, loop->up_ns);
     }
+    if (cluster->replica_count == 3 && scene->fault == FAULT_POD &&
+        rng_chance(&cluster->rng, 300)) {
+        plan_turns(scene);
+    }
+    if (cluster->replica_count == 2 && rng_chance(&cluster->rng, 150)) {
+        check_planned_restarts(scene);
+        return;
+    }
     run_loops(scene, LOOPS);
     check_recovery(scene, LOOPS);
     if (cluster->replica_count == 2 && cluster->election_count == 1 &&
-        cluster->ttl_ns == 10 * NS_PER_S && scene->loops[1].losses > 2) {
+        cluster->ttl_ns >= 10 * NS_PER_S && scene->loops[1].losses > 2) {
         check_forgiveness(scene);
     }
     cluster_run_for(cluster, NOTICE_TTLS * cluster->ttl_ns);
@@ -311,7 +366,8 @@ static struct replica *check_proven(struct cluster *cluster) {
     uint64_t token = leader->places[0].election.view.token;
     set_ready(cluster, leader, false);
     cluster_run_for(cluster, UNREADY_MAX_NS);
-    cluster_require(cluster, leader->group.seats[0].advice.step_down_token == token,
+    /* It may have won the lock back, and stepped down once more. */
+    cluster_require(cluster, leader->group.seats[0].advice.step_down_token >= token,
                     "a leader that has warmed up long ago leads on when it fails");
     return leader;
 }
@@ -345,6 +401,23 @@ static void check_twins(struct scene *scene) {
                     "two replicas with one identity do not notice each other");
 }
 
+/* Two replicas take turns, so each one's patience quadruples with each turn. */
+static void check_patience(struct scene *scene, int index, int64_t unready_ns) {
+    struct cluster *cluster = &scene->cluster;
+    struct loop *loop = &scene->loops[index];
+    bool leads = replica_leads(&cluster->replicas[index], 0);
+    if (loop->leads && !leads) {
+        cluster_require(cluster, unready_ns >= PATIENCE_NS << (2 * loop->losses),
+                        "a leader that warms up gets too little patience");
+        loop->failed = true;
+    }
+    loop->leads = leads;
+    if (loop->failed && (leads || replica_leads(&cluster->replicas[1 - index], 0))) {
+        loop->losses += !leads;
+        loop->failed = false;
+    }
+}
+
 /* A leader's probe fails after `probe_ns`, until it has warmed up or stepped down. The last replica
  * may be one that never wins a race, as if it did not hear of releases. */
 static void play_warm_up(struct scene *scene) {
@@ -362,6 +435,9 @@ static void play_warm_up(struct scene *scene) {
         cluster_advance(cluster, cluster->now.boot_ns + NS_PER_S);
         for (int i = 0; i < cluster->replica_count; i++) {
             bool leads = replica_leads(&cluster->replicas[i], 0);
+            if (cluster->replica_count == 2) {
+                check_patience(scene, i, cluster->now.boot_ns - since_ns[i] - probe_ns);
+            }
             since_ns[i] = leads ? since_ns[i] : cluster->now.boot_ns;
             int64_t led_ns = cluster->now.boot_ns - since_ns[i];
             set_ready(cluster, &cluster->replicas[i], led_ns <= probe_ns || led_ns >= warm_ns);
@@ -379,7 +455,7 @@ static void play_warm_up(struct scene *scene) {
 }
 
 bool loops_run(const struct schedule *schedule, struct stats *stats) {
-    static const int64_t ttls_s[] = {1, 1, 3, 10, 10};
+    static const int64_t ttls_s[] = {1, 1, 3, 10, 15};
     static const size_t election_counts[] = {1, 1, 1, 2, 2, 4, 7};
     static struct scene scene;
     struct cluster *cluster = &scene.cluster;

@@ -32,13 +32,14 @@ static void check_shares(struct cluster *cluster) {
     cluster_require(cluster, cluster_run_for(cluster, 4 * TTL_NS) == 0, "an election moves again");
 }
 
-/* After a second restart, the replica may have to wait longer. */
-static void leave_and_return(struct cluster *cluster, struct replica *replica, unsigned doublings) {
-    int64_t patient_ns = PATIENT_TTLS * TTL_NS << doublings;
+/* Only a replica that has been killed twice may have to wait longer. */
+static void leave_and_return(struct cluster *cluster, struct replica *replica, unsigned *kills) {
+    int64_t patient_ns = PATIENT_TTLS * TTL_NS;
     if (rng_chance(&cluster->rng, 500)) {
         replica->draining = true;
     } else {
         replica_kill(replica);
+        patient_ns <<= (*kills)++;
     }
     cluster_run_for(cluster, 11 * TTL_NS + rng_between(&cluster->rng, 0, TTL_NS));
     check_shares(cluster);
@@ -66,7 +67,7 @@ static void plan_cluster(struct cluster *cluster) {
 
 bool shares_run(const struct schedule *schedule, struct stats *stats) {
     static struct cluster cluster;
-    unsigned restarts[REPLICAS_MAX] = {0};
+    unsigned kills[REPLICAS_MAX] = {0};
     cluster_begin(&cluster, schedule);
     plan_cluster(&cluster);
     for (int i = 0; i < cluster.replica_count; i++) {
@@ -78,7 +79,7 @@ bool shares_run(const struct schedule *schedule, struct stats *stats) {
     check_shares(&cluster);
     for (int i = 0; i < ROUNDS; i++) {
         int index = rng_index(&cluster.rng, cluster.replica_count);
-        leave_and_return(&cluster, &cluster.replicas[index], restarts[index]++);
+        leave_and_return(&cluster, &cluster.replicas[index], &kills[index]);
     }
     return cluster_end(&cluster, "spread", stats);
 }

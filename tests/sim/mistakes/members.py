@@ -5,7 +5,7 @@ RANK, SEAT, BEAT, ROSTER, GROUP, STEADY = (f'members-{name}.c'
 
 # `sim --loops` finds these.
 IN_LOOPS: list[tuple[str, ...]] = [
-    ('rank-unready-not-quadrupled', RANK, 'UNREADY_NS << (2 * steps)', 'UNREADY_NS << (steps / 2)'),
+    ('rank-unready-not-quadrupled', RANK, 'UNREADY_NS << (2 * steps)', 'UNREADY_NS << steps'),
     ('rank-unready-never-forgiven', RANK, 'if (proven || ', 'if ('),
     ('rank-unready-forgiven-early', RANK, '#define PROVEN_TTLS 10', '#define PROVEN_TTLS 1'),
     ('rank-no-warm-up', RANK, 'member->hash == seat->predecessor && !seat->was_ready', 'false'),
@@ -24,7 +24,10 @@ IN_LOOPS: list[tuple[str, ...]] = [
      'break;', STEADY, 'rest = {.ms = STEADY_MAX_MS};', 'rest = own_steadiness(group, group->seats);'),
     ('steady-losses-not-counted', STEADY, 'seat->losses++;', ''),
     ('steady-unready-is-no-loss', STEADY, 'reason == REASON_UNREADY || ', ''),
-    ('steady-restarts-not-counted', STEADY, 'handover->process != member->record.id ||', ''),
+    ('steady-restarts-not-counted', STEADY, 'crashed || ', ''),
+    ('steady-planned-restarts-count', STEADY, 'strcmp(why, planned[i]) == 0', 'false'),
+    ('steady-all-restarts-planned', STEADY, 'strcmp(why, planned[i]) == 0', 'true'),
+    ('steady-exec-is-no-loss', STEADY, 'seat->failed = true;', ''),
     ('steady-no-delay-to-double', STEADY, 'if (doublings > 0) {', 'if (false) {'),
     ('steady-losses-never-forgiven', STEADY, 'seat->losses = 0;', ''),
     ('steady-restarts-never-forgiven', STEADY, 'remove_handover(seat, handover);', ''),
