@@ -71,7 +71,8 @@ struct member_book {
     int64_t retaken_ns;   /* ... and when it last did */
     unsigned steps;       /* for better members */
     unsigned unready_steps;
-    bool led_unready;                 /* it has ever stepped down for that reason */
+    unsigned repeats;        /* of those, the last ones after which all others had led unready */
+    int64_t left_unready_ns; /* the last one; 0: it no longer counts */
     uint64_t declined, declined_beat; /* the member that did not take over, and its last beat */
     int64_t exchanged_ns;             /* true time at which its last batch began */
     int64_t fit_since_ns;             /* true time since which it is ready and competes */
@@ -102,6 +103,7 @@ struct sim_member {
     int64_t changed_ns; /* its process, condition or application */
     int64_t lead_changed_ns;
     int64_t transfer_ns; /* BOOTTIME at which the transfer record last appeared */
+    unsigned setbacks;   /* how often any of its processes has started, or has stopped leading */
     bool paused;         /* MODE_STEERED: a pause is confirmed */
     struct member_book book;
 };

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #define UNREADY_NS (3 * NS_PER_S)
+#define UNREADY_MEMORY 64
 #define PROVEN_TTLS 10
 #define FEW_MEMBERS 5
 #define BEAT_APART_NS (3 * NS_PER_S)
@@ -45,13 +46,15 @@ static int64_t grace_ns(const struct sim_member *member) {
 /* Whether all members know each other, whatever has happened to the last holder. */
 static bool ranks_are_known(const struct world *world) {
     const struct sim_members *all = world->members;
-    int failed = 0; /* if two have led unready, others go first; members_loops.c checks that */
-    for (int i = 0; i < world->plan.hosts; i++) {
-        failed += all->members[i].book.led_unready;
-    }
-    return all->mode == MODE_STEERED && all->holder >= 0 && failed < 2 &&
-           world->now_ns >= all->transfer_end_ns &&
+    return all->mode == MODE_STEERED && all->holder >= 0 && world->now_ns >= all->transfer_end_ns &&
            world->now_ns >= members_known_ns(world, &all->members[all->holder]);
+}
+
+/* If both it and the last holder have led unready, it lets a third member go first. */
+static bool may_let_others_go(const struct sim_member *member) {
+    const struct world *world = member->world;
+    return world->plan.hosts > 2 && member->book.left_unready_ns != 0 &&
+           world->members->members[world->members->holder].book.left_unready_ns != 0;
 }
 
 /* It has only looked at a free lock. */
@@ -60,7 +63,8 @@ static void check_deferring(const struct sim_member *member) {
     if (ranks_are_known(world) && !world->members->members[world->members->holder].book.holds &&
         member_competes(member) && member->cause == CAUSE_NONE &&
         member->book.app_seen == world->plan.apps && !members_spread_is_moving(world) &&
-        world->members->holder != member->host->index && member_ahead_of(member) == NULL) {
+        world->members->holder != member->host->index && member_ahead_of(member) == NULL &&
+        !may_let_others_go(member)) {
         blame(member, "waits although nobody ranks higher");
     }
 }
@@ -129,6 +133,18 @@ static void check_gap(struct world *world) {
     }
 }
 
+/* The others learn of that at their next beat, so they may disagree about the order behind it. */
+static bool rival_may_let_others_go(const struct sim_member *member) {
+    const struct world *world = member->world;
+    for (int i = 0; i < world->plan.hosts; i++) {
+        if (i != member->host->index && i != world->members->holder &&
+            may_let_others_go(&world->members->members[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void check_winner(const struct sim_member *member) {
     struct world *world = member->world;
     const struct sim_members *all = world->members;
@@ -138,7 +154,7 @@ static void check_winner(const struct sim_member *member) {
         return;
     }
     world_count(world, STAT_RANKED_VACANCIES);
-    if (member_ahead_of(member) != NULL) {
+    if (member_ahead_of(member) != NULL && !rival_may_let_others_go(member)) {
         blame(member, "wins a vacancy although another member ranks higher");
     }
 }
@@ -191,7 +207,8 @@ static int64_t led_ns(const struct sim_member *member) {
 static void note_proven(struct sim_member *member) {
     if (member->book.leads && member->cause == CAUSE_NONE &&
         led_ns(member) >= PROVEN_TTLS * member->host->config.ttl_ns) {
-        member->book.unready_steps = 0;
+        member->book.unready_steps = member->book.repeats = 0;
+        member->book.left_unready_ns = 0;
     }
 }
 
@@ -233,6 +250,29 @@ static void check_patience(const struct sim_member *member, int64_t wait_ns) {
     }
 }
 
+/* Whether its last step down as an unready leader certainly still counts. */
+static bool remembers_unready(const struct sim_member *member) {
+    const struct member_book *book = &member->book;
+    return book->left_unready_ns != 0 &&
+           boot_of(member) - book->left_unready_ns < UNREADY_MEMORY * UNREADY_NS;
+}
+
+/* Whether every member that may take over has turned unready as the leader too. */
+static bool hands_back(const struct sim_member *member) {
+    const struct world *world = member->world;
+    bool all = is_steered(member);
+    for (int i = 0; i < world->plan.hosts; i++) {
+        const struct sim_member *other = &world->members->members[i];
+        all = all && (other == member || (other->alive && remembers_unready(other)));
+    }
+    return all;
+}
+
+static int64_t patience_min_ns(const struct sim_member *member) {
+    bool repeats = hands_back(member) && remembers_unready(member);
+    return UNREADY_NS << (repeats ? 2 * member->book.repeats : 0);
+}
+
 static void check_giving_way(struct sim_member *member, enum election_reason reason) {
     struct member_book *book = &member->book;
     if (book->retaken > 0 && book->cause_since_ns < book->retaken_ns &&
@@ -251,16 +291,21 @@ static void check_giving_way(struct sim_member *member, enum election_reason rea
         blame(member, "steps down for a member that would wait as long as itself");
     }
     if (reason == REASON_UNREADY) {
-        if (member->cause != CAUSE_POD_NOT_READY || led_ns(member) < UNREADY_NS) {
+        if (member->cause != CAUSE_POD_NOT_READY || led_ns(member) < patience_min_ns(member)) {
             blame(member, "has not been unready for long enough to step down");
         }
         book->unready_steps++;
-        book->led_unready = true;
+        book->repeats = hands_back(member) && remembers_unready(member) ? book->repeats + 1 : 1;
+        book->left_unready_ns = boot_of(member);
     } else if (reason == REASON_PREEMPTED) {
         if (!member->config.preempt) {
             blame(member, "is preempted without --preempt");
         }
         check_patience(member, member->config.preempt_ns);
+    }
+    if (reason == REASON_PREEMPTED || reason == REASON_REBALANCED) {
+        book->unready_steps = book->repeats = 0;
+        book->left_unready_ns = 0;
     }
     book->gave_way = true;
     book->steps++;
@@ -296,6 +341,7 @@ static void note_state(struct sim_member *member) {
     book->app_seen = book->app_seen || election->app_attached;
     if (book->leads != (election->view.state == STATE_LEADER)) {
         note_proven(member);
+        member->setbacks += book->leads;
         book->leads = !book->leads;
         book->leads_since_ns = boot_of(member);
         member->lead_changed_ns = member->world->now_ns;
@@ -312,6 +358,10 @@ void member_check_step(struct sim_member *member, const struct election_event *e
     note_state(member);
     if (holds && !book->holds) {
         note_grant(member);
+    } else if (!holds && event->type == EVENT_REPLY && member->host->op_request.op == OP_ACQUIRE &&
+               event->reply.outcome == OUTCOME_YES) {
+        check_gap(member->world); /* it has begun to drain, but its grant has ended the vacancy */
+        member->world->members->released_ns = 0;
     }
     book->holds = holds;
     check_turn(member, actions);

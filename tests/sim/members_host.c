@@ -184,6 +184,7 @@ void members_start(struct world *world, struct host *host) {
     member->book = (struct member_book){
         .started_ns = now.boot_ns, .cause_since_ns = now.boot_ns, .fit_since_ns = world->now_ns};
     member->started_ns = member->changed_ns = world->now_ns;
+    member->setbacks++;
     if (member->kind == MEMBER_OLD) {
         return;
     }

@@ -9,7 +9,6 @@
 
 #define REST_TTLS 5 /* for which the right leader is watched */
 #define RETAKEN_ENOUGH 4
-#define DOUBLINGS_ENOUGH 4
 #define WARM_UP_TTLS 3
 #define UNREADY_STEPS_ENOUGH 3 /* further ones would take hours */
 #define ORDER_TTLS 17          /* 13 of them if a forged member claims to beat rarely */
@@ -144,10 +143,11 @@ static void check_quiet(struct sim_member *member) {
     }
 }
 
-/* Of the delay of --preempt and --spread. members_loops.c checks that they are right. */
+/* Of the delay of --preempt and --spread. Each needs a cause; members_loops.c checks the number. */
 static unsigned doublings_for(const struct sim_member *leader, const struct sim_member *successor) {
     const struct member *seen = roster_find(&leader->group.roster, successor->group.hash);
-    return seen != NULL ? steady_doublings(leader->group.seats, seen) : 0;
+    unsigned claimed = seen != NULL ? steady_doublings(leader->group.seats, seen) : 0;
+    return claimed < successor->setbacks ? claimed : successor->setbacks;
 }
 
 /* How long a leader may keep a better member waiting. */
@@ -232,8 +232,6 @@ static void check_leader(struct world *world, struct sim_member *leader) {
     } else if (member_is_too_quick(leader) && leader->book.retaken >= RETAKEN_ENOUGH) {
         world_count(world, STAT_TOO_QUICK);
         world->settled = true; /* it goes on trying, ever more rarely */
-    } else if (doublings_for(leader, member_successor(leader)) > DOUBLINGS_ENOUGH) {
-        world->settled = true;
     } else if (world->now_ns - later(since_ns, leader->lead_changed_ns) > delay_max_ns(leader)) {
         world_violation(world, "members: host %d leads, but should step down for host %d",
                         leader->host->index, member_successor(leader)->host->index);
