@@ -274,7 +274,8 @@ static const char *explain(const struct group *group, const struct news *news) {
     }
     const struct member *member = roster_find(&group->roster, record_hash(change->previous_holder));
     struct member_state state;
-    if (member == NULL || !rank_state(group, news->seat, &member->record, &state)) {
+    if (member == NULL || member->replaced ||
+        !rank_state(group, news->seat, &member->record, &state)) {
         /* Its record may have gone before we got the lock, but only members write changes. */
         bool was_member = news->from_member || (change->previous_holder[0] != '\0' &&
                                                 find_previous(&group->roster, change) != NULL);

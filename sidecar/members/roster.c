@@ -193,6 +193,7 @@ static bool parse_member(struct roster *roster, struct cell *cell, int64_t now_n
     }
     member->record = record;
     member->declined = false;
+    member->replaced = false;
     return true;
 }
 
@@ -256,7 +257,7 @@ static void compare_namesakes(const struct roster *roster, size_t index) {
             continue;
         }
         if (beat_later(other, cell) || (i < index && !beat_later(cell, other))) {
-            member->hidden = true;
+            member->hidden = member->replaced = true;
         } else if (other->member.record.id != member->record.id && !other->member.late &&
                    other->member.alive_ns >= member->first_seen_ns) {
             member->twin = true;

@@ -36,6 +36,7 @@ struct member {
     int64_t same_since_ns; /* we have seen no fault since then, and no change of its condition */
     bool late;             /* its beat is overdue */
     bool gone;
+    bool replaced; /* a record with the same identity has beaten later, even if it is gone now */
     bool hidden;   /* it is ours, or a record with the same identity has beaten later */
     bool twin;     /* another running sidecar has its identity */
     bool declined; /* it did not take over, and has not beaten since */

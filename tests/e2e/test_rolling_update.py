@@ -97,8 +97,8 @@ def replace_replicas(store: str, before: Build, after: Build, folder: str, closi
     b.wait_leader(PATIENCE_S)
     if has_members:
         members.wait_removed(b, a)
-        # If one of them is 0.3.0, b must guess the reason, and the record that a left when it was killed may hide it.
-        members.check_change([b], a, b, "released", "shutdown", None)
+        # 0.3.0 names no reason while the store still has the record that a left when it was killed.
+        members.check_change([b], a, b, "released", *(["shutdown"] if after is NEW else ["shutdown", None]))
     restart(a, after)
     if has_members:
         members.check_same_history([a, b], 6)
