@@ -9,6 +9,7 @@
 
 #include <inttypes.h>
 #include <jansson.h>
+#include <signal.h>
 #include <string.h>
 
 #define BUSY_RETRY_NS NS_PER_S /* while another process is attached */
@@ -161,10 +162,11 @@ static bool print_loss(const struct exec *exec) {
     return failed;
 }
 
-/* For the history. A shell reports a signal as 128 + N too. */
+/* For the history. A shell reports a signal as 128 + N too. systemd and terminals signal the
+ * command directly, so it may end before we have anything to pass on. */
 static enum app_end end_of(const struct command *command) {
     int status = command->children.status;
-    if (command->run.stop_requested) {
+    if (command->run.stop_requested || status == 128 + SIGTERM || status == 128 + SIGINT) {
         return APP_END_SHUTDOWN;
     }
     if (status > 128 && status < 128 + NSIG) {

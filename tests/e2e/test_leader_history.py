@@ -1,6 +1,7 @@
 """The history has every leader, and says how it has ended."""
 
 import json
+import re
 import signal
 import subprocess
 
@@ -16,7 +17,8 @@ from kit.private import Command
 from kit.redis_server import Redis
 from kit.sidecar import GAVEL, Sidecar, run
 
-ENDS = {"exit 3": "command-failed", "ulimit -c 0; kill -SEGV $$": "command-crashed", "exit 0": "command-ended"}
+ENDS = {"exit 3": "command-failed", "ulimit -c 0; kill -SEGV $$": "command-crashed", "exit 0": "command-ended",
+        "kill -TERM $$": "shutdown"}
 
 
 def changes(pod: Sidecar) -> list[Json]:
@@ -45,7 +47,7 @@ def test_private_sidecars_record_leaders_that_end_at_once(redis: Redis, folder: 
     ends = [*ENDS.values(), "shutdown", "app-gone", "command-failed"]
     assert [(change["token"], change["ended"]) for change in history] == list(zip(tokens, ends))
     assert [change["why"] for change in history[1:4]] == ends[:3]
-    assert f"host-5 gave up a (token {tokens[-1]}): command-failed." in run(GAVEL, "history", *where).stdout
+    assert f"host-6 gave up a (token {tokens[-1]}): command-failed." in run(GAVEL, "history", *where).stdout
 
 
 @pytest.mark.quick
@@ -93,3 +95,6 @@ def test_beside_the_previous_version(first: Build, second: Build, folder: str, c
     assert [change["token"] for change in changes(old)] == [change["token"] for change in changes(new)]
     assert {change["previous_lease"] for change in changes(old)[:-1]} == {"released"}
     assert "command-failed" in ctl_ok(new, "history")
+    # The old sidecar has refused the line `ended`, which must not look like trouble.
+    assert {event["level"] for event in old.event("application")} == {"info"}
+    assert not any(count for name, count in old.metrics().items() if re.search('transitions.*"app-gone"', name))
