@@ -137,7 +137,8 @@ def test_spread_constraints_select_the_release_unless_they_have_a_selector() -> 
 @pytest.mark.parametrize("native", [True, False])
 def test_more_containers(native: bool) -> None:
     socket = {"name": "gavel", "mountPath": "/run/gavel"}
-    own = {"name": "own", "image": "i", "securityContext": {"runAsUser": 7}, "volumeMounts": [socket]}
+    own = {"name": "own", "image": "i", "securityContext": {"runAsUser": 7},
+           "volumeMounts": [{**socket, "readOnly": True}]}
     pod = pod_of(render(values={
         "gavel": {"nativeSidecar": native}, "initContainers": [{"name": "migrate", "image": "i"}, own],
         "extraContainers": [{"name": "proxy", "image": "i"}]}))
@@ -247,6 +248,7 @@ def test_the_network_policy_allows_the_ports_of_the_url(url: str, ports: list[in
     (r"leaderLabel=role=leader,election=a\,b", "needs a single election"),
     ("gavel.args={--drain,none}", "allows two leaders"),
     ("gavel.env[0].name=GAVEL_STORE,gavel.env[0].value=redis://:hunter2@r", "GAVEL_STORE, which the chart manages"),
+    ("gavel.env[0].name=GAVEL_PRIORITY,gavel.env[0].value=5", "string"),
     ("leaderLabel=role=leader,podLabels.role=web", 'podLabels has "role"'),
     ("serviceAccount.create=false,serviceAccount.name=a,serviceAccount.annotations.b=c", "annotate the existing"),
     ("extraContainers[0].name=app,extraContainers[0].image=i", 'two containers are named "app"'),

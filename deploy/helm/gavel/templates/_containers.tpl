@@ -123,6 +123,8 @@ volumeMounts:
 {{- end }}
 {{- $mounts := $container.volumeMounts | default list }}
 {{- $socket := dict "name" "gavel" "mountPath" "/run/gavel" }}
-{{- if and (last .) (not (has $socket $mounts)) }}{{ $_ := set $container "volumeMounts" (prepend $mounts $socket) }}{{ end }}
+{{- $wanted := last . }}
+{{- range $mounts }}{{ if eq (.mountPath | toString | clean) $socket.mountPath }}{{ $wanted = false }}{{ end }}{{ end }}
+{{- if $wanted }}{{ $_ := set $container "volumeMounts" (prepend $mounts $socket) }}{{ end }}
 {{- toYaml $container }}
 {{- end }}
