@@ -460,6 +460,11 @@ static int64_t board_jobs_age_ms(void *context, size_t election) {
     return jobs_age_ms(sidecar->jobs, election);
 }
 
+static const char *board_damaged_job(void *context, size_t election) {
+    const struct sidecar *sidecar = context;
+    return jobs_damaged(sidecar->jobs, election);
+}
+
 static void board_watch_jobs(void *context, size_t election) {
     const struct sidecar *sidecar = context;
     jobs_watch(sidecar->jobs, election);
@@ -482,6 +487,8 @@ static void create_jobs(struct sidecar *sidecar) {
     sidecar->board.next_job = next_job_of_board;
     sidecar->board.jobs_age_ms = board_jobs_age_ms;
     sidecar->board.watch_jobs = board_watch_jobs;
+    sidecar->board.jobs_watch_ms = config->ttl_ns / NS_PER_MS;
+    sidecar->board.damaged_job = board_damaged_job;
 }
 
 static void board_members_json(void *context, const struct board_entry *entry,

@@ -4,6 +4,8 @@
 #include "cli/summary.h"
 #include "cli/table.h"
 #include "cli/when.h"
+#include "config/names.h"
+#include "publish/verdict.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -238,12 +240,35 @@ static json_t *list_elections(const json_t *overview) {
     return elections;
 }
 
-/* The verdict comes from the sidecar's memory, so this makes it read the store. */
+/* The verdict comes from the sidecar's memory, where jobs may be minutes old. This makes it read
+ * them. */
+static void read_jobs(const struct arguments *arguments, int64_t deadline_ns) {
+    struct gavel_line reply;
+    if (request_send(arguments, "read-jobs", deadline_ns, &reply) != GAVEL_OK ||
+        !name_is_refused(&reply)) {
+        return;
+    }
+    json_t *overview = request_json(arguments, "overview", deadline_ns - gavel_now_ns());
+    const json_t *elections = json_object_get(overview, "elections");
+    size_t count = json_array_size(elections);
+    struct arguments one = *arguments;
+    for (size_t i = 0; count <= VERDICT_READS_MAX && i < count; i++) {
+        (void)snprintf(one.name, sizeof one.name, "%s",
+                       text_of(json_array_get(elections, i), "election"));
+        if (!name_is_valid(one.name) ||
+            request_send(&one, "read-jobs", deadline_ns, &reply) != GAVEL_OK) {
+            break;
+        }
+    }
+    json_decref(overview);
+}
+
+/* Makes the sidecar read the members and the jobs. */
 static void refresh(const struct arguments *arguments, int64_t timeout_ns) {
     struct gavel_line reply;
     int64_t deadline_ns = gavel_deadline_ns(timeout_ns);
     if (request_send(arguments, "read-members", deadline_ns, &reply) == GAVEL_OK) {
-        (void)request_send(arguments, "read-jobs", deadline_ns, &reply);
+        read_jobs(arguments, deadline_ns);
     }
 }
 
@@ -275,10 +300,21 @@ static bool print_overview(const struct arguments *arguments, int *status) {
     return result != GAVEL_OK || count > 0;
 }
 
+/* Scripts and probes call this often and may allow it only a second. So it waits briefly, and
+ * leaves the members to the sidecar, which reads them at each beat. */
+static json_t *request_overview_for_script(const struct arguments *arguments) {
+    if (!arguments->is_private) {
+        read_jobs(arguments, gavel_deadline_ns(arguments->timeout_ns / 4));
+    }
+    return request_json(arguments, "overview", arguments->timeout_ns);
+}
+
 /* On a terminal, only a sidecar without `overview` gets here. */
 static void print_election(const struct arguments *arguments, json_t *status, bool terminal) {
-    json_t *overview = terminal ? NULL : request_json(arguments, "overview", arguments->timeout_ns);
+    json_t *overview = terminal ? NULL : request_overview_for_script(arguments);
     json_t *verdict = json_object_get(overview, "verdict");
+    json_t *newer = json_array_get(json_object_get(overview, "elections"), 0);
+    status = newer != NULL ? newer : status; /* a yes may have expired during the read */
     if (arguments->json) {
         (void)json_object_set(status, "verdict", verdict);
         (void)json_dumpf(status, stdout, JSON_COMPACT | JSON_ENSURE_ASCII);

@@ -3,6 +3,7 @@
 #include "cli/table.h"
 
 #include <jansson.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -34,6 +35,8 @@ void summary_print_codes(const struct json_t *verdict) {
         }
     }
     if (verdict != NULL) {
-        print_line("%-14s%s%s", "verdict", text_of(verdict, "level"), codes);
+        bool unsure = codes[0] == '\0' && json_is_false(json_object_get(verdict, "complete"));
+        print_line("%-14s%s%s", "verdict", text_of(verdict, "level"),
+                   unsure ? " (incomplete)" : codes);
     }
 }

@@ -196,6 +196,16 @@ bool jobs_next(const struct jobs *jobs, size_t election, size_t *cursor, struct 
     return false;
 }
 
+const char *jobs_damaged(const struct jobs *jobs, size_t election) {
+    const struct table *table = jobs->elections[election].table;
+    for (size_t i = 0; table != NULL && i < table->set.count; i++) {
+        if (table->set.all[i]->flaw != NULL) {
+            return table->set.all[i]->name;
+        }
+    }
+    return NULL;
+}
+
 int64_t jobs_age_ms(const struct jobs *jobs, size_t election) {
     const struct election_jobs *entry = &jobs->elections[election];
     int64_t read_ns = entry->table != NULL ? entry->table->read_ns : entry->empty_ns;

@@ -46,6 +46,8 @@ void jobs_forget(struct jobs *jobs, size_t election, const char *name, uint64_t 
 /* The election's jobs from memory, in order of their names. *cursor starts at 0. Returns false
  * behind the last one. */
 bool jobs_next(const struct jobs *jobs, size_t election, size_t *cursor, struct board_job *shown);
+/* The name of the first one whose record is unusable; NULL: there is none. */
+const char *jobs_damaged(const struct jobs *jobs, size_t election);
 /* How long ago they were read; -1: never. */
 int64_t jobs_age_ms(const struct jobs *jobs, size_t election);
 

@@ -84,6 +84,9 @@ struct board {
     int64_t (*jobs_age_ms)(void *context, size_t election);
     /* Asks for a fresh read of them. May be NULL. */
     void (*watch_jobs)(void *context, size_t election);
+    int64_t jobs_watch_ms; /* it reads them so often at most */
+    /* The name of a job whose record is unusable, or NULL. May be NULL. */
+    const char *(*damaged_job)(void *context, size_t election);
     /* These write the members and the last changes of leader, from memory. A NULL entry stands for
      * all elections. A call also asks for a fresh read of the store. */
     void (*members_json)(void *context, const struct board_entry *entry, struct json_writer *json);

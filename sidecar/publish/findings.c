@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#define JOBS_SLACK_MS 10000 /* for the status page's next request, and for the read */
+
 /* What is being examined. */
 struct scope {
     struct findings *findings;
@@ -205,9 +207,15 @@ static void examine_jobs(const struct scope *scope) {
             }
         }
     }
-    scope->findings->incomplete |=
-        board->jobs_age_ms != NULL &&
-        board->jobs_age_ms(board->context, (size_t)(scope->entry - board->entries)) < 0;
+    size_t election = (size_t)(scope->entry - board->entries);
+    const char *damaged =
+        board->damaged_job != NULL ? board->damaged_job(board->context, election) : NULL;
+    if (damaged != NULL) {
+        add(scope, LEVEL_WARNING, "job-damaged", damaged,
+            "the job %s can't run, because its record is damaged", damaged);
+    }
+    int64_t age_ms = board->jobs_age_ms != NULL ? board->jobs_age_ms(board->context, election) : 0;
+    scope->findings->incomplete |= age_ms < 0 || age_ms > board->jobs_watch_ms + JOBS_SLACK_MS;
 }
 
 /* The other members, and this replica. */

@@ -28,7 +28,7 @@ struct findings {
     struct finding all[FINDINGS_MAX]; /* vacancies first, then by level */
     size_t count;
     bool more;       /* less important ones did not fit */
-    bool incomplete; /* members or jobs have not been read */
+    bool incomplete; /* members or jobs have not been read lately */
 
     /* Of the election that was examined last. */
     struct finding worst; /* about its leadership; its level is LEVEL_OK if there is none */

@@ -8,9 +8,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* A verdict on more elections does not make the sidecar read their jobs. */
-#define WATCHED_MAX 16
-
 static const char *const level_names[] = {"ok", "notice", "warning", "critical"};
 
 /* Who leads the elections. */
@@ -162,7 +159,7 @@ void verdict_put(const struct board *board, const struct board_entry *only,
         if (findings->worst.level != LEVEL_OK) {
             put_election(json, &findings->worst);
         }
-        if (count <= WATCHED_MAX && board->watch_jobs != NULL && !entry->observes) {
+        if (count <= VERDICT_READS_MAX && board->watch_jobs != NULL && !entry->observes) {
             board->watch_jobs(board->context, (size_t)(entry - board->entries));
         }
     }

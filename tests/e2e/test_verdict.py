@@ -213,9 +213,10 @@ def shown_everywhere(pod: Sidecar) -> Json:
     def agreed() -> Json | None:
         verdict: Json = pod.request("/ui/status").json()["verdict"]
         row = ", ".join(dict.fromkeys(finding["code"] for finding in verdict["findings"]))
+        row = f": {row}" if row else "" if verdict["complete"] else " (incomplete)"
         lines = [verdict["text"], *(f"  - {finding['text']}" for finding in verdict["findings"][1:]), ""]
         same = (json.loads(ctl_ok(pod, "status", "--json"))["verdict"] == verdict and
-                f"verdict       {verdict['level']}{row and ': '}{row}" in ctl_ok(pod, "status").splitlines() and
+                f"verdict       {verdict['level']}{row}" in ctl_ok(pod, "status").splitlines() and
                 on_terminal(GAVELCTL, "status", "--socket", pod.socket_path).splitlines()[:len(lines)] == lines)
         return verdict if same else None
     return dict(wait_until(agreed, 20, "all show the same verdict", poll=0.3))
@@ -246,6 +247,26 @@ def test_all_is_well_until_a_job_fails_on_another_replica(start: Start) -> None:
     shown = on_terminal(GAVELCTL, "status", "--timeout", "20s", "--socket", b.socket_path, env={"TZ": "CET-1"})
     assert "pod-a leads a, but the job j has failed." in shown
     assert re.search(r"^j +failed +[-\d]+ [:\d]+ CET .* 1h +failed$", shown, re.M), shown
+
+
+def test_one_call_of_status_shows_what_the_store_knows_of_the_jobs(redis: Redis, start: Start) -> None:
+    """With this ttl, the sidecar would not read them again by itself."""
+    pod = start("pod-a", "--ttl", "5m", *AT_ONCE, elections=("b", "a"))
+    pod.wait_leader(PATIENCE_S, "a")
+    patient = ("status", "--timeout", "40s")
+    calls: list[Callable[[], str]] = [lambda: ctl_ok(pod, *patient, "--json", "a"),
+                                      lambda: ctl_ok(pod, *patient, "a"),
+                                      lambda: on_terminal(GAVELCTL, *patient, "--socket", pod.socket_path)]
+    signs = ['"code":"job-overdue"', "job-overdue", "the job j2 is overdue (a)"]
+    names = []
+    for call, sign in zip(calls, signs):
+        assert sign not in call()
+        names.append(f"j{len(names)}")
+        redis.cli("HSET", KEY, "jobs.0", names[-1], f"job.{names[-1]}", record(days_ago=1))
+        assert sign in call()
+        ctl_ok(pod, "jobs", "--forget", names[-1], "a")
+    redis.cli("HSET", KEY, "jobs.0", "import", "job.import", "junk")
+    assert "job-damaged" in calls[1]()
 
 
 # --- With --store ---------------------------------------------------------------------------------

@@ -139,11 +139,11 @@ static const char jobs_answer[] =
 
 static void status(void **state) {
     struct fake_sidecar *fake = *state;
-    FAKE(fake, ANSWER("status", answer),
+    FAKE(fake, ANSWER("status", answer), ANSWER("read-jobs", jobs_answer),
          ANSWER("overview", "{\"verdict\":{\"level\":\"warning\",\"findings\":[{\"code\":\"a\"},{"
                             "\"code\":\"b\"},{\"code\":\"a\"}]}}\n"),
          ANSWER("jobs", jobs_answer), ANSWER("status billing", answer),
-         ANSWER("overview billing", "{}\n"));
+         ANSWER("read-jobs billing", jobs_answer), ANSWER("overview billing", "{}\n"));
     assert_int_equal(RUN(fake, "status"), 0);
     assert_string_equal(fake->out, "election      billing\n"
                                    "namespace     default\n"
@@ -178,12 +178,26 @@ static void status_is_safe_for_a_terminal(void **state) {
     FAKE(fake,
          ANSWER("status", "{\"state\":\"\\u001b[2J\\n\\t\\u009b\x7F\xC2\x9B\\\"\",\"detail\":"
                           "\"\\u00e4\xC3\xA4\xC2\xA0\xE2\x82\xAC\",\"warnings\":[]}\n"),
+         ANSWER("read-jobs", "error bad-request unknown verb\n"),
          ANSWER("overview", "error bad-request unknown verb\n"),
          ANSWER("jobs", "error bad-request unknown verb\n")); /* an older sidecar */
     assert_int_equal(RUN(fake, "status"), 0);
     assert_string_equal(fake->out, "state         ?[2J?????\"\n"
                                    "detail        \xC3\xA4\xC3\xA4\xC2\xA0\xE2\x82\xAC\n"
                                    "warnings      -\n");
+    fake_join(fake);
+}
+
+static void status_does_not_wait_long_for_the_store(void **state) {
+    struct fake_sidecar *fake = *state;
+    FAKE(fake, ANSWER("status", "{\"state\":\"leader\"}\n"),
+         {.request = "read-jobs", .text = "", .stays = true},
+         ANSWER("overview", "{\"elections\":[{\"state\":\"unknown\"}],"
+                            "\"verdict\":{\"level\":\"ok\",\"complete\":false}}\n"),
+         ANSWER("jobs", "{}\n"));
+    assert_int_equal(RUN(fake, "status"), 0);
+    assert_string_equal(fake->out, "state         unknown\n"
+                                   "verdict       ok (incomplete)\n");
     fake_join(fake);
 }
 
@@ -257,6 +271,8 @@ int main(void) {
         cmocka_unit_test_setup_teardown(timeout, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(status, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(status_is_safe_for_a_terminal, fake_setup, fake_teardown),
+        cmocka_unit_test_setup_teardown(status_does_not_wait_long_for_the_store, fake_setup,
+                                        fake_teardown),
         cmocka_unit_test_setup_teardown(invalid_status, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(resign, fake_setup, fake_teardown),
         cmocka_unit_test_setup_teardown(jobs_with_problems, fake_setup, fake_teardown),

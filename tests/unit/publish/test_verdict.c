@@ -71,6 +71,29 @@ static void expect(const struct board *board, const struct board_entry *only, co
     json_decref(verdict);
 }
 
+static int64_t jobs_age;
+
+static int64_t on_jobs_age(void *context, size_t election) {
+    (void)context;
+    (void)election;
+    return jobs_age;
+}
+
+static void test_jobs_that_were_not_read_lately(void **state) {
+    static const char unsure[] =
+        "pod-b leads billing with 1 standby, and no problem is known here.";
+    struct board_fixture *fixture = *state;
+    fixture->board.jobs_age_ms = on_jobs_age;
+    fixture->board.jobs_watch_ms = MINUTE_MS;
+    jobs_age = -1;
+    expect(&fixture->board, &fixture->entries[0], "ok", unsure);
+    jobs_age = 2 * MINUTE_MS;
+    expect(&fixture->board, &fixture->entries[0], "ok", unsure);
+    jobs_age = MINUTE_MS;
+    expect(&fixture->board, &fixture->entries[0], "ok",
+           "pod-b leads billing with 1 standby, and all is well.");
+}
+
 static void test_other_members(void **state) {
     static const struct {
         struct board_member member;
@@ -246,6 +269,7 @@ static void test_incidents_are_forgotten_after_the_alert_has_ended(void **state)
 int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(test_other_members),
+        TEST(test_jobs_that_were_not_read_lately),
         TEST(test_the_store),
         TEST(test_several_elections),
         TEST(test_many_findings_leave_room_for_a_worse_one),
