@@ -456,6 +456,9 @@ static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
         change->result != LOCK_SERVED && change->result != LOCK_HELD_BACK && !queue->crowded;
     queue->cause = refused ? CALL_CAUSE_NONE : cause;
     queue->barred = (refused && stays) || queue->crowded;
+    if (change->take > 0) {
+        queues->met_stale = stays && cause != CALL_CAUSE_NONE;
+    }
     LIST_EACH (call, &queue->waiting, lock_call, in_queue) {
         bool asked = call->number <= queues->asked_number;
         call->crowded |= asked && cause == CALL_CAUSE_TAKEN && !stays;

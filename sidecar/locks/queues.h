@@ -25,6 +25,7 @@ struct lock_queues {
     /* No call is turned away for a stale session. */
     bool has_unnamed; /* the last step has not named all of them as suspects; session.c sets it */
     bool put_off;     /* a call has stayed for that reason */
+    bool met_stale;   /* the last request for a slot may have failed because of one */
 
     struct list news; /* of calls */
     uint64_t last_number, asked_number;

@@ -261,7 +261,9 @@ static bool go_idle(struct session *session, struct lock_step *step) {
     step->attempt = session->attempt + 1;
     step->confirmed = session->confirmed;
     step->leave = true;
-    watch_finish(&session->watch);
+    if (!session->draining) { /* otherwise it may linger, and need not start its watch again */
+        watch_finish(&session->watch);
+    }
     end_session(session, CALL_CAUSE_NONE);
     free(session->changes);
     session->changes = NULL;
@@ -440,7 +442,7 @@ static void handle_verdict(struct session *session, const struct lock_step *step
         end_session(session, CALL_CAUSE_NONE);
     } else if (verdict == LOCK_STEP_FULL) {
         if (session->in_doubt) {
-            session->queues.put_off = true;
+            session->queues.put_off = session->queues.met_stale = true;
             session->not_before_ns = now_ns + PROBE_NS;
         } else {
             queues_fail(&session->queues, CALL_CAUSE_TABLE_FULL);
@@ -549,9 +551,12 @@ bool session_has_drained(const struct session *session, struct instant now) {
            ((!session->active && !session->in_flight) || now.boot_ns >= session->give_up_ns);
 }
 
+/* Only a stale session that was in a call's way counts. Otherwise a loop of quick calls for other
+ * locks would leave hundreds of sidecars behind for a lease, each with a connection. */
 bool session_has_chores(const struct session *session) {
     bool is_closed = session->epoch != 0 && !session->open && !session->config.efficiency;
-    return is_closed && session->problem.text[0] == '\0';
+    bool is_blocked = session->queues.met_stale && session->in_doubt;
+    return (is_closed || is_blocked) && session->problem.text[0] == '\0';
 }
 
 bool session_linger(struct session *session, struct instant now) {

@@ -26,10 +26,11 @@
  * - Steps. One is in flight at a time, with all pending changes. It names what the session wants to
  *   keep and take, so repeating it does no harm. Each attempt has a higher number, which is also
  *   the beat, and at least the wall clock in milliseconds. The table refuses any other, or a late
- * take would hold a lock that nobody owns. Only a step with a change, and before any was confirmed,
- * creates the session. At a shutdown, the step with the last releases also deletes it. Where
- * writers can conflict, a step may last longer than a lease. The store then renews the session in
- * between, each time with a new attempt.
+ *   take would hold a lock that nobody owns. So above 1,000 steps a second, the beat gets ahead of
+ *   the clock. Only a step with a change, and before any was confirmed, creates the session. At a
+ *   shutdown, the step with the last releases also deletes it. Where writers can conflict, a step
+ *   may last longer than a lease. The store then renews the session in between, each time with a
+ *   new attempt.
  * - Going back. A step also names the last confirmed number. If the table has a lower one or no
  *   such session while the lease still runs, the sidecar ends its locks and closes the table.
  * - Dead sessions. Each renewal reads all sessions. A sidecar that has seen a beat stand still for
@@ -38,9 +39,9 @@
  *   A sidecar needn't watch a session of its own that has ended. It removes that at once if it had
  *   no holders, and otherwise a lease after the last renewal, because they may still be at work.
  * - Busy. A session is fresh if its beat is within its lease of our wall clock, or if we have seen
- * it come or change within that lease. Otherwise it is stale. A call is busy, or refused for its
+ *   it come or change within that lease. Otherwise it is stale. A call is busy, or refused for its
  *   number of slots, only if fresh sessions alone explain that, and for lack of room only if all
- * are fresh. Until then it waits for the stale ones to beat or be removed. So the wall clock only
+ *   are fresh. Until then it waits for the stale ones to beat or be removed. So the wall clock only
  *   chooses between answering now and looking longer.
  * - Tokens are at least the clock in tenths of a millisecond, and above the table's counter and all
  *   that the sidecar has seen. The grants of one step share a token. The counter rises once per
@@ -50,7 +51,7 @@
  *   the next session, and each renewal is also a poll. Without messages from the store, polls are 5
  *   to 250 ms apart.
  * - Crowds. A store may limit that list. Further sidecars wait outside, and look again after a
- * random pause that doesn't grow, so all have the same chance. A look creates no session.
+ *   random pause that doesn't grow, so all have the same chance. A look creates no session.
  */
 #define SESSION_IDLE_NS (60 * NS_PER_S)   /* how long it outlasts its last call */
 #define SESSION_OUTSIDE_NS (2 * NS_PER_S) /* the longest pause outside */

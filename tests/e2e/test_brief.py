@@ -50,6 +50,22 @@ def test_a_live_holder_is_busy_and_a_dead_one_is_removed(store: str, folder: str
     assert listing(crew.route, "locks") == [], "the release is in the store"
 
 
+@pytest.mark.parametrize("store", STORES if LONG else ["redis"])
+def test_short_calls_get_past_a_dead_holder(store: str, folder: str, closing: Closing) -> None:
+    """Each call is stopped before it has watched the holder for a lease."""
+    crew = crew_of(store, folder, closing, ttl_s=5)
+    pod = crew.add("a", *AT_ONCE)
+    holder = closing(Locker(pod.socket_path))
+    holder.lock("x")
+    pod.kill9()
+    call = ("timeout", "--foreground", "2", GAVEL, "lock", "--store", crew.route.url, "-w", "1", *AT_ONCE, "x",
+            "--", "echo", "ran")
+    wait_until(lambda: run(*call, env=crew.route.env, timeout=PATIENCE_S).stdout == "ran\n", PATIENCE_S,
+               "a call gets the lock", poll=1)
+    if boottime_ns() < holder.deadline_ns:
+        raise Violation("it ran before the last holder's deadline")
+
+
 @pytest.mark.parametrize("store", STORES if LONG else ["local"])
 def test_the_first_call_opens_a_new_table(store: str, folder: str, closing: Closing) -> None:
     done = gavel(crew_of(store, folder, closing, ttl_s=5).route, "lock", "-n", "x", "--", "echo", "ran")
