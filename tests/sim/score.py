@@ -58,6 +58,9 @@ KV = {f'kv-{path.name}': path for path in (SIDECAR / 'store' / 'kv').glob('*.c')
 SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS}, **GROUP, **KV}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
               *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lock', 'quorum', 'round'))]
+LOCKS_UNIT = {'test_session.c': UNIT / 'locks' / 'test_session.c'}
+LOCKS_UNIT_PARTS = {'queues.c', 'session.c', 'watch.c', 'lock_table.c', 'lock_text.c', 'kv-items.c', 'kv-plan.c',
+                    'error.c', 'lease.c', 'memory.c', 'parse.c', 'text.c'}
 VOTES = {path.name for path in SIM.glob('votes*.c')}
 SHARED = {f'{name}.c' for name in ('clocks', 'legal', 'model_store', 'schedule', 'shrink', 'trap')}
 ELECTION = {path.name for path in CORE}
@@ -88,7 +91,8 @@ PROMISES_SEEDS = 300
 # to a connection, these are: minting a token without checking the lock, a probe that does not notice a
 # lost lock, and a row with an older token. The row names the last grant, and the next candidate waits.
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
-           *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.members.CHANGES]
+           *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT, *mistakes.members.CHANGES]
+BY_LOCKS_UNIT = {change[0] for change in mistakes.locks.BY_UNIT}
 ON_KV = {change[0] for change in mistakes.locks.ON_KV}  # only `locks --crowd` and `locks --kv` find these
 OF_MEMBERS = {change[0] for change in mistakes.members.CHANGES}  # only --members, --spread and --loops find these
 
@@ -196,10 +200,18 @@ class Score:
 
     def unit_finds(self, name, changed):
         """The first unit test of the core that fails, or None."""
+        tests = sorted(path.name for path in UNIT_TESTS)
+        return self.first_failure(name, tests, [self.unit['driver.c'], *self.core(changed)])
+
+    def locks_unit_finds(self, name, changed):
+        """The same for named locks."""
+        parts = [changed.get(part, self.objects[part]) for part in LOCKS_UNIT_PARTS]
+        return self.first_failure(name, LOCKS_UNIT, [*parts, '-ljansson'])
+
+    def first_failure(self, name, tests, parts):
         program = self.folder / f'unit-{name}'
-        for test in sorted(path.name for path in UNIT_TESTS):
-            subprocess.run(['cc', self.unit[test], self.unit['driver.c'], *self.core(changed),
-                            '-o', program, '-lcmocka'], check=True)
+        for test in tests:
+            subprocess.run(['cc', self.unit[test], *parts, '-o', program, '-lcmocka'], check=True)
             done = run([program], self.max_s['unit'])
             if done.returncode > 0 and '[  FAILED  ]' in done.stdout or \
                     done.returncode == -signal.SIGABRT and 'Assertion' in done.stdout:
@@ -237,7 +249,8 @@ class Score:
         """{name: violation or failed test, or None}"""
         of_members = [change for change in changes if change[0] in OF_MEMBERS]
         on_kv = [change for change in changes if change[0] in ON_KV]
-        changes = [change for change in changes if change[0] not in OF_MEMBERS | ON_KV]
+        by_unit = [change for change in changes if change[0] in BY_LOCKS_UNIT]
+        changes = [change for change in changes if change[0] not in OF_MEMBERS | ON_KV | BY_LOCKS_UNIT]
         files = {file for change in changes for file in change[1::3]}
         if CAS & files:
             self.healthy('sim', lambda: self.play('sim', 'whole', {'lock.c': self.objects['lock.c']}))
@@ -259,6 +272,10 @@ class Score:
         if on_kv:
             self.healthy('kv', lambda: self.play_kv('whole', {}))
             found.update(self.all_planted(on_kv, self.play_kv))
+        if by_unit:
+            self.unit = self.compile_all(LOCKS_UNIT)
+            self.healthy('unit', lambda: self.locks_unit_finds('whole', {}))
+            found.update(self.all_planted(by_unit, self.locks_unit_finds))
         return found
 
 

@@ -1,11 +1,4 @@
-"""Mistakes that score.py plants in named locks.
-
-Three safeguards are missing, because no schedule needs them. An unconfirmed session holds nothing, so its lease could
-count from any attempt. A session that is marked as dead could take a late step, because the last part of its removal
-sees all locks. And a session loses a slot that it keeps only if someone damages the table.
-
-One more is missing because the schedule is too rare: a step that only looks although an earlier write may still arrive.
-"""
+"""Mistakes that score.py plants in named locks."""
 
 CHANGES: list[tuple[str, ...]] = [
     # the epoch
@@ -179,4 +172,22 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-claim-left-behind', 'kv-kv.c', 'LOCK_STEP_LOOKED && has_claim(run)', 'LOCK_STEP_LOOKED && false'),
     ('kv-newcomer-starves', 'kv-plan.c', 'if (!work->plan->outrun) {', 'if (true) {'),
     ('kv-leaver-starves', 'kv-plan.c', 'if (bid > token) {', 'if (bid != 0) { bid = bid > token ? bid : token;'),
+]
+
+# Schedules meet these too rarely or never, so tests/unit/locks has a case for each.
+BY_UNIT: list[tuple[str, ...]] = [
+    ('lock-renewal-attempt-forgotten', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
+     'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
+    ('lock-doubt-wait-ends', 'queues.c', 'cause == CALL_CAUSE_TAKEN && !stays;', 'cause == CALL_CAUSE_TAKEN;'),
+    ('lock-looks-when-unsure', 'session.c', 'step->may_look = !session->unsure;', 'step->may_look = true;'),
+    ('kv-looks-when-unsure', 'kv-plan.c', '!step->may_look || ', ''),
+    ('kv-looks-after-write', 'kv-plan.c', ' && !plan->has_written', ''),
+    ('lock-lease-from-any-attempt', 'session.c', 'step->holds = session',
+     'if (session->confirmed == 0) lease_extend(&session->lease, now, good_for_ns(session)); step->holds = session'),
+    ('lock-dead-session-steps', 'lock_table.c', ' || session->lease_ms == 0 ||', ' ||'),
+    ('lock-lost-slot-unnoticed', 'session.c', ' || !has_kept_slots(step)', ''),
+    # lingering
+    ('lock-dead-holder-no-chore', 'session.c', '(is_closed || is_blocked)', 'is_closed'),
+    ('lock-any-stale-is-chore', 'session.c', 'session->queues.met_stale && session->in_doubt', 'session->in_doubt'),
+    ('lock-linger-watches-anew', 'session.c', 'if (!session->draining) { /*', 'if (true) { /*'),
 ]

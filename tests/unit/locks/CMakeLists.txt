@@ -1,0 +1,1 @@
+gavel_unit_test(test_session test_session.c gavel_session gavel_store_kv)

@@ -1,0 +1,292 @@
+/* Rules of named locks that the simulator meets too rarely or never. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "locks/session.h"
+#include "store/kv/plan.h"
+
+#include <stdlib.h>
+
+#define WALL_MS INT64_C(1800000000000)
+#define LEASE_NS (LOCK_LEASE_MAX_MS * NS_PER_MS)
+#define TICK_NS (10 * NS_PER_MS)
+#define OTHER 7 /* a session */
+
+/* One sidecar, and an open table. */
+struct rig {
+    struct session session;
+    struct lock_step step;
+    struct lock_table table;
+    struct lock_call calls[2];
+    struct instant now;
+};
+
+static int set_up(void **state) {
+    struct rig *rig = calloc(1, sizeof *rig);
+    assert_non_null(rig);
+    const struct session_config config = {
+        .ttl_ns = LEASE_NS, .changes_max = LOCK_CHANGES_MAX, .one_server = true};
+    session_init(&rig->session, &config, 1);
+    rig->table = (struct lock_table){.epoch = 1, .open = true};
+    rig->now = (struct instant){.boot_ns = NS_PER_S, .real_ns = WALL_MS * NS_PER_MS};
+    *state = rig;
+    return 0;
+}
+
+static int tear_down(void **state) {
+    struct rig *rig = *state;
+    session_end_call(&rig->session, &rig->calls[0]);
+    session_end_call(&rig->session, &rig->calls[1]);
+    session_finish(&rig->session);
+    lock_table_finish(&rig->table);
+    free(rig);
+    return 0;
+}
+
+static struct lock_call *call(struct rig *rig, size_t index, const char *name, int64_t wait_ns) {
+    rig->calls[index] = (struct lock_call){.slots = 1, .wait_ns = wait_ns};
+    session_call(&rig->session, &rig->calls[index], name, rig->now);
+    return &rig->calls[index];
+}
+
+static void tick(struct rig *rig) {
+    rig->now.boot_ns += TICK_NS;
+    rig->now.real_ns += TICK_NS;
+}
+
+static void await_step(struct rig *rig) {
+    int64_t limit_ns = rig->now.boot_ns + LEASE_NS;
+    while (!session_step(&rig->session, &rig->step, rig->now)) {
+        assert_true(rig->now.boot_ns < limit_ns);
+        tick(rig);
+    }
+}
+
+static void answer_step(struct rig *rig) {
+    const struct lock_site site = {
+        .server = "", .identity = "a", .now_us = rig->now.real_ns / NS_PER_US, .new_epoch = 2};
+    const struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = rig->now}};
+    lock_table_step(&rig->table, &rig->step, &site);
+    session_stepped(&rig->session, &rig->step, &event, rig->now);
+    lock_table_settle(&rig->table);
+}
+
+static void fail_step(struct rig *rig) {
+    const struct store_event event = {.reply.outcome = OUTCOME_UNSURE, .text = "no reply"};
+    session_stepped(&rig->session, &rig->step, &event, rig->now);
+}
+
+static void run_for(struct rig *rig, int64_t duration_ns) {
+    for (int64_t end_ns = rig->now.boot_ns + duration_ns; rig->now.boot_ns < end_ns; tick(rig)) {
+        if (session_step(&rig->session, &rig->step, rig->now)) {
+            answer_step(rig);
+        }
+        while (session_next_news(&rig->session) != NULL) {
+        }
+    }
+}
+
+static struct lock_call *hold(struct rig *rig, const char *name) {
+    struct lock_call *held = call(rig, 0, name, NEVER_NS);
+    run_for(rig, NS_PER_S);
+    assert_int_equal(held->state, CALL_HELD);
+    return held;
+}
+
+/* Its last beat was `age_ms` before the start. */
+static void add_holder(struct rig *rig, const char *name, uint64_t id, int64_t age_ms) {
+    struct lock_session *session = lock_table_add_session(&rig->table, id);
+    session->beat = (uint64_t)(WALL_MS - age_ms);
+    session->lease_ms = LOCK_LEASE_MAX_MS;
+    struct lock_entry *entry = lock_table_add_entry(&rig->table, name);
+    entry->slots = 1;
+    lock_entry_add_user(entry, (struct lock_user){.session = id});
+}
+
+/* Ends the first call and drains. Returns whether the sidecar lingers. */
+static bool shut_down(struct rig *rig) {
+    session_end_call(&rig->session, &rig->calls[0]);
+    session_drain(&rig->session, rig->now);
+    run_for(rig, 5 * TICK_NS);
+    assert_true(session_has_drained(&rig->session, rig->now));
+    return session_linger(&rig->session, rig->now);
+}
+
+/* --- Late requests ---------------------------------------------------------------------------- */
+
+static void test_attempts_rise_after_the_clock_went_back(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    await_step(rig);
+    rig->now.real_ns -= 2 * NS_PER_S;
+    assert_true(session_renewed(&rig->session, &rig->step, rig->now, rig->now));
+    uint64_t attempt = rig->step.attempt;
+    fail_step(rig);
+    await_step(rig);
+    assert_true(rig->step.attempt > attempt);
+}
+
+static void test_no_look_follows_an_unanswered_step(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    await_step(rig);
+    fail_step(rig);
+    await_step(rig);
+    assert_false(rig->step.may_look);
+    answer_step(rig);
+    await_step(rig);
+    assert_true(rig->step.may_look);
+}
+
+/* Plans the step on a server that has the view's items, and makes its changes. */
+static enum kv_next run_on_kv(struct kv_view *view, struct lock_step *step, bool has_written) {
+    const struct kv_plan plan = {
+        .layout = &(struct kv_layout){.whole = true},
+        .view = view,
+        .fresh = &view->items,
+        .step = step,
+        .site = {.server = "", .identity = "a", .now_us = WALL_MS * 1000, .new_epoch = 1},
+        .has_written = has_written};
+    struct kv_txn txn = {.bid = 0};
+    step->attempt++;
+    enum kv_next next = kv_plan_step(&plan, &txn);
+    kv_items_apply(&view->items, &txn.changes);
+    kv_txn_finish(&txn);
+    return next;
+}
+
+static void test_a_step_writes_if_an_earlier_write_may_arrive(void **state) {
+    (void)state;
+    struct kv_view view = {.birth = "1"};
+    struct lock_table head = {.epoch = 0};
+    struct lock_change change = {.name = "x", .slots = 1, .take = 1};
+    struct lock_step step = {.session = OTHER,
+                             .lease_ms = LOCK_LEASE_MAX_MS,
+                             .may_look = true,
+                             .even_if_closed = true,
+                             .changes = &change,
+                             .change_count = 1};
+    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_WRITE); /* the table */
+    assert_true(kv_view_load_head(&view, 0, &head));
+    step.epoch = head.epoch;
+    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_WRITE); /* the grant */
+
+    change = (struct lock_change){.name = "x", .slots = 1, .keep = 1};
+    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_DONE);
+    assert_int_equal(step.result.verdict, LOCK_STEP_LOOKED);
+    assert_int_equal(run_on_kv(&view, &step, true), KV_NEXT_WRITE);
+    step.may_look = false;
+    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_WRITE);
+    kv_items_finish(&view.items);
+}
+
+static void test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt(void **state) {
+    struct rig *rig = *state;
+    call(rig, 0, "x", NEVER_NS);
+    await_step(rig);
+    uint64_t first = rig->step.session;
+    for (int64_t end_ns = rig->now.boot_ns + LEASE_NS; rig->now.boot_ns < end_ns;) {
+        fail_step(rig);
+        await_step(rig);
+    }
+    assert_int_not_equal(rig->step.session, first);
+}
+
+/* --- Losses ----------------------------------------------------------------------------------- */
+
+static void test_a_session_that_is_marked_as_dead_is_not_renewed(void **state) {
+    struct rig *rig = *state;
+    const struct lock_call *held = hold(rig, "x");
+    lock_table_session(&rig->table, rig->session.id)->lease_ms = 0;
+    run_for(rig, LEASE_NS / 3);
+    assert_int_equal(held->state, CALL_LOST);
+}
+
+static void test_a_slot_that_has_left_the_table_is_lost(void **state) {
+    struct rig *rig = *state;
+    const struct lock_call *held = hold(rig, "x");
+    lock_table_entry(&rig->table, "x")->users[0].session = OTHER;
+    call(rig, 1, "x", NEVER_NS);
+    run_for(rig, TICK_NS);
+    assert_int_equal(held->state, CALL_LOST);
+}
+
+/* --- Dead holders ----------------------------------------------------------------------------- */
+
+static void test_a_timed_wait_outlasts_a_dead_holder(void **state) {
+    struct rig *rig = *state;
+    add_holder(rig, "x", OTHER, 60000);
+    const struct lock_call *waiter = call(rig, 0, "x", NS_PER_S);
+    run_for(rig, LEASE_NS);
+    assert_int_equal(waiter->state, CALL_WAITING);
+    run_for(rig, NS_PER_S);
+    assert_int_equal(waiter->state, CALL_HELD);
+    assert_false(shut_down(rig));
+}
+
+static void test_it_lingers_to_remove_a_dead_holder(void **state) {
+    struct rig *rig = *state;
+    add_holder(rig, "x", OTHER, 60000);
+    call(rig, 0, "x", 0);
+    run_for(rig, LEASE_NS / 2);
+    assert_true(shut_down(rig));
+    run_for(rig, LEASE_NS / 2 - NS_PER_S);
+    assert_true(session_has_chores(&rig->session));
+    assert_non_null(lock_table_entry(&rig->table, "x"));
+    run_for(rig, 2 * NS_PER_S);
+    assert_false(session_has_chores(&rig->session));
+    assert_int_equal(rig->table.session_count, 0);
+    assert_null(lock_table_entry(&rig->table, "x"));
+}
+
+static void test_it_stops_lingering_when_the_holder_beats(void **state) {
+    struct rig *rig = *state;
+    add_holder(rig, "x", OTHER, 60000);
+    call(rig, 0, "x", NEVER_NS);
+    run_for(rig, NS_PER_S);
+    assert_true(shut_down(rig));
+    lock_table_session(&rig->table, OTHER)->beat++;
+    run_for(rig, TICK_NS);
+    assert_false(session_has_chores(&rig->session));
+    assert_non_null(lock_table_entry(&rig->table, "x"));
+}
+
+static void test_it_does_not_linger_after_a_grant(void **state) {
+    struct rig *rig = *state;
+    add_holder(rig, "y", OTHER, 60000);
+    hold(rig, "x");
+    assert_false(shut_down(rig));
+}
+
+static void test_it_does_not_linger_behind_a_live_holder(void **state) {
+    struct rig *rig = *state;
+    add_holder(rig, "y", OTHER, 60000);
+    add_holder(rig, "x", OTHER + 1, 0);
+    const struct lock_call *refused = call(rig, 0, "x", 0);
+    run_for(rig, NS_PER_S);
+    assert_int_equal(refused->state, CALL_BUSY);
+    assert_false(shut_down(rig));
+}
+
+#define TEST(function) cmocka_unit_test_setup_teardown(function, set_up, tear_down)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(test_attempts_rise_after_the_clock_went_back),
+        TEST(test_no_look_follows_an_unanswered_step),
+        cmocka_unit_test(test_a_step_writes_if_an_earlier_write_may_arrive),
+        TEST(test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt),
+        TEST(test_a_session_that_is_marked_as_dead_is_not_renewed),
+        TEST(test_a_slot_that_has_left_the_table_is_lost),
+        TEST(test_a_timed_wait_outlasts_a_dead_holder),
+        TEST(test_it_lingers_to_remove_a_dead_holder),
+        TEST(test_it_stops_lingering_when_the_holder_beats),
+        TEST(test_it_does_not_linger_after_a_grant),
+        TEST(test_it_does_not_linger_behind_a_live_holder),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
