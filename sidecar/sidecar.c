@@ -623,6 +623,7 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
         {&resume_dialogue, sidecar->members},
         {&leave_dialogue, sidecar->members},
         {&lock_dialogue, &sidecar->lock_desk},
+        {&break_dialogue, &sidecar->lock_desk},
         {&locks_dialogue, &sidecar->lock_listing},
         {&rights_dialogue, &sidecar->rights}, /* the last one, since only a guest has it */
     };

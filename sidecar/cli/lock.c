@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* After the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store. */
 #define REPLY_NS (20 * NS_PER_S)
@@ -146,6 +147,18 @@ static void handle_busy(struct supervisor *supervisor) {
     supervisor_exit(supervisor, arguments->busy_status);
 }
 
+/* Our parent is the process that takes signals. The command's arguments may hold secrets. */
+static void handle_features(struct locker *locker, const struct gavel_line *line) {
+    struct supervisor *supervisor = &locker->supervisor;
+    const char *program = supervisor->arguments->child_argv[0];
+    char printable[GAVEL_WORD_MAX];
+    locker->confirms |= gavel_has_feature(line, "released");
+    if (gavel_has_feature(line, "process")) {
+        text_copy_printable(printable, sizeof printable, program, strlen(program));
+        gavel_send(supervisor->connection.fd, "process %d %s", (int)getppid(), printable);
+    }
+}
+
 static void on_line(struct supervisor *supervisor, const struct gavel_line *line) {
     struct locker *locker = (struct locker *)supervisor;
     struct text_part rest = {line->raw, strlen(line->raw)};
@@ -156,7 +169,7 @@ static void on_line(struct supervisor *supervisor, const struct gavel_line *line
         return;
     }
     if (parse_is(verb, "features")) {
-        locker->confirms |= gavel_has_feature(line, "released");
+        handle_features(locker, line);
         return;
     }
     if (parse_is(verb, "lease")) {

@@ -14,7 +14,8 @@ struct lock_desk {
     int64_t told_deadline_ns; /* of the session's lease, when the holders last heard of it */
 };
 
-extern const struct dialogue lock_dialogue;
+/* Both have the desk as their context. */
+extern const struct dialogue lock_dialogue, break_dialogue;
 
 /* For locks_setup.told_all: sends each connection what has gathered, in one write. */
 void lock_desk_flush(struct lock_desk *desk);
