@@ -288,6 +288,25 @@ def test_a_lease_extends_the_lock(callers: Callers) -> None:
         assert caller.finish() == (TOKEN, "done"), caller.kind
 
 
+@pytest.mark.parametrize("last_line, result", [("news", (TOKEN, "done")), ("lost ID broken it is", ("-", "lost"))])
+def test_a_stalled_client_reads_what_is_waiting(last_line: str, result: tuple[str, str], callers: Callers) -> None:
+    everyone = callers()
+    for caller in everyone:
+        caller.hold()
+    for caller in everyone:
+        caller.reply(f"lease {validity(1600)}")
+    time.sleep(0.1)  # so that they read it
+    for caller in everyone:
+        caller.program.process.send_signal(signal.SIGSTOP)
+    time.sleep(1.7)
+    for caller in everyone:
+        caller.reply(f"lease {validity(0)}\nlease {validity(600_000)}\n{last_line}")
+        caller.program.process.send_signal(signal.SIGCONT)
+    assert_still_held(everyone)
+    for caller in everyone:
+        assert caller.finish() == result, caller.kind
+
+
 def test_require_reads_the_clock_while_the_loop_is_blocked(callers: Callers) -> None:
     everyone = callers(("node", "asyncio"))
     for caller in everyone:

@@ -281,19 +281,15 @@ static void lose_grant(struct gavel_grant *grant, const char *why) {
     }
 }
 
-/* Cancels the work if it is time to. Returns the time left until then. */
-static int64_t grant_left_ns(struct gavel_grant *grant) {
-    if (!gavel_is_own(grant->gavel)) { /* a child cannot use the mutex */
-        return 0;
-    }
-    (void)pthread_mutex_lock(&grant->mutex);
+/* Call with the mutex locked. Cancels the work if it is time to, and returns the time left until
+ * then, or NEVER_NS. If `patient`, it returns 0 instead while waiting lines may still extend it. */
+static int64_t grant_left_ns(struct gavel_grant *grant, bool patient) {
     int64_t left_ns = gavel_lease_left_ns(&grant->lease) - grant->lease.grace_ns;
-    if (left_ns <= 0) {
+    if (left_ns <= 0 && !(patient && gavel_lease_can_catch_up(&grant->lease))) {
         lose_grant(grant, "its lease was not renewed in time");
     }
-    left_ns = grant->loss[0] == '\0' ? left_ns : 0;
-    (void)pthread_mutex_unlock(&grant->mutex);
-    return left_ns;
+    left_ns = left_ns > 0 ? left_ns : 0;
+    return grant->loss[0] == '\0' ? left_ns : NEVER_NS;
 }
 
 /* Call with the mutex locked. */
@@ -313,21 +309,24 @@ static void handle_news(struct gavel_grant *grant, const struct gavel_line *line
 static void *follow_lease(void *context) {
     struct gavel_grant *grant = context;
     enum gavel_result result = GAVEL_OK;
-    int64_t left_ns = grant_left_ns(grant);
+    int64_t doubted_ns = 0; /* the deadline of the lease that was too short before the last read */
+    (void)pthread_mutex_lock(&grant->mutex);
     while (result == GAVEL_OK || result == GAVEL_TIMEOUT) {
         struct gavel_line line;
-        int64_t sleep_ns = left_ns > 0 && left_ns < LOCK_SLEEP_NS ? left_ns : LOCK_SLEEP_NS;
+        int64_t left_ns = grant_left_ns(grant, grant->lease.deadline.boot_ns != doubted_ns);
+        int64_t sleep_ns = left_ns < LOCK_SLEEP_NS ? left_ns : LOCK_SLEEP_NS;
+        doubted_ns = left_ns == 0 ? grant->lease.deadline.boot_ns : 0;
+        (void)pthread_mutex_unlock(&grant->mutex);
         result = gavel_read(&grant->connection, gavel_deadline_ns(sleep_ns), &line);
-        (void)grant_left_ns(grant); /* a late line must not revive the lock */
         (void)pthread_mutex_lock(&grant->mutex);
+        (void)grant_left_ns(grant, true); /* after a pause of the machine, no line may revive it */
         if (result == GAVEL_OK) {
             handle_news(grant, &line);
         } else if (result == GAVEL_CLOSED || result == GAVEL_INVALID) {
             lose_grant(grant, "the connection to the sidecar has ended");
         }
-        (void)pthread_mutex_unlock(&grant->mutex);
-        left_ns = grant_left_ns(grant);
     }
+    (void)pthread_mutex_unlock(&grant->mutex);
     return NULL;
 }
 
@@ -344,7 +343,16 @@ uint64_t gavel_grant_require(struct gavel_grant *grant) {
 }
 
 bool gavel_grant_cancelled(struct gavel_grant *grant) {
-    return grant_left_ns(grant) <= 0;
+    if (!gavel_is_own(grant->gavel)) { /* a child cannot use the mutex */
+        return true;
+    }
+    (void)pthread_mutex_lock(&grant->mutex);
+    for (int naps = 0; grant_left_ns(grant, naps < GAVEL_CATCH_UP_NAPS) == 0; naps++) {
+        gavel_nap(&grant->mutex);
+    }
+    bool cancelled = grant->loss[0] != '\0';
+    (void)pthread_mutex_unlock(&grant->mutex);
+    return cancelled;
 }
 
 int gavel_grant_fd(const struct gavel_grant *grant) {

@@ -596,6 +596,30 @@ bool gavel_lease_update(struct gavel_lease *lease, const struct gavel_line *line
     return true;
 }
 
+int64_t gavel_lease_check(struct gavel_lease *lease) {
+    int64_t left_ns = gavel_lease_left_ns(lease);
+    if (left_ns <= 0) {
+        lease->token = 0;
+    }
+    return left_ns;
+}
+
+void gavel_nap(pthread_mutex_t *mutex) {
+    int state;
+    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    (void)pthread_mutex_unlock(mutex);
+    (void)gavel_wait(-1, -1, gavel_deadline_ns(NS_PER_MS));
+    (void)pthread_mutex_lock(mutex);
+    (void)pthread_setcancelstate(state, &state);
+}
+
+bool gavel_lease_can_catch_up(const struct gavel_lease *lease) {
+    struct gavel_instant now = gavel_now();
+    int64_t gain_ns =
+        (lease->deadline.boot_ns - now.boot_ns) - (lease->deadline.real_ns - now.real_ns);
+    return lease->token != 0 && gain_ns <= 50 * NS_PER_MS;
+}
+
 int64_t gavel_lease_left_ns(const struct gavel_lease *lease) {
     return lease->token == 0 ? 0 : gavel_left_ns(lease->deadline);
 }

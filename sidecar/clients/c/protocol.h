@@ -9,6 +9,7 @@
 
 #include "gavel.h"
 
+#include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -175,6 +176,18 @@ bool gavel_lease_update(struct gavel_lease *lease, const struct gavel_line *line
 
 /* 0 or less: none is left. */
 int64_t gavel_lease_left_ns(const struct gavel_lease *lease);
+/* The same, but an expired lease is dropped, because the wall clock may step back. */
+int64_t gavel_lease_check(struct gavel_lease *lease);
+
+/* A thread that finds a lease too short may have been stalled, with lines that extend it waiting in
+ * the socket. It gives the reading thread this many naps of 1 ms to catch up. */
+#define GAVEL_CATCH_UP_NAPS 250
+/* Unlocks the mutex meanwhile. It is no cancellation point. */
+void gavel_nap(pthread_mutex_t *mutex);
+
+/* Whether those lines can be trusted. After a pause of the machine they look newer than they are,
+ * and only the wall clock shows that. */
+bool gavel_lease_can_catch_up(const struct gavel_lease *lease);
 
 /* --- in gavel.c, for gavel_lock.c ----------------------------------------------------------- */
 

@@ -36,6 +36,7 @@ const UPTIME_MS = 10 // resolution of /proc/uptime, which rounds down
 const LOCK_REPLY_MS = 20_000 // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 const RELEASE_MS = 1000 // how long to wait until the store has a release
 const LOCK_IDLE_MS = 1000 // how long the connection stays open without locks
+const JUMP_MS = 50 // if the wall clock gains more than this, the machine may have been paused
 const MAX_LINE = 4096
 const LOCK_NAME = /^[^\p{Cc}\p{Cs}]+$/u
 const JOB_NAME = /^(?!-)[^ \p{Cc}\p{Cs}]+$/u
@@ -239,6 +240,11 @@ function now () {
   return [performance.now(), uptime, Date.now()]
 }
 
+/** After a pause of the machine, waiting lines look newer than they are. Only the wall clock shows that. */
+function hasJumped (since, clocks) {
+  return !(clocks[2] - since[2] - (clocks[1] - since[1]) <= JUMP_MS)
+}
+
 /** A token, and a deadline on each clock until which it may be trusted. */
 class Validity {
   constructor (token, since, validMs) {
@@ -282,6 +288,23 @@ function connectTo (path) {
   return { socket: connect(sockets[0]) }
 }
 
+const beingRead = new WeakSet() // sockets whose lines are being handled
+
+/** Handles the lines that are waiting in the socket. After a stall of the event loop, they may extend a lease. */
+function catchUp (socket) {
+  const fd = socket?._handle?.fd // Node has no public way to read without the loop
+  if (!(fd >= 0) || beingRead.has(socket)) return
+  const bytes = Buffer.allocUnsafe(65536)
+  for (let length = bytes.length; length === bytes.length && !socket.isPaused() && !socket.destroyed;) {
+    try {
+      length = readSync(fd, bytes)
+    } catch {
+      return // it is empty, or the loop will see its end
+    }
+    socket.emit('data', bytes.toString('latin1', 0, length))
+  }
+}
+
 /**
  * Connects and sends a request, if any. Calls onLine for each line, onTooLong for a line that no sidecar would
  * send, onEnd when the sidecar has stopped sending, and finally onClose once, with the problem if no line has
@@ -299,7 +322,12 @@ function open (path, request, onLine, onClose, onTooLong = destroy, onEnd = dest
     const lines = (text + part).split('\n')
     text = lines.pop()
     answered ||= lines.length > 0
-    for (const line of lines) if (!socket.destroyed) onLine(line, socket)
+    beingRead.add(socket)
+    try {
+      for (const line of lines) if (!socket.destroyed) onLine(line, socket)
+    } finally {
+      beingRead.delete(socket)
+    }
     if (text.length > MAX_LINE) onTooLong(socket)
   })
   socket.on('error', (e) => { error = e.code })
@@ -377,11 +405,23 @@ class LockCall {
   /** Cancels the work if it is time to. Returns the milliseconds left until then. */
   leftMs (clocks) {
     if (this.lost) return 0
-    const { since } = this
-    const left = this.validMs - Math.max(clocks[0] - since[0], clocks[1] - since[1], clocks[2] - since[2])
+    let left = this.#remainingMs(clocks)
+    if (!(left > 0) && this.canExtend(clocks)) {
+      catchUp(this.link?.socket)
+      left = this.lost ? 0 : this.#remainingMs(quickNow())
+    }
     if (left > 0) return left
     this.lose('its lease was not renewed in time')
     return 0
+  }
+
+  #remainingMs (clocks) {
+    const { since } = this
+    return this.validMs - Math.max(clocks[0] - since[0], clocks[1] - since[1], clocks[2] - since[2])
+  }
+
+  canExtend (clocks) {
+    return this.#remainingMs(clocks) > 0 || !hasJumped(this.since, clocks)
   }
 
   lose (why) {
@@ -584,7 +624,7 @@ class Locks {
     } else if ((match = LOCK_LEASE.exec(line))) {
       const clocks = quickNow()
       for (const call of link.calls.values()) {
-        if (call.token && call.leftMs(clocks) > 0) call.extend(clocks, Number(match[1]), Number(match[2]))
+        if (call.token && call.canExtend(clocks)) call.extend(clocks, Number(match[1]), Number(match[2]))
       }
     } else if ((match = LOCK_END.exec(line))) {
       const [, verb, id, code = 'no-reply', why = 'unexpected reply'] = match
@@ -1071,8 +1111,12 @@ export class Gavel {
   #cancelIfDue () {
     const leadership = this.#leadership
     if (!leadership || leadership.abort.signal.aborted) return 0
-    const lease = this.#currentLease()?.token === leadership.token ? this.#lease : null
-    const left = lease ? lease.leftMs() - leadership.graceMs : 0
+    const leftMs = () => this.#currentLease()?.token === leadership.token ? this.#lease.leftMs() - leadership.graceMs : 0
+    let left = leftMs()
+    if (left <= 0 && this.#lastLease && !hasJumped(this.#lastLease.deadlines, now())) {
+      catchUp(this.#socket)
+      left = leadership.abort.signal.aborted ? 0 : leftMs()
+    }
     if (left <= 0) leadership.abort.abort()
     return left
   }
@@ -1186,7 +1230,8 @@ export class Gavel {
     if (lease && Number(lease[1]) !== this.#revoked) {
       this.#lease = this.#lastLease = parsePushed(lease)
       this.#graceMs = graceMs(Number(lease[4]))
-      this.#cancelIfDue()
+      if (this.#lease?.token !== this.#leadership?.token) this.#leadership?.abort.abort()
+      Promise.resolve().then(() => this.#cancelIfDue()) // after the lines that follow this one
       this.#notify()
     } else if (revoke) {
       this.#revoked = Number(revoke[1])

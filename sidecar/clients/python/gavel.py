@@ -63,6 +63,8 @@ _REPORT_S = 10.0     # how long to try to report the end of a job
 _MAX_SLEEP_S = 0.1  # while work runs: sleeps do not count the time a host is suspended
 _LOCK_REPLY_S = 20.0  # after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 _RELEASE_S = 1.0      # how long to wait until the store has a release
+_CATCH_UP_NAPS = 250  # of 1 ms each: how long work waits for the reading thread after a stall
+_JUMP_NS = 50_000_000  # if the wall clock gains more than this, the machine may have been paused
 _LOCK_IDLE_S = 1.0    # how long the connection stays open without locks
 _LEADER = re.compile(rb"leader ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19})")
 _LEASE = re.compile(rb"lease ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19}) ([0-9]{1,10})")
@@ -258,6 +260,11 @@ class _Validity:
             self._expired = True
         return left
 
+    def has_jumped(self) -> bool:
+        """After a pause of the machine, waiting lines look newer than they are. Only the wall clock shows that."""
+        boot_left, real_left = (end - now for end, now in zip(self._deadlines, _now()))
+        return boot_left - real_left > _JUMP_NS
+
 
 def _parse_pushed(token: int, valid_ms: int, deadline_ns: int) -> _Validity | None:
     """The validity in a line that the sidecar pushed. Only the deadline counts. If it is further
@@ -276,13 +283,14 @@ def _grace_for(ttl_ms: int) -> int:
 class _Connection:
     """A connection to the sidecar that sends and reads lines."""
 
+    _buffer = b""
+
     def __init__(self, path: str | None, timeout: float) -> None:
         if not _HAS_CLOCK:
             raise _NeedsLinux
         sockets = _find_sockets(path)
         if len(sockets) > 1:
             raise _SeveralSockets
-        self._buffer = b""
         self._shut_down = False      # by shut_down()
         self.answered = False
         self.closed_by_peer = False
@@ -322,10 +330,12 @@ class _Connection:
         """Returns the next line. Raises TimeoutError if none arrives in time, and another OSError if
         the connection is closed."""
         end = None if timeout is None else time.monotonic() + timeout
-        while b"\n" not in self._buffer:
-            left = None if end is None else end - time.monotonic()
-            if left is not None and left <= 0:
+        tried = False
+        while not self.has_line():
+            left = None if end is None else max(end - time.monotonic(), 0)
+            if left == 0 and tried:
                 raise TimeoutError("timed out")
+            tried = True
             self._wait(3600 if left is None else min(left, 3600))
             try:
                 received = self._socket.recv(4096)
@@ -342,6 +352,9 @@ class _Connection:
         line, self._buffer = self._buffer.split(b"\n", 1)
         self.answered = True
         return line
+
+    def has_line(self) -> bool:
+        return b"\n" in self._buffer
 
     def _wait(self, seconds: float) -> None:
         if self._readable:
@@ -619,7 +632,46 @@ def _refuse_async_callback(callback: object) -> None:
         raise TypeError("on_change cannot call an async function; pass a plain function")
 
 
-class Leadership:
+class _Leased:
+    """Work under a lease. If this process was stalled, lines that extend the lease may be waiting in the
+    socket. So the work is cancelled only after they were read."""
+
+    _grace_ns = 0
+    _doubted: _Validity | None = None  # the lease that the reading thread has found too short
+
+    def _current_lease(self) -> _Validity | None:
+        """None if the work is cancelled, or must be."""
+        raise NotImplementedError
+
+    def _expire(self) -> None:
+        raise NotImplementedError
+
+    def _check(self) -> int:
+        """For the reading thread, between two reads. Returns the nanoseconds until the next check, or 0 if
+        the work is cancelled."""
+        lease = self._current_lease()
+        if lease and (left := lease.left_ns() - self._grace_ns) > 0:
+            return left
+        if lease and lease is not self._doubted and not lease.has_jumped():
+            self._doubted = lease
+            return 1
+        self._expire()
+        return 0
+
+    def _is_cancelled(self) -> bool:
+        """For other threads."""
+        for _ in range(_CATCH_UP_NAPS):
+            lease = self._current_lease()
+            if lease and lease.left_ns() > self._grace_ns:
+                return False
+            if not lease or lease.has_jumped():
+                break
+            time.sleep(0.001)
+        self._expire()
+        return True
+
+
+class Leadership(_Leased):
     """The argument of work(leadership): the token, and when to stop."""
 
     def __init__(self, gavel: Gavel, lease: _Validity, grace_ns: int) -> None:
@@ -628,9 +680,15 @@ class Leadership:
 
     def cancelled(self) -> bool:
         """True: stop now. The lease ends a tenth to a fifth of the ttl later."""
-        if not self._cancelled.is_set() and self._gavel._left_ns(self.token) <= self._grace_ns:
+        return self._is_cancelled()
+
+    def _current_lease(self) -> _Validity | None:
+        lease = self._gavel._lease
+        return lease if lease and lease.token == self.token and not self._cancelled.is_set() else None
+
+    def _expire(self) -> None:
+        if not self._cancelled.is_set():
             self._cancelled.set()
-        return self._cancelled.is_set()
 
     def require(self) -> int:
         """Returns the token; call it before each effect. Raises NotLeader once the work is cancelled.
@@ -646,7 +704,7 @@ class Leadership:
         return self.cancelled()
 
 
-class _LockCall:
+class _LockCall(_Leased):
     """One call of lock(). It waits until it has a token or an error."""
 
     def __init__(self, gavel: Gavel, name: str, wait: timedelta | float | None, slots: int) -> None:
@@ -669,7 +727,7 @@ class _LockCall:
 
     def cancelled(self) -> bool:
         """True: stop now. The lock is lost, or its lease ends soon."""
-        return self._left_ns() <= 0
+        return self._is_cancelled()
 
     def require(self) -> int:
         """Returns the fencing token; call it before each effect. Raises LockLost once the work is cancelled."""
@@ -684,15 +742,12 @@ class _LockCall:
     def _is_inherited(self) -> bool:
         return self._locks is not None and self._locks.pid != os.getpid()
 
-    def _left_ns(self) -> int:
-        """Cancels the work if it is time to. Returns the time left until then."""
-        if self._error or not self.token or self._is_inherited():
-            return 0
-        lease = self._lease
-        left = lease.left_ns() - self._grace_ns if lease else 0
-        if left <= 0:
+    def _current_lease(self) -> _Validity | None:
+        return None if self._error or not self.token or self._is_inherited() else self._lease
+
+    def _expire(self) -> None:
+        if self.token and not self._is_inherited():
             self._lose("its lease was not renewed in time")
-        return left
 
     def _lose(self, why: str) -> None:
         self._fail(LockLost(self._name, "lost", f"it is lost: {why}"))
@@ -970,7 +1025,7 @@ class _Locks:
         """Returns when the connection is idle, and closed."""
         next_tick, logged = 0.0, b""
         while os.getpid() == self.pid:
-            if time.monotonic() >= next_tick:
+            if time.monotonic() >= next_tick and not link.has_line():
                 with self.mutex:
                     closed = self._gavel._closed and not link.releases
                     if not self._calls and (closed or time.monotonic() > self._used + _LOCK_IDLE_S):
@@ -1000,7 +1055,7 @@ class _Locks:
         sleep_s = _MAX_SLEEP_S
         for call in list(self._calls):
             if call.token:
-                left_ns = call._left_ns()
+                left_ns = call._check()
                 sleep_s = min(sleep_s, left_ns / 1e9) if left_ns > 0 else sleep_s
             elif time.monotonic() > call._wait_end + _LOCK_REPLY_S:
                 self._refuse(call, "no-reply", "the sidecar does not answer")
@@ -1023,8 +1078,11 @@ class _Locks:
         elif match := _LOCK_LEASE.fullmatch(line):
             lease = _parse_pushed(0, int(match[1]), int(match[2]))
             for held in list(link.calls.values()):
-                if not held.cancelled():
+                old = held._current_lease()
+                if old and (old.left_ns() > held._grace_ns or not old.has_jumped()):
                     held._lease = lease
+                else:
+                    held._expire()
         elif match := _LOCK_END.fullmatch(line):
             code, why = (match[2] or b"busy").decode("latin-1"), (match[3] or b"others hold it").decode("latin-1")
             if (call := link.calls.get(int(match[1]))) and call.token:
@@ -1413,10 +1471,6 @@ class Gavel:
             self._send_done()
             self._condition.notify_all()
 
-    def _left_ns(self, token: int) -> int:
-        lease = self._lease
-        return lease.left_ns() if lease and lease.token == token else 0
-
     def _cancel(self) -> None:
         if self._leadership:
             self._leadership._cancelled.set()
@@ -1494,8 +1548,8 @@ class Gavel:
             elif line:
                 self._handle_line(line, me)
             leadership = self._leadership
-            if leadership:
-                leadership.cancelled()
+            if leadership and not connection.has_line():
+                leadership._check()
             if beat_interval is not None and time.monotonic() >= next_beat:
                 next_beat = time.monotonic() + beat_interval
                 with self._condition:
