@@ -22,6 +22,7 @@
 #include "locks/locks.h"
 #include "members/dialogue.h"
 #include "members/members.h"
+#include "members/record.h"
 #include "publish/board.h"
 #include "publish/http.h"
 #include "publish/page.h"
@@ -570,6 +571,8 @@ static void create_locks(struct sidecar *sidecar) {
                                 .drained = on_part_drained,
                                 .context = sidecar};
     sidecar->locks = sidecar->lock_desk.locks = locks_create(&setup);
+    sidecar->lock_desk.table =
+        31 * record_hash(sidecar->store_url) + record_hash(sidecar->config->namespace_);
     sidecar->lock_listing.locks = sidecar->locks;
     sidecar->lock_routes = (struct lock_routes){.loop = &sidecar->loop,
                                                 .locks = sidecar->locks,

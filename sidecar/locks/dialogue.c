@@ -325,7 +325,7 @@ static void start(struct client *client, const struct word words[WORDS_MAX], siz
     list_append(&caller->desk->callers, &caller->link);
     caller->process.pid = client->pid;
     client_program(client, caller->process.command, sizeof caller->process.command);
-    say(caller, "features released process\n");
+    say(caller, "features released process table=%016" PRIx64 "\n", caller->desk->table);
     handle_line(client, client->request);
 }
 

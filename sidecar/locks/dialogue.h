@@ -5,9 +5,10 @@
 #include "publish/dialogue.h"
 
 /* What all connections with locks share. It is the context of lock_dialogue's row, and zeroed apart
- * from `locks`. */
+ * from the first two members. */
 struct lock_desk {
     struct locks *locks;
+    uint64_t table; /* a hash of the store's URL and the namespace */
     struct list callers;
     struct list unflushed;
     size_t buffered;          /* bytes of output, for all of them */

@@ -109,6 +109,16 @@ def test_a_stuck_command_is_found_and_broken(pod: Sidecar, start: Start, closing
     assert lock(pod, "-w", "3", "x", "true").returncode == 0
 
 
+def test_a_nested_call_fails_only_if_it_would_wait_for_itself(pod: Sidecar, start: Start) -> None:
+    same, other = ([GAVELCTL, "lock", "--socket", start(name, *AT_ONCE, *options).socket_path]
+                   for name, options in (("b", ()), ("c", ("--namespace", "other"))))
+    done = lock(pod, "x", *same, "y", *same, "x", "true")
+    assert done.returncode == 125 and '"x": already-held: ' in done.stderr
+    assert lock(pod, "x", *same, "-n", "x", "true").returncode == 1
+    assert lock(pod, "x", *other, "x", "true").returncode == 0
+    assert lock(pod, "-o", "x", "printenv", "LOCKS_HELD_BY_GAVEL").stdout == ""
+
+
 def test_a_signal_ends_the_wait_or_goes_to_the_command(pod: Sidecar, redis: Redis, closing: Closing) -> None:
     holder, pid = hold(pod, closing, "trap 'sleep 0.3; exit 5' TERM; ")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):

@@ -321,6 +321,26 @@ bool gavel_has_feature(const struct gavel_line *line, const char *word) {
     return at != NULL;
 }
 
+bool gavel_format_held(const struct gavel_line *line, const char *name,
+                       char entry[GAVEL_HELD_BYTES]) {
+    const char *table =
+        strncmp(line->raw, "features ", 9) == 0 ? strstr(line->raw, " table=") : NULL;
+    return table != NULL &&
+           snprintf(entry, GAVEL_HELD_BYTES, "%.*s %s", (int)strcspn(table + 7, " "), table + 7,
+                    name) < GAVEL_HELD_BYTES;
+}
+
+bool gavel_is_held_above(const char *entry) {
+    for (const char *at = getenv(GAVEL_HELD_VARIABLE); at != NULL && at[0] != '\0';) {
+        size_t length = strcspn(at, "\n");
+        if (length == strlen(entry) && strncmp(at, entry, length) == 0) {
+            return true;
+        }
+        at += length + (at[length] == '\n');
+    }
+    return false;
+}
+
 void gavel_await_release(struct gavel_connection *connection) {
     int64_t deadline_ns = gavel_deadline_ns(NS_PER_S);
     struct gavel_line line;

@@ -143,6 +143,18 @@ enum gavel_result gavel_read(struct gavel_connection *connection, int64_t deadli
 /* Whether the line is `features`, and lists this word. */
 bool gavel_has_feature(const struct gavel_line *line, const char *word);
 
+/* `gavelctl lock` lists its lock here for its descendants, one "TABLE NAME" in each line. The name
+ * doesn't start with GAVEL_, so that no sidecar takes it for a misspelled setting. */
+#define GAVEL_HELD_VARIABLE "LOCKS_HELD_BY_GAVEL"
+#define GAVEL_HELD_BYTES 256
+#define GAVEL_HELD_ABOVE "a `lock` command above this process holds it; locks are not reentrant"
+
+/* Writes the entry of a lock for that list. Returns false unless the line is `features`, with a
+ * table. */
+bool gavel_format_held(const struct gavel_line *line, const char *name,
+                       char entry[GAVEL_HELD_BYTES]);
+bool gavel_is_held_above(const char *entry);
+
 /* After `unlock 1`: waits until the store has the release, for one second at most. */
 void gavel_await_release(struct gavel_connection *connection);
 

@@ -1054,6 +1054,13 @@ func (g *Gavel) Lock(ctx context.Context, name string, work func(ctx context.Con
 	if chosen.Wait != 0 {
 		call.waitEnd = time.Now().Add(chosen.Wait)
 	}
+	key := heldKey{socket: g.options.Socket, name: name}
+	if g.connectToFake != nil {
+		key.fake = g
+	}
+	if outer, _ := ctx.Value(key).(*lockCall); outer != nil && call.needsItsHolderToEnd() && outer.isRunning() {
+		log.Print("gavel waits for a lock: an enclosing call holds it; locks are not reentrant") // it need not be waiting for us
+	}
 	g.locks.take(g, call)
 	defer g.locks.release(call) // also if work panics
 	select {
@@ -1068,11 +1075,17 @@ func (g *Gavel) Lock(ctx context.Context, name string, work func(ctx context.Con
 		return err
 	}
 	lock.Token, lock.Slot = call.token, call.slot
-	err := work(workCtx, lock)
+	err := work(context.WithValue(workCtx, key, call), lock)
 	if _, lost := lock.Require(); lost != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		return lost
 	}
 	return err
+}
+
+// heldKey finds, in a context, the call in whose work it was made.
+type heldKey struct {
+	fake         *Gavel
+	socket, name string
 }
 
 // lockCall is one call of Lock. It waits until it has a token or an error. The mutex of locks guards it.
@@ -1125,6 +1138,15 @@ func (c *lockCall) fail(code, text string) {
 	}
 }
 
+func (c *lockCall) needsItsHolderToEnd() bool { return c.waitEnd.IsZero() && c.slots == 1 }
+
+func (c *lockCall) isRunning() bool {
+	c.locks.mutex.Lock()
+	defer c.locks.mutex.Unlock()
+	_, running := c.locks.calls[c]
+	return running
+}
+
 func (c *lockCall) isOverdue(by time.Duration) bool {
 	return !c.waitEnd.IsZero() && time.Since(c.waitEnd) >= by
 }
@@ -1136,6 +1158,7 @@ type lockLink struct {
 	releases  map[uint64]chan struct{} // each is closed when the store has it
 	output    []byte                   // what the socket has not taken yet
 	confirms  bool                     // the sidecar answers `unlock`
+	table     string                   // identifies the sidecar's store and namespace
 	hasWorked bool
 	logged    string // the code of the last wait that was logged; only for the reading goroutine
 }
@@ -1220,7 +1243,19 @@ func (s *locks) end(call *lockCall, code, text string) {
 	s.used = time.Now()
 }
 
+func (s *locks) endIfHeldAbove(call *lockCall) bool {
+	held := s.link.table != "" && call.token == 0 && call.needsItsHolderToEnd() &&
+		strings.Contains("\n"+os.Getenv("LOCKS_HELD_BY_GAVEL")+"\n", "\n"+s.link.table+" "+call.name+"\n")
+	if held {
+		s.end(call, "already-held", "a `lock` command above this process holds it; locks are not reentrant")
+	}
+	return held
+}
+
 func (s *locks) send(call *lockCall) {
+	if s.endIfHeldAbove(call) {
+		return
+	}
 	s.lastID++
 	call.id, call.link, s.link.calls[s.lastID] = s.lastID, s.link, call
 	wait := "-"
@@ -1406,6 +1441,11 @@ func (s *locks) handle(line string) error {
 		s.link.endRelease(id)
 	case "features":
 		s.link.confirms = s.link.confirms || strings.Contains(line+" ", " released ")
+		_, table, _ := strings.Cut(line, " table=")
+		s.link.table, _, _ = strings.Cut(table, " ")
+		for _, waiting := range s.link.calls {
+			s.endIfHeldAbove(waiting)
+		}
 		return nil
 	case "busy", "failed", "lost":
 		switch {

@@ -93,6 +93,7 @@ public class Gavel implements Closeable {
     private static final Pattern LOCK_END =
         Pattern.compile("(?:busy|failed|lost) ([0-9]{1,18})(?: (\\S+) (.*))?");
     private static final Pattern RELEASED = Pattern.compile("released ([0-9]{1,18})");
+    private static final Pattern TABLE = Pattern.compile("^features.* table=(\\S+)");
     private static final Pattern LOCK_WAIT = Pattern.compile("wait [0-9]{1,18} (\\S+) (.*)");
     // The one reason to wait for a job that is not logged.
     private static final String LAST_RUN = "the last run may still be going on";
@@ -108,6 +109,8 @@ public class Gavel implements Closeable {
     // Whether this system has the clock of the sidecar's deadlines. If not, only the fake works.
     private static final boolean HAS_UPTIME =
         System.getProperty("os.name", "").equals("Linux") && Files.isReadable(Path.of("/proc/uptime"));
+    // The sidecar and the name of each lock in whose work this thread is.
+    private static final ThreadLocal<List<List<Object>>> HELD = ThreadLocal.withInitial(List::of);
     private static final long LOADED_NS = System.nanoTime();
 
     private final Path path; // empty: look for the socket at each connection
@@ -908,7 +911,15 @@ public class Gavel implements Closeable {
             throw new LockError(name, Reason.NEEDS_LINUX.code(), Reason.NEEDS_LINUX.text);
         }
         Lock lock = new Lock(name, options);
+        List<Object> key = List.of(fake != null ? this : path, name);
+        List<List<Object>> outer = HELD.get();
+        if (lock.needsItsHolderToEnd() && outer.contains(key)) {
+            throw new LockError(name, "already-held", "this thread holds it already; locks are not reentrant");
+        }
+        List<List<Object>> held = new ArrayList<>(outer);
+        held.add(key);
         try {
+            HELD.set(held);
             locks.take(lock);
             lock.decided.await();
             lock.startWork();
@@ -919,6 +930,7 @@ public class Gavel implements Closeable {
                 throw lock.interrupted ? lock.failure() : e;
             }
         } finally {
+            HELD.set(outer);
             awaitRelease(locks.release(lock));
         }
     }
@@ -1010,6 +1022,10 @@ public class Gavel implements Closeable {
             fail("lost", "its lease was not renewed in time");
         }
 
+        private boolean needsItsHolderToEnd() {
+            return !limited && slots == 1;
+        }
+
         private long waitLeftNs() {
             return waitEnd - System.nanoTime();
         }
@@ -1034,6 +1050,7 @@ public class Gavel implements Closeable {
         private final Queue<ByteBuffer> output = new ArrayDeque<>();
         private Connection connection; // null: there is no sidecar
         private boolean hasWorked;
+        private String table; // identifies the sidecar's store and namespace; or null
         private boolean confirms; // the sidecar answers `unlock`
         private String logged; // the code of the last wait that was logged
 
@@ -1125,7 +1142,21 @@ public class Gavel implements Closeable {
             usedNs = System.nanoTime();
         }
 
+        private boolean endIfHeldAbove(Lock call) {
+            String above = link.table == null ? null : System.getenv("LOCKS_HELD_BY_GAVEL");
+            boolean held = above != null && call.token == 0 && call.needsItsHolderToEnd()
+                && List.of(above.split("\n")).contains(link.table + " " + call.name);
+            if (held) {
+                end(call, "already-held",
+                    "a `lock` command above this process holds it; locks are not reentrant");
+            }
+            return held;
+        }
+
         private void send(Lock call) {
+            if (endIfHeldAbove(call)) {
+                return;
+            }
             call.id = ++lastId;
             call.link = link;
             link.calls.put(call.id, call);
@@ -1294,6 +1325,10 @@ public class Gavel implements Closeable {
                 }
             } else {
                 link.confirms |= line.startsWith("features ") && (line + " ").contains(" released ");
+                if ((match = TABLE.matcher(line)).find()) {
+                    link.table = match.group(1);
+                    List.copyOf(link.calls.values()).forEach(this::endIfHeldAbove);
+                }
                 return false;
             }
             return true;

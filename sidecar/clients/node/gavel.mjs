@@ -19,6 +19,7 @@
  * that leaves the least time decides: the monotonic clock, /proc/uptime (which also counts while the
  * host is suspended) or the wall clock.
  */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes } from 'node:crypto'
 import {
   accessSync, constants, existsSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync, readSync, statSync
@@ -374,6 +375,8 @@ function quickNow () {
   return (lastClocks = [monotonic, now()[1], wall]) // in this order, the sum above lags by UPTIME_MS at most
 }
 
+const enclosing = new AsyncLocalStorage() // { path, call } of the locks in whose work the code was started
+
 /** One call of lock(). It waits until it has a token. */
 class LockCall {
   id = 0
@@ -393,6 +396,10 @@ class LockCall {
     this.name = name
     this.slots = slots
     this.waitEnd = performance.now() + waitMs
+  }
+
+  get needsItsHolderToEnd () {
+    return this.waitEnd === Infinity && this.slots === 1
   }
 
   /** The rules are those of parsePushed(). */
@@ -533,10 +540,27 @@ class Locks {
   }
 
   #send (call) {
-    const link = call.link = this.#link ??= this.#connect()
+    const link = this.#link ??= this.#connect()
+    if (this.#failIfHeldAbove(link, call)) return
     const left = Math.max(Math.ceil(call.waitEnd - performance.now()), 0)
+    call.link = link
     link.calls.set(call.id = ++this.#lastId, call)
     this.#write(link, `lock ${call.id} ${left > 1e15 ? '-' : left} ${call.slots} ${call.name}\n`)
+  }
+
+  #failIfHeldAbove (link, call) {
+    if (call.token || !call.needsItsHolderToEnd || !link.heldAbove.includes(call.name)) return false
+    this.fail(call, new LockError(call.name, 'already-held',
+      'a `lock` command above this process holds it; locks are not reentrant'))
+    return true
+  }
+
+  #handleFeatures (link, words) {
+    const table = words.find((word) => word.startsWith('table='))?.slice('table='.length)
+    const entries = table ? process.env.LOCKS_HELD_BY_GAVEL?.split('\n') ?? [] : []
+    link.confirms ||= words.includes('released')
+    link.heldAbove = entries.filter((entry) => entry.startsWith(table + ' ')).map((entry) => entry.slice(table.length + 1))
+    for (const call of link.calls.values()) this.#failIfHeldAbove(link, call)
   }
 
   #withdraw (call) {
@@ -568,6 +592,7 @@ class Locks {
       output: '',
       answered: false,
       confirms: false, // the sidecar answers `unlock`
+      heldAbove: [], // the names that a `lock` command above this process holds
       logged: null // the code of the last wait that was logged
     }
     const broken = ({ code, error }) => {
@@ -637,7 +662,7 @@ class Locks {
       link.logged = match[1]
       return
     } else {
-      if (line.startsWith('features ')) link.confirms ||= line.split(' ').includes('released')
+      if (line.startsWith('features ')) this.#handleFeatures(link, line.split(' '))
       if ((match = /^error (\S+) (.*)$/.exec(line))) this.#refused(link, match[1], match[2])
       return
     }
@@ -986,13 +1011,17 @@ export class Gavel {
       return problem.code && this.#describe(problem.code, problem.error)
     })
     const call = new LockCall(name, Math.max(waitMs, 0), slots)
+    const outer = enclosing.getStore()?.filter((held) => !held.call.ended) ?? []
+    if (call.needsItsHolderToEnd && outer.some((held) => held.path === this.#path && held.call.name === name)) {
+      warnOfWait('a lock', 'an enclosing call holds it; locks are not reentrant') // it need not be waiting for us
+    }
     const cancel = signal && (() => call.token || locks.fail(call, signal.reason))
     signal?.addEventListener('abort', cancel)
     try {
       await locks.take(call)
       signal?.throwIfAborted()
       call.require() // the grant may have expired on its way
-      const result = await work(new Lock(call))
+      const result = await enclosing.run([...outer, { path: this.#path, call }], work, new Lock(call))
       call.require()
       return result
     } catch (error) {

@@ -33,6 +33,7 @@ from __future__ import annotations
 import _thread
 import asyncio
 import contextlib
+import contextvars
 import glob
 import inspect
 import json
@@ -87,6 +88,7 @@ _Gavel = TypeVar("_Gavel", bound="Gavel")
 _AsyncGavel = TypeVar("_AsyncGavel", bound="AsyncGavel")
 _clients: weakref.WeakSet[Gavel] = weakref.WeakSet()
 _connections: weakref.WeakSet[_Connection] = weakref.WeakSet()
+_enclosing: contextvars.ContextVar[tuple[_LockCall, ...]] = contextvars.ContextVar("gavel_locks", default=())
 _log = logging.getLogger("gavel")
 _PROBLEMS = {
     "no-socket": "there is no socket {path}; start the sidecar, or set GAVEL_SOCKET to its socket",
@@ -722,6 +724,7 @@ class _LockCall(_Leased):
         self._link: _LockLink | None = None   # the connection that knows it; None: to be sent
         self._id = self._grace_ns = 0
         self._wait_end = 0.0
+        self._owners: tuple[object, ...] = ()  # the thread and the task that are in its block
         self._lease: _Validity | None = None
         self._error: LockError | None = None  # why it has not got the lock, or has lost it
 
@@ -761,11 +764,27 @@ class _LockCall(_Leased):
         """It has got its token or its error. Any thread calls this."""
         raise NotImplementedError
 
-    def _start(self) -> None:
+    def _needs_its_holder_to_end(self) -> bool:
+        return self._wait_s == math.inf and self._slots == 1
+
+    def _check_nesting(self, owner: object) -> None:
+        """A child task inherits the context, but the holder need not be waiting for it."""
+        for outer in _enclosing.get() if self._needs_its_holder_to_end() else ():
+            if outer._owners and outer._name == self._name and outer._gavel._sidecar() == self._gavel._sidecar():
+                if owner in outer._owners and not outer._is_inherited():
+                    raise LockError(self._name, "already-held", "this caller holds it already; locks are not reentrant")
+                _warn("gavel waits for a lock: an enclosing call holds it; locks are not reentrant")
+
+    def _enter(self, *owners: object) -> None:
+        self._owners = owners
+        _enclosing.set((*(outer for outer in _enclosing.get() if outer._owners), self))
+
+    def _start(self, owner: object) -> None:
         if self._locks:
             raise RuntimeError("this lock was used before; call lock() again")
         if why := self._gavel._why_unusable():
             raise LockError(self._name, "needs-linux", why)
+        self._check_nesting(owner)
         self._wait_end = time.monotonic() + self._wait_s
         self._locks = self._gavel._shared_locks()
 
@@ -776,6 +795,7 @@ class _LockCall(_Leased):
     def _end(self, released: Callable[[], object] = lambda: None) -> LockError | None:
         """Releases the lock, or withdraws the call. Returns the loss, if any. A forked child does nothing.
         Any thread calls released() when there is no more reason to wait for the store."""
+        self._owners = ()
         if not self._locks or self._is_inherited():
             released()
             return None
@@ -793,7 +813,7 @@ class Lock(_LockCall):
         self._decided, self._over = threading.Event(), threading.Event()
 
     def __enter__(self) -> Lock:
-        self._start()
+        self._start(threading.current_thread())
         try:
             self._take()
             self._decided.wait()
@@ -801,6 +821,7 @@ class Lock(_LockCall):
         except BaseException:
             self._end()
             raise
+        self._enter(threading.current_thread())
         return self
 
     def __exit__(self, kind: object, error: object = None, *_: object) -> None:
@@ -836,7 +857,7 @@ class AsyncLock(_LockCall):
     _interrupted = False                       # the task was cancelled because of a loss
 
     async def __aenter__(self) -> AsyncLock:
-        self._start()
+        self._start(asyncio.current_task())
         self._loop, self._decided = asyncio.get_running_loop(), asyncio.Event()
         try:
             self._take()
@@ -846,6 +867,7 @@ class AsyncLock(_LockCall):
             self._end()
             raise
         self._task = asyncio.current_task()
+        self._enter(threading.current_thread(), self._task)
         self._cancellations = getattr(self._task, "cancelling", int)()  # Python 3.11 counts them
         return self
 
@@ -872,6 +894,8 @@ class AsyncLock(_LockCall):
 
 class _LockLink(_Connection):
     """A connection for locks. No line may be dropped, so it keeps what the socket does not take."""
+
+    table = ""  # identifies the sidecar's store and namespace
 
     def __init__(self, path: str | None, timeout: float) -> None:
         super().__init__(path, timeout)
@@ -951,7 +975,16 @@ class _Locks:
                 else:
                     self._refuse(call, "closed", "the client was closed")
 
+    def _refuse_if_held_above(self, call: _LockCall, link: _LockLink) -> bool:
+        held = link.table != "" and not call.token and call._needs_its_holder_to_end() and \
+            f"{link.table} {call._name}" in os.environ.get("LOCKS_HELD_BY_GAVEL", "").split("\n")
+        if held:
+            self._refuse(call, "already-held", "a `lock` command above this process holds it; locks are not reentrant")
+        return held
+
     def _send(self, call: _LockCall, link: _LockLink) -> None:
+        if self._refuse_if_held_above(call, link):
+            return
         self._last_id += 1
         call._id, call._link, link.calls[self._last_id] = self._last_id, link, call
         left_ms = max(call._wait_end - time.monotonic(), 0) * 1000
@@ -1091,6 +1124,9 @@ class _Locks:
                 (self._postpone if code == "shutting-down" else self._refuse)(call, code, why)
         elif line.startswith(b"features "):
             link.confirms |= b"released" in line.split()
+            link.table = line.decode("latin-1").partition(" table=")[2].partition(" ")[0]
+            for waiting in list(link.calls.values()):
+                self._refuse_if_held_above(waiting, link)
         elif line.startswith(b"error "):
             code, _, why = line[6:].decode("latin-1").partition(" ")
             if why.startswith("unknown verb"):
@@ -1151,6 +1187,10 @@ class Gavel:
 
     def _connect_for_locks(self) -> _LockLink:
         return _LockLink(self._path, self._timeout)
+
+    def _sidecar(self) -> object:
+        """Equal for clients of the same sidecar."""
+        return _find_sockets(self._path)
 
     def _why_unusable(self) -> str | None:
         """Why no sidecar will ever answer on this system, or None."""
