@@ -22,7 +22,6 @@
 #include "locks/locks.h"
 #include "members/dialogue.h"
 #include "members/members.h"
-#include "members/record.h"
 #include "publish/board.h"
 #include "publish/http.h"
 #include "publish/page.h"
@@ -571,8 +570,6 @@ static void create_locks(struct sidecar *sidecar) {
                                 .drained = on_part_drained,
                                 .context = sidecar};
     sidecar->locks = sidecar->lock_desk.locks = locks_create(&setup);
-    sidecar->lock_desk.table =
-        31 * record_hash(sidecar->store_url) + record_hash(sidecar->config->namespace_);
     sidecar->lock_listing.locks = sidecar->locks;
     sidecar->lock_routes = (struct lock_routes){.loop = &sidecar->loop,
                                                 .locks = sidecar->locks,
@@ -626,7 +623,6 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
         {&resume_dialogue, sidecar->members},
         {&leave_dialogue, sidecar->members},
         {&lock_dialogue, &sidecar->lock_desk},
-        {&break_dialogue, &sidecar->lock_desk},
         {&locks_dialogue, &sidecar->lock_listing},
         {&rights_dialogue, &sidecar->rights}, /* the last one, since only a guest has it */
     };

@@ -37,8 +37,6 @@ void locks_abandon_call(struct locks *locks, struct lock_call *call);
 /* Ends a call like locks_end_call(), and returns false unless it was held. Otherwise it must stay
  * in place until it is told CALL_RELEASED, or until locks_end_call(). */
 bool locks_release_call(struct locks *locks, struct lock_call *call);
-/* As queues_break(), until the end of all validity that was handed out so far. */
-size_t locks_break(struct locks *locks, const char *name);
 /* Has `told_all` called before the loop sleeps. */
 void locks_wake(struct locks *locks);
 /* For its validity, lease and counts. */

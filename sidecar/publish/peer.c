@@ -5,9 +5,12 @@
 #include <stdio.h>
 #include <unistd.h>
 
-void peer_read_name(pid_t pid, char name[PEER_NAME_MAX + 1]) {
+#define NAME_MAX_BYTES 15 /* TASK_COMM_LEN, without the NUL */
+
+/* Reads the name of a process. It may contain anything. Leaves "" if it is not printable. */
+static void read_name(pid_t pid, char name[NAME_MAX_BYTES + 1]) {
     char path[32];
-    char bytes[PEER_NAME_MAX + 1]; /* with the newline */
+    char bytes[NAME_MAX_BYTES + 1]; /* with the newline */
     ssize_t length = 0;
     (void)snprintf(path, sizeof path, "/proc/%d/comm", (int)pid);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -26,13 +29,13 @@ void peer_read_name(pid_t pid, char name[PEER_NAME_MAX + 1]) {
 }
 
 const char *peer_describe(pid_t pid, char text[PEER_TEXT_MAX]) {
-    char name[PEER_NAME_MAX + 1] = "";
+    char name[NAME_MAX_BYTES + 1] = "";
     assert(pid >= 0);
     if (pid == 0) {
         (void)snprintf(text, PEER_TEXT_MAX, "a process in another container");
         return text;
     }
-    peer_read_name(pid, name);
+    read_name(pid, name);
     (void)snprintf(text, PEER_TEXT_MAX, "another process (pid %d%s%s)", (int)pid,
                    name[0] != '\0' ? ", " : "", name);
     return text;
