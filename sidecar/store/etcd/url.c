@@ -109,7 +109,9 @@ bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error)
     *url = (struct etcd_url){.prefix = DEFAULT_PREFIX};
     bool slashes = strncmp(at, "//", 2) == 0;
     at += slashes ? 2 : 0;
-    if (!origin_skip_scheme(&at, &tls) && !slashes && !is_bare_list(at)) {
+    /* In etcd://http://x@HOST, http may be a user and //x a password, which must not be shown. */
+    bool may_have_scheme = !slashes || strchr(at, '@') == NULL;
+    if (may_have_scheme && !origin_skip_scheme(&at, &tls) && !slashes && !is_bare_list(at)) {
         error_set(error, "names no endpoint; use etcd://HOST:2379, or etcd:https://HOST:2379");
         return false;
     }
