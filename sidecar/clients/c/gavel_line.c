@@ -5,6 +5,7 @@
 
 #include "gavel_inside.h"
 
+#pragma weak gavel_await_release
 #pragma weak gavel_close
 #pragma weak gavel_connect
 #pragma weak gavel_copy_path
@@ -13,6 +14,7 @@
 #pragma weak gavel_explain_fallback
 #pragma weak gavel_explain_problem
 #pragma weak gavel_find_socket
+#pragma weak gavel_has_feature
 #pragma weak gavel_lease_left_ns
 #pragma weak gavel_lease_since
 #pragma weak gavel_lease_update
