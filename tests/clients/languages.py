@@ -105,6 +105,7 @@ class Program:
             env=clean_env({"GAVEL_CLIENTS": CLIENTS, "GAVELCTL": GAVELCTL, **dict(env)}))
         self.errors = []
         self.notices = []  # what the client has logged about its problems
+        self.expected_errors = ()  # how such lines begin
         self._threads = [threading.Thread(target=self._read, args=pair, daemon=True)
                          for pair in ((self.process.stdout, self.output),
                                       (self.process.stderr, self.errors))]
@@ -155,5 +156,5 @@ class Program:
         self.process.stdout.close()
         self.process.stderr.close()
         # A shell reports the signal that ended its child.
-        errors = [e for e in self.errors if e != ["Terminated"]]
+        errors = [e for e in self.errors if e != ["Terminated"] and not " ".join(e).startswith(self.expected_errors)]
         assert not errors, f"{self.language}: {errors}"

@@ -399,6 +399,8 @@ def test_a_stopped_sidecar_does_not_delay_the_cancellation(redis, pod, program, 
     second = pod("pod-b", *options, store=redis.url)
     for language in LANGUAGES:
         second.wait_state("follower", election=language)
+    if "sh" in programs:
+        programs["sh"].expected_errors = ("gavelctl exec: killed 1 process", "gavelctl exec: waiting: the sidecar")
     first.signal(signal.SIGSTOP)
     led_at = {}
 

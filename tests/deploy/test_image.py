@@ -182,6 +182,8 @@ def test_exec_as_process_1_hands_over(image, folder, closing):
         os.close(command)
         print(f"image: handover {gap_ms:.0f} ms after the command's end")
         assert gap_ms < (500 if LONG else 2000)
-        assert inspect("container", name)["State"]["ExitCode"] == 0 and not podman("logs", name).stderr
+        assert inspect("container", name)["State"]["ExitCode"] == 0
+        (only_message,) = podman("logs", name).stderr.splitlines()
+        assert only_message.startswith(b"gavel exec: waiting: the store cannot prove")
     finally:
         podman("rm", "-f", "-t", "0", name, check=False)

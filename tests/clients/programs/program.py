@@ -37,7 +37,7 @@ def changed(leader: bool, token: object) -> None:
 
 def exit_if_asked() -> None:
     if "EXITS" in os.environ:
-        sys.exit()
+        sys.exit(1)
 
 
 def revoked(token):

@@ -171,10 +171,8 @@ static void errors_are_explained(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(hostile_bytes_break_the_reader),
-        cmocka_unit_test(errors_are_classified),
-        cmocka_unit_test(a_refusal_may_have_any_words),
-        cmocka_unit_test(errors_are_explained),
+        cmocka_unit_test(hostile_bytes_break_the_reader), cmocka_unit_test(errors_are_classified),
+        cmocka_unit_test(a_refusal_may_have_any_words),   cmocka_unit_test(errors_are_explained),
         cmocka_unit_test(texts_are_made_printable),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
