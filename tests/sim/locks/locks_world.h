@@ -59,7 +59,9 @@ struct host {
     bool pauses_at_grant;
 
     bool up;
-    unsigned life; /* counts its sidecars */
+    bool called, failing; /* for the checks */
+    unsigned life;        /* counts its sidecars */
+    unsigned warns_of;    /* world.harms when it began to watch the table */
     struct session session;
     struct lock_step step;
     uint64_t step_number; /* rises with each request that the store makes for a step */
@@ -78,15 +80,13 @@ struct host {
     uint64_t leftover_beat; /* with which the last survey has shown it after that; 0: it has not */
     int64_t warns_until_ns; /* it knows that the table has gone back under its holders */
 
-    int64_t answered_ns; /* when it last got a reply */
-    int64_t stepped_ns;  /* ... that was more than a renewal */
-    bool called, failing;
+    int64_t answered_ns;                  /* when it last got a reply */
+    int64_t stepped_ns;                   /* ... that was more than a renewal */
     int64_t called_ns;                    /* the call with which it began to watch the table */
     int64_t clock_set_ns;                 /* when its wall clock last stepped */
     struct lock_removal dead[SURVEY_MAX]; /* the stale sessions without a sidecar at that call */
     size_t dead_count;
-    unsigned warns_of; /* world.harms at that time */
-    double credit;     /* requests that it may send */
+    double credit; /* requests that it may send */
     int64_t credit_ns;
     int64_t let_go_ns[NAMES_MAX]; /* from when on it has no reason to keep what it has let go */
 };
@@ -103,9 +103,9 @@ struct caller {
     int64_t made_ns, made_boot_ns;
     struct instant deadline; /* of its trust */
     struct origin origin;
-    bool crowded;     /* at some time, others had or came first for all slots */
-    int64_t doubt_ns; /* when a session in its way last looked stale, or nearly so */
     int overtaken;
+    bool crowded;      /* at some time, others had or came first for all slots */
+    int64_t doubt_ns;  /* when a session in its way last looked stale, or nearly so */
     int64_t served_ns; /* when it came, or its sidecar last got a slot of this lock */
 };
 
@@ -115,6 +115,8 @@ struct packet {
     uint64_t number;
     unsigned life;
     bool unanswered, warns;
+    bool makes_step; /* with store/kv; other writes only renew, claim or raise the counter */
+    bool refused;    /* by a server for store/kv */
     struct lock_step step;
     struct lock_change changes[NAMES_MAX];
     struct origin origin;
@@ -126,12 +128,10 @@ struct packet {
 
     /* With store/kv, `step` has the results that were planned. */
     struct kv_txn txn;
-    char birth[KV_BIRTH_MAX];
-    bool makes_step; /* if it is written; other writes only renew, claim or raise the counter */
     int64_t deadline_ns;
     uint64_t version; /* of the table when the server began with it */
-    bool refused;
     struct kv_answer answer;
+    char birth[KV_BIRTH_MAX];
     char server[SERVER_ID_MAX];
 };
 
