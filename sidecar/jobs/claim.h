@@ -144,8 +144,8 @@ bool job_must_restore(const struct job_memory *memory, const struct job_record *
 /* Whether the newest record may still prevent a double run, so that a loss must be noticed soon. */
 bool job_matters(const struct job_memory *memory, int64_t now_ms);
 
-/* What callers are told during the last two waits below. `gavelctl job` and the clients match these
- * texts, also from other versions. */
+/* The messages for the last two waits below. Don't change them: `gavelctl job` and the clients of
+ * other versions match these texts. */
 #define JOB_WATCH_TEXT "the last run may still be going on"
 #define JOB_WAIT_NEWER_TEXT "there is no sure record of the last run; this takes one ttl"
 #define JOB_WAIT_FIRST_TEXT JOB_WAIT_NEWER_TEXT EFFICIENCY_HINT

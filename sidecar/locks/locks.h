@@ -34,8 +34,8 @@ void locks_start(struct locks *locks, struct store *store);
 void locks_call(struct locks *locks, struct lock_call *call, const char *name);
 void locks_end_call(struct locks *locks, struct lock_call *call);
 void locks_abandon_call(struct locks *locks, struct lock_call *call);
-/* Ends a call like locks_end_call(), and returns false unless it was held. Otherwise it must stay
- * in place until it is told CALL_RELEASED, or until locks_end_call(). */
+/* Ends a call like locks_end_call(), and returns whether it held its lock. If so, keep `call` valid
+ * until it gets CALL_RELEASED, or until you pass it to locks_end_call(). */
 bool locks_release_call(struct locks *locks, struct lock_call *call);
 /* Has `told_all` called before the loop sleeps. */
 void locks_wake(struct locks *locks);

@@ -313,8 +313,8 @@ static size_t oldest_cell(const struct roster *roster) {
     return oldest;
 }
 
-/* It needs no fresh read: whoever has written since has replaced the oldest cell too, so our swap
- * fails, and brings the cells for the next attempt. */
+/* There is no need to read the history first. Any other writer since our last read has replaced the
+ * oldest cell too, so our swap fails, and its reply has the current cells for the next attempt. */
 void history_write(struct group *group) {
     struct history *history = &group->history;
     struct roster *roster = &group->roster;
