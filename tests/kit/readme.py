@@ -11,7 +11,7 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 README = os.path.join(ROOT, "README.md")
 PAGES = ("README.md", "deploy/install.md", "deploy/stores.md", "deploy/jobs.md", "deploy/operations.md",
          "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/members.md",
-         "deploy/locks.md", "deploy/recipes.md")
+         "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md")
 
 
 def text_of(page: str) -> str:
