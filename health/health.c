@@ -1,9 +1,9 @@
 #include "health/health.h"
 
 #include "base/clock.h"
-#include "base/httpd.h"
 #include "base/memory.h"
 #include "health/metrics.h"
+#include "net/httpd.h"
 
 #include <inttypes.h>
 #include <stdio.h>

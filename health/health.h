@@ -20,7 +20,7 @@ struct health_setup {
     struct board *board;
     struct counters *counters;
     const struct store_status *store;
-    const char *host; /* as in base/listen.h */
+    const char *host; /* as in net/listen.h */
     uint16_t port;
 };
 

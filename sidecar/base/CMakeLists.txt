@@ -30,8 +30,3 @@ target_link_libraries(gavel_plain PUBLIC gavel_flags)
 add_library(gavel_base STATIC clock.c clock_watch.c conceal.c counters.c error.c file.c file_watch.c
     json.c log.c memory.c notify.c option.c random.c timer.c)
 target_link_libraries(gavel_base PUBLIC gavel_flags gavel_plain gavel_election PkgConfig::LIBUV PkgConfig::JANSSON)
-
-# Separate, so that nothing else depends on libmicrohttpd.
-pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET GLOBAL libmicrohttpd>=0.9.72)
-add_library(gavel_httpd STATIC httpd.c listen.c)
-target_link_libraries(gavel_httpd PUBLIC gavel_base PRIVATE gavel_flags PkgConfig::MICROHTTPD)

@@ -21,9 +21,7 @@ if(GAVEL_STATIC AND NOT GAVEL_SANITIZE)
 endif()
 install(TARGETS gavelctl RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT gavel)
 
-set(sidecar_sources main.c sidecar.c access.c candidate.c owner.c predecessor.c rights.c application.c unit_status.c)
-list(TRANSFORM sidecar_sources PREPEND ${CMAKE_SOURCE_DIR}/sidecar/)
-add_executable(gavel ${sidecar_sources} run.c config.c key.c
+add_executable(gavel ${CMAKE_SOURCE_DIR}/sidecar/main.c run.c config.c key.c
     private.c private_config.c private_identity.c private_secrets.c store_test.c)
 # Library versions for --version.
 set(libraries "libuv ${LIBUV_VERSION}, hiredis ${HIREDIS_VERSION}, libpq ${LIBPQ_VERSION}, libmicrohttpd ${MICROHTTPD_VERSION}, libcurl ${CURL_VERSION}, OpenSSL ${OPENSSL_VERSION}, jansson ${JANSSON_VERSION}")
@@ -36,9 +34,7 @@ if(GAVEL_STATIC_LIBRARIES)
 endif()
 set_source_files_properties(${CMAKE_SOURCE_DIR}/sidecar/main.c PROPERTIES
     COMPILE_DEFINITIONS "GAVEL_LIBRARIES=\"${libraries}\"")
-target_link_libraries(gavel PRIVATE
-    gavel_health gavel_job_dialogue gavel_jobs gavel_locks gavel_members gavel_publish gavel_config gavel_store gavel_client
-    gavel_election gavel_net gavel_base)
+target_link_libraries(gavel PRIVATE gavel_process gavel_client)
 install(TARGETS gavel RUNTIME DESTINATION ${CMAKE_INSTALL_BINDIR} COMPONENT gavel)
 
 # The man pages are the programs' own help, so this build must be able to run them.

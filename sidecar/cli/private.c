@@ -8,7 +8,7 @@
 #include "cli/private_secrets.h"
 #include "cli/store_test.h"
 #include "config/options.h"
-#include "sidecar.h"
+#include "process/sidecar.h"
 #include "supervisor/command.h"
 #include "supervisor/environment.h"
 #include "supervisor/streams.h"

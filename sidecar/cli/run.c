@@ -3,7 +3,7 @@
 #include "cli/cli.h"
 #include "cli/private_secrets.h"
 #include "config/config.h"
-#include "sidecar.h"
+#include "process/sidecar.h"
 #include "store/store.h"
 #include "supervisor/streams.h"
 

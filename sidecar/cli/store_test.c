@@ -89,7 +89,7 @@ static const struct {
     [LOCKS] = {"locks", "locks"},
 };
 
-/* See rights.h. Returns NULL if there is no answer. */
+/* See process/rights.h. Returns NULL if there is no answer. */
 static json_t *request_right(const struct arguments *arguments, size_t part) {
     char verb[32];
     (void)snprintf(verb, sizeof verb, "rights %s", parts[part].name);

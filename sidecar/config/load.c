@@ -58,7 +58,7 @@ static struct value find_secret(const char *bytes, size_t length, enum option_id
         error_set(error, "is empty; write the secret to this file");
         return none;
     }
-    /* If the store refuses its password, access.c tries it without the other line ends. */
+    /* If the store refuses its password, process/access.c tries it without the other line ends. */
     return id == OPTION_STORE_PASSWORD ? (struct value){bytes, length} : value;
 }
 

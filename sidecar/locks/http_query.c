@@ -1,8 +1,8 @@
 #include "locks/http_query.h"
 
 #include "base/duration.h"
-#include "base/httpd.h"
 #include "base/parse.h"
+#include "net/httpd.h"
 
 #include <string.h>
 

@@ -12,3 +12,8 @@ add_library(gavel_static_host OBJECT static_host.c static_omit.c)
 target_link_libraries(gavel_static_host PRIVATE gavel_flags PkgConfig::OPENSSL)
 target_link_options(gavel_static_host INTERFACE
     LINKER:--wrap=dlopen,--wrap=OPENSSL_init_ssl,--wrap=X509_get_default_cert_file,--wrap=X509_get_default_cert_dir)
+
+# Separate, so that nothing else depends on libmicrohttpd.
+pkg_check_modules(MICROHTTPD REQUIRED IMPORTED_TARGET GLOBAL libmicrohttpd>=0.9.72)
+add_library(gavel_httpd STATIC httpd.c listen.c)
+target_link_libraries(gavel_httpd PUBLIC gavel_base PRIVATE gavel_flags PkgConfig::MICROHTTPD)

@@ -2,11 +2,11 @@
 
 #include "base/clock.h"
 #include "base/duration.h"
-#include "base/httpd.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/parse.h"
 #include "base/timer.h"
+#include "net/httpd.h"
 #include "publish/status_page.h"
 
 #include <assert.h>

@@ -3,7 +3,7 @@
 
 #include "base/counters.h"
 #include "base/error.h"
-#include "base/httpd.h"
+#include "net/httpd.h"
 #include "publish/board.h"
 
 #include <stdbool.h>
@@ -20,7 +20,7 @@ struct http_setup {
     uv_loop_t *loop;
     struct board *board;
     struct counters *counters;
-    const char *host; /* as in base/listen.h */
+    const char *host; /* as in net/listen.h */
     uint16_t port;
     /* Answers all methods for /v1/locks[/NAME], as httpd_setup.handle. `name` is percent-encoded,
      * and may be empty. NULL: there is no such path. */
@@ -36,7 +36,7 @@ struct http_api *http_create(const struct http_setup *setup, struct error *error
 
 uint16_t http_port(const struct http_api *api);
 
-/* For `answer_locks`: as in base/httpd.h. */
+/* For `answer_locks`: as in net/httpd.h. */
 bool http_can_hold(const struct http_api *api);
 void http_resume(struct http_api *api, struct httpd_hold *hold);
 /* An error in the format of RFC 9457. `detail` is for people, `code` for programs; it may be NULL.

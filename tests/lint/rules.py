@@ -7,6 +7,7 @@
  4. Structs have no typedef. Every header has an include guard named after its path.
  5. Outside a store's folder, no source file includes its headers, or contains its URL schemes or the
     names of its options. Only the list in store.c names the stores.
+ 6. Every C file in sidecar/ belongs to a folder, except main.c.
 """
 
 from __future__ import annotations
@@ -43,22 +44,25 @@ USES = {
     "sidecar/locks": {"locks", "store/store.h", "store/lock_step.h", "store/lock_table.h", "base", "election"},
     "sidecar/locks/dialogue": {"locks", "publish/dialogue.h", "base"},
     "sidecar/locks/listing_dialogue": {"locks", "publish/dialogue.h", "base"},
-    "sidecar/locks/http": {"locks", "publish/http.h", "store/lock_step.h", "base"},
-    "sidecar/publish": {"publish", "base", "election", "clients/c/gavel_page.h"},
+    "sidecar/locks/http": {"locks", "publish/http.h", "net/httpd.h", "store/lock_step.h", "base"},
+    "sidecar/locks/http_query": {"locks", "net/httpd.h", "store/lock_step.h", "base"},
+    "sidecar/publish": {"publish", "net/httpd.h", "base", "election", "clients/c/gavel_page.h"},
+    "sidecar/candidate": {"candidate", "members/members.h", "publish", "kubernetes/label.h", "store/store.h", "net",
+                          "base", "election"},
     "sidecar/clients": set(),
-    "health": {"health", "base", "election", "publish/board.h", "store/store.h"},
+    "health": {"health", "net/httpd.h", "base", "election", "publish/board.h", "store/store.h"},
 }
 # The folders and files that may include a library's headers.
 LIBRARIES = {
-    "uv.h": ("sidecar/sidecar", "sidecar/access", "sidecar/candidate", "sidecar/application", "sidecar/jobs",
+    "uv.h": ("sidecar/process", "sidecar/candidate", "sidecar/jobs",
              "sidecar/base", "sidecar/net", "sidecar/config", "sidecar/store", "sidecar/publish", "health",
-             "sidecar/kubernetes", "sidecar/members/members", "sidecar/locks/locks", "sidecar/owner"),
+             "sidecar/kubernetes", "sidecar/members/members", "sidecar/locks/locks"),
     "libpq-fe.h": ("sidecar/store/postgres",),
     "hiredis": ("sidecar/store/redis",),
     "openssl": ("sidecar/net", "sidecar/store/postgres", "sidecar/store/etcd", "sidecar/jobs/key",
                 "sidecar/store/kubernetes/lock_notes"),
     "curl": ("sidecar/net",),
-    "microhttpd.h": ("sidecar/base",),
+    "microhttpd.h": ("sidecar/net/httpd",),
     "jansson.h": ("sidecar/net", "sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli",
                   "sidecar/supervisor"),
 }
@@ -111,6 +115,8 @@ def check_includes(path: str, text: str) -> Iterator[str]:
 
 
 def check_file(path: str, text: str) -> Iterator[str]:
+    if os.path.dirname(path) == "sidecar" and path != "sidecar/main.c":
+        yield f"{path}: loose file; move it into a folder"
     lines = text.count("\n")
     if lines > FILE_LINES:
         yield f"{path}: {lines} lines, the maximum is {FILE_LINES}"

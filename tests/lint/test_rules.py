@@ -20,6 +20,7 @@ GUARD = "#ifndef GAVEL_{0}\n#define GAVEL_{0}\n#endif\n"
     ("sidecar/election/a.c", "#include <uv.h>\n", "only"),
     ("sidecar/store/local/a.c", '#include "publish/board.h"\n', "may not"),
     ("sidecar/store/redlock/round.c", '#include "base/clock.h"\n', "may not"),
+    ("sidecar/a.c", "int x;\n", "loose"),
     ("health/a.c", '#include "publish/socket.h"\n', "may not"),
     ("health/health.h", GUARD.format("BASE_HEALTH_X"), "guard"),
 ])
@@ -32,7 +33,8 @@ def test_violations(path: str, text: str, message: str) -> None:
     ("sidecar/base/a.c", "int x;\n" * 1200),
     ("sidecar/base/a.c", "int f(void) {\n" + "    x();\n" * 58 + "}\n" * 2),
     ("sidecar/election/a.c", '#include "election/view.h"\n#include <string.h>\n'),
-    ("sidecar/sidecar.c", '#include "store/store.h"\n#include <uv.h>\n'),
+    ("sidecar/process/sidecar.c", '#include "store/store.h"\n#include <uv.h>\n'),
+    ("sidecar/main.c", "int x;\n"),
     ("health/a.c", '#include "publish/board.h"\n'),
     ("health/health.h", GUARD.format("HEALTH_HEALTH_H")),
     ("sidecar/base/clock.h", GUARD.format("BASE_CLOCK_H")),

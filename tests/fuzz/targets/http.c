@@ -1,7 +1,7 @@
 /* Input: a request path, a query and a Host header, one per line. Names and waits must stay within
  * their bounds, and only names of this machine may count as local. */
 #include "publish/http.h"
-#include "base/httpd.h"
+#include "net/httpd.h"
 
 #include <stdint.h>
 #include <stdlib.h>

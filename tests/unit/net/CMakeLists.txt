@@ -16,3 +16,12 @@ gavel_unit_test(test_http_client test_http_client.c net_names_kit net_tls_kit)
 target_sources(test_http_client PRIVATE
     ${CMAKE_SOURCE_DIR}/tests/kit/http_client.c ${CMAKE_SOURCE_DIR}/tests/kit/http_server.c)
 target_include_directories(test_http_client PRIVATE ${CMAKE_SOURCE_DIR}/tests)
+
+gavel_unit_test(test_listen test_listen.c gavel_httpd)
+
+add_library(net_httpd_kit STATIC httpd_kit.c ${CMAKE_SOURCE_DIR}/tests/kit/http_client.c)
+target_include_directories(net_httpd_kit PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+target_link_libraries(net_httpd_kit PUBLIC gavel_httpd PkgConfig::CMOCKA)
+foreach(part httpd httpd_close)
+    gavel_unit_test(test_${part} test_${part}.c net_httpd_kit)
+endforeach()

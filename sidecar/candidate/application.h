@@ -1,8 +1,8 @@
-#ifndef GAVEL_APPLICATION_H
-#define GAVEL_APPLICATION_H
+#ifndef GAVEL_CANDIDATE_APPLICATION_H
+#define GAVEL_CANDIDATE_APPLICATION_H
 
 #include "base/counters.h"
-#include "candidate.h"
+#include "candidate/candidate.h"
 
 #include <uv.h>
 

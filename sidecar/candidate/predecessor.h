@@ -1,5 +1,5 @@
-#ifndef GAVEL_PREDECESSOR_H
-#define GAVEL_PREDECESSOR_H
+#ifndef GAVEL_CANDIDATE_PREDECESSOR_H
+#define GAVEL_CANDIDATE_PREDECESSOR_H
 
 #include "store/store.h"
 

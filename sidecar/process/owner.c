@@ -1,4 +1,4 @@
-#include "owner.h"
+#include "process/owner.h"
 
 #include <errno.h>
 #include <poll.h>

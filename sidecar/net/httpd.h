@@ -1,5 +1,5 @@
-#ifndef GAVEL_BASE_HTTPD_H
-#define GAVEL_BASE_HTTPD_H
+#ifndef GAVEL_NET_HTTPD_H
+#define GAVEL_NET_HTTPD_H
 
 #include "base/error.h"
 

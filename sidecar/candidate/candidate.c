@@ -1,12 +1,12 @@
-#include "candidate.h"
+#include "candidate/candidate.h"
 
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/random.h"
 #include "base/timer.h"
+#include "candidate/predecessor.h"
 #include "election/app_queue.h"
-#include "predecessor.h"
 
 #include <assert.h>
 #include <stdlib.h>

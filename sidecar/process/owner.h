@@ -1,5 +1,5 @@
-#ifndef GAVEL_OWNER_H
-#define GAVEL_OWNER_H
+#ifndef GAVEL_PROCESS_OWNER_H
+#define GAVEL_PROCESS_OWNER_H
 
 #include <stdbool.h>
 #include <uv.h>

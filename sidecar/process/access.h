@@ -1,5 +1,5 @@
-#ifndef GAVEL_ACCESS_H
-#define GAVEL_ACCESS_H
+#ifndef GAVEL_PROCESS_ACCESS_H
+#define GAVEL_PROCESS_ACCESS_H
 
 #include "config/config.h"
 

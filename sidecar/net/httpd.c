@@ -1,11 +1,11 @@
-#include "base/httpd.h"
+#include "net/httpd.h"
 
 #include "base/authority.h"
 #include "base/list.h"
-#include "base/listen.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/parse.h"
+#include "net/listen.h"
 
 #include <arpa/inet.h>
 #include <assert.h>

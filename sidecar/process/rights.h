@@ -1,5 +1,5 @@
-#ifndef GAVEL_RIGHTS_H
-#define GAVEL_RIGHTS_H
+#ifndef GAVEL_PROCESS_RIGHTS_H
+#define GAVEL_PROCESS_RIGHTS_H
 
 #include "publish/dialogue.h"
 #include "store/store.h"

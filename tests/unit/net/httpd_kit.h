@@ -1,8 +1,8 @@
-#ifndef GAVEL_TESTS_BASE_HTTPD_KIT_H
-#define GAVEL_TESTS_BASE_HTTPD_KIT_H
+#ifndef GAVEL_TESTS_NET_HTTPD_KIT_H
+#define GAVEL_TESTS_NET_HTTPD_KIT_H
 
-#include "base/httpd.h"
 #include "kit/http_client.h"
+#include "net/httpd.h"
 
 /* An HTTP server for tests, on a loop that runs in this thread. The reply to "/big" has BIG_BYTES,
  * all others are "hello". */

@@ -1,5 +1,5 @@
-#ifndef GAVEL_UNIT_STATUS_H
-#define GAVEL_UNIT_STATUS_H
+#ifndef GAVEL_PROCESS_UNIT_STATUS_H
+#define GAVEL_PROCESS_UNIT_STATUS_H
 
 #include "base/notify.h"
 #include "base/timer.h"

@@ -1,4 +1,4 @@
-#include "access.h"
+#include "process/access.h"
 
 #include "base/clock.h"
 #include "base/file_watch.h"

@@ -1,4 +1,4 @@
-#include "unit_status.h"
+#include "process/unit_status.h"
 
 #include "base/clock.h"
 #include "store/store.h"

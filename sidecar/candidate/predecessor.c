@@ -1,4 +1,4 @@
-#include "predecessor.h"
+#include "candidate/predecessor.h"
 
 #include "base/log.h"
 #include "base/memory.h"

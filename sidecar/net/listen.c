@@ -1,4 +1,4 @@
-#include "base/listen.h"
+#include "net/listen.h"
 
 #include <arpa/inet.h>
 #include <assert.h>

@@ -1,7 +1,5 @@
-#include "sidecar.h"
+#include "process/sidecar.h"
 
-#include "access.h"
-#include "application.h"
 #include "base/build.h"
 #include "base/clock.h"
 #include "base/clock_watch.h"
@@ -10,7 +8,8 @@
 #include "base/memory.h"
 #include "base/notify.h"
 #include "base/timer.h"
-#include "candidate.h"
+#include "candidate/application.h"
+#include "candidate/candidate.h"
 #include "health/health.h"
 #include "jobs/dialogue.h"
 #include "jobs/jobs.h"
@@ -22,14 +21,15 @@
 #include "locks/locks.h"
 #include "members/dialogue.h"
 #include "members/members.h"
+#include "process/access.h"
+#include "process/rights.h"
+#include "process/unit_status.h"
 #include "publish/board.h"
 #include "publish/http.h"
 #include "publish/page.h"
 #include "publish/socket.h"
-#include "rights.h"
 #include "store/records.h"
 #include "store/store.h"
-#include "unit_status.h"
 
 #include <assert.h>
 #include <malloc.h>

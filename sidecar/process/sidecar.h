@@ -1,8 +1,8 @@
-#ifndef GAVEL_SIDECAR_H
-#define GAVEL_SIDECAR_H
+#ifndef GAVEL_PROCESS_SIDECAR_H
+#define GAVEL_PROCESS_SIDECAR_H
 
 #include "config/config.h"
-#include "owner.h"
+#include "process/owner.h"
 
 /* Runs the sidecar until it has drained. Returns the exit status: 0 if it drained, 1 if it could
  * not start or continue (the log says why). SIGHUP replaces the secrets in `config`. `owner` is

@@ -1,4 +1,4 @@
-#include "rights.h"
+#include "process/rights.h"
 
 #include "base/json.h"
 

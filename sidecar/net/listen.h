@@ -1,5 +1,5 @@
-#ifndef GAVEL_BASE_LISTEN_H
-#define GAVEL_BASE_LISTEN_H
+#ifndef GAVEL_NET_LISTEN_H
+#define GAVEL_NET_LISTEN_H
 
 #include "base/error.h"
 

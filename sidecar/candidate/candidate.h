@@ -1,5 +1,5 @@
-#ifndef GAVEL_CANDIDATE_H
-#define GAVEL_CANDIDATE_H
+#ifndef GAVEL_CANDIDATE_CANDIDATE_H
+#define GAVEL_CANDIDATE_CANDIDATE_H
 
 #include "base/counters.h"
 #include "election/election.h"

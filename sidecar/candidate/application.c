@@ -1,4 +1,4 @@
-#include "application.h"
+#include "candidate/application.h"
 
 #include "base/clock.h"
 #include "base/log.h"
