@@ -81,6 +81,7 @@ stage() {
 # build PRESET [CMAKE OPTION]. A build directory that already exists keeps its generator.
 build() (
     export CMAKE_GENERATOR=Ninja
+    [ "$1" = coverage ] || use_ccache # its objects have the absolute paths of their counters
     configure_and_build "$1" $logs/"$1".log -DGAVEL_TESTS=ON ${2:+"$2"}
 )
 

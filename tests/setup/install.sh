@@ -94,6 +94,7 @@ need_full() {
     need_languages
     need_containers
     [ -z "${GAVEL_LONG:-}" ] || need_long
+    need_command ccache ccache
     need_command /usr/sbin/pgbouncer pgbouncer
     need_command ip iproute2
     need_command man man-db
