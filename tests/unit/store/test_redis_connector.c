@@ -8,14 +8,19 @@
 struct fixture {
     struct rig rig;
     struct peer peer;
+    char host[32];
 };
 
+/* Each test has its own host name. Lookups of one name share a thread, and the previous test may
+ * have left one behind that is about to deliver that test's addresses. */
 static int begin(void **state) {
     static struct fixture fixture;
+    static unsigned tests;
+    snprintf(fixture.host, sizeof fixture.host, "redis-%u.example", ++tests);
     names_kit_reset();
     rig_init(&fixture.rig);
     peer_start(&fixture.peer, &fixture.rig);
-    snprintf(fixture.rig.url, sizeof fixture.rig.url, "redis://redis.example:%u",
+    snprintf(fixture.rig.url, sizeof fixture.rig.url, "redis://%s:%u", fixture.host,
              fixture.peer.port);
     *state = &fixture;
     return 0;
@@ -98,7 +103,7 @@ static void unknown_host_is_reported(void **state) {
     rig_open(&fixture->rig);
     const struct store_event *event = rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_UNSURE);
     assert_int_equal(event->reply.reason, REASON_STORE_UNREACHABLE);
-    assert_non_null(strstr(event->text, "redis.example"));
+    assert_non_null(strstr(event->text, fixture->host));
     names_kit_resolve_to("127.0.0.1"); /* now it exists */
     int64_t start_ns = clock_now().boot_ns;
     rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_YES);
@@ -108,7 +113,7 @@ static void unknown_host_is_reported(void **state) {
 static void hanging_lookups_do_not_pile_up(void **state) {
     struct fixture *fixture = *state;
     struct store_request request = rig_request(0, 1);
-    names_kit_hang("");
+    names_kit_hang(fixture->host);
     request.timeout_ns = 100 * NS_PER_MS;
     rig_open(&fixture->rig);
     int64_t start_ns = clock_now().boot_ns;
@@ -128,7 +133,7 @@ static void hanging_lookups_do_not_pile_up(void **state) {
 
 static void closes_during_a_lookup(void **state) {
     struct fixture *fixture = *state;
-    names_kit_hang("");
+    names_kit_hang(fixture->host);
     for (int round = 0; round < 2; round++) {
         struct store_request request = rig_request(0, 1);
         rig_open(&fixture->rig);
