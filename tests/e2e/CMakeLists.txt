@@ -161,5 +161,7 @@ if(gavel_timing)
     gavel_e2e(readme 1200 e2e/test_readme.py)
     gavel_e2e(recipes 900 e2e/test_recipes.py)
     gavel_e2e(slow_store 900 e2e/test_slow_store.py TIMED)
+    gavel_e2e(lock_crowds 900 e2e/test_lock_crowds.py HEAVY)
+    set_property(TEST e2e.lock_crowds.${gavel_build_name} APPEND PROPERTY LABELS long)
     gavel_e2e(rolling_update 600 e2e/test_rolling_update.py) # needs GAVEL_OLD_BIN
 endif()

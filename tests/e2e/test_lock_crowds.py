@@ -1,0 +1,71 @@
+"""Crowds of sidecars that use named locks, on each store."""
+
+import concurrent.futures
+import statistics
+
+import pytest
+
+from e2e.crew import Crew
+from e2e.replicas import Closing
+from e2e.test_locks_stores import AT_ONCE, crew_of
+from kit.clock import boottime_ns, wait_until
+from kit.crowd import PRINT_TIME, Crowd
+from kit.locker import Locker
+from kit.sidecar import GAVEL, Sidecar
+
+CALLERS = 100
+SIDECARS = 50
+ROUNDS = 3
+PATIENCE_S = 120
+
+
+def add_locker(crew: Crew, folder: str, identity: str, closing: Closing) -> Locker:
+    sidecar = closing(Sidecar(folder, crew.route.url, identity, (), ("--no-election", *AT_ONCE), crew.route.env,
+                              http="off", health="off"))
+    return closing(Locker(sidecar.socket_path))
+
+
+def check_renewed(held: dict[Locker, int]) -> None:
+    """Waits for the next renewal of each of these calls. None may be lost by then."""
+    deadlines_ns = {locker: locker.deadline_ns for locker in held}
+    for locker, call in held.items():
+        wait_until(lambda: locker.deadline_ns > max(deadlines_ns[locker], boottime_ns()) or locker.has(call, "lost"),
+                   PATIENCE_S, "a renewal", poll=0.1)
+    assert [locker.told(call, "lost") for locker, call in held.items() if locker.has(call, "lost")] == []
+
+
+def run_callers_of_one_name(crew: Crew, closing: Closing) -> None:
+    command = [GAVEL, "lock", "--store", crew.route.url, *AT_ONCE, "migrate", "--", *PRINT_TIME]
+    crowd = closing(Crowd([command] * CALLERS, crew.route.env))
+    crowd.start()
+    waits_s = crowd.waits_s(PATIENCE_S)
+    median_s = statistics.median(waits_s)
+    print(f"{CALLERS} callers waited {waits_s[0]:.1f} to {waits_s[-1]:.1f} s, median {median_s:.1f} s")
+    assert waits_s[-1] <= 3 * median_s
+
+
+def keep_one_and_use_others(locker: Locker, number: int) -> int:
+    kept = locker.granted(locker.ask(f"kept {number}"), PATIENCE_S)
+    for turn in range(ROUNDS):
+        locker.release(locker.granted(locker.ask(f"name {number}.{turn}"), PATIENCE_S).call)
+    return kept.call
+
+
+def run_sidecars_with_different_names(crew: Crew, folder: str, closing: Closing) -> None:
+    lockers = [add_locker(crew, folder, f"pod-{number}", closing) for number in range(SIDECARS)]
+    began_ns = boottime_ns()
+    with concurrent.futures.ThreadPoolExecutor(SIDECARS) as pool:
+        calls = list(pool.map(keep_one_and_use_others, lockers, range(SIDECARS)))
+    print(f"{SIDECARS} sidecars took {1 + ROUNDS} locks each in {(boottime_ns() - began_ns) / 1e9:.1f} s")
+    check_renewed(dict(zip(lockers, calls)))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("store", ["redis", "postgres", "local", "etcd"])
+def test_a_crowd_is_served_and_costs_no_lock(store: str, folder: str, closing: Closing) -> None:
+    crew = crew_of(store, folder, closing, ttl_s=10)
+    bystander = add_locker(crew, folder, "bystander", closing)
+    held = {bystander: bystander.lock("backup").call}
+    run_callers_of_one_name(crew, closing)
+    run_sidecars_with_different_names(crew, folder, closing)
+    check_renewed(held)
