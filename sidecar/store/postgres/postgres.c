@@ -7,9 +7,9 @@
 #include "base/random.h"
 #include "store/postgres/batches.h"
 #include "store/postgres/lock_connection.h"
+#include "store/postgres/named_locks.h"
 #include "store/postgres/paste.h"
 #include "store/postgres/request.h"
-#include "store/postgres/steps.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -55,7 +55,7 @@ struct pg_store {
     size_t row_election; /* of the last message about a row */
     enum pg_row_action row_action;
     struct pg_batches batches;
-    struct pg_steps steps;
+    struct pg_named_locks named_locks;
     struct timer timer;
     bool submitted; /* a request was submitted in this loop iteration */
     bool connected_before;
@@ -711,7 +711,7 @@ static void postgres_submit_batch(struct store *base, struct store_batch *batch)
     struct pg_store *store = postgres_store(base);
     assert(batch->election < store->setup.election_count);
     if (batch->trial == TRIAL_LOCKS) { /* they also work where the gate refuses elections */
-        pg_steps_submit_trial(&store->steps, batch);
+        pg_named_locks_submit_trial(&store->named_locks, batch);
         return;
     }
     store->submitted = true;
@@ -720,7 +720,7 @@ static void postgres_submit_batch(struct store *base, struct store_batch *batch)
 }
 
 static void postgres_submit_lock_step(struct store *base, struct lock_step *step) {
-    pg_steps_submit(&postgres_store(base)->steps, step);
+    pg_named_locks_submit(&postgres_store(base)->named_locks, step);
 }
 
 static void postgres_lock_space(const struct store *base, size_t election, char *text,
@@ -762,7 +762,7 @@ static void postgres_close(struct store *base, void (*closed)(void *context), vo
         pg_lock_close(&store->sessions[i].connection);
     }
     pg_second_close(&store->second);
-    pg_steps_close(&store->steps);
+    pg_named_locks_close(&store->named_locks);
     batch_queue_close(&store->batches.queue);
     timer_close(&store->timer);
 }
@@ -821,7 +821,7 @@ static struct store *postgres_open(const struct store_setup *setup, struct error
         session_init(&store->sessions[i], store, each ? i : 0, each ? 1 : setup->election_count);
     }
     second_init(store);
-    pg_steps_init(&store->steps, &store->params, &store->handles);
+    pg_named_locks_init(&store->named_locks, &store->params, &store->handles);
     char names[256];
     pg_url_environment(names, sizeof names);
     if (names[0] != '\0') {
@@ -860,14 +860,14 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
         return false;
     }
     /* It may lead to another cluster, with other locks, while this replica still leads. */
-    bool connected = store->connected_before || store->steps.connection.connected_before;
+    bool connected = store->connected_before || store->named_locks.connection.connected_before;
     if (connected && !pg_url_same_host(store->setup.access.url, access->url)) {
         error_set(error, "names another host or port, which may have other locks; restart gavel to "
                          "use it");
         return false;
     }
     store->setup.access = *access;
-    pg_step_connection_reload(&store->steps.connection);
+    pg_named_connection_reload(&store->named_locks.connection);
     for (size_t i = 0; i < store->session_count && store->setup.election_count > 0; i++) {
         pg_lock_reload(&store->sessions[i].connection);
     }

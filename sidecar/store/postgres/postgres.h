@@ -23,11 +23,11 @@
  * snapshot and hold up vacuum. Small records are rows of gavel_job (batches.c). They share the
  * second connection, and a spare one opens if they would delay a grant or a renewal.
  *
- * Named locks (steps.c) have a connection of their own. sql_steps.c has the rules of lock_table.c
- * in SQL: one message locks the namespace's header in gavel_lock, and then works in a second
- * statement, which sees all earlier steps. Locks and sessions are hashed into a fixed set of rows,
- * so a missing row is noticed, and updates rarely touch the index. Commits are synchronous, because
- * a server that recovers from the crash of a backend keeps its identity.
+ * Named locks (named_locks.c) have a connection of their own. sql_steps.c has the rules of
+ * lock_table.c in SQL: one message locks the namespace's header in gavel_lock, and then works in a
+ * second statement, which sees all earlier steps. Locks and sessions are hashed into a fixed set of
+ * rows, so a missing row is noticed, and updates rarely touch the index. Commits are synchronous,
+ * because a server that recovers from the crash of a backend keeps its identity.
  */
 extern const struct store_ops postgres_store_ops;
 

@@ -7,6 +7,7 @@
 #include "store/postgres/sql_parts.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -24,13 +25,34 @@
 
 /* --- Templates -------------------------------------------------------------------------------- */
 
-/* $T is the table, $N the namespace, and $S the server's identity, or '' if it is hidden. */
+/*
+ * In a template, $name stands for a parameter of its statement, or for one of these:
+ *
+ *     $table       gavel_lock, with its schema
+ *     $namespace   the sidecar's
+ *     $server      the server's identity, or '' if it is hidden
+ *     $last_part   the number of a namespace's last row
+ *     $token_max   TOKEN_MAX
+ *
+ * OFFSET 0 keeps the planner from copying an expression to each place where it is used.
+ */
+#define PARAMETERS_MAX 24
+
+struct statement {
+    const char *name; /* under which it is prepared; NULL: it never is */
+    struct parameter {
+        const char *name, *type;
+    } parameters[PARAMETERS_MAX + 1];
+    const char *const *pieces; /* of the template, up to a NULL; C limits the length of a string */
+};
 
 /* A dump that is restored on the same server has another oid. */
-#define HOME "CASE WHEN $S <> '' THEN $S || '/' || tableoid ELSE '' END"
-#define AT_HOME "($S = '' OR server IS NOT DISTINCT FROM $S || '/' || tableoid)"
-#define HEADER "namespace = $N AND part = 0"
+#define HOME "CASE WHEN $server <> '' THEN $server || '/' || tableoid ELSE '' END"
+#define AT_HOME "($server = '' OR server IS NOT DISTINCT FROM $server || '/' || tableoid)"
+#define ROWS "$table WHERE namespace = $namespace"
+#define HEADER "namespace = $namespace AND part = 0"
 #define LOCKED "current_setting('gavel.locked', true) = 'on'"
+#define HAS_PARTS "cardinality($parts) = (SELECT count(*) FROM " ROWS " AND part = ANY ($parts))"
 #define CHANNEL "gavel_turn_"
 
 /* The session in the column `value`. A damaged one counts as one that stands still. */
@@ -38,160 +60,240 @@
     "CASE WHEN value ~ '^[0-9]+ [1-9][0-9]* ' THEN value ELSE '0 " LEASE_MAX_MS_SQL " ' END"
 #define IS_LOCK " ~ '^(?:[1-9]|[1-5][0-9]|6[0-4])(?: [0-9a-f]+| [1-6]?[0-9]:[0-9a-f]+:[0-9]+)*$'"
 
-/* Applies w(part, key, text, woken), where a NULL text deletes. The UPDATE has no join, so that its
- * plan does not depend on statistics. */
-#define WRITE                                                                                      \
-    " p AS (SELECT array_agg(part) AS parts, jsonb_object_agg(part, patch) AS patches FROM"        \
-    "  (SELECT part, jsonb_object_agg(key, text) AS patch FROM w GROUP BY part) g),"               \
-    " written AS (UPDATE $T SET items = jsonb_strip_nulls(items ||"                                \
-    "  ((SELECT patches FROM p) -> part::text))"                                                   \
-    "  WHERE namespace = $N AND part = ANY ((SELECT parts FROM p)::int4[]))"
-#define WAKE "(SELECT count(pg_notify('" CHANNEL "' || id, key)) FROM w, unnest(woken) id)"
+/* Applies writes(part, key, text, woken), where a NULL text deletes the item. The UPDATE has no
+ * join, so that its plan does not depend on statistics. */
+#define APPLY_WRITES                                                                               \
+    " patches AS (SELECT array_agg(part) AS parts, jsonb_object_agg(part, patch) AS by_part FROM"  \
+    "  (SELECT part, jsonb_object_agg(key, text) AS patch FROM writes GROUP BY part) per_part),"   \
+    " written AS (UPDATE $table SET items = jsonb_strip_nulls(items ||"                            \
+    "  ((SELECT by_part FROM patches) -> part::text))"                                             \
+    "  WHERE namespace = $namespace AND part = ANY ((SELECT parts FROM patches)::int4[]))"
+/* Notifies the sessions in `woken` that it is their turn. */
+#define WAKE "(SELECT count(pg_notify('" CHANNEL "' || id, key)) FROM writes, unnest(woken) id)"
 
 /* A statement that has waited for the header still sees the other rows as they were before. So this
- * one only locks it, and tells the next ones that it has. $1 is the epoch. */
-static const char *const lock_header[] = {
-    "SELECT set_config('gavel.locked', 'on', true) FROM (SELECT FROM $T WHERE " HEADER
-    " AND epoch = $1 AND " AT_HOME " FOR UPDATE) h",
-    NULL};
+ * one only locks it, and tells the next ones that it has. */
+static const struct statement lock_header = {
+    "lock",
+    {{"epoch", "int8"}},
+    (const char *const[]){
+        "SELECT set_config('gavel.locked', 'on', true) FROM (SELECT FROM $table WHERE " HEADER
+        " AND epoch = $epoch AND " AT_HOME " FOR UPDATE) header",
+        NULL}};
 
-/* $1, $2, $3: parts, IDs and beats of the sessions. */
-static const char *const remove_sessions[] = {
-    "WITH d AS (SELECT r.part, id FROM unnest($1, $2, $3) r (part, id, beat), LATERAL"
-    "  (SELECT items ->> id AS value FROM $T WHERE namespace = $N AND part = r.part OFFSET 0) s"
+static const char *const removal_pieces[] = {
+    /* The sessions that still have the beat that the sidecar has watched. */
+    "WITH dead AS (SELECT removal.part, id"
+    "  FROM unnest($parts, $ids, $beats) removal (part, id, beat), LATERAL"
+    "  (SELECT items ->> id AS value FROM " ROWS " AND part = removal.part OFFSET 0) item"
     "  WHERE " LOCKED " AND value IS NOT NULL"
     "  AND split_part(" SESSION ", ' ', 1) = beat::text),"
-    " ids AS (SELECT string_agg(id, '|') AS ids FROM d),"
-    " l AS MATERIALIZED (SELECT part, key, string_to_array(regexp_replace(value,"
-    "  ' (?:[0-9]+:)?(?:' || (TABLE ids) || ')(?::[0-9]+)?', '', 'g'), ' ') AS words"
-    "  FROM $T, jsonb_each_text(items) WHERE EXISTS (TABLE d) AND namespace = $N"
-    "  AND part > " SESSION_PARTS_SQL " AND value ~ (TABLE ids) AND value" IS_LOCK "),"
-    " w (part, key, text, woken) AS (SELECT part, key,"
-    "  CASE WHEN cardinality(words) > 1 THEN array_to_string(words, ' ') END,"
+    " pattern AS (SELECT string_agg(id, '|') FROM dead),",
+
+    /* The locks that they hold or wait for, split into words and without them. */
+    " freed AS MATERIALIZED (SELECT part, key, string_to_array(regexp_replace(value,"
+    "  ' (?:[0-9]+:)?(?:' || (TABLE pattern) || ')(?::[0-9]+)?', '', 'g'), ' ') AS words"
+    "  FROM $table, jsonb_each_text(items) WHERE EXISTS (TABLE dead) AND namespace = $namespace"
+    "  AND part > " SESSION_PARTS_SQL " AND value ~ (TABLE pattern) AND value" IS_LOCK "),",
+
     /* Holders come first, so the waiters with a turn are among the first SLOTS users. */
-    "  ARRAY(SELECT u FROM unnest(words[2 : words[1]::int4 + 1]) u WHERE strpos(u, ':') = 0)"
-    "  FROM l UNION ALL SELECT part, id, NULL, NULL FROM d)," WRITE " SELECT " WAKE,
+    " writes (part, key, text, woken) AS (SELECT part, key,"
+    "  CASE WHEN cardinality(words) > 1 THEN array_to_string(words, ' ') END,"
+    "  ARRAY(SELECT word FROM unnest(words[2 : words[1]::int4 + 1]) word"
+    "   WHERE strpos(word, ':') = 0)"
+    "  FROM freed UNION ALL SELECT part, id, NULL, NULL FROM dead)," APPLY_WRITES " SELECT " WAKE,
     NULL};
 
+static const struct statement remove_sessions = {
+    NULL, {{"parts", "int4[]"}, {"ids", "text[]"}, {"beats", "int8[]"}}, removal_pieces};
+
+#define SERVED "0"
+#define HELD_BACK "1"
+#define OTHER_SLOTS "2"
+#define DAMAGED "4"
 static_assert(LOCK_SERVED == 0 && LOCK_HELD_BACK == 1 && LOCK_OTHER_SLOTS == 2 && LOCK_DAMAGED == 4,
-              "the results in `work`");
+              "the results in SQL");
+#define DONE "0"
+#define GONE "2"
+#define STALE "3"
+#define FULL "4"
 static_assert(LOCK_STEP_DONE == 0 && LOCK_STEP_GONE == 2 && LOCK_STEP_STALE == 3 &&
                   LOCK_STEP_FULL == 4,
-              "the verdicts in `work`");
+              "the verdicts in SQL");
 
-/*
- * $1 all parts that must exist   $5 attempt                   $9 even if closed
- * $2 open                        $6 confirmed                 $10 seen token
- * $3 session, or NULL            $7 its text, if it is new    $11 to $16: part, key, slots, keep,
- * $4 its part                    $8 leave                     take and wait of the changes
- * $17 the IDs of the suspects as a regular expression, or NULL
- *
- * OFFSET 0 keeps the planner from copying an expression to each place where it is used.
- */
-#define WORK_ARGUMENTS 17
-static const char *const work[] = {
-    /* The header, and the session. */
-    "WITH h AS MATERIALIZED (SELECT open AS was_open, open OR $2 AS open, token, tick,"
-    "  floor(date_part('epoch', clock_timestamp()) * 1000000)::int8 AS now,"
-    "  (SELECT items ->> $3 FROM $T WHERE namespace = $N AND part = $4) AS value"
-    "  FROM $T WHERE " HEADER " AND " LOCKED " AND cardinality($1) ="
-    "  (SELECT count(*) FROM $T WHERE namespace = $N AND part = ANY ($1))),"
-    " s AS MATERIALIZED (SELECT h.*, session, next_token, CASE WHEN $3 IS NULL THEN 0"
-    "   WHEN session IS NULL THEN 2"
-    "   WHEN CASE WHEN value IS NULL THEN (SELECT count(*) FROM $T, jsonb_object_keys(items)"
-    "    WHERE namespace = $N AND part BETWEEN 1 AND " SESSION_PARTS_SQL ")"
-    "    >= " SESSIONS_MAX_SQL " END THEN 4"
-    "   WHEN split_part(session, ' ', 1)::numeric < $6 THEN 2"
-    "   WHEN split_part(session, ' ', 1)::numeric >= $5 THEN 3 ELSE 0 END AS verdict,"
-    "  CASE WHEN NOT (open OR $9) OR tick = now / " TICK_US_SQL " THEN 1"
-    "   WHEN next_token > $M THEN 4 ELSE 0 END AS mint"
-    "  FROM h, LATERAL (SELECT CASE WHEN value IS NULL THEN $7 ELSE " SESSION " END"
-    "   AS session, greatest(least(greatest(token, $10), $M) + 1,"
-    "   now / " TICK_US_SQL ") AS next_token OFFSET 0) x),",
-    /* Each lock, without the users that the change drops. */
-    " a AS (SELECT c.*, now, mint, old, holders, waiters, taken, own,"
-    "  old IS NOT NULL AND (words IS NULL OR wrong) AS damaged,"
-    "  CASE WHEN cardinality(holders) + cardinality(waiters) = 0 THEN wanted"
+static const char *const work_pieces[] = {
+    /* The header, the server's clock, and our stored session as `value`. If lock_header has found
+     * another epoch, or a row is missing, there is no row here and the statement does nothing. */
+    "WITH header AS MATERIALIZED (SELECT open AS was_open, open OR $open AS open, token, tick,"
+    "  floor(date_part('epoch', clock_timestamp()) * 1000000)::int8 AS now_us,"
+    "  (SELECT items ->> $session FROM " ROWS " AND part = $session_part) AS value"
+    "  FROM $table WHERE " HEADER " AND " LOCKED " AND " HAS_PARTS "),",
+
+    /* Whether the session may make this step, as in step_session(). `mint` is the result for a
+     * change whose turn it is, and `next_token` the token that it would get, as in mint(). */
+    " checked AS MATERIALIZED (SELECT header.*, session, next_token,"
+    "  CASE WHEN $session IS NULL THEN " DONE " WHEN session IS NULL THEN " GONE
+    "   WHEN CASE WHEN value IS NULL THEN (SELECT count(*) FROM $table, jsonb_object_keys(items)"
+    "    WHERE namespace = $namespace AND part BETWEEN 1 AND " SESSION_PARTS_SQL ")"
+    "    >= " SESSIONS_MAX_SQL " END THEN " FULL
+    "   WHEN split_part(session, ' ', 1)::numeric < $confirmed THEN " GONE
+    "   WHEN split_part(session, ' ', 1)::numeric >= $attempt THEN " STALE "   ELSE " DONE
+    " END AS verdict,"
+    "  CASE WHEN NOT (open OR $even_if_closed) OR tick = now_us / " TICK_US_SQL " THEN " HELD_BACK
+    "   WHEN next_token > $token_max THEN " DAMAGED " ELSE " SERVED " END AS mint"
+    "  FROM header, LATERAL (SELECT"
+    "   CASE WHEN value IS NULL THEN $new_session ELSE " SESSION " END AS session,"
+    "   greatest(least(greatest(token, $seen_token), $token_max) + 1, now_us / " TICK_US_SQL ")"
+    "   AS next_token OFFSET 0) derived),",
+
+    /* One row for each change, with its lock parsed. `holders` and `waiters` are words of the
+     * lock's text, without the slots that we release, and without our place in the queue if we no
+     * longer want it. `taken` and `own` are sets of slots. An unused lock gets our number of
+     * slots. */
+    " released AS (SELECT change.*, now_us, mint, old_text, holders, waiters, taken, own,"
+    "  old_text IS NOT NULL AND (words IS NULL OR has_bad_slot) AS damaged,"
+    "  CASE WHEN cardinality(holders) + cardinality(waiters) = 0 THEN asked_slots"
     "   ELSE words[1]::int4 END AS slots"
-    "  FROM s, unnest($11, $12, $13, $14, $15, $16) WITH ORDINALITY"
-    "   c (part, key, wanted, keep, take, wait, i),"
-    "  LATERAL (SELECT (SELECT items ->> key FROM $T WHERE namespace = $N AND part = c.part)"
-    "   AS old OFFSET 0) o,"
-    "  LATERAL (SELECT CASE WHEN old" IS_LOCK " THEN string_to_array(old, ' ') END AS words"
-    "   OFFSET 0) x,"
-    "  LATERAL (SELECT coalesce(array_agg(u) FILTER (WHERE slot >= 0), '{}') AS holders,"
-    "   coalesce(array_agg(u) FILTER (WHERE slot IS NULL), '{}') AS waiters,"
+    "  FROM checked, unnest($lock_parts, $keys, $slots, $keeps, $takes, $waits) WITH ORDINALITY"
+    "   change (part, key, asked_slots, keep, take, wait, number),"
+    "  LATERAL (SELECT (SELECT items ->> key FROM " ROWS " AND part = change.part) AS old_text"
+    "   OFFSET 0) item,"
+    "  LATERAL (SELECT CASE WHEN old_text" IS_LOCK " THEN string_to_array(old_text, ' ') END"
+    "   AS words OFFSET 0) split,"
+    "  LATERAL (SELECT coalesce(array_agg(word) FILTER (WHERE slot >= 0), '{}') AS holders,"
+    "   coalesce(array_agg(word) FILTER (WHERE slot IS NULL), '{}') AS waiters,"
     "   coalesce(bit_or(1::int8 << slot), 0) AS taken,"
-    "   coalesce(bit_or(1::int8 << slot) FILTER (WHERE strpos(u, $3) > 0), 0) AS own,"
-    "   coalesce(max(slot) >= words[1]::int4, false) AS wrong"
-    "   FROM (SELECT u, CASE WHEN strpos(u, ':') > 0 THEN split_part(u, ':', 1)::int4 END AS slot"
-    "    FROM unnest(words[2:]) u) y WHERE strpos(u, $3) = 0 OR"
-    "    coalesce((keep >> slot) & 1 = 1, take > 0 AND wanted = words[1]::int4)) z"
-    "  WHERE verdict = 0 OFFSET 0),"
-    /* What it gets. */
-    " b AS (SELECT a.*, CASE WHEN damaged THEN 4 WHEN take > 0 AND slots <> wanted THEN 2"
-    "   WHEN turn THEN mint ELSE 0 END AS result,"
-    "  CASE WHEN turn AND mint = 0 THEN least(take, greatest(1, slots - cardinality(holders)"
-    "   - cardinality(array_remove(waiters, $3)))) ELSE 0 END AS granted"
-    "  FROM a, LATERAL (SELECT NOT damaged AND take > 0 AND slots = wanted AND"
-    "   coalesce(array_position(waiters, $3) - 1, cardinality(waiters))"
-    "   < slots - cardinality(holders) AS turn) x OFFSET 0),"
-    " c AS MATERIALIZED (SELECT i, part, key, old, damaged, result, slots, granted,"
-    "  CASE WHEN damaged THEN 0 ELSE own | coalesce(bits, 0) END AS held,"
-    "  holders || added || CASE WHEN result > 1 OR granted >= wait THEN array_remove(waiters, $3)"
-    "   WHEN granted = 0 AND $3 = ANY (waiters) THEN waiters"
-    "   ELSE array_remove(waiters, $3) || $3 END AS users, cardinality(holders) + granted AS used"
-    "  FROM b, LATERAL (SELECT bit_or(1::int8 << slot) AS bits,"
-    "   array_agg(concat(slot, ':', $3, ':', now / 1000)) AS added FROM (SELECT slot FROM"
-    "   generate_series(0, slots - 1) slot WHERE (taken >> slot) & 1 = 0 LIMIT granted) y) x),",
-    /* The writes, and the reply. */
-    " w (part, key, text, woken) AS (SELECT part, key, text,"
-    "  array_remove(users[used + 1 : slots], $3) FROM c, LATERAL (SELECT CASE WHEN"
-    "   cardinality(users) > 0 THEN concat(slots, ' ', array_to_string(users, ' ')) END AS text) x"
-    "  WHERE NOT damaged AND text IS DISTINCT FROM old"
-    "  UNION ALL SELECT $4, $3, CASE WHEN NOT $8 THEN concat($5, substr(session,"
-    "   strpos(session, ' '))) END, NULL FROM s WHERE verdict = 0 AND $3 IS NOT NULL)," WRITE ","
-    " r AS (SELECT verdict, open, minted OR open <> was_open AS changed,"
+    "   coalesce(bit_or(1::int8 << slot) FILTER (WHERE strpos(word, $session) > 0), 0) AS own,"
+    "   coalesce(max(slot) >= words[1]::int4, false) AS has_bad_slot"
+    "   FROM (SELECT word, CASE WHEN strpos(word, ':') > 0 THEN split_part(word, ':', 1)::int4 END"
+    "    AS slot FROM unnest(words[2:]) word) users WHERE strpos(word, $session) = 0 OR"
+    "    coalesce((keep >> slot) & 1 = 1, take > 0 AND asked_slots = words[1]::int4)) kept"
+    "  WHERE verdict = " DONE " OFFSET 0),",
+
+    /* The result of each change, and how many slots it gets, as in serve(). It is our turn if fewer
+     * sessions wait ahead of us than slots are free. We then leave a free slot for each other
+     * waiter, but take at least one. */
+    " served AS (SELECT released.*, CASE WHEN damaged THEN " DAMAGED
+    "   WHEN take > 0 AND slots <> asked_slots THEN " OTHER_SLOTS
+    "   WHEN our_turn THEN mint ELSE " SERVED " END AS result,"
+    "  CASE WHEN our_turn AND mint = " SERVED " THEN least(take, greatest(1,"
+    "   slots - cardinality(holders) - cardinality(array_remove(waiters, $session))))"
+    "   ELSE 0 END AS granted"
+    "  FROM released, LATERAL (SELECT NOT damaged AND take > 0 AND slots = asked_slots AND"
+    "   coalesce(array_position(waiters, $session) - 1, cardinality(waiters))"
+    "   < slots - cardinality(holders) AS our_turn) queue OFFSET 0),",
+
+    /* Each lock after its change. We get the lowest free slots. We leave the queue if we are
+     * refused or have enough, keep our place if we got nothing, and otherwise go to its end. */
+    " changed AS MATERIALIZED (SELECT number, part, key, old_text, damaged, result, slots, granted,"
+    "  CASE WHEN damaged THEN 0 ELSE own | coalesce(new_slots, 0) END AS held,"
+    "  holders || new_holders ||"
+    "   CASE WHEN result > " HELD_BACK " OR granted >= wait THEN array_remove(waiters, $session)"
+    "   WHEN granted = 0 AND $session = ANY (waiters) THEN waiters"
+    "   ELSE array_remove(waiters, $session) || $session END AS users,"
+    "  cardinality(holders) + granted AS holder_count"
+    "  FROM served, LATERAL (SELECT bit_or(1::int8 << slot) AS new_slots,"
+    "   array_agg(concat(slot, ':', $session, ':', now_us / 1000)) AS new_holders"
+    "   FROM (SELECT slot FROM generate_series(0, slots - 1) slot WHERE (taken >> slot) & 1 = 0"
+    "    LIMIT granted) free) grants),",
+
+    /* The items to write: each lock whose text has changed, with the other waiters for which it
+     * has a free slot, and our session with its new beat. */
+    " writes (part, key, text, woken) AS (SELECT part, key, text,"
+    "  array_remove(users[holder_count + 1 : slots], $session)"
+    "  FROM changed, LATERAL (SELECT CASE WHEN cardinality(users) > 0"
+    "   THEN concat(slots, ' ', array_to_string(users, ' ')) END AS text) formatted"
+    "  WHERE NOT damaged AND text IS DISTINCT FROM old_text"
+    "  UNION ALL SELECT $session_part, $session,"
+    "  CASE WHEN NOT $leave THEN concat($attempt, substr(session, strpos(session, ' '))) END, NULL"
+    "  FROM checked WHERE verdict = " DONE " AND $session IS NOT NULL)," APPLY_WRITES ",",
+
+    /* The header is written only if the step has made a token or opened the table. */
+    " outcome AS (SELECT verdict, open, minted OR open <> was_open AS is_new,"
     "  CASE WHEN minted THEN next_token ELSE token END AS token,"
-    "  CASE WHEN minted THEN now / " TICK_US_SQL " ELSE tick END AS tick"
-    "  FROM s, (SELECT EXISTS (SELECT FROM c WHERE granted > 0) AS minted OFFSET 0) x),"
-    " header AS (UPDATE $T SET (open, token, tick) = (SELECT open, token, tick FROM r)"
-    "  WHERE " HEADER " AND (SELECT changed FROM r))"
-    " SELECT verdict, open, token, $S AS server, (SELECT string_agg(concat(result, ' ', held, ' ',"
-    "  slots, ' ', CASE WHEN $17 IS NULL OR damaged THEN 0 ELSE (SELECT count(*) FROM"
-    "   unnest(users[1 : coalesce(array_position(users, $3) - 1, cardinality(users))]) u"
-    "   WHERE u !~ $17) END, ' '), '' ORDER BY i) FROM c) AS changes, " WAKE " FROM r",
+    "  CASE WHEN minted THEN now_us / " TICK_US_SQL " ELSE tick END AS tick"
+    "  FROM checked,"
+    "  (SELECT EXISTS (SELECT FROM changed WHERE granted > 0) AS minted OFFSET 0) grants),"
+    " header_written AS (UPDATE $table SET (open, token, tick) ="
+    "  (SELECT open, token, tick FROM outcome) WHERE " HEADER " AND (SELECT is_new FROM outcome))",
+
+    /* The reply. The last number of a change is lock_change.ahead. */
+    " SELECT verdict, open, token, $server AS server,"
+    "  (SELECT string_agg(concat(result, ' ', held, ' ', slots, ' ',"
+    "   CASE WHEN $suspects IS NULL OR damaged THEN 0 ELSE (SELECT count(*) FROM"
+    "    unnest(users[1 : coalesce(array_position(users, $session) - 1, cardinality(users))]) word"
+    "    WHERE word !~ $suspects) END, ' '), '' ORDER BY number) FROM changed) AS changes, " WAKE
+    "  FROM outcome",
     NULL};
 
-/* $1: the epoch to close, or 0. What is left of a table with a missing row is emptied. */
-static const char *const renew_epoch[] = {
-    "INSERT INTO $T AS t (namespace, part) VALUES ($N, 0) ON CONFLICT (namespace, part)"
-    " DO UPDATE SET open = t.open;"
-    "WITH h AS MATERIALIZED (SELECT (epoch, token, tick, open) IS NOT NULL AND $L + 1 ="
-    "  (SELECT count(*) FROM $T WHERE namespace = $N AND part BETWEEN 0 AND $L) AS whole"
-    "  FROM $T WHERE " HEADER "),"
-    " emptied AS (INSERT INTO $T (namespace, part) SELECT $N, generate_series(1, $L) FROM h"
-    "  WHERE NOT whole ON CONFLICT (namespace, part) DO UPDATE SET items = '{}')"
-    " UPDATE $T SET epoch = ('x' || translate(gen_random_uuid()::text, '-', ''))::bit(60)::int8,"
+/* A step, apart from its removals. Parameters without a comment are members of lock_step. */
+static const struct statement work = {
+    "work",
+    {
+        {"parts", "int4[]"}, /* the rows that must exist */
+        {"open", "bool"},
+        {"session", "text"}, /* its ID, or NULL */
+        {"session_part", "int4"},
+        {"attempt", "int8"},
+        {"confirmed", "int8"},
+        {"new_session", "text"}, /* its text, if the step may create it */
+        {"leave", "bool"},
+        {"even_if_closed", "bool"},
+        {"seen_token", "int8"},
+        {"suspects", "text"}, /* their IDs as a regular expression, or NULL */
+        /* These have one element for each change. */
+        {"lock_parts", "int4[]"},
+        {"keys", "text[]"},
+        {"slots", "int4[]"},
+        {"keeps", "int8[]"},
+        {"takes", "int4[]"},
+        {"waits", "int4[]"},
+    },
+    work_pieces};
+
+static const char *const epoch_pieces[] = {
+    /* Creates the header or locks it. */
+    "INSERT INTO $table AS old (namespace, part) VALUES ($namespace, 0)"
+    " ON CONFLICT (namespace, part) DO UPDATE SET open = old.open;",
+
+    /* What is left of a table with a missing row is emptied. */
+    "WITH found AS MATERIALIZED (SELECT (epoch, token, tick, open) IS NOT NULL AND $last_part + 1 ="
+    "  (SELECT count(*) FROM " ROWS " AND part BETWEEN 0 AND $last_part) AS whole"
+    "  FROM $table WHERE " HEADER "),"
+    " emptied AS (INSERT INTO $table (namespace, part)"
+    "  SELECT $namespace, generate_series(1, $last_part) FROM found WHERE NOT whole"
+    "  ON CONFLICT (namespace, part) DO UPDATE SET items = '{}')",
+
+    /* The new epoch is 60 random bits. */
+    " UPDATE $table SET"
+    "  epoch = ('x' || translate(gen_random_uuid()::text, '-', ''))::bit(60)::int8,"
     "  open = false, token = coalesce(token, 0), tick = coalesce(tick, 0), server = " HOME
-    "  WHERE " HEADER " AND (NOT (TABLE h) OR epoch = $1 OR NOT " AT_HOME ");"
-    "SELECT epoch, open, token, $S AS server FROM $T WHERE " HEADER,
+    "  WHERE " HEADER " AND (NOT (TABLE found) OR epoch = $closed OR NOT " AT_HOME ");"
+    "SELECT epoch, open, token, $server AS server FROM $table WHERE " HEADER,
     NULL};
+
+/* `closed` is the epoch to end, or 0. */
+static const struct statement renew_epoch = {NULL, {{"closed", "int8"}}, epoch_pieces};
 
 #define READ_SESSIONS                                                                              \
     "(SELECT key AS item, part, left(" SESSION ", 400) AS text"                                    \
-    " FROM $T, jsonb_each_text(items) WHERE namespace = $N"                                        \
+    " FROM $table, jsonb_each_text(items) WHERE namespace = $namespace"                            \
     " AND part BETWEEN 1 AND " SESSION_PARTS_SQL " LIMIT " SESSIONS_MAX_SQL ")"
 
-static const char *const survey[] = {READ_SESSIONS, NULL};
+static const struct statement survey = {.pieces = (const char *const[]){READ_SESSIONS, NULL}};
 
-/* $1 and $2: the range of parts. $3: the one key, or NULL. */
-static const char *const listing[] = {
-    READ_SESSIONS " UNION ALL SELECT epoch::text, 0, left(open::text, 1) FROM $T WHERE " HEADER
-                  " UNION ALL (SELECT left(key, 500), part, left(value, " ITEM_MAX_SQL ")"
-                  " FROM $T, jsonb_each_text(items) WHERE namespace = $N AND part BETWEEN $1 AND $2"
-                  " AND key = coalesce($3, key) ORDER BY key COLLATE \"C\" LIMIT " LIST_MAX_SQL ")",
-    NULL};
+/* `only` is the key of the one lock to list, or NULL. */
+static const struct statement listing = {
+    NULL,
+    {{"from_part", "int4"}, {"to_part", "int4"}, {"only", "text"}},
+    (const char *const[]){
+        READ_SESSIONS,
+        " UNION ALL SELECT epoch::text, 0, left(open::text, 1) FROM $table WHERE " HEADER,
+        " UNION ALL (SELECT left(key, 500), part, left(value, " ITEM_MAX_SQL ")"
+        "  FROM $table, jsonb_each_text(items) WHERE namespace = $namespace"
+        "  AND part BETWEEN $from_part AND $to_part AND key = coalesce($only, key)"
+        "  ORDER BY key COLLATE \"C\" LIMIT " LIST_MAX_SQL ")",
+        NULL}};
 
 /* --- Statements ------------------------------------------------------------------------------- */
 
@@ -204,65 +306,100 @@ static void add_server(struct pg_sql *sql, bool visible) {
                        : "''::pg_catalog.text");
 }
 
-/* Returns the end of the placeholder, which begins after its $. */
-static const char *add_placeholder(struct pg_sql *sql, const struct pg_step_message *message,
-                                   const char *name, const struct pg_sql *arguments) {
-    char *end = NULL;
-    unsigned long number = strtoul(name, &end, 10);
-    if (number > 0 && arguments != NULL) {
-        pg_sql_add(sql, "(%s)", arguments[number - 1].text);
-        return end;
+/* A statement, and the values of its parameters as SQL literals. */
+struct arguments {
+    const struct statement *statement;
+    struct pg_sql values[PARAMETERS_MAX];
+};
+
+static size_t parameter_index(const struct statement *statement, const char *name) {
+    for (size_t i = 0;; i++) {
+        assert(statement->parameters[i].name != NULL);
+        if (strcmp(statement->parameters[i].name, name) == 0) {
+            return i;
+        }
     }
-    if (*name == 'T') {
-        pg_sql_add(sql, "%s", message->params->lock_table);
-    } else if (*name == 'N') {
-        pg_sql_literal(sql, message->params->setup->namespace_);
-    } else if (*name == 'S') {
-        add_server(sql, message->peer->server[0] != '\0');
-    } else if (*name == 'L') {
-        pg_sql_add(sql, "%d", LAST_PART);
-    } else if (*name == 'M') {
-        pg_sql_add(sql, "%" PRIu64, (uint64_t)TOKEN_MAX);
-    } else {
-        pg_sql_add(sql, "$");
-        return name;
-    }
-    return name + 1;
 }
 
-/* Without `arguments`, numbered placeholders stay. */
-static void add_template(struct pg_sql *sql, const struct pg_step_message *message,
-                         const char *const *pieces, const struct pg_sql *arguments) {
-    for (; *pieces != NULL; pieces++) {
-        for (const char *at = *pieces; *at != '\0';) {
+static struct pg_sql *value_of(struct arguments *arguments, const char *name) {
+    return &arguments->values[parameter_index(arguments->statement, name)];
+}
+
+static void add_placeholder(struct pg_sql *sql, const struct pg_named_message *message,
+                            const char *name, const struct arguments *arguments) {
+    if (name[0] == '\0') { /* the end of a regular expression */
+        pg_sql_add(sql, "$");
+    } else if (strcmp(name, "table") == 0) {
+        pg_sql_add(sql, "%s", message->params->lock_table);
+    } else if (strcmp(name, "namespace") == 0) {
+        pg_sql_literal(sql, message->params->setup->namespace_);
+    } else if (strcmp(name, "server") == 0) {
+        add_server(sql, message->peer->server[0] != '\0');
+    } else if (strcmp(name, "last_part") == 0) {
+        pg_sql_add(sql, "%d", LAST_PART);
+    } else if (strcmp(name, "token_max") == 0) {
+        pg_sql_add(sql, "%" PRIu64, (uint64_t)TOKEN_MAX);
+    } else {
+        size_t i = parameter_index(arguments->statement, name);
+        if (arguments->values[i].text == NULL) {
+            pg_sql_add(sql, "$%zu", i + 1);
+        } else {
+            pg_sql_add(sql, "(%s::%s)", arguments->values[i].text,
+                       arguments->statement->parameters[i].type);
+        }
+    }
+}
+
+/* Parameters without a value become $1, $2 and so on, for PREPARE. */
+static void add_template(struct pg_sql *sql, const struct pg_named_message *message,
+                         const struct arguments *arguments) {
+    for (const char *const *piece = arguments->statement->pieces; *piece != NULL; piece++) {
+        for (const char *at = *piece; *at != '\0';) {
             size_t length = strcspn(at, "$");
             pg_sql_add(sql, "%.*s", (int)length, at);
             at += length;
-            at = *at == '$' ? add_placeholder(sql, message, at + 1, arguments) : at;
+            if (*at == '$') {
+                char name[32];
+                length = strspn(++at, "abcdefghijklmnopqrstuvwxyz_");
+                (void)snprintf(name, sizeof name, "%.*s", (int)length, at);
+                add_placeholder(sql, message, name, arguments);
+                at += length;
+            }
         }
     }
     pg_sql_add(sql, ";");
 }
 
-/* Frees the arguments. `name`: of the prepared statement, if there can be one. */
-static void add_statement(struct pg_sql *sql, const struct pg_step_message *message,
-                          const char *const *pieces, const char *name, struct pg_sql *arguments,
-                          size_t count) {
-    if (name != NULL && message->peer->prepared[0] != '\0') {
-        pg_sql_add(sql, "EXECUTE %s_%s(", message->peer->prepared, name);
-        for (size_t i = 0; i < count; i++) {
-            pg_sql_add(sql, "%s%s", arguments[i].text, i + 1 < count ? "," : ");");
-        }
-    } else {
-        add_template(sql, message, pieces, arguments);
+static void add_prepare(struct pg_sql *sql, const struct pg_named_message *message,
+                        const char *prefix, const struct statement *statement) {
+    pg_sql_add(sql, "PREPARE %s_%s ", prefix, statement->name);
+    for (size_t i = 0; statement->parameters[i].name != NULL; i++) {
+        pg_sql_add(sql, "%s%s", i == 0 ? "(" : ",", statement->parameters[i].type);
     }
-    for (size_t i = 0; i < count; i++) {
-        free(arguments[i].text);
+    pg_sql_add(sql, ") AS ");
+    add_template(sql, message, &(struct arguments){.statement = statement});
+}
+
+/* Frees the values. */
+static void add_statement(struct pg_sql *sql, const struct pg_named_message *message,
+                          struct arguments *arguments) {
+    const struct statement *statement = arguments->statement;
+    if (statement->name != NULL && message->peer->prepared[0] != '\0') {
+        pg_sql_add(sql, "EXECUTE %s_%s", message->peer->prepared, statement->name);
+        for (size_t i = 0; statement->parameters[i].name != NULL; i++) {
+            pg_sql_add(sql, "%s%s", i == 0 ? "(" : ",", arguments->values[i].text);
+        }
+        pg_sql_add(sql, ");");
+    } else {
+        add_template(sql, message, arguments);
+    }
+    for (size_t i = 0; i < PARAMETERS_MAX; i++) {
+        free(arguments->values[i].text);
     }
 }
 
 /* Every plan is to use the primary key, however small the table looks. */
-static void begin(struct pg_sql *sql, const struct pg_step_message *message) {
+static void begin(struct pg_sql *sql, const struct pg_named_message *message) {
     pg_sql_begin(sql, message->params);
     pg_sql_add(sql,
                "SELECT set_config('lock_timeout', '0', true),"
@@ -273,7 +410,7 @@ static void begin(struct pg_sql *sql, const struct pg_step_message *message) {
                pg_max(1, message->timeout_ms));
 }
 
-static void commit(struct pg_sql *sql, const struct pg_step_message *message) {
+static void commit(struct pg_sql *sql, const struct pg_named_message *message) {
     pg_sql_add(sql, "%sCOMMIT;",
                message->params->options->synchronous ? "SELECT " RETURNED_STANDBYS ";" : "");
 }
@@ -299,20 +436,41 @@ static const char *format_key(const char *name, char key[2 * LOCK_NAME_MAX + 1])
     return key;
 }
 
-static void add_int8(struct pg_sql *sql, uint64_t bits) {
-    pg_sql_add(sql, "'%" PRId64 "'::int8", (int64_t)bits);
+/* An int8 takes the bits as they are. */
+static void set_number(struct arguments *arguments, const char *name, uint64_t number) {
+    pg_sql_add(value_of(arguments, name), "'%" PRId64 "'", (int64_t)number);
 }
 
-/* What goes before the next element of an array. */
-static const char *separator(const struct pg_sql *array) {
-    return array->length == 0 ? "'{" : ",";
+static void set_bool(struct arguments *arguments, const char *name, bool value) {
+    pg_sql_add(value_of(arguments, name), "%s", value ? "true" : "false");
 }
 
-static void end_array(struct pg_sql *array, const char *type) {
-    pg_sql_add(array, "%s}'::%s[]", array->length == 0 ? "'{" : "", type);
+/* NULL for NULL. */
+static void set_text(struct arguments *arguments, const char *name, const char *text) {
+    if (text != NULL) {
+        pg_sql_literal(value_of(arguments, name), text);
+    } else {
+        pg_sql_add(value_of(arguments, name), "NULL");
+    }
 }
 
-static void add_parts(struct pg_sql *array, const struct lock_step *step) {
+/* Returns the array, ready for its next element. */
+static struct pg_sql *next_element(struct arguments *arguments, const char *name) {
+    struct pg_sql *array = value_of(arguments, name);
+    pg_sql_add(array, "%s", array->length == 0 ? "'{" : ",");
+    return array;
+}
+
+static void end_arrays(struct arguments *arguments) {
+    const struct parameter *parameters = arguments->statement->parameters;
+    for (size_t i = 0; parameters[i].name != NULL; i++) {
+        if (strchr(parameters[i].type, '[') != NULL) {
+            pg_sql_add(&arguments->values[i], "%s}'", arguments->values[i].length == 0 ? "'{" : "");
+        }
+    }
+}
+
+static void set_parts(struct arguments *arguments, const struct lock_step *step) {
     bool needed[LAST_PART + 1] = {false};
     needed[session_part(step->session)] = true;
     for (size_t i = 0; i < step->change_count; i++) {
@@ -320,50 +478,33 @@ static void add_parts(struct pg_sql *array, const struct lock_step *step) {
     }
     for (unsigned part = 1; part <= LAST_PART; part++) {
         if (needed[part] || (step->survey && part <= PG_SESSION_PARTS)) {
-            pg_sql_add(array, "%s%u", separator(array), part);
+            pg_sql_add(next_element(arguments, "parts"), "%u", part);
         }
     }
-    end_array(array, "int4");
 }
 
-static void add_changes(struct pg_sql arrays[6], const struct lock_step *step) {
-    static const char *const types[] = {"int4", "text", "int4", "int8", "int4", "int4"};
-    for (size_t i = 0; i < step->change_count; i++) {
-        const struct lock_change *change = &step->changes[i];
-        const char *before = separator(&arrays[0]);
-        char key[2 * LOCK_NAME_MAX + 1];
-        pg_sql_add(&arrays[0], "%s%u", before, lock_part(change->name));
-        pg_sql_add(&arrays[1], "%s%s", before, format_key(change->name, key));
-        pg_sql_add(&arrays[2], "%s%u", before, change->slots);
-        pg_sql_add(&arrays[3], "%s%" PRId64, before, (int64_t)change->keep);
-        pg_sql_add(&arrays[4], "%s%u", before, change->take);
-        pg_sql_add(&arrays[5], "%s%u", before, change->wait);
-    }
-    for (size_t i = 0; i < sizeof types / sizeof types[0]; i++) {
-        end_array(&arrays[i], types[i]);
-    }
+static void add_change(struct arguments *arguments, const struct lock_change *change) {
+    char key[2 * LOCK_NAME_MAX + 1];
+    pg_sql_add(next_element(arguments, "lock_parts"), "%u", lock_part(change->name));
+    pg_sql_add(next_element(arguments, "keys"), "%s", format_key(change->name, key));
+    pg_sql_add(next_element(arguments, "slots"), "%u", change->slots);
+    pg_sql_add(next_element(arguments, "keeps"), "%" PRId64, (int64_t)change->keep);
+    pg_sql_add(next_element(arguments, "takes"), "%u", change->take);
+    pg_sql_add(next_element(arguments, "waits"), "%u", change->wait);
 }
 
-/* NULL for NULL. */
-static void add_text(struct pg_sql *sql, const char *text) {
-    if (text != NULL) {
-        pg_sql_literal(sql, text);
-    }
-    pg_sql_add(sql, "%s::text", text != NULL ? "" : "NULL");
-}
-
-static void add_suspects(struct pg_sql *sql, const struct lock_step *step) {
+static void set_suspects(struct arguments *arguments, const struct lock_step *step) {
     struct pg_sql ids = {0};
     for (size_t i = 0; i < step->suspect_count; i++) {
         pg_sql_add(&ids, "%s%016" PRIx64, i > 0 ? "|" : "", step->suspects[i]);
     }
-    add_text(sql, ids.text);
+    set_text(arguments, "suspects", ids.text);
     free(ids.text);
 }
 
-static void add_work(struct pg_sql *sql, const struct pg_step_message *message) {
+static void add_work(struct pg_sql *sql, const struct pg_named_message *message) {
     const struct lock_step *step = message->step;
-    struct pg_sql arguments[WORK_ARGUMENTS] = {{0}};
+    struct arguments arguments = {.statement = &work};
     struct lock_session fresh = {.lease_ms = step->lease_ms};
     char id[LOCK_ID_DIGITS + 1];
     char *text = NULL;
@@ -371,35 +512,35 @@ static void add_work(struct pg_sql *sql, const struct pg_step_message *message) 
         pg_copy_line(fresh.identity, sizeof fresh.identity, message->params->setup->identity);
         text = lock_session_format(&fresh);
     }
-    add_parts(&arguments[0], step);
-    pg_sql_add(&arguments[1], "%s", step->open ? "true" : "false");
-    add_text(&arguments[2], step->session != 0 ? lock_id_format(step->session, id) : NULL);
-    pg_sql_add(&arguments[3], "%u", session_part(step->session));
-    add_int8(&arguments[4], step->attempt);
-    add_int8(&arguments[5], step->confirmed);
-    add_text(&arguments[6], text);
-    pg_sql_add(&arguments[7], "%s", step->leave ? "true" : "false");
-    pg_sql_add(&arguments[8], "%s", step->even_if_closed ? "true" : "false");
-    add_int8(&arguments[9], step->seen_token);
-    add_changes(&arguments[10], step);
-    add_suspects(&arguments[16], step);
-    add_statement(sql, message, work, "work", arguments, WORK_ARGUMENTS);
+    set_parts(&arguments, step);
+    set_bool(&arguments, "open", step->open);
+    set_text(&arguments, "session", step->session != 0 ? lock_id_format(step->session, id) : NULL);
+    set_number(&arguments, "session_part", session_part(step->session));
+    set_number(&arguments, "attempt", step->attempt);
+    set_number(&arguments, "confirmed", step->confirmed);
+    set_text(&arguments, "new_session", text);
+    set_bool(&arguments, "leave", step->leave);
+    set_bool(&arguments, "even_if_closed", step->even_if_closed);
+    set_number(&arguments, "seen_token", step->seen_token);
+    set_suspects(&arguments, step);
+    for (size_t i = 0; i < step->change_count; i++) {
+        add_change(&arguments, &step->changes[i]);
+    }
+    end_arrays(&arguments);
+    add_statement(sql, message, &arguments);
     free(text);
 }
 
-static void add_removals(struct pg_sql *sql, const struct pg_step_message *message) {
-    struct pg_sql arrays[3] = {{0}};
+static void add_removals(struct pg_sql *sql, const struct pg_named_message *message) {
+    struct arguments arguments = {.statement = &remove_sessions};
     for (size_t i = 0; i < message->step->removal_count; i++) {
         const struct lock_removal *removal = &message->step->removals[i];
-        const char *before = separator(&arrays[0]);
-        pg_sql_add(&arrays[0], "%s%u", before, session_part(removal->session));
-        pg_sql_add(&arrays[1], "%s%016" PRIx64, before, removal->session);
-        pg_sql_add(&arrays[2], "%s%" PRId64, before, (int64_t)removal->beat);
+        pg_sql_add(next_element(&arguments, "parts"), "%u", session_part(removal->session));
+        pg_sql_add(next_element(&arguments, "ids"), "%016" PRIx64, removal->session);
+        pg_sql_add(next_element(&arguments, "beats"), "%" PRId64, (int64_t)removal->beat);
     }
-    end_array(&arrays[0], "int4");
-    end_array(&arrays[1], "text");
-    end_array(&arrays[2], "int8");
-    add_statement(sql, message, remove_sessions, NULL, arrays, 3);
+    end_arrays(&arguments);
+    add_statement(sql, message, &arguments);
 }
 
 /* --- Messages --------------------------------------------------------------------------------- */
@@ -412,36 +553,32 @@ void pg_sql_step_facts(struct pg_sql *sql, bool with_server) {
     pg_sql_add(sql, " AS server");
 }
 
-void pg_sql_step_check(struct pg_sql *sql, const struct pg_step_message *message) {
+void pg_sql_step_check(struct pg_sql *sql, const struct pg_named_message *message) {
     pg_sql_begin(sql, message->params);
     pg_sql_table(sql, message->params, &pg_lock_table);
     pg_sql_exposed(sql, message->params);
     pg_sql_add(sql, "SELECT current_user AS role;COMMIT");
 }
 
-void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_step_message *message,
+void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *message,
                          const char *prefix) {
     begin(sql, message);
     /* The server ends the session of a sidecar that has vanished. */
-    pg_sql_add(sql, "SET idle_session_timeout = %d;PREPARE %s_lock (int8) AS ", IDLE_MS, prefix);
-    add_template(sql, message, lock_header, NULL);
-    pg_sql_add(sql,
-               "PREPARE %s_work (int4[], bool, text, int4, int8, int8, text, bool, bool, int8,"
-               " int4[], text[], int4[], int8[], int4[], int4[], text) AS ",
-               prefix);
-    add_template(sql, message, work, NULL);
+    pg_sql_add(sql, "SET idle_session_timeout = %d;", IDLE_MS);
+    add_prepare(sql, message, prefix, &lock_header);
+    add_prepare(sql, message, prefix, &work);
     pg_sql_add(sql, "COMMIT");
 }
 
-void pg_sql_step(struct pg_sql *sql, const struct pg_step_message *message, bool listen) {
+void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, bool listen) {
     const struct lock_step *step = message->step;
-    struct pg_sql epoch = {0};
+    struct arguments header = {.statement = &lock_header};
     begin(sql, message);
     if (listen) {
         pg_sql_add(sql, "UNLISTEN *;LISTEN " CHANNEL "%016" PRIx64 ";", step->session);
     }
-    add_int8(&epoch, step->epoch);
-    add_statement(sql, message, lock_header, "lock", &epoch, 1);
+    set_number(&header, "epoch", step->epoch);
+    add_statement(sql, message, &header);
     if (step->removal_count > 0) {
         add_removals(sql, message);
     }
@@ -450,27 +587,27 @@ void pg_sql_step(struct pg_sql *sql, const struct pg_step_message *message, bool
     /* A long reply may block the server until we read it, so the header must be free by then. */
     if (step->survey) {
         begin(sql, message);
-        add_template(sql, message, survey, NULL);
+        add_statement(sql, message, &(struct arguments){.statement = &survey});
         pg_sql_add(sql, "COMMIT");
     }
 }
 
-void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_step_message *message) {
-    struct pg_sql closed = {0};
-    add_int8(&closed, message->step->close ? message->step->epoch : 0);
+void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_named_message *message) {
+    struct arguments arguments = {.statement = &renew_epoch};
+    set_number(&arguments, "closed", message->step->close ? message->step->epoch : 0);
     begin(sql, message);
-    add_statement(sql, message, renew_epoch, NULL, &closed, 1);
+    add_statement(sql, message, &arguments);
     commit(sql, message);
 }
 
-void pg_sql_step_listing(struct pg_sql *sql, const struct pg_step_message *message) {
+void pg_sql_step_listing(struct pg_sql *sql, const struct pg_named_message *message) {
     const char *only = message->step->only;
-    struct pg_sql arguments[3] = {{0}};
+    struct arguments arguments = {.statement = &listing};
     char key[2 * LOCK_NAME_MAX + 1];
-    pg_sql_add(&arguments[0], "%u", only != NULL ? lock_part(only) : PG_SESSION_PARTS + 1);
-    pg_sql_add(&arguments[1], "%u", only != NULL ? lock_part(only) : LAST_PART);
-    add_text(&arguments[2], only != NULL ? format_key(only, key) : NULL);
+    set_number(&arguments, "from_part", only != NULL ? lock_part(only) : PG_SESSION_PARTS + 1);
+    set_number(&arguments, "to_part", only != NULL ? lock_part(only) : LAST_PART);
+    set_text(&arguments, "only", only != NULL ? format_key(only, key) : NULL);
     begin(sql, message);
-    add_statement(sql, message, listing, NULL, arguments, 3);
+    add_statement(sql, message, &arguments);
     pg_sql_add(sql, "COMMIT");
 }

@@ -9,16 +9,16 @@
  */
 
 /* What is known about the session at the other end. */
-struct pg_step_peer {
+struct pg_named_peer {
     char server[SERVER_ID_MAX]; /* empty: hidden */
     bool dedicated;             /* no pooler shares it, so it can prepare and listen */
     char prepared[32];          /* the prefix of its prepared statements; empty: it has none */
     uint64_t listening;         /* for the turns of this session; 0: none */
 };
 
-struct pg_step_message {
+struct pg_named_message {
     const struct pg_params *params;
-    const struct pg_step_peer *peer;
+    const struct pg_named_peer *peer;
     const struct lock_step *step;
     int64_t timeout_ms;
 };
@@ -26,17 +26,17 @@ struct pg_step_message {
 /* Returns pid, recovery, read_only and server. */
 void pg_sql_step_facts(struct pg_sql *sql, bool with_server);
 /* Returns pg_sql_table(), pg_sql_exposed() and role. */
-void pg_sql_step_check(struct pg_sql *sql, const struct pg_step_message *message);
-void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_step_message *message,
+void pg_sql_step_check(struct pg_sql *sql, const struct pg_named_message *message);
+void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *message,
                          const char *prefix);
 /* Returns verdict(open, token, server, changes), and item(part, text) for a survey. `changes` has
  * "RESULT HELD SLOTS AHEAD " for each. There is no row if the step needs pg_sql_step_epoch()
  * instead. */
-void pg_sql_step(struct pg_sql *sql, const struct pg_step_message *message, bool listen);
+void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, bool listen);
 /* Begins a new epoch if one is due. Returns epoch(open, token, server). */
-void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_step_message *message);
+void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_named_message *message);
 /* Returns item(part, text). The header's item is the epoch, and its text whether it is open. */
-void pg_sql_step_listing(struct pg_sql *sql, const struct pg_step_message *message);
+void pg_sql_step_listing(struct pg_sql *sql, const struct pg_named_message *message);
 
 #define PG_SESSION_PARTS 32 /* they follow the header, which is part 0 */
 

@@ -1,6 +1,6 @@
 /* Input: the cells of a result about named locks, one per line, row after row. What is accepted
  * must be within the limits that the session relies on. */
-#include "store/postgres/step_reply.h"
+#include "store/postgres/named_reply.h"
 
 #include <stdint.h>
 #include <stdlib.h>
@@ -36,14 +36,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct lock_change changes[2] = {{.slots = 1}, {.slots = 1}};
     struct lock_step step = {.changes = changes, .change_count = 2};
     struct lock_table table = {.epoch = 0};
-    if (pg_step_read_epoch(&step, result)) {
+    if (pg_named_read_epoch(&step, result)) {
         require(step.result.epoch != 0 && step.result.token <= TOKEN_MAX);
     }
-    if (pg_step_read_verdict(&step, result)) {
+    if (pg_named_read_verdict(&step, result)) {
         require(step.result.verdict <= LOCK_STEP_FULL && step.result.token <= TOKEN_MAX);
         require(changes[1].result <= LOCK_DAMAGED && changes[1].other_slots <= LOCK_SLOTS_MAX);
     }
-    (void)pg_step_read_items(&table, result);
+    (void)pg_named_read_items(&table, result);
     LIST_EACH (session, &table.sessions, lock_session, link) {
         require(session->id != 0 && session->lease_ms <= LOCK_LEASE_MAX_MS);
     }

@@ -1,4 +1,4 @@
-#include "store/postgres/step_reply.h"
+#include "store/postgres/named_reply.h"
 
 #include "base/parse.h"
 #include "store/lock_text.h"
@@ -19,7 +19,7 @@ static bool read_header(struct lock_step *step, const PGresult *result) {
     return read_number(result, 0, "token", TOKEN_MAX, &step->result.token);
 }
 
-bool pg_step_read_epoch(struct lock_step *step, const PGresult *epoch) {
+bool pg_named_read_epoch(struct lock_step *step, const PGresult *epoch) {
     step->result = (struct lock_step_result){.verdict = LOCK_STEP_EPOCH};
     return read_number(epoch, 0, "epoch", INT64_MAX, &step->result.epoch) &&
            step->result.epoch != 0 && read_header(step, epoch);
@@ -52,7 +52,7 @@ static bool cut_change(const char **rest, struct lock_change *change) {
     return valid;
 }
 
-bool pg_step_read_verdict(struct lock_step *step, const PGresult *verdict) {
+bool pg_named_read_verdict(struct lock_step *step, const PGresult *verdict) {
     const char *rest = pg_value(verdict, 0, "changes");
     uint64_t number = 0;
     if (!read_number(verdict, 0, "verdict", LOCK_STEP_FULL, &number)) {
@@ -68,7 +68,7 @@ bool pg_step_read_verdict(struct lock_step *step, const PGresult *verdict) {
     return *rest == '\0' && read_header(step, verdict);
 }
 
-bool pg_step_read_name(const char *key, char name[LOCK_NAME_MAX + 1]) {
+bool pg_named_read_name(const char *key, char name[LOCK_NAME_MAX + 1]) {
     size_t length = strlen(key) / 2;
     if (length > LOCK_NAME_MAX || !parse_hex(key, strlen(key), (unsigned char *)name, length)) {
         return false;
@@ -87,7 +87,7 @@ static void read_session(struct lock_table *table, const char *key, const char *
     }
 }
 
-bool pg_step_read_items(struct lock_table *table, const PGresult *items) {
+bool pg_named_read_items(struct lock_table *table, const PGresult *items) {
     if (items == NULL || PQntuples(items) > 1 + LOCK_SESSIONS_MAX + LOCK_LIST_MAX) {
         return false;
     }
@@ -104,7 +104,7 @@ bool pg_step_read_items(struct lock_table *table, const PGresult *items) {
             table->open = pg_is_true(text);
         } else if (part <= PG_SESSION_PARTS) {
             read_session(table, key, text);
-        } else if (pg_step_read_name(key, name)) {
+        } else if (pg_named_read_name(key, name)) {
             (void)lock_entry_parse(lock_table_add_entry(table, name), text, strlen(text));
         }
     }

@@ -1,4 +1,4 @@
-#include "store/postgres/step_connection.h"
+#include "store/postgres/named_connection.h"
 
 #include "base/clock.h"
 
@@ -8,20 +8,20 @@
 
 #define ADDRESS_TIMEOUT_NS (2 * NS_PER_S)
 
-static void next_address(struct pg_step_connection *connection);
+static void next_address(struct pg_named_connection *connection);
 
-static struct pg_link *new_link(struct pg_step_connection *connection) {
+static struct pg_link *new_link(struct pg_named_connection *connection) {
     return &connection->links[connection->link == &connection->links[0]];
 }
 
-static bool may_skip(const struct pg_step_connection *connection) {
+static bool may_skip(const struct pg_named_connection *connection) {
     const struct pg_route *route = &connection->route;
     return !connection->patient &&
            (route->hosts_tried < route->target.count || route->next_address < route->address_count);
 }
 
 /* For one round trip. */
-static int64_t timeout_ns(const struct pg_step_connection *connection) {
+static int64_t timeout_ns(const struct pg_named_connection *connection) {
     int64_t given_ns = connection->route.target.connect_timeout_ns;
     int64_t limit_ns = may_skip(connection)
                            ? ADDRESS_TIMEOUT_NS
@@ -29,7 +29,7 @@ static int64_t timeout_ns(const struct pg_step_connection *connection) {
     return given_ns > 0 ? pg_min(given_ns, limit_ns) : limit_ns;
 }
 
-void pg_step_connection_cancel_opening(struct pg_step_connection *connection) {
+void pg_named_connection_cancel_opening(struct pg_named_connection *connection) {
     if (connection->opening != PG_OPEN_IDLE) {
         connection->opening = PG_OPEN_IDLE;
         pg_link_close(new_link(connection));
@@ -38,7 +38,7 @@ void pg_step_connection_cancel_opening(struct pg_step_connection *connection) {
     }
 }
 
-void pg_step_connection_drop(struct pg_step_connection *connection) {
+void pg_named_connection_drop(struct pg_named_connection *connection) {
     if (connection->link->state == PG_LINK_BUSY && connection->params->options->synchronous) {
         pg_link_cancel(connection->link); /* it may wait for a standby, with the header locked */
     }
@@ -46,7 +46,7 @@ void pg_step_connection_drop(struct pg_step_connection *connection) {
 }
 
 /* What an operator can cure comes first, and a server's word before its silence. */
-static void record_failure(struct pg_step_connection *connection, enum pg_failure failure,
+static void record_failure(struct pg_named_connection *connection, enum pg_failure failure,
                            const char *text) {
     if (connection->failure == PG_FAILURE_LOST || failure == PG_FAILURE_CONFIG) {
         connection->failure = failure;
@@ -54,13 +54,13 @@ static void record_failure(struct pg_step_connection *connection, enum pg_failur
     }
 }
 
-static void fail(struct pg_step_connection *connection) {
-    pg_step_connection_cancel_opening(connection);
+static void fail(struct pg_named_connection *connection) {
+    pg_named_connection_cancel_opening(connection);
     connection->events->failed(connection->context, connection->failure, connection->text);
 }
 
 static void reject_address(void *context, enum pg_failure failure, const char *why) {
-    struct pg_step_connection *connection = context;
+    struct pg_named_connection *connection = context;
     char where[80];
     char text[2 * PG_TEXT_MAX];
     pg_route_describe(&connection->route, where, sizeof where);
@@ -72,7 +72,7 @@ static void reject_address(void *context, enum pg_failure failure, const char *w
 }
 
 static void ask_facts(void *context) {
-    struct pg_step_connection *connection = context;
+    struct pg_named_connection *connection = context;
     struct pg_sql sql = {0};
     connection->opening = PG_OPEN_FACTS;
     timer_start_after(&connection->timer, timeout_ns(connection));
@@ -84,13 +84,13 @@ static void ask_facts(void *context) {
     }
 }
 
-static void succeed(struct pg_step_connection *connection, const PGresult *facts) {
+static void succeed(struct pg_named_connection *connection, const PGresult *facts) {
     struct pg_link *link = new_link(connection);
-    pg_step_connection_drop(connection);
+    pg_named_connection_drop(connection);
     connection->link = link;
     link->events = &connection->events->link;
     link->context = connection->context;
-    connection->peer = (struct pg_step_peer){
+    connection->peer = (struct pg_named_peer){
         .dedicated = connection->params->options->session_pooler ||
                      PQbackendPID(link->conn) == strtol(pg_value(facts, 0, "pid"), NULL, 10)};
     pg_copy_line(connection->peer.server, sizeof connection->peer.server,
@@ -104,7 +104,7 @@ static void succeed(struct pg_step_connection *connection, const PGresult *facts
 }
 
 static void on_facts(void *context, const struct pg_reply *reply) {
-    struct pg_step_connection *connection = context;
+    struct pg_named_connection *connection = context;
     const PGresult *facts = pg_find_result(reply, "pid");
     bool refused = reply->failed && (reply->failure == PG_FAILURE_CONFIG ||
                                      strcmp(reply->sqlstate, "0A000") == 0); /* not supported */
@@ -128,7 +128,7 @@ static void on_facts(void *context, const struct pg_reply *reply) {
 
 static const struct pg_link_events opening_events = {ask_facts, reject_address, on_facts, NULL};
 
-static void next_address(struct pg_step_connection *connection) {
+static void next_address(struct pg_named_connection *connection) {
     struct pg_link *link = new_link(connection);
     enum pg_route_next next;
     link->events = &opening_events;
@@ -154,7 +154,7 @@ static void on_resolved(void *context) {
     next_address(context);
 }
 
-static void start(struct pg_step_connection *connection) {
+static void start(struct pg_named_connection *connection) {
     connection->patient = connection->skipped;
     connection->skipped = false;
     connection->failure = PG_FAILURE_LOST;
@@ -168,7 +168,7 @@ static void start(struct pg_step_connection *connection) {
 }
 
 static void on_timer(struct timer *timer) {
-    struct pg_step_connection *connection = timer->context;
+    struct pg_named_connection *connection = timer->context;
     int64_t due_ns = new_link(connection)->step_began_ns + timeout_ns(connection);
     if (connection->opening == PG_OPEN_START) {
         start(connection);
@@ -180,7 +180,8 @@ static void on_timer(struct timer *timer) {
     }
 }
 
-void pg_step_connection_init(struct pg_step_connection *connection, struct open_handles *handles) {
+void pg_named_connection_init(struct pg_named_connection *connection,
+                              struct open_handles *handles) {
     const struct store_setup *setup = connection->params->setup;
     for (size_t i = 0; i < 2; i++) {
         pg_link_init(&connection->links[i], setup->loop, handles, &opening_events, connection);
@@ -194,23 +195,23 @@ void pg_step_connection_init(struct pg_step_connection *connection, struct open_
     connection->timer.input_first = true;
 }
 
-void pg_step_connection_open(struct pg_step_connection *connection) {
+void pg_named_connection_open(struct pg_named_connection *connection) {
     if (connection->opening == PG_OPEN_IDLE) {
         connection->opening = PG_OPEN_START;
         timer_start_after(&connection->timer, 0);
     }
 }
 
-void pg_step_connection_reload(struct pg_step_connection *connection) {
+void pg_named_connection_reload(struct pg_named_connection *connection) {
     pg_route_set_access(&connection->route, &connection->params->setup->access);
     if (connection->opening != PG_OPEN_IDLE) { /* or the old server would get the new login */
-        pg_step_connection_cancel_opening(connection);
-        pg_step_connection_open(connection);
+        pg_named_connection_cancel_opening(connection);
+        pg_named_connection_open(connection);
     }
 }
 
-void pg_step_connection_close(struct pg_step_connection *connection) {
-    pg_step_connection_cancel_opening(connection);
+void pg_named_connection_close(struct pg_named_connection *connection) {
+    pg_named_connection_cancel_opening(connection);
     pg_link_close(connection->link);
     timer_close(&connection->timer);
 }

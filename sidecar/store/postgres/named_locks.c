@@ -1,9 +1,9 @@
-#include "store/postgres/steps.h"
+#include "store/postgres/named_locks.h"
 
 #include "base/clock.h"
 #include "base/random.h"
 #include "store/postgres/commit.h"
-#include "store/postgres/step_reply.h"
+#include "store/postgres/named_reply.h"
 #include "store/postgres/table.h"
 
 #include <inttypes.h>
@@ -18,11 +18,11 @@
 
 static const char unexpected[] = "unexpected reply about gavel_lock; was it changed by hand?";
 
-static int64_t deadline_ns(const struct pg_steps_request *request) {
+static int64_t deadline_ns(const struct pg_named_request *request) {
     return request->step != NULL ? request->called.boot_ns + request->step->timeout_ns : NEVER_NS;
 }
 
-static struct pg_steps_request *first_request(struct pg_steps *steps) {
+static struct pg_named_request *first_request(struct pg_named_locks *steps) {
     for (size_t i = 0; i < REQUESTS; i++) {
         if (steps->requests[i].step != NULL) {
             return &steps->requests[i];
@@ -33,7 +33,7 @@ static struct pg_steps_request *first_request(struct pg_steps *steps) {
 
 /* --- Ending a request. The callback may submit or close. -------------------------------------- */
 
-static void finish(struct pg_steps *steps, struct pg_steps_request *request,
+static void finish(struct pg_named_locks *steps, struct pg_named_request *request,
                    struct store_event *event) {
     struct lock_step *step = request->step;
     int64_t now_ns = clock_now().boot_ns;
@@ -48,8 +48,8 @@ static void finish(struct pg_steps *steps, struct pg_steps_request *request,
     step->done(step, event);
 }
 
-static void fail(struct pg_steps *steps, struct pg_steps_request *request, enum pg_failure failure,
-                 const char *text) {
+static void fail(struct pg_named_locks *steps, struct pg_named_request *request,
+                 enum pg_failure failure, const char *text) {
     struct store_event event = {.reply = {.outcome = OUTCOME_UNSURE,
                                           .reason = pg_failure_reason(failure),
                                           .denied = failure == PG_FAILURE_CONFIG}};
@@ -57,7 +57,8 @@ static void fail(struct pg_steps *steps, struct pg_steps_request *request, enum 
     finish(steps, request, &event);
 }
 
-static void succeed(struct pg_steps *steps, struct pg_steps_request *request, const char *server) {
+static void succeed(struct pg_named_locks *steps, struct pg_named_request *request,
+                    const char *server) {
     struct store_event event = {.reply = {.outcome = OUTCOME_YES}};
     pg_copy_line(event.reply.server, sizeof event.reply.server, server);
     request->step->result.wakes = steps->connection.peer.listening != 0;
@@ -65,11 +66,11 @@ static void succeed(struct pg_steps *steps, struct pg_steps_request *request, co
 }
 
 /* NULL: the table is missing. */
-static void succeed_with_items(struct pg_steps *steps, struct pg_steps_request *request,
+static void succeed_with_items(struct pg_named_locks *steps, struct pg_named_request *request,
                                const char *server, const struct pg_reply *reply) {
     struct lock_step *step = request->step;
     struct lock_table table = {.epoch = 0};
-    if (reply != NULL && !pg_step_read_items(&table, pg_find_result(reply, "item"))) {
+    if (reply != NULL && !pg_named_read_items(&table, pg_find_result(reply, "item"))) {
         fail(steps, request, PG_FAILURE_OTHER, unexpected);
     } else {
         if (step->listing) {
@@ -85,53 +86,53 @@ static void succeed_with_items(struct pg_steps *steps, struct pg_steps_request *
 
 /* --- Sending. Nothing here calls back. -------------------------------------------------------- */
 
-static bool must_listen(const struct pg_steps *steps, const struct lock_step *step) {
-    const struct pg_step_peer *peer = &steps->connection.peer;
+static bool must_listen(const struct pg_named_locks *steps, const struct lock_step *step) {
+    const struct pg_named_peer *peer = &steps->connection.peer;
     return peer->dedicated && step->session != 0 && !step->leave &&
            step->session != peer->listening;
 }
 
-static enum pg_steps_message next_message(const struct pg_steps *steps,
-                                          const struct pg_steps_request *request) {
-    const struct pg_step_peer *peer = &steps->connection.peer;
-    if (steps->table != PG_STEPS_GOOD || request->step == &steps->trial) {
-        return steps->table == PG_STEPS_MISSING && !request->step->listing ? PG_STEPS_CREATE
-                                                                           : PG_STEPS_CHECK;
+static enum pg_named_purpose next_message(const struct pg_named_locks *steps,
+                                          const struct pg_named_request *request) {
+    const struct pg_named_peer *peer = &steps->connection.peer;
+    if (steps->table != PG_NAMED_GOOD || request->step == &steps->trial) {
+        return steps->table == PG_NAMED_MISSING && !request->step->listing ? PG_NAMED_CREATE
+                                                                           : PG_NAMED_CHECK;
     }
     if (request->step->listing) {
-        return PG_STEPS_LISTING;
+        return PG_NAMED_LISTING;
     }
     if (request->needs_epoch) {
-        return PG_STEPS_EPOCH;
+        return PG_NAMED_EPOCH;
     }
-    return peer->dedicated && peer->prepared[0] == '\0' ? PG_STEPS_PREPARE : PG_STEPS_WORK;
+    return peer->dedicated && peer->prepared[0] == '\0' ? PG_NAMED_PREPARE : PG_NAMED_WORK;
 }
 
-static void format_message(struct pg_steps *steps, struct pg_steps_request *request,
+static void format_message(struct pg_named_locks *steps, struct pg_named_request *request,
                            struct pg_sql *sql) {
     struct instant now = clock_now();
-    struct pg_step_message message = {steps->params, &steps->connection.peer, request->step,
-                                      (deadline_ns(request) - now.boot_ns) / NS_PER_MS + 1};
+    struct pg_named_message message = {steps->params, &steps->connection.peer, request->step,
+                                       (deadline_ns(request) - now.boot_ns) / NS_PER_MS + 1};
     uint64_t random;
     switch (steps->message) {
-    case PG_STEPS_CHECK:
+    case PG_NAMED_CHECK:
         pg_sql_step_check(sql, &message);
         return;
-    case PG_STEPS_CREATE:
+    case PG_NAMED_CREATE:
         pg_sql_create(sql, steps->params, &pg_lock_table, steps->creation);
         return;
-    case PG_STEPS_PREPARE: /* a session pooler may leave us the statements of its last client */
+    case PG_NAMED_PREPARE: /* a session pooler may leave us the statements of its last client */
         random_bytes(&random, sizeof random);
         (void)snprintf(steps->prefix, sizeof steps->prefix, "gavel_%016" PRIx64, random);
         pg_sql_step_prepare(sql, &message, steps->prefix);
         return;
-    case PG_STEPS_WORK:
+    case PG_NAMED_WORK:
         pg_sql_step(sql, &message, must_listen(steps, request->step));
         break;
-    case PG_STEPS_EPOCH:
+    case PG_NAMED_EPOCH:
         pg_sql_step_epoch(sql, &message);
         break;
-    case PG_STEPS_LISTING:
+    case PG_NAMED_LISTING:
         pg_sql_step_listing(sql, &message);
         break;
     }
@@ -140,7 +141,7 @@ static void format_message(struct pg_steps *steps, struct pg_steps_request *requ
     }
 }
 
-static void send_text(struct pg_steps *steps, const char *text) {
+static void send_text(struct pg_named_locks *steps, const char *text) {
     if (!pg_link_send(steps->connection.link, text)) {
         steps->running = NULL;
         pg_link_close(steps->connection.link);
@@ -148,14 +149,14 @@ static void send_text(struct pg_steps *steps, const char *text) {
 }
 
 /* With no reply by this time, the connection may be dead. */
-static int64_t silent_from_ns(const struct pg_steps *steps, const struct lock_step *step) {
+static int64_t silent_from_ns(const struct pg_named_locks *steps, const struct lock_step *step) {
     return steps->connection.link->sent.boot_ns + pg_max(step->patience_ns, OVERDUE_MIN_NS) +
            2 * steps->round_trip_ns;
 }
 
 /* When a new connection is opened beside the busy one. */
-static int64_t overdue_at_ns(struct pg_steps *steps) {
-    const struct pg_steps_request *request = first_request(steps);
+static int64_t overdue_at_ns(struct pg_named_locks *steps) {
+    const struct pg_named_request *request = first_request(steps);
     const struct pg_link *link = steps->connection.link;
     if (request == NULL || request->overdue || request->step->patience_ns == 0 ||
         link->state != PG_LINK_BUSY) {
@@ -164,8 +165,8 @@ static int64_t overdue_at_ns(struct pg_steps *steps) {
     return silent_from_ns(steps, request->step);
 }
 
-static void proceed(struct pg_steps *steps) {
-    struct pg_steps_request *request = first_request(steps);
+static void proceed(struct pg_named_locks *steps) {
+    struct pg_named_request *request = first_request(steps);
     const struct pg_link *link = steps->connection.link;
     if (steps->handles->closing) {
         return;
@@ -179,7 +180,7 @@ static void proceed(struct pg_steps *steps) {
         free(sql.text);
     }
     if (request != NULL && link->state == PG_LINK_DOWN) {
-        pg_step_connection_open(&steps->connection);
+        pg_named_connection_open(&steps->connection);
     }
     int64_t due_ns = NEVER_NS;
     for (size_t i = 0; i < REQUESTS; i++) {
@@ -191,14 +192,14 @@ static void proceed(struct pg_steps *steps) {
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-static void report_turn(const struct pg_steps *steps, uint64_t session, const char *name) {
+static void report_turn(const struct pg_named_locks *steps, uint64_t session, const char *name) {
     const struct store_setup *setup = steps->params->setup;
     if (setup->on_lock_turn != NULL && !steps->handles->closing) {
         setup->on_lock_turn(setup->context, session, name);
     }
 }
 
-static void after_check(struct pg_steps *steps, struct pg_steps_request *request,
+static void after_check(struct pg_named_locks *steps, struct pg_named_request *request,
                         const struct pg_reply *reply) {
     const char *role = pg_value(pg_find_result(reply, "role"), 0, "role");
     char text[PG_TEXT_MAX];
@@ -206,7 +207,7 @@ static void after_check(struct pg_steps *steps, struct pg_steps_request *request
     if (steps->params->setup->election_count == 0) { /* else the gate does it */
         (void)pg_table_report_exposed(reply, &steps->exposed_limit);
     }
-    steps->table = state == PG_TABLE_GOOD ? PG_STEPS_GOOD : PG_STEPS_UNCHECKED;
+    steps->table = state == PG_TABLE_GOOD ? PG_NAMED_GOOD : PG_NAMED_UNCHECKED;
     if (state == PG_TABLE_GOOD) {
         return;
     }
@@ -217,12 +218,12 @@ static void after_check(struct pg_steps *steps, struct pg_steps_request *request
     } else if (request->creations == PG_CREATIONS_MAX) {
         fail(steps, request, PG_FAILURE_OTHER, "created the table gavel_lock, but cannot find it");
     } else {
-        steps->table = PG_STEPS_MISSING;
+        steps->table = PG_NAMED_MISSING;
         steps->creation = pg_table_creation(reply);
     }
 }
 
-static void after_trial(struct pg_steps *steps, struct pg_steps_request *request,
+static void after_trial(struct pg_named_locks *steps, struct pg_named_request *request,
                         const struct pg_reply *reply) {
     const char *role = pg_value(pg_find_result(reply, "role"), 0, "role");
     struct store_event event = {.reply = {.outcome = OUTCOME_YES}};
@@ -234,7 +235,7 @@ static void after_trial(struct pg_steps *steps, struct pg_steps_request *request
     }
 }
 
-static void after_work(struct pg_steps *steps, struct pg_steps_request *request,
+static void after_work(struct pg_named_locks *steps, struct pg_named_request *request,
                        const struct pg_reply *reply) {
     const PGresult *verdict = pg_find_result(reply, "verdict");
     struct lock_step *step = request->step;
@@ -246,7 +247,7 @@ static void after_work(struct pg_steps *steps, struct pg_steps_request *request,
     }
     if (verdict != NULL && PQntuples(verdict) == 0) {
         request->needs_epoch = true;
-    } else if (!pg_step_read_verdict(step, verdict)) {
+    } else if (!pg_named_read_verdict(step, verdict)) {
         fail(steps, request, PG_FAILURE_OTHER, unexpected);
     } else if (step->survey) {
         succeed_with_items(steps, request, pg_value(verdict, 0, "server"), reply);
@@ -255,9 +256,9 @@ static void after_work(struct pg_steps *steps, struct pg_steps_request *request,
     }
 }
 
-static void after_commit(struct pg_steps *steps, struct pg_steps_request *request,
+static void after_commit(struct pg_named_locks *steps, struct pg_named_request *request,
                          const struct pg_reply *reply) {
-    struct pg_step_peer *peer = &steps->connection.peer;
+    struct pg_named_peer *peer = &steps->connection.peer;
     const PGresult *standbys = pg_find_result(reply, "standbys");
     const PGresult *epoch = pg_find_result(reply, "epoch");
     if (standbys != NULL && !pg_is_synchronous(standbys)) {
@@ -265,15 +266,15 @@ static void after_commit(struct pg_steps *steps, struct pg_steps_request *reques
         fail(steps, request, PG_FAILURE_CONFIG, pg_no_standby);
     } else if (request->step == &steps->trial) {
         after_trial(steps, request, reply);
-    } else if (steps->message == PG_STEPS_CHECK) {
+    } else if (steps->message == PG_NAMED_CHECK) {
         after_check(steps, request, reply);
-    } else if (steps->message == PG_STEPS_PREPARE) {
+    } else if (steps->message == PG_NAMED_PREPARE) {
         memcpy(peer->prepared, steps->prefix, sizeof peer->prepared);
-    } else if (steps->message == PG_STEPS_WORK) {
+    } else if (steps->message == PG_NAMED_WORK) {
         after_work(steps, request, reply);
-    } else if (steps->message == PG_STEPS_LISTING) {
+    } else if (steps->message == PG_NAMED_LISTING) {
         succeed_with_items(steps, request, peer->server, reply);
-    } else if (pg_step_read_epoch(request->step, epoch)) {
+    } else if (pg_named_read_epoch(request->step, epoch)) {
         succeed(steps, request, pg_value(epoch, 0, "server"));
     } else {
         fail(steps, request, PG_FAILURE_OTHER, unexpected);
@@ -281,20 +282,20 @@ static void after_commit(struct pg_steps *steps, struct pg_steps_request *reques
 }
 
 /* Whether the session refuses PREPARE or LISTEN, or is shared after all. */
-static bool is_limited(const struct pg_steps *steps, const struct pg_reply *reply) {
+static bool is_limited(const struct pg_named_locks *steps, const struct pg_reply *reply) {
     return steps->connection.peer.dedicated &&
            (strcmp(reply->sqlstate, "0A000") == 0 || strcmp(reply->sqlstate, "26000") == 0 ||
-            (steps->message == PG_STEPS_PREPARE && reply->failure == PG_FAILURE_OTHER));
+            (steps->message == PG_NAMED_PREPARE && reply->failure == PG_FAILURE_OTHER));
 }
 
-static void after_error(struct pg_steps *steps, struct pg_steps_request *request,
+static void after_error(struct pg_named_locks *steps, struct pg_named_request *request,
                         const struct pg_reply *reply) {
-    struct pg_step_peer *peer = &steps->connection.peer;
-    bool checked = steps->message != PG_STEPS_CHECK && steps->message != PG_STEPS_CREATE;
-    steps->table = PG_STEPS_UNCHECKED;
+    struct pg_named_peer *peer = &steps->connection.peer;
+    bool checked = steps->message != PG_NAMED_CHECK && steps->message != PG_NAMED_CREATE;
+    steps->table = PG_NAMED_UNCHECKED;
     peer->listening = 0; /* unknown */
     if (reply->failure == PG_FAILURE_WRONG_SERVER || reply->failure == PG_FAILURE_LOST) {
-        pg_step_connection_drop(&steps->connection);
+        pg_named_connection_drop(&steps->connection);
     }
     if (is_limited(steps, reply)) {
         peer->dedicated = false;
@@ -307,11 +308,11 @@ static void after_error(struct pg_steps *steps, struct pg_steps_request *request
 }
 
 static void on_reply(void *context, const struct pg_reply *reply) {
-    struct pg_steps *steps = context;
-    struct pg_steps_request *request = steps->running;
+    struct pg_named_locks *steps = context;
+    struct pg_named_request *request = steps->running;
     const struct pg_link *link = steps->connection.link;
     steps->running = NULL;
-    pg_step_connection_cancel_opening(&steps->connection);
+    pg_named_connection_cancel_opening(&steps->connection);
     int64_t sent_ns =
         request != NULL && request->sent.boot_ns != 0 ? request->sent.boot_ns : link->sent.boot_ns;
     steps->round_trip_ns = pg_max(clock_now().boot_ns - sent_ns, steps->round_trip_ns / 2);
@@ -320,8 +321,8 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     }
     if (request == NULL) {                    /* to ROLLBACK, or for a request that has expired */
         steps->connection.peer.listening = 0; /* unknown */
-    } else if (steps->message == PG_STEPS_CREATE && pg_table_was_created(reply)) {
-        steps->table = PG_STEPS_UNCHECKED;
+    } else if (steps->message == PG_NAMED_CREATE && pg_table_was_created(reply)) {
+        steps->table = PG_NAMED_UNCHECKED;
         request->creations++;
     } else if (reply->failed) {
         after_error(steps, request, reply);
@@ -338,23 +339,23 @@ static void on_reply(void *context, const struct pg_reply *reply) {
 
 /* Anyone can send notifications, so a payload only ever triggers a step. */
 static void on_notified(void *context, const char *payload) {
-    const struct pg_steps *steps = context;
+    const struct pg_named_locks *steps = context;
     char name[LOCK_NAME_MAX + 1];
-    if (pg_step_read_name(payload, name)) {
+    if (pg_named_read_name(payload, name)) {
         report_turn(steps, steps->connection.peer.listening, name);
     }
 }
 
 static void on_opened(void *context) {
-    struct pg_steps *steps = context;
+    struct pg_named_locks *steps = context;
     steps->running = NULL;
-    steps->table = PG_STEPS_UNCHECKED;
+    steps->table = PG_NAMED_UNCHECKED;
     proceed(steps);
 }
 
 static void on_down(void *context, enum pg_failure failure, const char *text) {
-    struct pg_steps *steps = context;
-    struct pg_steps_request *request = steps->running;
+    struct pg_named_locks *steps = context;
+    struct pg_named_request *request = steps->running;
     steps->running = NULL;
     if (request != NULL) {
         fail(steps, request, failure, text);
@@ -365,7 +366,7 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
 }
 
 static void on_failed(void *context, enum pg_failure failure, const char *text) {
-    struct pg_steps *steps = context;
+    struct pg_named_locks *steps = context;
     const struct store_setup *setup = steps->params->setup;
     char copy[PG_TEXT_MAX];
     pg_copy_line(copy, sizeof copy, text);
@@ -382,10 +383,10 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     proceed(steps);
 }
 
-static const struct pg_step_events events = {
+static const struct pg_named_events events = {
     on_opened, on_failed, {NULL, on_down, on_reply, on_notified}};
 
-static void expire(struct pg_steps *steps, struct pg_steps_request *request) {
+static void expire(struct pg_named_locks *steps, struct pg_named_request *request) {
     const struct pg_link *link = steps->connection.link;
     char text[PG_TEXT_MAX];
     pg_route_blame(&steps->connection.route,
@@ -396,14 +397,14 @@ static void expire(struct pg_steps *steps, struct pg_steps_request *request) {
         steps->running = NULL;
         /* Setting up a connection to a distant server takes longer than one request may. */
         if (clock_now().boot_ns >= silent_from_ns(steps, request->step)) {
-            pg_step_connection_drop(&steps->connection);
+            pg_named_connection_drop(&steps->connection);
         }
     }
     fail(steps, request, PG_FAILURE_LOST, text);
 }
 
 static void on_timer(struct timer *timer) {
-    struct pg_steps *steps = timer->context;
+    struct pg_named_locks *steps = timer->context;
     int64_t now_ns = clock_now().boot_ns;
     for (size_t i = 0; i < REQUESTS; i++) {
         if (deadline_ns(&steps->requests[i]) <= now_ns) {
@@ -411,33 +412,33 @@ static void on_timer(struct timer *timer) {
         }
     }
     if (first_request(steps) == NULL && steps->idle_until_ns <= now_ns) {
-        pg_step_connection_cancel_opening(&steps->connection);
-        pg_step_connection_drop(&steps->connection);
+        pg_named_connection_cancel_opening(&steps->connection);
+        pg_named_connection_drop(&steps->connection);
         return;
     }
     if (overdue_at_ns(steps) <= now_ns) {
         first_request(steps)->overdue = true;
-        pg_step_connection_open(&steps->connection);
+        pg_named_connection_open(&steps->connection);
     }
     proceed(steps);
 }
 
-void pg_steps_init(struct pg_steps *steps, const struct pg_params *params,
-                   struct open_handles *handles) {
-    *steps = (struct pg_steps){
+void pg_named_locks_init(struct pg_named_locks *steps, const struct pg_params *params,
+                         struct open_handles *handles) {
+    *steps = (struct pg_named_locks){
         .params = params,
         .handles = handles,
         .connection = {.params = params, .events = &events, .context = steps},
     };
-    pg_step_connection_init(&steps->connection, handles);
+    pg_named_connection_init(&steps->connection, handles);
     timer_init(&steps->timer, params->setup->loop, handles, on_timer, steps);
     steps->timer.input_first = true;
 }
 
-void pg_steps_submit(struct pg_steps *steps, struct lock_step *step) {
-    struct pg_steps_request *request = &steps->requests[step->listing];
+void pg_named_locks_submit(struct pg_named_locks *steps, struct lock_step *step) {
+    struct pg_named_request *request = &steps->requests[step->listing];
     assert(request->step == NULL);
-    *request = (struct pg_steps_request){
+    *request = (struct pg_named_request){
         .step = step, .called = clock_now(), .needs_epoch = step->epoch == 0 || step->close};
     proceed(steps);
 }
@@ -447,20 +448,20 @@ static void on_tried(struct lock_step *trial, const struct store_event *event) {
     batch->done(batch, event);
 }
 
-void pg_steps_submit_trial(struct pg_steps *steps, struct store_batch *batch) {
+void pg_named_locks_submit_trial(struct pg_named_locks *steps, struct store_batch *batch) {
     assert(steps->requests[TRIAL].step == NULL);
     steps->trial = (struct lock_step){
         .timeout_ns = batch->timeout_ns, .done = on_tried, .context = batch, .listing = true};
     steps->requests[TRIAL] =
-        (struct pg_steps_request){.step = &steps->trial, .called = clock_now()};
+        (struct pg_named_request){.step = &steps->trial, .called = clock_now()};
     proceed(steps);
 }
 
-void pg_steps_close(struct pg_steps *steps) {
+void pg_named_locks_close(struct pg_named_locks *steps) {
     for (size_t i = 0; i < REQUESTS; i++) {
         steps->requests[i].step = NULL;
     }
     steps->running = NULL;
-    pg_step_connection_close(&steps->connection);
+    pg_named_connection_close(&steps->connection);
     timer_close(&steps->timer);
 }

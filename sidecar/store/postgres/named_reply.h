@@ -1,0 +1,17 @@
+#ifndef GAVEL_STORE_POSTGRES_NAMED_REPLY_H
+#define GAVEL_STORE_POSTGRES_NAMED_REPLY_H
+
+#include "store/lock_table.h"
+
+#include <libpq-fe.h>
+
+/* Reads the results that sql_steps.h describes. False: gavel's statements can't have returned this.
+ * No I/O. */
+bool pg_named_read_epoch(struct lock_step *step, const PGresult *epoch);
+bool pg_named_read_verdict(struct lock_step *step, const PGresult *verdict);
+/* Adds to `table`. Items whose keys gavel can't have written are left out. */
+bool pg_named_read_items(struct lock_table *table, const PGresult *items);
+/* Decodes the key of a lock, which is also the payload of a notification. */
+bool pg_named_read_name(const char *key, char name[LOCK_NAME_MAX + 1]);
+
+#endif
