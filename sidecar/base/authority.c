@@ -1,7 +1,5 @@
 #include "base/authority.h"
 
-#include "base/parse.h"
-
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <string.h>
@@ -11,52 +9,28 @@
 
 /* What precedes the first `c`; all of it if there is none. */
 static struct span before(struct span span, char c) {
-    const char *found = memchr(span.start, c, span.size);
-    return (struct span){span.start, found != NULL ? (size_t)(found - span.start) : span.size};
+    const char *found = memchr(span.text, c, span.length);
+    return (struct span){span.text, found != NULL ? (size_t)(found - span.text) : span.length};
 }
 
 /* What follows the first `c`; nothing if there is none. */
 static struct span after(struct span span, char c) {
-    size_t skipped = span_has(span, c) ? before(span, c).size + 1 : span.size;
-    return (struct span){span.start + skipped, span.size - skipped};
+    size_t skipped = span_has(span, c) ? before(span, c).length + 1 : span.length;
+    return (struct span){span.text + skipped, span.length - skipped};
 }
 
 static bool has_only(struct span span, const char *characters) {
-    for (size_t i = 0; i < span.size; i++) {
-        if (span.start[i] == '\0' || strchr(characters, span.start[i]) == NULL) {
+    for (size_t i = 0; i < span.length; i++) {
+        if (span.text[i] == '\0' || strchr(characters, span.text[i]) == NULL) {
             return false;
         }
     }
     return true;
 }
 
-bool span_has(struct span span, char c) {
-    return memchr(span.start, c, span.size) != NULL;
-}
-
-bool span_is(struct span span, const char *text) {
-    return span.size == strlen(text) && memcmp(span.start, text, span.size) == 0;
-}
-
-enum span_decoding span_decode(struct span span, char *out, size_t size) {
-    size_t used = 0;
-    for (const char *end = span.start + span.size; span.start < end;) {
-        int byte = parse_percent(&span.start, end);
-        if (byte <= 0) {
-            return SPAN_BAD_ESCAPE;
-        }
-        if (used + 1 >= size) {
-            return SPAN_TOO_LONG;
-        }
-        out[used++] = (char)byte;
-    }
-    out[used] = '\0';
-    return SPAN_DECODED;
-}
-
 bool authority_split_login(struct span *text, struct authority_login *login) {
     bool found = span_has(*text, '@');
-    struct span both = {text->start, 0};
+    struct span both = {text->text, 0};
     if (found) {
         both = before(*text, '@');
         *text = after(*text, '@');
@@ -74,21 +48,21 @@ static bool looks_like_ipv6(struct span text) {
 /* Parses what follows the host. */
 static enum authority_result parse_port(struct span rest, struct authority_host *host) {
     uint64_t port;
-    if (rest.size == 0) {
+    if (rest.length == 0) {
         return AUTHORITY_VALID;
     }
-    if (rest.start[0] != ':' || !parse_whole(rest.start + 1, rest.size - 1, UINT32_MAX, &port)) {
+    if (rest.text[0] != ':' || !parse_whole(rest.text + 1, rest.length - 1, UINT32_MAX, &port)) {
         return AUTHORITY_BAD_PORT;
     }
     host->port = (uint16_t)port;
-    host->port_digits = rest.size - 1;
+    host->port_digits = rest.length - 1;
     return port <= UINT16_MAX ? AUTHORITY_VALID : AUTHORITY_BAD_PORT;
 }
 
 enum authority_result authority_parse_host(struct span text, uint16_t default_port,
                                            struct authority_host *host) {
     *host = (struct authority_host){.name = before(text, ':'), .port = default_port};
-    if (text.size > 0 && text.start[0] == '[') {
+    if (text.length > 0 && text.text[0] == '[') {
         host->brackets = true;
         host->name = before(after(text, '['), ']');
         bool valid = span_has(text, ']') && looks_like_ipv6(host->name);
@@ -100,18 +74,18 @@ enum authority_result authority_parse_host(struct span text, uint16_t default_po
     if (!has_only(host->name, NAME_CHARACTERS)) {
         return AUTHORITY_BAD_NAME;
     }
-    struct span rest = {text.start + host->name.size, text.size - host->name.size};
+    struct span rest = {text.text + host->name.length, text.length - host->name.length};
     enum authority_result result = parse_port(rest, host);
     bool port_too_high = result == AUTHORITY_BAD_PORT && host->port_digits > 0;
-    return !port_too_high && host->name.size == 0 ? AUTHORITY_NO_HOST : result;
+    return !port_too_high && host->name.length == 0 ? AUTHORITY_NO_HOST : result;
 }
 
 bool authority_ip_address(const struct authority_host *host, unsigned char bytes[16]) {
     char text[INET6_ADDRSTRLEN] = "";
-    if (host->name.size >= sizeof text) {
+    if (host->name.length >= sizeof text) {
         return false;
     }
-    memcpy(text, host->name.start, host->name.size);
+    memcpy(text, host->name.text, host->name.length);
     return inet_pton(host->brackets ? AF_INET6 : AF_INET, text, bytes) == 1;
 }
 

@@ -1,25 +1,14 @@
 #ifndef GAVEL_BASE_AUTHORITY_H
 #define GAVEL_BASE_AUTHORITY_H
 
+#include "base/parse.h"
+
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
 /* Parses "USER:PASSWORD@HOST:PORT", in URLs and addresses. Callers add their own limits and
  * messages. libc only, re-entrant. */
-
-/* A part of a text: not terminated, and still percent-encoded. */
-struct span {
-    const char *start;
-    size_t size;
-};
-
-enum span_decoding { SPAN_DECODED, SPAN_BAD_ESCAPE, SPAN_TOO_LONG };
-
-/* Percent-decodes into a string of at most `size` bytes with its NUL. %00 is a bad escape. */
-enum span_decoding span_decode(struct span span, char *out, size_t size);
-bool span_has(struct span span, char c);
-bool span_is(struct span span, const char *text);
 
 struct authority_login {
     struct span user, password;

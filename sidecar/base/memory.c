@@ -1,5 +1,6 @@
 #include "base/memory.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -28,6 +29,19 @@ char *memory_text(const char *text) {
 
 char *memory_text_part(const char *text, size_t length) {
     return or_abort(strndup(text, length));
+}
+
+char *memory_vformat(const char *format, va_list arguments) {
+    char *text;
+    return or_abort(vasprintf(&text, format, arguments) >= 0 ? text : NULL);
+}
+
+char *memory_format(const char *format, ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    char *text = memory_vformat(format, arguments);
+    va_end(arguments);
+    return text;
 }
 
 void memory_free_secret(char *text) {

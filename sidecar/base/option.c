@@ -52,9 +52,7 @@ static bool choose(const struct option *option, const char *text, int *choice,
             *choice = i;
             return true;
         }
-        size_t length = strlen(all);
-        (void)snprintf(all + length, sizeof all - length, "%s%s", i > 0 ? ", " : "",
-                       option->choices[i]);
+        text_append(all, sizeof all, "%s%s", i > 0 ? ", " : "", option->choices[i]);
     }
     error_set(error, "is not valid; use one of %s", all);
     return false;

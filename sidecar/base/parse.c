@@ -67,19 +67,43 @@ int parse_percent(const char **text, const char *end) {
     return high << 4 | low;
 }
 
-bool parse_is(struct text_part part, const char *text) {
-    return part.length == strlen(text) && memcmp(part.text, text, part.length) == 0;
+struct span span_of(const char *text) {
+    return (struct span){text, strlen(text)};
 }
 
-struct text_part parse_cut(struct text_part *rest, char separator) {
+bool span_has(struct span span, char c) {
+    return memchr(span.text, c, span.length) != NULL;
+}
+
+enum span_decoding span_decode(struct span span, char *out, size_t size) {
+    size_t used = 0;
+    for (const char *end = span.text + span.length; span.text < end;) {
+        int byte = parse_percent(&span.text, end);
+        if (byte <= 0) {
+            return SPAN_BAD_ESCAPE;
+        }
+        if (used + 1 >= size) {
+            return SPAN_TOO_LONG;
+        }
+        out[used++] = (char)byte;
+    }
+    out[used] = '\0';
+    return SPAN_DECODED;
+}
+
+bool span_is(struct span span, const char *text) {
+    return span.length == strlen(text) && memcmp(span.text, text, span.length) == 0;
+}
+
+struct span span_cut(struct span *rest, char separator) {
     const char *end = memchr(rest->text, separator, rest->length);
-    struct text_part first = {rest->text, end != NULL ? (size_t)(end - rest->text) : rest->length};
+    struct span first = {rest->text, end != NULL ? (size_t)(end - rest->text) : rest->length};
     size_t used = first.length + (end != NULL);
-    *rest = (struct text_part){rest->text + used, rest->length - used};
+    *rest = (struct span){rest->text + used, rest->length - used};
     return first;
 }
 
-bool parse_cut_whole(struct text_part *rest, char separator, uint64_t max, uint64_t *number) {
-    struct text_part part = parse_cut(rest, separator);
+bool span_cut_whole(struct span *rest, char separator, uint64_t max, uint64_t *number) {
+    struct span part = span_cut(rest, separator);
     return parse_whole(part.text, part.length, max, number);
 }

@@ -12,15 +12,19 @@
  * returns false and leaves *number as it is. */
 bool parse_whole(const char *text, size_t length, uint64_t max, uint64_t *number);
 
-struct text_part {
+/* A piece of a longer text. */
+struct span {
     const char *text; /* without a NUL */
     size_t length;
 };
-bool parse_is(struct text_part part, const char *text);
+
+struct span span_of(const char *text);
+bool span_is(struct span span, const char *text);
+bool span_has(struct span span, char c);
 /* Removes the text before the first `separator` from *rest, with the separator, and returns it. */
-struct text_part parse_cut(struct text_part *rest, char separator);
+struct span span_cut(struct span *rest, char separator);
 /* The same for a number. */
-bool parse_cut_whole(struct text_part *rest, char separator, uint64_t max, uint64_t *number);
+bool span_cut_whole(struct span *rest, char separator, uint64_t max, uint64_t *number);
 
 /* Parses exactly `count` bytes as lower-case hex digits, as format_hex() writes them. */
 bool parse_hex(const char *text, size_t length, unsigned char *bytes, size_t count);
@@ -30,5 +34,9 @@ void format_hex(const unsigned char *bytes, size_t count, char *text);
 /* Returns the character at *text, percent-decoded, and advances *text past it. Returns -1 if a
  * percent sign is not followed by two hex digits before `end`. */
 int parse_percent(const char **text, const char *end);
+
+enum span_decoding { SPAN_DECODED, SPAN_BAD_ESCAPE, SPAN_TOO_LONG };
+/* Percent-decodes into a string of at most `size` bytes with its NUL. %00 is a bad escape. */
+enum span_decoding span_decode(struct span span, char *out, size_t size);
 
 #endif

@@ -1,7 +1,8 @@
 #include "base/text.h"
 
 #include <assert.h>
-#include <stdbool.h>
+#include <stdarg.h>
+#include <stdio.h>
 #include <string.h>
 
 static bool is_continuation(unsigned char byte) {
@@ -137,4 +138,13 @@ void text_copy_printable(char *out, size_t size, const char *text, size_t length
         }
     }
     out[used] = '\0';
+}
+
+void text_append(char *text, size_t size, const char *format, ...) {
+    size_t used = strlen(text);
+    assert(used < size);
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text + used, size - used, format, arguments);
+    va_end(arguments);
 }

@@ -220,8 +220,8 @@ static void parse_line(struct parser *parser, const char *value) {
 
 /* Copies a name without the blanks around it: the shell client passes $GAVEL_ELECTION. */
 static void copy_name(char name[ARGUMENT_NAME_BYTES], const char *given) {
-    struct value value = value_trim(given);
-    (void)snprintf(name, ARGUMENT_NAME_BYTES, "%.*s", (int)value.length, value.start);
+    struct span value = value_trim(given);
+    (void)snprintf(name, ARGUMENT_NAME_BYTES, "%.*s", (int)value.length, value.text);
 }
 
 static void parse_election(struct parser *parser, const char *name) {

@@ -1,5 +1,6 @@
 /* Runs a command only while this replica leads. */
 #include "base/hint.h"
+#include "base/minmax.h"
 #include "cli/cli.h"
 #include "cli/request.h"
 #include "cli/table.h"
@@ -70,7 +71,7 @@ static void handle_revoke(struct exec *exec, const struct gavel_line *line) {
     struct gavel_instant *deadline = &command->lease.deadline;
     exec->revoked = line->token;
     if (line->token == command->lease.token) {
-        deadline->boot_ns = sooner(deadline->boot_ns, gavel_deadline_ns(line->time_ns));
+        deadline->boot_ns = min_i64(deadline->boot_ns, gavel_deadline_ns(line->time_ns));
         command_lose_lease(command);
     }
 }
@@ -215,7 +216,7 @@ static int64_t step(struct supervisor *supervisor) {
         exec->beat_ns = now_ns + exec->beat_every_ns;
         gavel_send(fd, "beat");
     }
-    return sooner(exec->attach_ns, exec->beat_ns);
+    return min_i64(exec->attach_ns, exec->beat_ns);
 }
 
 static const char help[] =

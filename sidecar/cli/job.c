@@ -1,3 +1,4 @@
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "cli/cli.h"
 #include "cli/job_command.h"
@@ -201,7 +202,7 @@ static bool ignores(struct supervisor *supervisor, int number) {
     struct runner *runner = (struct runner *)supervisor;
     (void)number;
     if (runner->stage == REPORTING && supervisor->arguments->is_private) {
-        runner->report_by_ns = sooner(runner->report_by_ns, gavel_deadline_ns(HURRIED_REPORT_NS));
+        runner->report_by_ns = min_i64(runner->report_by_ns, gavel_deadline_ns(HURRIED_REPORT_NS));
     }
     return runner->stage == REPORTING;
 }

@@ -1,5 +1,6 @@
 #include "cli/job_command.h"
 
+#include "base/hash.h"
 #include "cli/arguments.h"
 
 #include <errno.h>
@@ -93,11 +94,9 @@ int job_command_check(const char *name) {
 }
 
 uint64_t job_command_digest(char *const *command) {
-    uint64_t digest = UINT64_C(14695981039346656037); /* FNV-1a */
+    uint64_t digest = FNV64_START;
     for (; *command != NULL; command++) {
-        for (size_t i = 0, length = strlen(*command); i <= length; i++) {
-            digest = (digest ^ (unsigned char)(*command)[i]) * UINT64_C(1099511628211);
-        }
+        digest = fnv64(digest, *command, strlen(*command) + 1);
     }
     return digest | 1U;
 }

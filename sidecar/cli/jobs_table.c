@@ -58,9 +58,7 @@ static void format_problems(const json_t *row, const json_t *value, char cell[CE
     (void)snprintf(cell, CELL_SIZE, "%s", value == NULL ? "?" : "");
     for (size_t i = 0; i < json_array_size(value); i++) {
         const char *name = json_string_value(json_array_get(value, i));
-        size_t used = strlen(cell);
-        (void)snprintf(cell + used, CELL_SIZE - used, "%s%s", i > 0 ? "," : "",
-                       name != NULL ? name : "");
+        text_append(cell, CELL_SIZE, "%s%s", i > 0 ? "," : "", name != NULL ? name : "");
     }
 }
 

@@ -55,11 +55,11 @@ static bool read_environment(const char **namespace_, char *name, size_t size) {
     for (size_t i = 0; i < 2; i++) {
         char variable[OPTION_VARIABLE_MAX];
         const char *value = getenv(option_variable(names[i], variable));
-        struct value trimmed = value_trim(value != NULL ? value : "");
+        struct span trimmed = value_trim(value != NULL ? value : "");
         if (trimmed.length == 0) {
             continue;
         }
-        (void)snprintf(name, size, "%.*s", (int)trimmed.length, trimmed.start);
+        (void)snprintf(name, size, "%.*s", (int)trimmed.length, trimmed.text);
         if (*namespace_ != NULL || !name_is_valid(name)) {
             (void)fprintf(stderr, "gavel key: %s %s\n", variable,
                           *namespace_ != NULL

@@ -80,26 +80,26 @@ static void on_probed(struct supervisor *supervisor, const json_t *overview) {
 /* --- The sidecar's lines ---------------------------------------------------------------------- */
 
 /* "VALID_MS DEADLINE_NS" */
-static bool cut_validity(struct text_part *rest, struct gavel_line *lease) {
+static bool cut_validity(struct span *rest, struct gavel_line *lease) {
     uint64_t valid_ms = 0;
     uint64_t deadline_ns = 0;
-    bool valid = parse_cut_whole(rest, ' ', TIME_MAX_MS, &valid_ms) &&
-                 parse_cut_whole(rest, ' ', INT64_MAX, &deadline_ns);
+    bool valid = span_cut_whole(rest, ' ', TIME_MAX_MS, &valid_ms) &&
+                 span_cut_whole(rest, ' ', INT64_MAX, &deadline_ns);
     lease->time_ns = (int64_t)valid_ms * NS_PER_MS;
     lease->deadline_ns = (int64_t)deadline_ns;
     return valid;
 }
 
 /* "TOKEN SLOT VALID_MS DEADLINE_NS LEASE_MS" */
-static bool handle_grant(struct locker *locker, struct text_part rest) {
+static bool handle_grant(struct locker *locker, struct span rest) {
     struct gavel_line grant = {.kind = GAVEL_LINE_LEASE};
     uint64_t slot = 0;
     uint64_t lease_ms = 0;
     char text[24];
-    if (locker->grant.token != 0 || !parse_cut_whole(&rest, ' ', INT64_MAX, &grant.token) ||
+    if (locker->grant.token != 0 || !span_cut_whole(&rest, ' ', INT64_MAX, &grant.token) ||
         grant.token == 0 ||
-        !parse_cut_whole(&rest, ' ', locker->supervisor.arguments->slots - 1, &slot) ||
-        !cut_validity(&rest, &grant) || !parse_cut_whole(&rest, ' ', TIME_MAX_MS, &lease_ms)) {
+        !span_cut_whole(&rest, ' ', locker->supervisor.arguments->slots - 1, &slot) ||
+        !cut_validity(&rest, &grant) || !span_cut_whole(&rest, ' ', TIME_MAX_MS, &lease_ms)) {
         return false;
     }
     grant.ttl_ns = (int64_t)lease_ms * NS_PER_MS;
@@ -110,20 +110,19 @@ static bool handle_grant(struct locker *locker, struct text_part rest) {
 }
 
 /* "CODE TEXT" */
-static void handle_problem(struct supervisor *supervisor, struct text_part verb,
-                           struct text_part rest) {
-    struct text_part code = parse_cut(&rest, ' ');
-    bool is_store = parse_is(code, "store-unavailable") || parse_is(code, "store-refused");
+static void handle_problem(struct supervisor *supervisor, struct span verb, struct span rest) {
+    struct span code = span_cut(&rest, ' ');
+    bool is_store = span_is(code, "store-unavailable") || span_is(code, "store-refused");
     char text[GAVEL_TEXT_MAX + 1];
     char quoted[QUOTED_NAME_BYTES];
     text_copy_printable(text, sizeof text, rest.text, rest.length);
-    if (parse_is(verb, "wait") && parse_is(code, "table-new")) {
+    if (span_is(verb, "wait") && span_is(code, "table-new")) {
         wait_for_table(supervisor);
-    } else if (parse_is(verb, "wait") && is_store) {
+    } else if (span_is(verb, "wait") && is_store) {
         supervisor_wait_for_store(supervisor, text);
-    } else if (parse_is(verb, "wait")) {
+    } else if (span_is(verb, "wait")) {
         supervisor_wait(supervisor, WAIT_HOLDER, "%s", text);
-    } else if (parse_is(verb, "lost") || parse_is(code, "shutting-down") ||
+    } else if (span_is(verb, "lost") || span_is(code, "shutting-down") ||
                command_runs(&supervisor->command)) {
         supervisor_disconnect(supervisor, text);
     } else {
@@ -148,32 +147,32 @@ static void handle_busy(struct supervisor *supervisor) {
 
 static void on_line(struct supervisor *supervisor, const struct gavel_line *line) {
     struct locker *locker = (struct locker *)supervisor;
-    struct text_part rest = {line->raw, strlen(line->raw)};
-    struct text_part verb = parse_cut(&rest, ' ');
+    struct span rest = {line->raw, strlen(line->raw)};
+    struct span verb = span_cut(&rest, ' ');
     if (verb_is_refused(line) && locker->grant.token == 0) {
         supervisor_fail(supervisor, "%s: this sidecar is too old for locks; upgrade it",
                         supervisor->arguments->socket);
         return;
     }
-    if (parse_is(verb, "features")) {
+    if (span_is(verb, "features")) {
         locker->confirms |= gavel_has_feature(line, "released");
         return;
     }
-    if (parse_is(verb, "lease")) {
+    if (span_is(verb, "lease")) {
         if (locker->grant.token != 0 && cut_validity(&rest, &locker->grant)) {
             command_extend(&supervisor->command, &locker->grant);
         }
         return;
     }
-    if (!parse_is(verb, "error")) {
-        (void)parse_cut(&rest, ' '); /* our ID */
+    if (!span_is(verb, "error")) {
+        (void)span_cut(&rest, ' '); /* our ID */
     }
-    if (parse_is(verb, "busy") && locker->grant.token == 0) {
+    if (span_is(verb, "busy") && locker->grant.token == 0) {
         handle_busy(supervisor);
-    } else if (parse_is(verb, "locked") && !handle_grant(locker, rest)) {
-        handle_problem(supervisor, verb, (struct text_part){"- invalid reply", 15});
-    } else if (parse_is(verb, "error") || parse_is(verb, "wait") || parse_is(verb, "failed") ||
-               parse_is(verb, "lost")) {
+    } else if (span_is(verb, "locked") && !handle_grant(locker, rest)) {
+        handle_problem(supervisor, verb, (struct span){"- invalid reply", 15});
+    } else if (span_is(verb, "error") || span_is(verb, "wait") || span_is(verb, "failed") ||
+               span_is(verb, "lost")) {
         handle_problem(supervisor, verb, rest);
     }
 }

@@ -1,5 +1,6 @@
 #include "cli/members_table.h"
 
+#include "base/text.h"
 #include "cli/table.h"
 #include "cli/when.h"
 
@@ -39,12 +40,11 @@ static void format_leads(const json_t *row, const json_t *value, char cell[CELL_
     (void)row;
     for (size_t i = 0; i < count; i++) {
         const char *name = json_string_value(json_array_get(value, i));
-        size_t used = strlen(cell);
-        if (name == NULL || (i > 0 && used + strlen(name) > LEADS_WIDTH)) {
-            (void)snprintf(cell + used, CELL_SIZE - used, " and %zu more", count - i);
+        if (name == NULL || (i > 0 && strlen(cell) + strlen(name) > LEADS_WIDTH)) {
+            text_append(cell, CELL_SIZE, " and %zu more", count - i);
             return;
         }
-        (void)snprintf(cell + used, CELL_SIZE - used, "%s%s", i > 0 ? ", " : "", name);
+        text_append(cell, CELL_SIZE, "%s%s", i > 0 ? ", " : "", name);
     }
 }
 

@@ -124,8 +124,8 @@ static char *given_value(const struct arguments *arguments, size_t id) {
     char variable[OPTION_VARIABLE_MAX];
     const char *text = flag_value(arguments, id);
     text = text != NULL ? text : getenv(option_variable(option_at(id)->name, variable));
-    struct value value = value_trim(text != NULL ? text : "");
-    return memory_text_part(value.start, value.length);
+    struct span value = value_trim(text != NULL ? text : "");
+    return memory_text_part(value.text, value.length);
 }
 
 static bool check_flags(const struct arguments *arguments, const char *name) {

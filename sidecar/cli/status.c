@@ -1,3 +1,4 @@
+#include "base/text.h"
 #include "cli/cli.h"
 #include "cli/jobs_table.h"
 #include "cli/request.h"
@@ -136,9 +137,7 @@ static void format_detail(const json_t *row, const json_t *value, char cell[CELL
     table_format_plain(row, value, cell);
     for (size_t i = 0; i < json_array_size(warnings); i++) {
         const char *name = json_string_value(json_array_get(warnings, i));
-        size_t used = strlen(cell);
-        (void)snprintf(cell + used, CELL_SIZE - used, "%s%s", used > 0 ? "; " : "",
-                       name != NULL ? name : "");
+        text_append(cell, CELL_SIZE, "%s%s", cell[0] != '\0' ? "; " : "", name != NULL ? name : "");
     }
 }
 

@@ -1,5 +1,6 @@
 /* `transfer`, `pause` and `resume`: requests that change which replica leads. */
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "cli/cli.h"
 #include "cli/request.h"
 
@@ -13,21 +14,16 @@
     "Exit status: 0 once it " done ", 1 if that is refused or fails, 2 if the sidecar or the\n"    \
     "store does not reply or it is still in progress after --timeout, 64 for a usage error."
 
-static int64_t earlier_ns(int64_t a_ns, int64_t b_ns) {
-    return a_ns < b_ns ? a_ns : b_ns;
-}
-
 /* Reads the next line, for as long as the sidecar is alive. */
 static enum gavel_result read_line(const struct arguments *arguments,
                                    struct gavel_connection *connection, int64_t deadline_ns,
                                    struct gavel_line *line) {
     enum gavel_result result;
     do {
-        result =
-            gavel_read(connection, earlier_ns(deadline_ns, gavel_deadline_ns(SILENCE_NS)), line);
+        result = gavel_read(connection, min_i64(deadline_ns, gavel_deadline_ns(SILENCE_NS)), line);
     } while (result == GAVEL_TIMEOUT && gavel_now_ns() < deadline_ns &&
              request_send(arguments, "members",
-                          earlier_ns(deadline_ns, gavel_deadline_ns(STORE_TIMEOUT_NS)),
+                          min_i64(deadline_ns, gavel_deadline_ns(STORE_TIMEOUT_NS)),
                           line) != GAVEL_TIMEOUT);
     return result;
 }

@@ -1,5 +1,6 @@
 #include "cli/summary.h"
 
+#include "base/text.h"
 #include "cli/table.h"
 
 #include <jansson.h>
@@ -28,10 +29,8 @@ void summary_print_codes(const struct json_t *verdict) {
     char codes[1024] = "";
     for (size_t i = 0; i < json_array_size(findings); i++) {
         const char *code = text_of(json_array_get(findings, i), "code");
-        size_t used = strlen(codes);
         if (strstr(codes, code) == NULL) {
-            (void)snprintf(codes + used, sizeof codes - used, "%s%s", used == 0 ? ": " : ", ",
-                           code);
+            text_append(codes, sizeof codes, "%s%s", codes[0] == '\0' ? ": " : ", ", code);
         }
     }
     if (verdict != NULL) {

@@ -1,3 +1,4 @@
+#include "base/minmax.h"
 #include "cli/cli.h"
 #include "cli/request.h"
 
@@ -16,12 +17,8 @@ struct waiting {
 
 enum step { STEP_RETRY, STEP_DONE, STEP_REFUSED };
 
-static int64_t min(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-
 static int64_t attempt_deadline_ns(const struct waiting *waiting) {
-    return min(waiting->deadline_ns, gavel_deadline_ns(ATTEMPT_NS));
+    return min_i64(waiting->deadline_ns, gavel_deadline_ns(ATTEMPT_NS));
 }
 
 /* Any reply means ready. An unknown name is an error, because elections are only configured at
@@ -112,7 +109,7 @@ static int wait_until(struct waiting *waiting) {
         if (left_ns <= 0) {
             break;
         }
-        (void)poll(NULL, 0, (int)(min(left_ns, RETRY_NS) / NS_PER_MS) + 1);
+        (void)poll(NULL, 0, (int)(min_i64(left_ns, RETRY_NS) / NS_PER_MS) + 1);
     }
     if (!waiting->answered) {
         return print_no_reply(arguments, waiting->last);

@@ -23,7 +23,7 @@ static bool is_allowed(const char *url) {
     struct span authority = {text, strcspn(text, "/")};
     struct authority_host host;
     return authority_parse_host(authority, 80, &host) == AUTHORITY_VALID && host.port != 0 &&
-           is_this_host(&host) && strlen(text + authority.size) <= APP_CHECK_PATH_MAX;
+           is_this_host(&host) && strlen(text + authority.length) <= APP_CHECK_PATH_MAX;
 }
 
 bool app_check_allows(const char *url, struct error *error) {

@@ -30,17 +30,6 @@
 
 /* --- the report ------------------------------------------------------------------------------ */
 
-static char *format_text(const char *format, va_list arguments)
-    __attribute__((format(printf, 1, 0)));
-
-static char *format_text(const char *format, va_list arguments) {
-    char *text;
-    if (vasprintf(&text, format, arguments) < 0) {
-        abort();
-    }
-    return text;
-}
-
 static void add(struct config_list *list, char *line) {
     list->lines = memory_grow(list->lines, list->count + 1, sizeof *list->lines);
     list->lines[list->count++] = line;
@@ -50,13 +39,10 @@ void report_error(struct config_report *report, const char *key, const char *sho
                   const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
-    char *text = format_text(format, arguments);
+    char *text = memory_vformat(format, arguments);
     va_end(arguments);
-    char *line;
-    if (asprintf(&line, "%s%s%s: %s", key, shown != NULL ? " " : "", shown != NULL ? shown : "",
-                 text) < 0) {
-        abort();
-    }
+    char *line = memory_format("%s%s%s: %s", key, shown != NULL ? " " : "",
+                               shown != NULL ? shown : "", text);
     free(text);
     add(&report->errors, line);
 }
@@ -64,7 +50,7 @@ void report_error(struct config_report *report, const char *key, const char *sho
 void report_usage(struct config_report *report, const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
-    add(&report->errors, format_text(format, arguments));
+    add(&report->errors, memory_vformat(format, arguments));
     va_end(arguments);
     report->usage = true;
 }
@@ -75,7 +61,7 @@ void report_warning(struct config_report *report, const char *format, ...) {
     }
     va_list arguments;
     va_start(arguments, format);
-    add(&report->warnings, format_text(format, arguments));
+    add(&report->warnings, memory_vformat(format, arguments));
     va_end(arguments);
 }
 
@@ -167,7 +153,7 @@ static void check_identity(struct checker *checker) {
     if (!is_given(checker, OPTION_IDENTITY) || is_bad(checker, OPTION_IDENTITY)) {
         return;
     }
-    struct value placeholder = placeholder_find(config->identity);
+    struct span placeholder = placeholder_find(config->identity);
     const struct config_setting *setting = &config->settings[OPTION_IDENTITY];
     config->identity_unexpanded = placeholder.length > 0;
     if (config->identity_unexpanded) {
@@ -175,7 +161,7 @@ static void check_identity(struct checker *checker) {
                        "%s %s: nothing has replaced the placeholder %.*s, so that is the name of "
                        "this replica; use a syntax that this platform expands, or omit the option "
                        "to use the host name",
-                       setting->key, setting->shown, (int)placeholder.length, placeholder.start);
+                       setting->key, setting->shown, (int)placeholder.length, placeholder.text);
     }
 }
 

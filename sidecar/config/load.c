@@ -1,5 +1,6 @@
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "config/check.h"
 #include "config/config.h"
@@ -35,9 +36,9 @@ struct input {
 
 /* Returns the part of the file that is the value, or an empty one with an error. Only the final
  * line end that editors add is left out of a password, which may begin and end with anything. */
-static struct value find_secret(const char *bytes, size_t length, enum option_id id,
-                                struct error *error) {
-    static const struct value none = {"", 0};
+static struct span find_secret(const char *bytes, size_t length, enum option_id id,
+                               struct error *error) {
+    static const struct span none = {"", 0};
     if (length > 0 && bytes[length - 1] == '\n') {
         length--;
     }
@@ -53,13 +54,13 @@ static struct value find_secret(const char *bytes, size_t length, enum option_id
         error_set(error, "contains a NUL byte; write the secret as plain text");
         return none;
     }
-    struct value value = options[id].secret ? value_trim_lines(bytes) : value_trim(bytes);
+    struct span value = options[id].secret ? value_trim_lines(bytes) : value_trim(bytes);
     if (value.length == 0) {
         error_set(error, "is empty; write the secret to this file");
         return none;
     }
     /* If the store refuses its password, process/access.c tries it without the other line ends. */
-    return id == OPTION_STORE_PASSWORD ? (struct value){bytes, length} : value;
+    return id == OPTION_STORE_PASSWORD ? (struct span){bytes, length} : value;
 }
 
 /* Reads the value of an option from a file. Returns heap memory for memory_free_secret(), or NULL
@@ -69,8 +70,8 @@ static char *read_secret(const char *path, enum option_id id, struct error *erro
     if (!file_read(path, SECRET_MAX + 1, &content, error)) {
         return NULL;
     }
-    struct value value = find_secret(content.bytes, content.size, id, error);
-    char *secret = value.length > 0 ? memory_text_part(value.start, value.length) : NULL;
+    struct span value = find_secret(content.bytes, content.size, id, error);
+    char *secret = value.length > 0 ? memory_text_part(value.text, value.length) : NULL;
     file_content_finish(&content);
     return secret;
 }
@@ -194,8 +195,8 @@ static void apply(struct loader *loader, const struct input *input) {
         apply_trimmed(loader, input);
         return;
     }
-    struct value value = value_trim(input->value);
-    char *text = memory_text_part(value.start, value.length);
+    struct span value = value_trim(input->value);
+    char *text = memory_text_part(value.text, value.length);
     struct input trimmed = *input;
     trimmed.value = text;
     apply_trimmed(loader, &trimmed);
@@ -221,10 +222,6 @@ bool config_find_option(const char *name, size_t length, size_t *id, bool *file)
     return false;
 }
 
-static size_t min(size_t a, size_t b) {
-    return a < b ? a : b;
-}
-
 /* Levenshtein distance, computed with one row of the table. */
 static size_t distance(const char *a, const char *b) {
     size_t row[OPTION_VARIABLE_MAX + 1];
@@ -241,7 +238,7 @@ static size_t distance(const char *a, const char *b) {
         for (size_t j = 1; j <= length; j++) {
             size_t above = row[j];
             size_t changed = corner + (a[i - 1] == b[j - 1] ? 0 : 1);
-            row[j] = min(changed, min(above, row[j - 1]) + 1);
+            row[j] = min_size(changed, min_size(above, row[j - 1]) + 1);
             corner = above;
         }
     }

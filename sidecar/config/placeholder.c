@@ -62,15 +62,15 @@ static size_t prefix_length(const char *text) {
                : 0;
 }
 
-struct value placeholder_find(const char *text) {
+struct span placeholder_find(const char *text) {
     bool in_word = false;
     for (; *text != '\0'; text++) {
         size_t length = pair_length(text, in_word);
         length = length > 0 ? length : prefix_length(text);
         if (length > 0) {
-            return (struct value){text, length};
+            return (struct span){text, length};
         }
         in_word = isalnum((unsigned char)*text) != 0;
     }
-    return (struct value){text, 0};
+    return (struct span){text, 0};
 }

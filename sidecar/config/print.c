@@ -1,4 +1,5 @@
 #include "base/duration.h"
+#include "base/text.h"
 #include "config/config.h"
 #include "config/options.h"
 
@@ -59,11 +60,10 @@ static const char *other_ttls(char *text, size_t size) {
     text[0] = '\0';
     for (size_t i = 0; stores[i] != NULL; i++) {
         char ttl[DURATION_TEXT_MAX];
-        size_t used = strlen(text);
         if (stores[i]->default_ttl_ns > 0) {
-            (void)snprintf(text + used, size - used, "; %s with the store %s",
-                           duration_format(stores[i]->default_ttl_ns, ttl, sizeof ttl),
-                           stores[i]->kind);
+            text_append(text, size, "; %s with the store %s",
+                        duration_format(stores[i]->default_ttl_ns, ttl, sizeof ttl),
+                        stores[i]->kind);
         }
     }
     return text;

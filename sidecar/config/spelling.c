@@ -6,39 +6,39 @@
 #define BLANKS " \t\r\n\v\f"
 #define LINE_ENDS "\r\n"
 
-static struct value trim(struct value value, const char *around) {
-    while (value.length > 0 && strchr(around, value.start[0]) != NULL) {
-        value.start++;
+static struct span trim(struct span value, const char *around) {
+    while (value.length > 0 && strchr(around, value.text[0]) != NULL) {
+        value.text++;
         value.length--;
     }
-    while (value.length > 0 && strchr(around, value.start[value.length - 1]) != NULL) {
+    while (value.length > 0 && strchr(around, value.text[value.length - 1]) != NULL) {
         value.length--;
     }
     return value;
 }
 
-static struct value skip_mark(const char *text) {
+static struct span skip_mark(const char *text) {
     static const char mark[] = "\xEF\xBB\xBF";
     text += strncmp(text, mark, sizeof mark - 1) == 0 ? sizeof mark - 1 : 0;
-    return (struct value){text, strlen(text)};
+    return span_of(text);
 }
 
 /* Whether one pair of quotes is around the whole value, unlike in "a","b". */
-static bool is_quoted(struct value value) {
-    int quote = value.length >= 2 ? (unsigned char)value.start[0] : '\0';
+static bool is_quoted(struct span value) {
+    int quote = value.length >= 2 ? (unsigned char)value.text[0] : '\0';
     return (quote == '"' || quote == '\'') &&
-           memchr(value.start + 1, quote, value.length - 1) == value.start + value.length - 1;
+           memchr(value.text + 1, quote, value.length - 1) == value.text + value.length - 1;
 }
 
-struct value value_trim(const char *text) {
-    struct value value = trim(skip_mark(text), BLANKS);
+struct span value_trim(const char *text) {
+    struct span value = trim(skip_mark(text), BLANKS);
     if (is_quoted(value)) {
-        value = trim((struct value){value.start + 1, value.length - 2}, BLANKS);
+        value = trim((struct span){value.text + 1, value.length - 2}, BLANKS);
     }
     return value;
 }
 
-struct value value_trim_lines(const char *text) {
+struct span value_trim_lines(const char *text) {
     return trim(skip_mark(text), LINE_ENDS);
 }
 

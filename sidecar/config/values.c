@@ -51,12 +51,12 @@ bool parse_name(const struct option *option, const char *text, void *settings,
 static char *close_placeholders(const char *text) {
     char *copy = memory_text(text);
     char *end = copy;
-    struct value placeholder = placeholder_find(text);
+    struct span placeholder = placeholder_find(text);
     for (; *text != '\0'; text++) {
-        if (placeholder.length > 0 && text == placeholder.start + placeholder.length) {
+        if (placeholder.length > 0 && text == placeholder.text + placeholder.length) {
             placeholder = placeholder_find(text);
         }
-        if (text < placeholder.start || strchr(" \t\"'`", *text) == NULL) {
+        if (text < placeholder.text || strchr(" \t\"'`", *text) == NULL) {
             *end++ = *text;
         }
     }
@@ -112,8 +112,8 @@ bool parse_names(const struct option *option, const char *text, void *settings,
     while (good) {
         size_t length = strcspn(text, ",");
         char *part = memory_text_part(text, length);
-        struct value value = value_trim(part);
-        char *name = memory_text_part(value.start, value.length);
+        struct span value = value_trim(part);
+        char *name = memory_text_part(value.text, value.length);
         good = add_name(name, config, error);
         free(name);
         free(part);
@@ -208,15 +208,14 @@ static bool split_address(const char *text, struct listen_address *address) {
     }
     struct authority_host host;
     unsigned char bytes[16];
-    enum authority_result result =
-        authority_parse_host((struct span){text, strlen(text)}, 0, &host);
+    enum authority_result result = authority_parse_host(span_of(text), 0, &host);
     if ((result != AUTHORITY_VALID && result != AUTHORITY_NO_HOST) || host.port_digits == 0 ||
-        host.port_digits > PORT_DIGITS_MAX || host.name.size >= sizeof address->host) {
+        host.port_digits > PORT_DIGITS_MAX || host.name.length >= sizeof address->host) {
         return false;
     }
     address->port = host.port;
-    memcpy(address->host, host.name.start, host.name.size);
-    return host.name.size == 0 || span_is(host.name, "localhost") ||
+    memcpy(address->host, host.name.text, host.name.length);
+    return host.name.length == 0 || span_is(host.name, "localhost") ||
            authority_ip_address(&host, bytes);
 }
 

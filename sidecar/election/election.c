@@ -1,5 +1,6 @@
 #include "election/election.h"
 
+#include "base/minmax.h"
 #include "election/holder.h"
 #include "election/pace.h"
 
@@ -196,10 +197,6 @@ static void app_join(struct election *election) {
     }
 }
 
-static int64_t min_ns(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-
 /* The deadline for the application to stop: within the lease, and within its own validity if we
  * have lost the lock. */
 static int64_t app_stop_by_ns(const struct step *step) {
@@ -218,7 +215,7 @@ static int64_t app_stop_by_ns(const struct step *step) {
     }
     /* We lost the lock. Its validity still counts, unless REALTIME shows that the lease is over. */
     int64_t by_ns = election->app_revoked ? election->app_stop_ns : election->app_until_ns;
-    return step->held ? min_ns(by_ns, step->held_until_ns) : by_ns;
+    return step->held ? min_i64(by_ns, step->held_until_ns) : by_ns;
 }
 
 static void app_revoke(struct step *step, int64_t by_ns) {
@@ -512,7 +509,7 @@ static void see_held(struct election *election) {
 }
 
 static void see_vacant(struct election *election, int64_t since_ns) {
-    election->vacant_since_ns = min_ns(election->vacant_since_ns, since_ns);
+    election->vacant_since_ns = min_i64(election->vacant_since_ns, since_ns);
 }
 
 /* Acquires at our turn. Until then it looks now and then, so that readers learn who has won. */
@@ -520,7 +517,7 @@ static void await_turn(struct step *step) {
     struct election *election = step->election;
     if (election->vacant_since_ns != NEVER_NS && may_compete(election, step->now_ns)) {
         int64_t look_ns = step->now_ns + election_grace_ns(election->config) / 2;
-        election->next_op_ns = min_ns(election->next_op_ns, min_ns(turn_ns(election), look_ns));
+        election->next_op_ns = min_i64(election->next_op_ns, min_i64(turn_ns(election), look_ns));
     }
 }
 

@@ -1,5 +1,7 @@
 #include "jobs/claim.h"
 
+#include "base/hash.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "jobs/words.h"
 
@@ -46,21 +48,14 @@ bool job_record_parse(const char *text, struct job_record *record) {
     return true;
 }
 
-static uint32_t add_to_hash(uint32_t hash, const void *bytes, size_t size) {
-    for (const unsigned char *byte = bytes; size > 0; byte++, size--) {
-        hash = (hash ^ *byte) * 16777619U; /* FNV-1a */
-    }
-    return hash;
-}
-
 uint32_t job_server_mark(const char *server) {
-    uint32_t hash = add_to_hash(2166136261U, server, strlen(server));
+    uint32_t hash = fnv32(FNV32_START, server, strlen(server));
     return server[0] == '\0' ? 0 : hash != 0 ? hash : 1;
 }
 
 uint32_t job_loss_mark(const char *identity, int64_t now_ns) {
-    uint32_t hash = add_to_hash(2166136261U, identity, strlen(identity));
-    hash = add_to_hash(hash, &now_ns, sizeof now_ns);
+    uint32_t hash = fnv32(FNV32_START, identity, strlen(identity));
+    hash = fnv32(hash, &now_ns, sizeof now_ns);
     return hash != 0 ? hash : 1;
 }
 
@@ -152,9 +147,9 @@ void job_no_answer(struct job_memory *memory) {
 
 void job_held_up(struct job_memory *memory, int64_t lost_ns, int64_t now_ns) {
     assert(lost_ns >= 0);
-    memory->still_since_ns = job_min(memory->still_since_ns + lost_ns, now_ns);
+    memory->still_since_ns = min_i64(memory->still_since_ns + lost_ns, now_ns);
     if (memory->doubt_since_ns != 0) {
-        memory->doubt_since_ns = job_min(memory->doubt_since_ns + lost_ns, now_ns);
+        memory->doubt_since_ns = min_i64(memory->doubt_since_ns + lost_ns, now_ns);
     }
 }
 
@@ -205,7 +200,7 @@ enum job_verdict job_decide(const struct job_memory *memory, const struct job_ca
         /* A server that hides its identity may have been replaced at any time. */
         bool hidden = memory->doubt_key >> 32 == 0;
         int64_t since_ns =
-            hidden ? job_max(memory->doubt_since_ns, called_ns) : memory->doubt_since_ns;
+            hidden ? max_i64(memory->doubt_since_ns, called_ns) : memory->doubt_since_ns;
         *wait_until_ns = since_ns + doubt_ns;
         if (memory->read_ns < *wait_until_ns) {
             return JOB_WAIT_NEWER;
@@ -259,7 +254,7 @@ struct job_record job_start(const struct job_memory *memory, const struct job_ca
     /* The time, because a store that has lost everything must not begin again at 1. */
     record.token = now_ms > 0 && (uint64_t)now_ms > floor ? (uint64_t)now_ms : floor + 1;
     record.started_ms = now_ms;
-    record.lease_ms = job_max(JOB_LEASE_MIN_MS, ttl_ns / NS_PER_MS);
+    record.lease_ms = max_i64(JOB_LEASE_MIN_MS, ttl_ns / NS_PER_MS);
     record.mark = server_mark;
     memcpy(record.id, call->id, sizeof record.id);
     (void)snprintf(record.holder, sizeof record.holder, "%s", holder);

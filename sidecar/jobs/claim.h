@@ -47,14 +47,6 @@
 #define JOB_OVERDUE_MAX_MS (3 * JOB_PERIOD_MAX_MS)
 #define JOB_EMPTY_TOKEN 1 /* of the record of a job that has never run */
 
-static inline int64_t job_min(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-
-static inline int64_t job_max(int64_t a, int64_t b) {
-    return a > b ? a : b;
-}
-
 /* One call for a due time. Repeating it with the same id is the same call. */
 struct job_call {
     char id[JOB_ID_DIGITS + 1];

@@ -1,6 +1,7 @@
 #include "jobs/details.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 
 #include <string.h>
 
@@ -65,7 +66,7 @@ void details_save(struct job *job) {
     if (job_is_forgotten(job)) {
         job->unsaved = save(&job->runs, NULL);
     } else if (job->unsaved && has_just_started(job)) {
-        job->due_ns = job_min(job->due_ns, clock_now().boot_ns + START_DELAY_MS * NS_PER_MS);
+        job->due_ns = min_i64(job->due_ns, clock_now().boot_ns + START_DELAY_MS * NS_PER_MS);
     } else if (job->unsaved) {
         size_t room = SHARED_ROOM - strlen(text) - strlen(job->memory.newest.holder);
         job_history_format(&job->history,
@@ -127,7 +128,7 @@ static struct job_run newest_run(const struct job *job) {
     if (run.outcome == RUN_OPEN && record->beats < UINT32_MAX) {
         /* Version 0.2.0 keeps no history, but beats at a known pace. */
         int64_t beaten_ms = (int64_t)record->beats * record->lease_ms / JOB_BEATS_PER_LEASE;
-        run.until_ms = job_max(run.until_ms, job_min(run.started_ms + beaten_ms, job_now_ms()));
+        run.until_ms = max_i64(run.until_ms, min_i64(run.started_ms + beaten_ms, job_now_ms()));
     }
     return run;
 }
@@ -142,7 +143,7 @@ void details_show(const struct job *job, struct board_job *shown) {
     const struct job_history *history = &job->history;
     struct job_run newest = newest_run(job);
     *shown = (struct board_job){.name = job->name,
-                                .success_ms = job_max(record->success_ms, history->success_ms),
+                                .success_ms = max_i64(record->success_ms, history->success_ms),
                                 .period_ms = record->period_ms,
                                 .first_ms =
                                     history->first_ms != 0 ? history->first_ms : record->started_ms,

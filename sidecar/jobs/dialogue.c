@@ -22,7 +22,7 @@ static bool check_store(struct client *client) {
 }
 
 /* Returns false after sending an error. */
-static bool parse_name(struct client *client, struct word word, char name[JOB_NAME_MAX + 1]) {
+static bool parse_name(struct client *client, struct span word, char name[JOB_NAME_MAX + 1]) {
     (void)snprintf(name, JOB_NAME_MAX + 1, "%.*s", (int)word.length, word.text);
     if (word.length <= JOB_NAME_MAX && job_name_is_valid(name)) {
         return true;
@@ -44,38 +44,38 @@ static void on_gone(struct client *client) {
     "[ELECTION], with no space in NAME"
 enum { CALL_NAME, CALL_ID, CALL_AT, CALL_PERIOD, CALL_FLAGS, CALL_ELECTION, CALL_WORDS };
 
-static bool parse_time(struct word word, int64_t *time_ms) {
+static bool parse_time(struct span word, int64_t *time_ms) {
     uint64_t number = 0;
     bool valid = parse_whole(word.text, word.length, TIME_MAX_MS, &number);
     *time_ms = (int64_t)number;
     return valid;
 }
 
-static bool parse_option(struct word option, struct job_call *call) {
-    if (word_is(option, "overlap")) {
+static bool parse_option(struct span option, struct job_call *call) {
+    if (span_is(option, "overlap")) {
         call->overlap = true;
         return true;
     }
-    struct word key = word_cut(&option, '=');
-    if (word_is(key, "overdue")) {
+    struct span key = span_cut(&option, '=');
+    if (span_is(key, "overdue")) {
         return parse_time(option, &call->overdue_ms) && call->overdue_ms > 0;
     }
-    return word_is(key, "command") &&
+    return span_is(key, "command") &&
            parse_whole(option.text, option.length, UINT64_MAX, &call->command);
 }
 
 /* Options are part of this word, because version 0.2 would take another one for the election. */
-static bool parse_flags(struct word flags, struct job_call *call) {
-    struct word now = word_cut(&flags, ',');
-    call->now = word_is(now, "1");
-    bool valid = call->now || word_is(now, "0");
+static bool parse_flags(struct span flags, struct job_call *call) {
+    struct span now = span_cut(&flags, ',');
+    call->now = span_is(now, "1");
+    bool valid = call->now || span_is(now, "0");
     while (valid && flags.length > 0) {
-        valid = parse_option(word_cut(&flags, ','), call);
+        valid = parse_option(span_cut(&flags, ','), call);
     }
     return valid;
 }
 
-static bool parse_call(const struct word words[WORDS_MAX], struct job_call *call) {
+static bool parse_call(const struct span words[WORDS_MAX], struct job_call *call) {
     unsigned char id[JOB_ID_DIGITS / 2];
     if (!parse_hex(words[CALL_ID].text, words[CALL_ID].length, id, sizeof id)) {
         return false;
@@ -85,7 +85,7 @@ static bool parse_call(const struct word words[WORDS_MAX], struct job_call *call
            parse_time(words[CALL_PERIOD], &call->period_ms) && parse_flags(words[CALL_FLAGS], call);
 }
 
-static void start_call(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_call(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     struct job_call call = {.now = false};
     char name[JOB_NAME_MAX + 1];
     if (client_reject_in_drain(client)) {
@@ -112,12 +112,12 @@ static void start_call(struct client *client, const struct word words[WORDS_MAX]
     jobs_call(client->context, client_election(client), name, &call, client->id);
 }
 
-static void handle_end(struct client *client, struct word line) {
+static void handle_end(struct client *client, struct span line) {
     uint64_t status;
-    struct word verb = word_cut(&line, ' ');
-    struct word number = word_cut(&line, ' ');
-    bool timed_out = word_is(line, "timed-out");
-    if (!word_is(verb, "ended") || !parse_whole(number.text, number.length, 255, &status) ||
+    struct span verb = span_cut(&line, ' ');
+    struct span number = span_cut(&line, ' ');
+    bool timed_out = span_is(line, "timed-out");
+    if (!span_is(verb, "ended") || !parse_whole(number.text, number.length, 255, &status) ||
         (line.length > 0 && !timed_out) ||
         !jobs_ended(client->context, client->id, (unsigned)status, timed_out)) {
         client_refuse(client, ERROR_BAD_REQUEST,
@@ -162,7 +162,7 @@ const struct dialogue read_jobs_dialogue = {
 #define NAME_SIZE (JOB_NAME_MAX + 1)
 
 /* Keeps the connection, with the job's name as its state. Returns false after sending an error. */
-static bool begin_with_name(struct client *client, const struct word words[WORDS_MAX],
+static bool begin_with_name(struct client *client, const struct span words[WORDS_MAX],
                             size_t count) {
     char name[NAME_SIZE] = "";
     if (count == 0 || count > 2) {
@@ -177,7 +177,7 @@ static bool begin_with_name(struct client *client, const struct word words[WORDS
     return true;
 }
 
-static void start_runs(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_runs(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     if (begin_with_name(client, words, count)) {
         jobs_read(client->context, client_election(client), client->id);
     }
@@ -194,7 +194,7 @@ static void send_runs(struct client *client) {
     }
 }
 
-static void start_forget(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_forget(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     if (begin_with_name(client, words, count)) {
         client_count_ok(client);
         jobs_forget(client->context, client_election(client), client->state, client->id);

@@ -1,5 +1,6 @@
 #include "jobs/history.h"
 
+#include "base/minmax.h"
 #include "jobs/words.h"
 
 #include <assert.h>
@@ -13,7 +14,7 @@
 struct job_run job_run_of(const struct job_record *record) {
     struct job_run run = {.token = record->token,
                           .started_ms = record->started_ms,
-                          .until_ms = job_max(record->started_ms, record->ended_ms),
+                          .until_ms = max_i64(record->started_ms, record->ended_ms),
                           .status = record->status};
     memcpy(run.holder, record->holder, sizeof run.holder);
     if (record->state == JOB_RUNNING || (record->state == JOB_VOID && record->ended_ms == 0)) {
@@ -76,7 +77,7 @@ void job_history_merge(struct job_history *history, const struct job_history *ot
         history->overdue_ms = other->overdue_ms;
     }
     add_start(history, other->first_ms);
-    history->success_ms = job_max(history->success_ms, other->success_ms);
+    history->success_ms = max_i64(history->success_ms, other->success_ms);
     for (size_t i = 0; i < other->count; i++) {
         job_history_add(history, &other->runs[i]);
     }
@@ -88,8 +89,8 @@ static size_t format_run(const struct job_run *run, size_t holder_max, char *tex
     size_t length = strlen(run->holder);
     bool shortened = length > holder_max;
     return (size_t)snprintf(text, size, " %" PRIu64 " %" PRId64 " %" PRId64 " %d %u %s%s",
-                            run->token, job_max((int64_t)run->token - run->started_ms, 0),
-                            job_max(run->until_ms - run->started_ms, 0), (int)run->outcome,
+                            run->token, max_i64((int64_t)run->token - run->started_ms, 0),
+                            max_i64(run->until_ms - run->started_ms, 0), (int)run->outcome,
                             run->status, shortened ? "~" : "",
                             run->holder + (shortened ? length - holder_max + 1 : 0));
 }

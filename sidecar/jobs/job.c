@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -83,8 +84,8 @@ static bool is_idle(const struct job *job) {
 /* Whether its last use was `min_ms` ago, and so long that an alert has had time to fire. */
 static bool is_older(const struct job *job, int64_t min_ms) {
     const struct job_record *newest = &job->memory.newest;
-    int64_t kept_ms = job_max(KEPT_PERIODS * newest->period_ms, 2 * job->history.overdue_ms);
-    return job_now_ms() - job_max(newest->started_ms, newest->ended_ms) > job_max(kept_ms, min_ms);
+    int64_t kept_ms = max_i64(KEPT_PERIODS * newest->period_ms, 2 * job->history.overdue_ms);
+    return job_now_ms() - max_i64(newest->started_ms, newest->ended_ms) > max_i64(kept_ms, min_ms);
 }
 
 bool job_is_spare(const struct job *job) {

@@ -1,6 +1,7 @@
 #include "jobs/runs.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "jobs/details.h"
 
 #include <inttypes.h>
@@ -28,7 +29,7 @@ static bool owns_record(const struct job *job, const struct caller *caller) {
 }
 
 static int64_t lease_ns(const struct job *job) {
-    return job_max(job->memory.newest.lease_ms, JOB_LEASE_MIN_MS) * NS_PER_MS;
+    return max_i64(job->memory.newest.lease_ms, JOB_LEASE_MIN_MS) * NS_PER_MS;
 }
 
 static void plan_beat(const struct job *job, struct caller *caller) {
@@ -36,7 +37,7 @@ static void plan_beat(const struct job *job, struct caller *caller) {
 }
 
 static void update_history(struct job *job, struct caller *caller) {
-    caller->run.until_ms = job_max(job_now_ms(), caller->run.started_ms);
+    caller->run.until_ms = max_i64(job_now_ms(), caller->run.started_ms);
     details_add_run(job, &caller->run, &caller->call);
 }
 
@@ -142,7 +143,7 @@ static void write_next(struct job *job, const struct caller *caller) {
 
 /* A beat may be somewhat early, so that the beats of many runs follow one poll. */
 static bool must_beat(const struct job *job, const struct caller *caller) {
-    int64_t early_ns = job_min(jobs_poll_ns(job->setup), lease_ns(job) / JOB_BEATS_PER_LEASE / 2);
+    int64_t early_ns = min_i64(jobs_poll_ns(job->setup), lease_ns(job) / JOB_BEATS_PER_LEASE / 2);
     return clock_now().boot_ns >= caller->beat_ns - early_ns ||
            (owns_record(job, caller) && is_record_lost(job));
 }
@@ -162,7 +163,7 @@ void runs_write(struct job *job) {
             plan_beat(job, caller);
         }
         if (caller->phase == CALL_RUNNING) {
-            job->due_ns = job_min(job->due_ns, caller->beat_ns);
+            job->due_ns = min_i64(job->due_ns, caller->beat_ns);
         }
     }
 }
@@ -180,7 +181,7 @@ static void skip(struct job *job, struct caller *caller, bool busy) {
     }
     int64_t age_ms = job_now_ms() - (job_has_run(job) ? record->started_ms : record->due_ms);
     (void)snprintf(line, sizeof line, "%s %s %" PRId64, busy ? "busy" : "done", record->holder,
-                   job_max(age_ms, 0));
+                   max_i64(age_ms, 0));
     calls_dismiss(job, caller, line);
 }
 
@@ -232,7 +233,7 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         } else if (verdict != JOB_START) {
             const char *doubt = server_mark == 0 ? JOB_WAIT_HIDDEN_TEXT : JOB_WAIT_FIRST_TEXT;
             calls_tell(job, caller, verdict == JOB_WATCH ? JOB_WATCH_TEXT : doubt);
-            job->due_ns = job_min(job->due_ns, until_ns);
+            job->due_ns = min_i64(job->due_ns, until_ns);
         } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
             earliest = caller;
         }

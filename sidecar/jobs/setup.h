@@ -1,6 +1,7 @@
 #ifndef GAVEL_JOBS_SETUP_H
 #define GAVEL_JOBS_SETUP_H
 
+#include "base/minmax.h"
 #include "jobs/claim.h"
 #include "store/records.h"
 
@@ -38,7 +39,7 @@ static inline struct store_batch jobs_batch(const struct jobs_setup *setup, size
     int64_t max_ns = JOB_LEASE_MIN_MS * NS_PER_MS / JOB_BEATS_PER_LEASE;
     int64_t timeout_ns = setup->ttl_ns + (int64_t)writes * 50 * NS_PER_MS;
     return (struct store_batch){.election = election,
-                                .timeout_ns = job_min(timeout_ns, max_ns),
+                                .timeout_ns = min_i64(timeout_ns, max_ns),
                                 .patience_ns = setup->patience_ns};
 }
 

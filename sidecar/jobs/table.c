@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "jobs/calls.h"
 #include "jobs/details.h"
 #include "jobs/step.h"
@@ -40,14 +41,14 @@ static int64_t poll_due_ns(const struct table *table) {
 static int64_t due_ns(const struct table *table) {
     int64_t next_ns = table->listing.due ? 0 : poll_due_ns(table);
     for (size_t i = 0; i < table->set.count; i++) {
-        next_ns = job_min(next_ns, table->set.all[i]->due_ns);
+        next_ns = min_i64(next_ns, table->set.all[i]->due_ns);
     }
     return next_ns;
 }
 
 static void plan(struct table *table, int64_t at_ns) {
     if (table->store != NULL && table->exchange.in_flight == 0) {
-        table->planned_ns = job_max(at_ns, clock_now().boot_ns);
+        table->planned_ns = max_i64(at_ns, clock_now().boot_ns);
         timer_start(&table->timer, table->planned_ns);
     }
 }
@@ -160,7 +161,7 @@ static void failed(struct table *table) {
     if (table->set.count == 0 && table->listing.complete && !has_new_reader(table)) {
         pause_ns = JOBS_IDLE_NS;
     } else if (!result->reply.overloaded) {
-        pause_ns = job_min(pause_ns, NS_PER_S);
+        pause_ns = min_i64(pause_ns, NS_PER_S);
     }
     table->polled_ns = 0;
     plan(table, clock_now().boot_ns + pause_ns);

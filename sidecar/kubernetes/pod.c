@@ -1,6 +1,7 @@
 #include "kubernetes/pod.h"
 
 #include "base/file.h"
+#include "base/memory.h"
 #include "net/rest.h"
 #include "net/tls.h"
 
@@ -98,13 +99,10 @@ bool pod_namespace(char name[KUBE_NAMESPACE_MAX + 1], struct error *error) {
 char *pod_authorization(struct error *error) {
     char path[PATH_MAX];
     struct file_content content;
-    char *header;
     if (!read_word(account_path("token", path), &content, error)) {
         return NULL;
     }
-    if (asprintf(&header, "Authorization: Bearer %s", content.bytes) < 0) {
-        abort(); /* out of memory */
-    }
+    char *header = memory_format("Authorization: Bearer %s", content.bytes);
     file_content_finish(&content);
     return header;
 }

@@ -209,13 +209,13 @@ static void on_told(struct lock_call *told) {
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static bool cut_number(struct word *rest, uint64_t *number) {
-    struct word word = word_cut(rest, ' ');
+static bool cut_number(struct span *rest, uint64_t *number) {
+    struct span word = span_cut(rest, ' ');
     return parse_whole(word.text, word.length, UINT64_MAX, number);
 }
 
 /* A wrong value fails only its own call, because the connection may hold other locks. */
-static const char *check_call(uint64_t slots, struct word name) {
+static const char *check_call(uint64_t slots, struct span name) {
     if (slots < 1 || slots > LOCK_SLOTS_MAX) {
         return "the number of slots is out of range; use 1 to 64";
     }
@@ -239,11 +239,11 @@ static bool free_id(struct caller *caller, uint64_t id) {
     return true;
 }
 
-static bool handle_lock(struct caller *caller, uint64_t id, struct word rest) {
-    struct word wait = word_cut(&rest, ' ');
+static bool handle_lock(struct caller *caller, uint64_t id, struct span rest) {
+    struct span wait = span_cut(&rest, ' ');
     uint64_t wait_ms = UINT64_MAX;
     uint64_t slots;
-    if ((!word_is(wait, "-") && !parse_whole(wait.text, wait.length, UINT64_MAX, &wait_ms)) ||
+    if ((!span_is(wait, "-") && !parse_whole(wait.text, wait.length, UINT64_MAX, &wait_ms)) ||
         !cut_number(&rest, &slots) || !free_id(caller, id)) {
         return false;
     }
@@ -284,18 +284,18 @@ static void handle_unlock(struct caller *caller, uint64_t id) {
     locks_wake(caller->desk->locks);
 }
 
-static void handle_line(struct client *client, struct word line) {
-    struct word verb = word_cut(&line, ' ');
+static void handle_line(struct client *client, struct span line) {
+    struct span verb = span_cut(&line, ' ');
     uint64_t id;
     bool numbered = cut_number(&line, &id);
-    if (numbered && word_is(verb, "unlock") && line.length == 0) {
+    if (numbered && span_is(verb, "unlock") && line.length == 0) {
         handle_unlock(client->state, id);
-    } else if (!numbered || !word_is(verb, "lock") || !handle_lock(client->state, id, line)) {
+    } else if (!numbered || !span_is(verb, "lock") || !handle_lock(client->state, id, line)) {
         client_refuse(client, ERROR_BAD_REQUEST, USAGE);
     }
 }
 
-static void start(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     (void)words; /* a name may contain spaces */
     (void)count;
     /* Waiters pile up behind a holder that hangs, and must leave room for the elections. */

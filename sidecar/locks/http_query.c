@@ -62,7 +62,7 @@ static bool set_value(struct lock_query *parsed, enum parameter parameter, const
 }
 
 /* In a query, most libraries write a space as "+". */
-static bool decode_value(struct text_part value, char text[LOCK_NAME_MAX + 1]) {
+static bool decode_value(struct span value, char text[LOCK_NAME_MAX + 1]) {
     char spaced[3 * LOCK_NAME_MAX];
     if (value.length == 0 || value.length > sizeof spaced) {
         return false;
@@ -74,7 +74,7 @@ static bool decode_value(struct text_part value, char text[LOCK_NAME_MAX + 1]) {
 }
 
 const char *lock_query_parse(struct lock_query *parsed, const char *name, const char *query) {
-    struct text_part rest = {query, query != NULL ? strlen(query) : 0};
+    struct span rest = {query, query != NULL ? strlen(query) : 0};
     bool given[PARAMETER_COUNT] = {false};
     char text[LOCK_NAME_MAX + 1];
     *parsed = (struct lock_query){.ttl_ns = 0};
@@ -86,8 +86,8 @@ const char *lock_query_parse(struct lock_query *parsed, const char *name, const 
         return BAD_NAME;
     }
     while (rest.length > 0) {
-        struct text_part value = parse_cut(&rest, '&');
-        struct text_part key = parse_cut(&value, '=');
+        struct span value = span_cut(&rest, '&');
+        struct span key = span_cut(&value, '=');
         for (enum parameter i = 0; i < PARAMETER_COUNT; i++) {
             if (key.length != strlen(parameters[i].name) ||
                 memcmp(key.text, parameters[i].name, key.length) != 0) {

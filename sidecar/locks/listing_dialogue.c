@@ -19,12 +19,12 @@ static void on_done(struct lock_reader *reader, struct json_writer *json, const 
     client_send_json(client, json);
 }
 
-static void start(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     (void)words; /* a name may contain spaces */
     (void)count;
-    struct word name = client->request;
+    struct span name = client->request;
     struct error error;
-    (void)word_cut(&name, ' ');
+    (void)span_cut(&name, ' ');
     if (name.length > 0 && !lock_name_is_valid(name.text, name.length)) {
         client_send_error(client, ERROR_BAD_REQUEST,
                           "the lock's name is not valid; use " LOCK_NAME_SHAPE);

@@ -1,6 +1,7 @@
 #include "locks/session.h"
 
 #include "base/memory.h"
+#include "base/minmax.h"
 
 #include <stdlib.h>
 
@@ -13,14 +14,6 @@
 #define REPEATS_AT_ONCE 3
 #define REPEATS_MAX 12 /* then something is wrong with the store */
 #define STEP_LEASES_MAX 8
-
-static int64_t earlier(int64_t one, int64_t other) {
-    return one < other ? one : other;
-}
-
-static int64_t later(int64_t one, int64_t other) {
-    return one > other ? one : other;
-}
 
 /* SplitMix64: it repeats no number. */
 static uint64_t next_random(struct session *session) {
@@ -89,7 +82,7 @@ static void check_lease(struct session *session, struct instant now) {
 
 int64_t session_valid_ns(const struct session *session, struct instant now) {
     int64_t valid_ns = lease_remaining_ns(&session->lease, now);
-    return session->draining ? later(0, earlier(valid_ns, session->valid_until_ns - now.boot_ns))
+    return session->draining ? max_i64(0, min_i64(valid_ns, session->valid_until_ns - now.boot_ns))
                              : valid_ns;
 }
 
@@ -158,9 +151,9 @@ static int64_t poll_due_ns(const struct session *session) {
         return session->survey_ns;
     }
     int64_t pause_ns = (session->polled_ns - session->progress_ns) / 4;
-    pause_ns = later(POLL_MIN_NS, earlier(pause_ns, POLL_MAX_NS));
-    pause_ns = later(pause_ns, (int64_t)session->polled_names * POLL_PER_NAME_NS);
-    return earlier(session->polled_ns + pause_ns, session->survey_ns);
+    pause_ns = max_i64(POLL_MIN_NS, min_i64(pause_ns, POLL_MAX_NS));
+    pause_ns = max_i64(pause_ns, (int64_t)session->polled_names * POLL_PER_NAME_NS);
+    return min_i64(session->polled_ns + pause_ns, session->survey_ns);
 }
 
 static int64_t leave_due_ns(const struct session *session) {
@@ -174,26 +167,26 @@ static int64_t step_due_ns(const struct session *session) {
     if (!session->active || session->in_flight) {
         return NEVER_NS;
     }
-    int64_t due_ns = earlier(session->survey_ns, session->removal_ns);
-    due_ns = earlier(due_ns, earlier(poll_due_ns(session), leave_due_ns(session)));
+    int64_t due_ns = min_i64(session->survey_ns, session->removal_ns);
+    due_ns = min_i64(due_ns, min_i64(poll_due_ns(session), leave_due_ns(session)));
     if (!list_is_empty(&session->queues.outside)) {
-        due_ns = earlier(due_ns, session->return_ns);
+        due_ns = min_i64(due_ns, session->return_ns);
     }
     if (session->epoch != 0 && !session->open) {
-        due_ns = earlier(due_ns, session->open_at_ns);
+        due_ns = min_i64(due_ns, session->open_at_ns);
     }
     if (queues_have_work(&session->queues) || session->must_close) {
         due_ns = 0;
     }
-    return later(due_ns, session->not_before_ns);
+    return max_i64(due_ns, session->not_before_ns);
 }
 
 int64_t session_due_ns(const struct session *session) {
-    int64_t due_ns = earlier(step_due_ns(session), session->queues.due_ns);
+    int64_t due_ns = min_i64(step_due_ns(session), session->queues.due_ns);
     if (session->id != 0) {
-        due_ns = earlier(due_ns, session->lease.boot_deadline_ns);
+        due_ns = min_i64(due_ns, session->lease.boot_deadline_ns);
     }
-    return earlier(due_ns, session->give_up_ns);
+    return min_i64(due_ns, session->give_up_ns);
 }
 
 /* --- Steps ------------------------------------------------------------------------------------ */
@@ -217,7 +210,7 @@ static void add_table_work(struct session *session, struct lock_step *step, int6
 }
 
 static void add_attempt(struct session *session, struct lock_step *step, struct instant now) {
-    session->attempt = (uint64_t)later((int64_t)session->attempt + 1, now.real_ns / NS_PER_MS);
+    session->attempt = (uint64_t)max_i64((int64_t)session->attempt + 1, now.real_ns / NS_PER_MS);
     step->attempt = session->attempt;
     step->confirmed = session->confirmed;
     step->may_look = !session->unsure;
@@ -277,7 +270,7 @@ static bool go_idle(struct session *session, struct lock_step *step) {
 static void limit_drain(struct session *session, int64_t now_ns) {
     if (session->draining && !has_calls(session)) {
         int64_t limit_ns = session->lease_ns / (session->queues.count > 0 ? 2 : 6);
-        session->give_up_ns = earlier(session->give_up_ns, now_ns + limit_ns);
+        session->give_up_ns = min_i64(session->give_up_ns, now_ns + limit_ns);
     }
 }
 
@@ -310,7 +303,7 @@ bool session_step(struct session *session, struct lock_step *step, struct instan
 /* --- Replies ---------------------------------------------------------------------------------- */
 
 static void back_off(struct session *session, unsigned count, int64_t now_ns) {
-    int64_t pause_ns = earlier(RETRY_NS << (count < 16 ? count : 16), session->lease_ns / 10);
+    int64_t pause_ns = min_i64(RETRY_NS << (count < 16 ? count : 16), session->lease_ns / 10);
     uint64_t jitter_ns = next_random(session) % (uint64_t)(pause_ns / 2 + 1);
     session->not_before_ns = now_ns + pause_ns - (int64_t)jitter_ns;
 }
@@ -376,7 +369,7 @@ static void learn_table(struct session *session, const struct lock_step *step,
         watch_survey(&session->watch, result->table, now, !session->config.brief);
         update_watch(session);
         session->removal_ns =
-            later(session->removal_ns, step->removal_count > 0 ? now_ns + RETRY_NS : 0);
+            max_i64(session->removal_ns, step->removal_count > 0 ? now_ns + RETRY_NS : 0);
         session->survey_ns = event->reply.sent.boot_ns + session->lease_ns / 3;
     }
     update_doubt(session, step, now_ns);
@@ -504,7 +497,7 @@ void session_stepped(struct session *session, const struct lock_step *step,
         handle_verdict(session, step, event, now.boot_ns);
         if (session->queues.put_off) { /* a new survey, or the right suspects, may tell at once */
             int64_t probe_ns = now.boot_ns + (was_put_off ? PROBE_NS : 0);
-            session->survey_ns = earlier(session->survey_ns, probe_ns);
+            session->survey_ns = min_i64(session->survey_ns, probe_ns);
         }
     }
     queues_unanswered(&session->queues);
@@ -522,7 +515,7 @@ void session_init(struct session *session, const struct session_config *config, 
     assert(config->ttl_ns > 0 && config->changes_max >= 2 &&
            config->changes_max <= LOCK_CHANGES_MAX);
     *session = (struct session){.config = *config,
-                                .lease_ns = earlier(config->ttl_ns, CLOSED_NS),
+                                .lease_ns = min_i64(config->ttl_ns, CLOSED_NS),
                                 .random = random,
                                 .queues.due_ns = NEVER_NS,
                                 .seen_token = config->token_floor > 0 ? config->token_floor - 1 : 0,

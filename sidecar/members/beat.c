@@ -1,5 +1,6 @@
 #include "members/beat.h"
 
+#include "base/minmax.h"
 #include "base/text.h"
 #include "members/rank.h"
 #include "members/steady.h"
@@ -28,7 +29,7 @@ void beat_init(struct group *group) {
 
 int64_t beat_interval_ns(const struct group *group) {
     int64_t count = (int64_t)group->roster.other_count + 1;
-    return later(group_ttl_ns(group), count > FEW_MEMBERS ? count * BEAT_APART_NS : 0);
+    return max_i64(group_ttl_ns(group), count > FEW_MEMBERS ? count * BEAT_APART_NS : 0);
 }
 
 bool beat_store_is_busy(const struct group *group) {
@@ -44,7 +45,7 @@ void beat_lock_took(struct group *group, int64_t took_ns) {
 void beat_lock_recovered(struct group *group) {
     if (group->beat.failures > 0) {
         int64_t at_ns = group->now.boot_ns + group_jitter_ns(group, beat_interval_ns(group));
-        group->beat.retry_ns = earlier(group->beat.retry_ns, at_ns);
+        group->beat.retry_ns = min_i64(group->beat.retry_ns, at_ns);
         group_wake_at(group, at_ns);
     }
 }
@@ -59,13 +60,13 @@ void beat_soon(struct group *group, bool urgent) {
     if (beat_store_is_busy(group)) {
         at_ns = group->now.boot_ns + (urgent ? ttl_ns / 3 : ttl_ns);
     }
-    beat->due_ns = earlier(beat->due_ns, later(at_ns, beat->last_ns + ttl_ns / 20));
+    beat->due_ns = min_i64(beat->due_ns, max_i64(at_ns, beat->last_ns + ttl_ns / 20));
     beat->urgent = beat->urgent || urgent;
     group_wake_at(group, at_ns);
 }
 
 void beat_read_by(struct group *group, int64_t at_ns, bool all) {
-    group->beat.read_ns = earlier(group->beat.read_ns, at_ns);
+    group->beat.read_ns = min_i64(group->beat.read_ns, at_ns);
     group->beat.read_all = group->beat.read_all || all;
 }
 
@@ -77,7 +78,7 @@ static int64_t when_polite_ns(const struct group *group, int64_t at_ns, int64_t 
         return at_ns;
     }
     int64_t quick_ns = beat->slow ? NEVER_NS : beat->busy_until_ns;
-    return later(at_ns, earlier(quick_ns, beat->began_ns + ttls * group_ttl_ns(group)));
+    return max_i64(at_ns, min_i64(quick_ns, beat->began_ns + ttls * group_ttl_ns(group)));
 }
 
 static int64_t next_beat_ns(const struct group *group) {
@@ -89,9 +90,9 @@ static int64_t next_beat_ns(const struct group *group) {
                           : when_polite_ns(group, beat->due_ns, BUSY_STRETCH);
     }
     /* Others go by the interval in our record, and drop us after three. */
-    interval_ns = beat_store_is_busy(group) ? earlier(BUSY_STRETCH * interval_ns, 2 * announced_ns)
-                                            : earlier(interval_ns, announced_ns);
-    return earlier(beat->due_ns, beat->last_ns + interval_ns);
+    interval_ns = beat_store_is_busy(group) ? min_i64(BUSY_STRETCH * interval_ns, 2 * announced_ns)
+                                            : min_i64(interval_ns, announced_ns);
+    return min_i64(beat->due_ns, beat->last_ns + interval_ns);
 }
 
 /* How often we read without a beat; NEVER_NS: not at all. */
@@ -111,7 +112,7 @@ static int64_t read_interval_ns(const struct group *group) {
 }
 
 int64_t beat_timeout_ns(const struct group *group) {
-    return earlier(later(group_ttl_ns(group), TIMEOUT_MIN_NS), TIMEOUT_MAX_NS);
+    return min_i64(max_i64(group_ttl_ns(group), TIMEOUT_MIN_NS), TIMEOUT_MAX_NS);
 }
 
 /* A busy store needs all it has for the race and the new leader's first renewals. So nothing else
@@ -122,17 +123,17 @@ static int64_t quiet_until_ns(const struct group *group) {
         read_interval_ns(group) < group_ttl_ns(group)) {
         return 0;
     }
-    return earlier(beat->handover_ns + group_ttl_ns(group) * 3 / 2,
+    return min_i64(beat->handover_ns + group_ttl_ns(group) * 3 / 2,
                    beat->last_ns + group->self.interval_ms * NS_PER_MS * 11 / 4);
 }
 
 int64_t beat_due_ns(const struct group *group) {
     int64_t interval_ns = read_interval_ns(group);
-    int64_t due_ns = earlier(next_beat_ns(group), when_polite_ns(group, group->beat.read_ns, 1));
+    int64_t due_ns = min_i64(next_beat_ns(group), when_polite_ns(group, group->beat.read_ns, 1));
     if (interval_ns != NEVER_NS) {
-        due_ns = earlier(due_ns, group->roster.read_ns + interval_ns);
+        due_ns = min_i64(due_ns, group->roster.read_ns + interval_ns);
     }
-    return group->beat.failures > 0 ? group->beat.retry_ns : later(due_ns, quiet_until_ns(group));
+    return group->beat.failures > 0 ? group->beat.retry_ns : max_i64(due_ns, quiet_until_ns(group));
 }
 
 /* --- Our record ------------------------------------------------------------------------------- */
@@ -154,7 +155,7 @@ static void write_record(struct group *group, size_t cell) {
     char text[RECORD_TEXT_SIZE];
     int64_t interval_ns = beat_interval_ns(group) * (beat_store_is_busy(group) ? BUSY_STRETCH : 1);
     self->beat++;
-    self->beat_ms = later(0, group->now.real_ns / NS_PER_MS);
+    self->beat_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
     self->interval_ms = interval_ns / NS_PER_MS;
     self->part_count = 0;
     add_parts(group, false);
@@ -289,9 +290,9 @@ static void check_own_record(struct group *group) {
     }
     beat->conflicts += beat->sent && beat->conflicts < DOUBLINGS_MAX;
     int64_t pause_ns =
-        earlier((group_ttl_ns(group) / 100) << beat->conflicts, beat_interval_ns(group));
+        min_i64((group_ttl_ns(group) / 100) << beat->conflicts, beat_interval_ns(group));
     pause_ns = beat->conflicts > 0 ? group_jitter_ns(group, pause_ns) : 0;
-    beat->due_ns = earlier(beat->due_ns, group->now.boot_ns + pause_ns);
+    beat->due_ns = min_i64(beat->due_ns, group->now.boot_ns + pause_ns);
 }
 
 void beat_succeeded(struct group *group) {
@@ -329,7 +330,7 @@ void beat_failed(struct group *group, bool refused, const char *problem) {
     int64_t pause_ns = refused ? group_ttl_ns(group) : group_ttl_ns(group) / 3;
     pause_ns <<= beat->failures < DOUBLINGS_MAX ? beat->failures : DOUBLINGS_MAX;
     int64_t max_ns = beat_interval_ns(group) * (beat->full ? FULL_INTERVALS : 1);
-    pause_ns = earlier(pause_ns, refused ? later(REFUSED_RETRY_MAX_NS, max_ns) : max_ns);
+    pause_ns = min_i64(pause_ns, refused ? max_i64(REFUSED_RETRY_MAX_NS, max_ns) : max_ns);
     beat->retry_ns = group->now.boot_ns + pause_ns - group_jitter_ns(group, pause_ns / 4);
     beat->failures += beat->failures <= DOUBLINGS_MAX;
     beat->refused = refused;

@@ -21,15 +21,15 @@ static bool check_count(struct client *client, size_t count, size_t min, size_t 
 }
 
 /* No name stands for all elections, and gives a NULL entry. */
-static bool parse_election(struct client *client, struct word name, struct board_entry **entry) {
+static bool parse_election(struct client *client, struct span name, struct board_entry **entry) {
     *entry = name.length > 0 ? client_find_election(client, name) : NULL;
     return name.length == 0 || *entry != NULL;
 }
 
-static bool parse_identity(struct client *client, struct word word, struct order_request *request) {
-    if (word_is(word, "\"\"")) {
+static bool parse_identity(struct client *client, struct span word, struct order_request *request) {
+    if (span_is(word, "\"\"")) {
         const char *own = client->setup->board->identity;
-        word = (struct word){own, strlen(own)};
+        word = span_of(own);
     }
     (void)snprintf(request->identity, sizeof request->identity, "%.*s", (int)word.length,
                    word.text);
@@ -70,7 +70,7 @@ static void send_listing(struct client *client, const struct board_entry *entry,
     client_send_json(client, &json);
 }
 
-static void start_members(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_members(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     struct board_entry *entry;
     if (check_count(client, count, 0, 1, "this request must be members [ELECTION]") &&
         parse_election(client, words[0], &entry)) {
@@ -79,7 +79,7 @@ static void start_members(struct client *client, const struct word words[WORDS_M
     }
 }
 
-static void start_read(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_read(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     struct board_entry *entry;
     if (check_count(client, count, 0, 1, "this request must be VERB [ELECTION]") &&
         parse_election(client, words[0], &entry)) {
@@ -87,7 +87,7 @@ static void start_read(struct client *client, const struct word words[WORDS_MAX]
     }
 }
 
-static void start_transfer(struct client *client, const struct word words[WORDS_MAX],
+static void start_transfer(struct client *client, const struct span words[WORDS_MAX],
                            size_t count) {
     struct order_request request = {.kind = ORDER_TRANSFER};
     if (!check_count(client, count, 1, 2, "this request must be transfer IDENTITY [ELECTION]")) {
@@ -99,14 +99,14 @@ static void start_transfer(struct client *client, const struct word words[WORDS_
     }
 }
 
-static void start_pause(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_pause(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     static const char usage[] =
         "this request must be pause IDENTITY MS 0|1 [ELECTION], with MS of 10000 hours at most";
-    struct order_request request = {.kind = ORDER_PAUSE, .force = word_is(words[2], "1")};
+    struct order_request request = {.kind = ORDER_PAUSE, .force = span_is(words[2], "1")};
     struct board_entry *entry;
     uint64_t for_ms = 0;
     bool valid = parse_whole(words[1].text, words[1].length, PAUSE_MAX_MS, &for_ms) &&
-                 (request.force || word_is(words[2], "0"));
+                 (request.force || span_is(words[2], "0"));
     request.for_ms = (int64_t)for_ms;
     if (check_count(client, valid ? count : 0, 3, 4, usage) &&
         parse_election(client, words[3], &entry) && parse_identity(client, words[0], &request)) {
@@ -114,7 +114,7 @@ static void start_pause(struct client *client, const struct word words[WORDS_MAX
     }
 }
 
-static void start_resume(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_resume(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     struct order_request request = {.kind = ORDER_RESUME};
     struct board_entry *entry;
     if (check_count(client, count, 1, 2, "this request must be resume IDENTITY [ELECTION]") &&
@@ -123,7 +123,7 @@ static void start_resume(struct client *client, const struct word words[WORDS_MA
     }
 }
 
-static void start_leave(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start_leave(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     (void)words;
     if (!check_count(client, count, 0, 0, "leave takes no arguments")) {
         return;

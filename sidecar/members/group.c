@@ -1,6 +1,7 @@
 #include "members/group.h"
 
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "members/beat.h"
 #include "members/history.h"
 #include "members/pause.h"
@@ -71,7 +72,7 @@ void group_observe(struct group *group, size_t election, const struct election *
     seat_advise(group, seat);
     if (changed || group->order_count > 0) {
         /* A step visits every seat, so let those of one burst share it. */
-        group_wake_at(group, now.boot_ns + earlier(group_ttl_ns(group) / 100, 10 * NS_PER_MS));
+        group_wake_at(group, now.boot_ns + min_i64(group_ttl_ns(group) / 100, 10 * NS_PER_MS));
     }
 }
 
@@ -277,7 +278,7 @@ static void find_transfer_election(struct group *group) {
 /* What we have read is forgotten once its writers would count as gone. Pauses stay. */
 static void update_knowledge(struct group *group) {
     const struct roster *roster = &group->roster;
-    int64_t interval_ns = later(beat_interval_ns(group), group->self.interval_ms * NS_PER_MS);
+    int64_t interval_ns = max_i64(beat_interval_ns(group), group->self.interval_ms * NS_PER_MS);
     group->current = roster->read_ns != 0 &&
                      !group_reached(group, roster->read_ns + GONE_INTERVALS * interval_ns);
     group->known = group->current ? roster->other_count : 0;
@@ -286,7 +287,7 @@ static void update_knowledge(struct group *group) {
         if (pause != NULL && pause->until_ms != 0) {
             int64_t left_ms = pause->until_ms - group->now.real_ns / NS_PER_MS;
             group_wake_at(group,
-                          group->now.boot_ns + earlier(left_ms, RECORD_SPAN_MAX_MS) * NS_PER_MS);
+                          group->now.boot_ns + min_i64(left_ms, RECORD_SPAN_MAX_MS) * NS_PER_MS);
         }
     }
     /* Followers trust an address only if it was stored before the lock was taken. */

@@ -1,6 +1,7 @@
 #include "members/history.h"
 
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "members/beat.h"
 #include "members/rank.h"
 #include "members/steady.h"
@@ -167,7 +168,7 @@ static void plan_write(struct group *group) {
     struct history *history = &group->history;
     int64_t ttl_ns = group_ttl_ns(group);
     int64_t delay_ns =
-        history->count > FEW_CHANGES ? ttl_ns / 8 : earlier(ttl_ns / 8, WRITE_DELAY_MAX_NS);
+        history->count > FEW_CHANGES ? ttl_ns / 8 : min_i64(ttl_ns / 8, WRITE_DELAY_MAX_NS);
     if (!history->planned || !history_is_unsaved(group)) {
         history->write_ns =
             group->now.boot_ns + (beat_store_is_busy(group) ? 2 * ttl_ns : delay_ns);
@@ -185,7 +186,7 @@ void history_leads(struct group *group, struct seat *seat) {
     }
     plan_write(group);
     news->record.token = seat->token;
-    news->record.at_ms = later(0, group->now.real_ns / NS_PER_MS);
+    news->record.at_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
     if (seat->pinned) {
         history->write_ns = group->now.boot_ns; /* with the report that ends the command */
         copy_word(news->record.why, sizeof news->record.why,
@@ -193,7 +194,7 @@ void history_leads(struct group *group, struct seat *seat) {
     } else if (was_released(&news->record)) {
         if (history->explain_ns <= group->now.boot_ns) { /* later grants share the wait */
             history->explain_ns =
-                later(history->write_ns, group->now.boot_ns + group_ttl_ns(group) / 8);
+                max_i64(history->write_ns, group->now.boot_ns + group_ttl_ns(group) / 8);
         }
         news->explain_ns = history->explain_ns;
     }
@@ -211,7 +212,7 @@ static struct news *reopen(struct group *group, const struct seat *seat, bool fa
     news->stored = true;
     news->record.token = seat->led_token;
     news->record.at_ms =
-        later(0, (group->now.real_ns - (group->now.boot_ns - seat->leads_since_ns)) / NS_PER_MS);
+        max_i64(0, (group->now.real_ns - (group->now.boot_ns - seat->leads_since_ns)) / NS_PER_MS);
     if (cell != CELL_NONE) {
         news->record = group->roster.cells[cell]->leader;
     }

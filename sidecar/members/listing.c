@@ -1,5 +1,6 @@
 #include "members/listing.h"
 
+#include "base/minmax.h"
 #include "members/history.h"
 #include "members/rank.h"
 #include "members/steady.h"
@@ -94,7 +95,7 @@ static void put_doublings(const struct group *group, size_t election, const stru
         struct member_state state;
         if ((election == ALL_ELECTIONS || election == i) &&
             rank_state(group, &group->seats[i], row->record, &state) && state.out == SIT_OUT_NONE) {
-            max = later(max, find_doublings(group, &group->seats[i], row));
+            max = max_i64(max, find_doublings(group, &group->seats[i], row));
         }
     }
     json_put_number(json, "doublings", max);

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "base/timer.h"
 #include "members/history.h"
@@ -114,7 +115,7 @@ static void on_reply(void *context, uint64_t caller, const char *line, bool last
 
 static void arm(struct members *members) {
     int64_t due_ns = members->group.stopping ? members->give_up_ns : members->stop_at_ns;
-    due_ns = members->stopped ? NEVER_NS : earlier(due_ns, members->group.wake_ns);
+    due_ns = members->stopped ? NEVER_NS : min_i64(due_ns, members->group.wake_ns);
     if (members->store != NULL && !members->closed && due_ns != members->timer.due_ns) {
         timer_start(&members->timer, due_ns);
     }
@@ -267,9 +268,9 @@ void members_stop(struct members *members) {
     assert(members->store != NULL && members->stop_at_ns == NEVER_NS);
     int64_t now_ns = clock_now().boot_ns;
     bool listed = members->group.beat.cell != CELL_NONE;
-    members->stop_at_ns = later(now_ns, listed ? members->released_ns + SUCCESSOR_FIRST_NS : 0);
+    members->stop_at_ns = max_i64(now_ns, listed ? members->released_ns + SUCCESSOR_FIRST_NS : 0);
     members->give_up_ns = members->stop_at_ns +
-                          earlier(election_attempt_ns(members->setup.group.election), STOP_MAX_NS);
+                          min_i64(election_attempt_ns(members->setup.group.election), STOP_MAX_NS);
     if (store_is_silent(&members->group)) {
         members->stop_at_ns = members->give_up_ns = now_ns;
     }

@@ -1,5 +1,6 @@
 #include "members/order.h"
 
+#include "base/minmax.h"
 #include "members/beat.h"
 
 #include <stdarg.h>
@@ -108,13 +109,13 @@ int64_t order_round_ns(const struct group *group) {
     int64_t interval_ns = beat_interval_ns(group);
     int64_t longest_ns = interval_ns;
     for (size_t i = 0; i < group->roster.other_count; i++) {
-        longest_ns = later(longest_ns, group->roster.others[i]->record.interval_ms * NS_PER_MS);
+        longest_ns = max_i64(longest_ns, group->roster.others[i]->record.interval_ms * NS_PER_MS);
     }
     /* A forged record must not make an order last for days. */
-    return GONE_INTERVALS * earlier(longest_ns, 4 * interval_ns) + group_ttl_ns(group);
+    return GONE_INTERVALS * min_i64(longest_ns, 4 * interval_ns) + group_ttl_ns(group);
 }
 
 int64_t order_drain_ns(const struct group *group) {
     const struct election_config *config = group->config.election;
-    return later(config->drain_ns, config->valid_for_ns) + config->ttl_ns;
+    return max_i64(config->drain_ns, config->valid_for_ns) + config->ttl_ns;
 }

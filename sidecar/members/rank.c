@@ -1,6 +1,7 @@
 #include "members/rank.h"
 
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "members/spread.h"
 #include "members/steady.h"
 
@@ -181,7 +182,7 @@ static unsigned char count_graces(const struct group *group, const struct seat *
         int64_t rank = rank_of(seat, &rivals[i]->record, rivals[i]->hash, condition);
         if (rank > own_rank) {
             above += rank != highest;
-            highest = later(highest, rank);
+            highest = max_i64(highest, rank);
             ready_above = ready_above || condition == CONDITION_READY;
         }
     }
@@ -229,10 +230,10 @@ static int64_t unready_due_ns(const struct group *group, const struct seat *seat
     if (!may_have_led_unready(seat, member)) {
         steps = steps > UNTRIED_STEPS ? steps - UNTRIED_STEPS : 0;
     }
-    int64_t due_ns = later(group->cause_since_ns, seat->leads_since_ns) + patience_ns(steps);
+    int64_t due_ns = max_i64(group->cause_since_ns, seat->leads_since_ns) + patience_ns(steps);
     /* Other applications become ready only by leading. */
     if (member->hash == seat->predecessor && !seat->was_ready && !group->readies_alone) {
-        due_ns = later(due_ns, seat->leads_since_ns + WARM_UP_TTLS * group_ttl_ns(group));
+        due_ns = max_i64(due_ns, seat->leads_since_ns + WARM_UP_TTLS * group_ttl_ns(group));
     }
     return due_ns;
 }
@@ -248,7 +249,7 @@ static bool replaces_unfit(struct group *group, const struct seat *seat,
     }
     if (leaving) {
         /* The others may be leaving too, so read that first. */
-        int64_t since_ns = later(group->cause_since_ns, seat->leads_since_ns);
+        int64_t since_ns = max_i64(group->cause_since_ns, seat->leads_since_ns);
         return group->roster.read_ns >= since_ns ||
                group_reached(group, since_ns + group_grace_ns(group));
     }
@@ -265,7 +266,7 @@ static bool preempts(struct group *group, const struct seat *seat, const struct 
         member->record.cause != CAUSE_NONE) {
         return false;
     }
-    int64_t wait_ns = later(group->config.preempt_ns, time_to_be_known_ns(group));
+    int64_t wait_ns = max_i64(group->config.preempt_ns, time_to_be_known_ns(group));
     return group_reached(group, member->same_since_ns + wait_ns) &&
            steady_has_lasted(group, seat, member, wait_ns);
 }
@@ -273,7 +274,7 @@ static bool preempts(struct group *group, const struct seat *seat, const struct 
 static bool is_due_share(struct group *group, const struct seat *seat,
                          const struct member *member) {
     int64_t ttl_ns = group_ttl_ns(group);
-    int64_t wait_ns = later(SPREAD_TTLS * ttl_ns, time_to_be_known_ns(group) + ttl_ns);
+    int64_t wait_ns = max_i64(SPREAD_TTLS * ttl_ns, time_to_be_known_ns(group) + ttl_ns);
     return group->config.spread && seat->assigned == member->hash &&
            group_reached(group, seat->assigned_ns + wait_ns) &&
            steady_has_lasted(group, seat, member, wait_ns);
@@ -357,7 +358,7 @@ void rank_advise(struct group *group, struct seat *seat, struct election_advice 
 }
 
 void rank_settle(struct group *group, struct seat *seat) {
-    int64_t ready_ns = group->now.boot_ns - later(group->cause_since_ns, seat->leads_since_ns);
+    int64_t ready_ns = group->now.boot_ns - max_i64(group->cause_since_ns, seat->leads_since_ns);
     bool proven = seat->leads && group->self.cause == CAUSE_NONE &&
                   ready_ns >= PROVEN_TTLS * group_ttl_ns(group);
     int64_t ago_ns = group->now.boot_ns - seat->left_unready_ns;

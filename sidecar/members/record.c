@@ -1,5 +1,6 @@
 #include "members/record.h"
 
+#include "base/hash.h"
 #include "base/parse.h"
 
 #include <assert.h>
@@ -48,13 +49,8 @@ uint64_t record_mix(uint64_t number) {
     return number ^ (number >> 31);
 }
 
-/* FNV-1a, mixed. */
 uint64_t record_hash(const char *text) {
-    uint64_t hash = UINT64_C(0xcbf29ce484222325);
-    for (; *text != '\0'; text++) {
-        hash = (hash ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
-    }
-    return record_mix(hash);
+    return record_mix(fnv64(FNV64_START, text, strlen(text)));
 }
 
 /* --- Formatting ------------------------------------------------------------------------------- */

@@ -1,5 +1,6 @@
 #include "members/seat.h"
 
+#include "base/minmax.h"
 #include "members/beat.h"
 #include "members/history.h"
 #include "members/rank.h"
@@ -71,7 +72,7 @@ static void read_address_soon(struct group *group) {
     delay_ns += beat_store_is_busy(group) ? group_ttl_ns(group) : 0;
     if (beat->address_ns <= group->now.boot_ns) {
         beat->address_ns =
-            later(group->now.boot_ns + delay_ns, beat->address_ns + group_ttl_ns(group) / 20);
+            max_i64(group->now.boot_ns + delay_ns, beat->address_ns + group_ttl_ns(group) / 20);
     }
     beat_read_by(group, beat->address_ns, false);
 }

@@ -3,6 +3,7 @@
 
 #include "base/error.h"
 #include "base/list.h"
+#include "base/minmax.h"
 #include "election/election.h"
 #include "members/roster.h"
 #include "publish/board_members.h"
@@ -142,16 +143,8 @@ struct group {
     size_t order_count;
 };
 
-static inline int64_t earlier(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-
-static inline int64_t later(int64_t a, int64_t b) {
-    return a > b ? a : b;
-}
-
 static inline void group_wake_at(struct group *group, int64_t at_ns) {
-    group->wake_ns = earlier(group->wake_ns, at_ns);
+    group->wake_ns = min_i64(group->wake_ns, at_ns);
 }
 
 /* Whether the time has come. If not, the group is stepped then. */

@@ -1,6 +1,7 @@
 #include "members/steady.h"
 
 #include "base/memory.h"
+#include "base/minmax.h"
 
 #include <string.h>
 
@@ -48,9 +49,9 @@ void steady_app_ended(struct seat *seat, enum app_end end) {
 }
 
 static struct steadiness own_steadiness(const struct group *group, const struct seat *seat) {
-    int64_t since_ns = later(seat->works_since_ns, group->cause_since_ns);
+    int64_t since_ns = max_i64(seat->works_since_ns, group->cause_since_ns);
     int64_t ms = seat->works ? (group->now.boot_ns - since_ns) / NS_PER_MS : 0;
-    return (struct steadiness){.ms = earlier(ms, STEADY_MAX_MS),
+    return (struct steadiness){.ms = min_i64(ms, STEADY_MAX_MS),
                                .losses = seat->losses,
                                .led_unready = seat->left_unready_ns != 0};
 }
@@ -171,7 +172,7 @@ bool steady_has_lasted(const struct group *group, const struct seat *seat,
                             ? steady_reported(seat, &member->record).ms * NS_PER_MS
                             : group->now.boot_ns - member->same_since_ns;
     if (doublings > 0) {
-        delay_ns = later(delay_ns, group_ttl_ns(group));
+        delay_ns = max_i64(delay_ns, group_ttl_ns(group));
     }
     return lasted_ns >> doublings >= delay_ns;
 }

@@ -1,5 +1,6 @@
 #include "members/transfer.h"
 
+#include "base/minmax.h"
 #include "members/beat.h"
 #include "members/rank.h"
 
@@ -122,8 +123,8 @@ static void prepare(struct group *group, struct order *order, const struct seat 
     *record =
         (struct transfer_record){.id = group_random(group) | 1,
                                  .token = seat->token,
-                                 .begin_ms = earlier(begin_ns / NS_PER_MS, RECORD_SPAN_MAX_MS),
-                                 .end_ms = earlier(end_ns / NS_PER_MS, RECORD_SPAN_MAX_MS)};
+                                 .begin_ms = min_i64(begin_ns / NS_PER_MS, RECORD_SPAN_MAX_MS),
+                                 .end_ms = min_i64(end_ns / NS_PER_MS, RECORD_SPAN_MAX_MS)};
     (void)snprintf(record->election, sizeof record->election, "%s", seat_name(group, seat));
     (void)snprintf(record->target, sizeof record->target, "%s", order->request.identity);
     order->phase = ORDER_WRITING;

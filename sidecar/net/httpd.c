@@ -829,13 +829,13 @@ bool httpd_join_slashes(const char *path, char *joined, size_t size) {
 bool httpd_host_is_local(const char *host) {
     static const char localhost[] = "localhost";
     struct authority_host parsed;
-    enum authority_result result =
-        authority_parse_host((struct span){host, strlen(host)}, 0, &parsed);
+    enum authority_result result = authority_parse_host(span_of(host), 0, &parsed);
     /* The value of the port does not matter here. */
     if ((result != AUTHORITY_VALID && parsed.port_digits == 0) ||
         parsed.port_digits > AUTHORITY_PORT_DIGITS_MAX) {
         return false;
     }
-    return authority_is_loopback(&parsed) || (parsed.name.size == strlen(localhost) &&
-                                              strncasecmp(host, localhost, parsed.name.size) == 0);
+    return authority_is_loopback(&parsed) ||
+           (parsed.name.length == strlen(localhost) &&
+            strncasecmp(host, localhost, parsed.name.length) == 0);
 }

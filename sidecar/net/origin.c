@@ -27,7 +27,7 @@ bool origin_parse(struct origin *origin, const char *text, size_t size, bool tls
         return false;
     }
     if ((result != AUTHORITY_VALID && result != AUTHORITY_BAD_PORT) ||
-        host.name.size > RESOLVER_HOST_MAX ||
+        host.name.length > RESOLVER_HOST_MAX ||
         (host.brackets && !authority_ip_address(&host, address))) {
         error_set(error, "has a missing or invalid host; use a name, an IPv4 address, or an IPv6 "
                          "address in brackets");
@@ -40,6 +40,6 @@ bool origin_parse(struct origin *origin, const char *text, size_t size, bool tls
     }
     origin->tls = tls;
     (void)snprintf(origin->text, sizeof origin->text, "%s://%.*s:%u", tls ? "https" : "http",
-                   (int)host.name.size + (host.brackets ? 2 : 0), text, (unsigned)host.port);
+                   (int)host.name.length + (host.brackets ? 2 : 0), text, (unsigned)host.port);
     return true;
 }

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/list.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "base/timer.h"
 #include "net/patience.h"
@@ -66,10 +67,6 @@ struct rest {
     struct attempt *lingering;
     struct timer timer; /* the next attempt or deadline */
 };
-
-static int64_t min_ns(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
 
 const char *rest_text(const json_t *object, const char *name) {
     const char *text = json_string_value(json_object_get(object, name));
@@ -224,7 +221,7 @@ static void keep_failure(struct rest_call *call, const struct rest_reply *reply,
 
 static void fail_at(struct rest_call *call, int64_t at_ns) {
     call->failing = true;
-    call->request.deadline_ns = min_ns(call->request.deadline_ns, at_ns);
+    call->request.deadline_ns = min_i64(call->request.deadline_ns, at_ns);
 }
 
 /* Returns whether the adapter wants the call repeated. */
@@ -251,15 +248,15 @@ static bool outlasts_failure(struct rest_call *call, int64_t sent_ns, int64_t no
     if (call->running == 0) {
         bool pauses = request->backs_off && !(request->yields && reply->overloaded);
         int64_t until_ns = now_ns + (pauses ? reply->pause_ns : 0);
-        fail_at(call, request->patience_ns > 0 ? min_ns(until_ns, sent_ns + request->patience_ns)
+        fail_at(call, request->patience_ns > 0 ? min_i64(until_ns, sent_ns + request->patience_ns)
                                                : until_ns);
         return request->deadline_ns > now_ns;
     }
     if (!reply->refused || reply->wrong_server) {
-        call->next_attempt_ns = min_ns(call->next_attempt_ns, now_ns + request->patience_ns / 4);
+        call->next_attempt_ns = min_i64(call->next_attempt_ns, now_ns + request->patience_ns / 4);
     } else if (!reply->overloaded) {
         /* A write conflicts with its own copy, whose success may be on its way. */
-        fail_at(call, now_ns + min_ns(now_ns - sent_ns, request->patience_ns));
+        fail_at(call, now_ns + min_i64(now_ns - sent_ns, request->patience_ns));
     }
     return true;
 }
@@ -386,10 +383,7 @@ static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now
         headers[count++] = target->authorization;
     }
     headers[count] = target->header;
-    char *url;
-    if (asprintf(&url, "%s%s", target->base, call->path) < 0) {
-        abort(); /* out of memory */
-    }
+    char *url = memory_format("%s%s", target->base, call->path);
     struct attempt *attempt = memory_zeroed(1, sizeof *attempt);
     *attempt = (struct attempt){.rest = rest,
                                 .call = call,
@@ -474,9 +468,9 @@ static void send_waiting(struct rest *rest) {
             if (call->next_attempt_ns <= now_ns) {
                 advance(rest, call, now_ns);
             }
-            next_ns = min_ns(next_ns, call->next_attempt_ns);
+            next_ns = min_i64(next_ns, call->next_attempt_ns);
         }
-        next_ns = min_ns(next_ns, deadline_of(call));
+        next_ns = min_i64(next_ns, deadline_of(call));
     }
     timer_start(&rest->timer, next_ns);
 }

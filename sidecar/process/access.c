@@ -200,8 +200,8 @@ static bool pass_on(struct access *access, struct config_secrets *secrets, struc
 /* A password may end in a blank or a quote, so it is first used as written. Most often, though, an
  * editor or an environment file has added what is around it. */
 #define PASSWORD_FORMS 3
-static void password_forms(const char *written, struct value forms[PASSWORD_FORMS]) {
-    forms[0] = (struct value){written, strlen(written)};
+static void password_forms(const char *written, struct span forms[PASSWORD_FORMS]) {
+    forms[0] = span_of(written);
     forms[1] = value_trim_lines(written);
     forms[2] = value_trim(written);
 }
@@ -213,7 +213,7 @@ static bool has_other_password(const struct access *access) {
 }
 
 static void use_other_password(struct access *access) {
-    struct value forms[PASSWORD_FORMS];
+    struct span forms[PASSWORD_FORMS];
     struct error text;
     password_forms(access->config->store_password, forms);
     size_t form = access->form + 1;
@@ -225,7 +225,7 @@ static void use_other_password(struct access *access) {
         access->forms_next_ns = clock_now().boot_ns + FORMS_PAUSE_NS;
     }
     char *other = form > 0 && forms[form].length > 0
-                      ? memory_text_part(forms[form].start, forms[form].length)
+                      ? memory_text_part(forms[form].text, forms[form].length)
                       : NULL;
     struct store_access fresh = access_current(access);
     fresh.password = form > 0 ? other : fresh.password;

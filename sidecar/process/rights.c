@@ -50,11 +50,11 @@ static void submit(struct rights *rights, struct client *client, enum store_tria
     rights->store->ops->submit_batch(rights->store, &rights->trial);
 }
 
-static void start(struct client *client, const struct word words[WORDS_MAX], size_t count) {
+static void start(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     struct rights *rights = client->context;
-    enum store_trial trial = word_is(words[0], "elections") ? TRIAL_ELECTION
-                             : word_is(words[0], "jobs")    ? TRIAL_RECORDS
-                             : word_is(words[0], "locks")   ? TRIAL_LOCKS
+    enum store_trial trial = span_is(words[0], "elections") ? TRIAL_ELECTION
+                             : span_is(words[0], "jobs")    ? TRIAL_RECORDS
+                             : span_is(words[0], "locks")   ? TRIAL_LOCKS
                                                             : TRIAL_NONE;
     if (trial == TRIAL_NONE || count > 2) {
         client_send_error(client, ERROR_BAD_REQUEST,

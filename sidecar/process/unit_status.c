@@ -1,48 +1,35 @@
 #include "process/unit_status.h"
 
 #include "base/clock.h"
+#include "base/text.h"
 #include "store/store.h"
 
 #include <assert.h>
 #include <inttypes.h>
-#include <stdarg.h>
-#include <stdio.h>
 #include <string.h>
 
 #define ELECTIONS_SHOWN 3
 #define DELAY_NS (50 * NS_PER_MS)  /* a burst of changes makes one message */
 #define REFRESH_NS (10 * NS_PER_S) /* a message may be dropped, and the store's URL may change */
+#define MESSAGE_SIZE 2048          /* systemd ignores messages of more than 4096 bytes */
 
-struct message {
-    char text[2048]; /* systemd ignores messages of more than 4096 bytes */
-};
-
-/* Truncates what does not fit. */
-__attribute__((format(printf, 2, 3))) static void append(struct message *message,
-                                                         const char *format, ...) {
-    size_t length = strlen(message->text);
-    va_list arguments;
-    va_start(arguments, format);
-    (void)vsnprintf(message->text + length, sizeof message->text - length, format, arguments);
-    va_end(arguments);
-}
-
-static void append_election(struct message *message, const struct board *board,
+static void append_election(char *message, const struct board *board,
                             const struct board_entry *entry, const struct answer *answer) {
     const char *holder = board_holder(board, entry, answer);
-    append(message, "%s: %s", entry->name, election_state_name(answer->state));
+    text_append(message, MESSAGE_SIZE, "%s: %s", entry->name, election_state_name(answer->state));
     if (answer->leader) {
-        append(message, ", token %" PRIu64 "; ", answer->token);
+        text_append(message, MESSAGE_SIZE, ", token %" PRIu64 "; ", answer->token);
     } else if (entry->view.sit_out != SIT_OUT_NONE) {
-        append(message, ", does not compete (%s); ", sit_out_name(entry->view.sit_out));
+        text_append(message, MESSAGE_SIZE, ", does not compete (%s); ",
+                    sit_out_name(entry->view.sit_out));
     } else if (holder[0] != '\0') {
-        append(message, " of %s; ", holder);
+        text_append(message, MESSAGE_SIZE, " of %s; ", holder);
     } else {
-        append(message, " (%s); ", election_reason_name(answer->reason));
+        text_append(message, MESSAGE_SIZE, " (%s); ", election_reason_name(answer->reason));
     }
 }
 
-static void append_elections(struct message *message, const struct board *board) {
+static void append_elections(char *message, const struct board *board) {
     struct instant now = clock_now();
     size_t leading = 0;
     for (size_t i = 0; i < board->count; i++) {
@@ -55,33 +42,33 @@ static void append_elections(struct message *message, const struct board *board)
         }
     }
     if (board->count > ELECTIONS_SHOWN) {
-        append(message, "leads %zu of %zu elections; ", leading, board->count);
+        text_append(message, MESSAGE_SIZE, "leads %zu of %zu elections; ", leading, board->count);
     }
 }
 
-static void append_locks(struct message *message, const struct lock_counters *locks) {
+static void append_locks(char *message, const struct lock_counters *locks) {
     if (locks == NULL || !locks->used) {
         return;
     }
     bool troubled = locks->problem != NULL && clock_now().boot_ns < locks->fresh_until_ns;
-    append(message, "locks: %" PRIu64 " held, %" PRIu64 " waiting%s; ", locks->held, locks->waiting,
-           troubled ? ", requests fail" : "");
+    text_append(message, MESSAGE_SIZE, "locks: %" PRIu64 " held, %" PRIu64 " waiting%s; ",
+                locks->held, locks->waiting, troubled ? ", requests fail" : "");
 }
 
 static void send_status(struct timer *timer) {
     const struct unit_status *status = timer->context;
-    struct message message = {"STATUS="};
+    char message[MESSAGE_SIZE] = "STATUS=";
     struct store_url url;
-    append_elections(&message, status->board);
-    append_locks(&message, status->board->locks);
-    append(&message, "store %s", store_show_url(status->config->store_url, &url));
+    append_elections(message, status->board);
+    append_locks(message, status->board->locks);
+    text_append(message, MESSAGE_SIZE, "store %s", store_show_url(status->config->store_url, &url));
     /* A newline would start another assignment, and systemd rejects invalid UTF-8. */
-    for (char *at = message.text; *at != '\0'; at++) {
+    for (char *at = message; *at != '\0'; at++) {
         if (*at < ' ' || *at > '~') {
             *at = '?';
         }
     }
-    notify_send(status->notify, message.text);
+    notify_send(status->notify, message);
     timer_start_after(timer, REFRESH_NS);
 }
 

@@ -2,6 +2,7 @@
 #define GAVEL_PUBLISH_DIALOGUE_H
 
 #include "base/list.h"
+#include "base/parse.h"
 #include "base/timer.h"
 #include "publish/socket.h"
 
@@ -13,11 +14,6 @@
 #define LINE_MAX_BYTES 512 /* of a request, without the newline */
 #define WORDS_MAX 8        /* after the verb */
 
-struct word {
-    const char *text; /* without a NUL */
-    size_t length;
-};
-
 /* One connection. It is freed in a later turn of the loop than the one that closes it, so any
  * function here may close it. Dialogues only read these members. */
 struct client {
@@ -25,7 +21,7 @@ struct client {
     const struct socket_setup *setup;
     const struct dialogue *dialogue; /* that keeps the connection; NULL: none */
     void *context;                   /* from the row of the last verb */
-    struct word request;             /* the whole line; valid only while a dialogue starts */
+    struct span request;             /* the whole line; valid only while a dialogue starts */
     struct board_entry *entry;       /* as given to client_begin() */
     void *state;                     /* the dialogue's own; valid until the next client_begin() */
     struct list_link in_dialogue;    /* see socket_dialogue_clients() */
@@ -56,7 +52,7 @@ struct dialogue {
     /* Set one of these. `start` is for "VERB [ELECTION]". `start_words` gets the words after the
      * verb: `count` may exceed WORDS_MAX, and the words after the last one are empty. */
     void (*start)(struct client *client, struct board_entry *entry);
-    void (*start_words)(struct client *client, const struct word words[WORDS_MAX], size_t count);
+    void (*start_words)(struct client *client, const struct span words[WORDS_MAX], size_t count);
     bool needs_no_election; /* the other verbs are refused with --no-election */
 
     /* The rest applies while it keeps a connection, and is optional. */
@@ -64,7 +60,7 @@ struct dialogue {
     int send_buffer; /* SO_SNDBUF */
     /* Input goes to `line`, or is refused with the text `no_input`. Without either, it stays unread
      * until client_end(). */
-    void (*line)(struct client *client, struct word line);
+    void (*line)(struct client *client, struct span line);
     const char *no_input;
     /* After a failed write, keep reading to find out `closed_by_peer`. */
     bool reads_to_end;
@@ -75,12 +71,8 @@ struct dialogue {
     void (*gone)(struct client *client);    /* closed or refused before client_end() */
 };
 
-bool word_is(struct word word, const char *text);
-/* As parse_cut(). */
-struct word word_cut(struct word *rest, char separator);
-
 /* Returns NULL after sending an error. */
-struct board_entry *client_find_election(struct client *client, struct word name);
+struct board_entry *client_find_election(struct client *client, struct span name);
 
 /* Gives the connection to the dialogue of its last verb. Returns its state, zeroed. `entry` is
  * NULL for a dialogue about no election. */

@@ -1,6 +1,7 @@
 #include "publish/page.h"
 
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/parse.h"
@@ -200,11 +201,7 @@ static bool is_in_memory(int fd) {
 
 /* Each election locks one byte of the lock file, at the FNV-1a hash of its name. */
 static off_t lock_byte(const char *election) {
-    uint64_t hash = UINT64_C(14695981039346656037);
-    for (; *election != '\0'; election++) {
-        hash = (hash ^ (unsigned char)*election) * UINT64_C(1099511628211);
-    }
-    return (off_t)(hash >> 2);
+    return (off_t)(fnv64(FNV64_START, election, strlen(election)) >> 2);
 }
 
 static bool lock_page(const struct page_dir *dir, const char *election, struct error *error) {

@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/memory.h"
 #include "base/parse.h"
+#include "base/text.h"
 #include "publish/dialogue.h"
 #include "publish/socket_file.h"
 
@@ -297,19 +298,8 @@ uint64_t socket_last_id(const struct socket_server *server) {
 
 /* ---- Requests ---- */
 
-bool word_is(struct word word, const char *text) {
-    return word.length == strlen(text) && memcmp(word.text, text, word.length) == 0;
-}
-
-struct word word_cut(struct word *rest, char separator) {
-    struct text_part part = {rest->text, rest->length};
-    struct text_part first = parse_cut(&part, separator);
-    *rest = (struct word){part.text, part.length};
-    return (struct word){first.text, first.length};
-}
-
 /* Splits a line at spaces. Returns the number of words, and stores up to `max` of them. */
-static size_t split(const char *line, size_t length, struct word *words, size_t max) {
+static size_t split(const char *line, size_t length, struct span *words, size_t max) {
     size_t count = 0;
     for (size_t i = 0; i < length;) {
         size_t start = i;
@@ -318,7 +308,7 @@ static size_t split(const char *line, size_t length, struct word *words, size_t 
         }
         if (i > start) {
             if (count < max) {
-                words[count] = (struct word){line + start, i - start};
+                words[count] = (struct span){line + start, i - start};
             }
             count++;
         }
@@ -356,7 +346,7 @@ static void send_error_with_names(struct client *client, const char *code, const
     client_send_error(client, code, line);
 }
 
-struct board_entry *client_find_election(struct client *client, struct word name) {
+struct board_entry *client_find_election(struct client *client, struct span name) {
     enum board_find_error error;
     struct board_entry *entry = board_find(client->setup->board, name.text, name.length, &error);
     if (entry == NULL && error == BOARD_NAME_NEEDED) {
@@ -372,15 +362,14 @@ static void refuse_verb(struct client *client) {
     size_t count = server->setup.dialogue_count;
     char text[LINE_MAX_BYTES] = "unknown verb; the verbs are";
     for (size_t i = 0; i < count; i++) {
-        size_t used = strlen(text);
         const char *separator = i + 1 < count ? "," : " and";
-        (void)snprintf(text + used, sizeof text - used, "%s %s", i > 0 ? separator : "",
-                       server->verbs[i].row.dialogue->verb);
+        text_append(text, sizeof text, "%s %s", i > 0 ? separator : "",
+                    server->verbs[i].row.dialogue->verb);
     }
     client_refuse(client, ERROR_BAD_REQUEST, text);
 }
 
-static void run_verb(struct client *client, struct verb *verb, const struct word words[WORDS_MAX],
+static void run_verb(struct client *client, struct verb *verb, const struct span words[WORDS_MAX],
                      size_t count) {
     const struct dialogue *dialogue = verb->row.dialogue;
     client->verb = verb;
@@ -401,18 +390,18 @@ static void run_verb(struct client *client, struct verb *verb, const struct word
 
 static void run_request(struct client *client, const char *line, size_t length) {
     struct socket_server *server = client->server;
-    struct word words[1 + WORDS_MAX];
+    struct span words[1 + WORDS_MAX];
     if (has_control_bytes(line, length)) {
         client_refuse(client, ERROR_BAD_REQUEST, "the request contains control characters");
         return;
     }
-    client->request = (struct word){line, length};
+    client->request = (struct span){line, length};
     size_t count = split(line, length, words, 1 + WORDS_MAX);
     for (size_t i = count; i <= WORDS_MAX; i++) {
-        words[i] = (struct word){"", 0};
+        words[i] = (struct span){"", 0};
     }
     for (size_t i = 0; i < server->setup.dialogue_count; i++) {
-        if (word_is(words[0], server->verbs[i].row.dialogue->verb)) {
+        if (span_is(words[0], server->verbs[i].row.dialogue->verb)) {
             run_verb(client, &server->verbs[i], words + 1, count - 1);
             return;
         }
@@ -485,7 +474,7 @@ static void handle_line(struct client *client, const char *line, size_t length) 
     if (length > LINE_MAX_BYTES) {
         client_refuse(client, "too-long", "a request must not exceed 512 bytes");
     } else if (client->dialogue != NULL) {
-        client->dialogue->line(client, (struct word){line, length});
+        client->dialogue->line(client, (struct span){line, length});
     } else {
         run_request(client, line, length);
     }

@@ -130,24 +130,24 @@ static void attach_refresh(struct client *client) {
 }
 
 /* Ignores a word that a later version may add. */
-static void report_end(struct client *client, struct word word) {
+static void report_end(struct client *client, struct span word) {
     const struct socket_setup *setup = client->setup;
     for (enum app_end end = 0; setup->app_ended != NULL && end < APP_END_COUNT; end++) {
-        if (word_is(word, app_end_name(end))) {
+        if (span_is(word, app_end_name(end))) {
             setup->app_ended(setup->context, client_election(client), end);
         }
     }
 }
 
-static void attach_handle_line(struct client *client, struct word line) {
+static void attach_handle_line(struct client *client, struct span line) {
     struct attachment *attach = client->state;
     uint64_t token;
-    if (word_is(line, "beat")) {
+    if (span_is(line, "beat")) {
         report_event(client, APP_BEATS, 0);
-    } else if (word_is(line, "resign")) {
+    } else if (span_is(line, "resign")) {
         attach->resigning = true;
         report_event(client, APP_RESIGNS, 0);
-    } else if (word_is(line, "lease")) {
+    } else if (span_is(line, "lease")) {
         attach->wants_lease = true;
         attach->sent_deadline_ns = 0;
         attach->send_beat = client->setup->app_timeout_ns > 0;
@@ -158,7 +158,7 @@ static void attach_handle_line(struct client *client, struct word line) {
                parse_whole(line.text + 5, line.length - 5, UINT64_MAX, &token)) {
         report_event(client, APP_DONE, token);
     } else if (line.length > 6 && memcmp(line.text, "ended ", 6) == 0) {
-        report_end(client, (struct word){line.text + 6, line.length - 6});
+        report_end(client, (struct span){line.text + 6, line.length - 6});
     } else {
         client_refuse(
             client, ERROR_BAD_REQUEST,

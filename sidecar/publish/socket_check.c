@@ -39,7 +39,7 @@ static void request_status(struct client *client, struct board_entry *entry) {
 }
 
 /* A list of several gives no validity, or it would delay the handover of each. */
-static void request_overview(struct client *client, const struct word words[WORDS_MAX],
+static void request_overview(struct client *client, const struct span words[WORDS_MAX],
                              size_t count) {
     struct board *board = client->setup->board;
     struct json_writer json = {.length = 0};

@@ -1,12 +1,13 @@
 #include "publish/verdict.h"
 
 #include "base/memory.h"
+#include "base/text.h"
 #include "publish/findings.h"
 
-#include <stdarg.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+
+#define SENTENCE_SIZE (2 * FINDING_TEXT_SIZE)
 
 static const char *const level_names[] = {"ok", "notice", "warning", "critical"};
 
@@ -21,19 +22,6 @@ struct tally {
     unsigned standbys;  /* the fewest */
     uint32_t warnings;
 };
-
-struct sentence {
-    char text[2 * FINDING_TEXT_SIZE];
-};
-
-__attribute__((format(printf, 2, 3))) static void say(struct sentence *sentence, const char *format,
-                                                      ...) {
-    size_t used = strlen(sentence->text);
-    va_list arguments;
-    va_start(arguments, format);
-    (void)vsnprintf(sentence->text + used, sizeof sentence->text - used, format, arguments);
-    va_end(arguments);
-}
 
 static void count_election(struct tally *tally, const struct board *board,
                            const struct board_entry *entry, const struct answer *answer) {
@@ -56,39 +44,42 @@ static void count_election(struct tally *tally, const struct board *board,
     }
 }
 
-static void say_who_leads(struct sentence *sentence, const struct tally *tally) {
+static void say_who_leads(char *sentence, const struct tally *tally) {
     if (tally->count == 0) {
-        say(sentence, "This sidecar serves only locks");
+        text_append(sentence, SENTENCE_SIZE, "This sidecar serves only locks");
         return;
     }
     if (tally->vacant > 0) {
-        say(sentence, tally->unknown ? "This sidecar can't tell who leads " : "Nobody leads ");
+        text_append(sentence, SENTENCE_SIZE,
+                    tally->unknown ? "This sidecar can't tell who leads " : "Nobody leads ");
     } else if (tally->several) {
-        say(sentence, "Several replicas %s ", tally->doubted ? "hold the locks of" : "lead");
+        text_append(sentence, SENTENCE_SIZE, "Several replicas %s ",
+                    tally->doubted ? "hold the locks of" : "lead");
     } else {
-        say(sentence, "%s %s ", tally->holder,
-            !tally->doubted     ? "leads"
-            : tally->count == 1 ? "holds the lock of"
-                                : "holds the locks of");
+        text_append(sentence, SENTENCE_SIZE, "%s %s ", tally->holder,
+                    !tally->doubted     ? "leads"
+                    : tally->count == 1 ? "holds the lock of"
+                                        : "holds the locks of");
     }
     if (tally->count == 1 || tally->vacant == 1) {
-        say(sentence, "%s", tally->name);
+        text_append(sentence, SENTENCE_SIZE, "%s", tally->name);
     } else if (tally->vacant == 0) {
-        say(sentence, "%s %zu elections", tally->several ? "the" : "all", tally->count);
+        text_append(sentence, SENTENCE_SIZE, "%s %zu elections", tally->several ? "the" : "all",
+                    tally->count);
     } else if (tally->vacant == tally->count) {
-        say(sentence, "any of the %zu elections", tally->count);
+        text_append(sentence, SENTENCE_SIZE, "any of the %zu elections", tally->count);
     } else {
-        say(sentence, "%zu of the %zu elections", tally->vacant, tally->count);
+        text_append(sentence, SENTENCE_SIZE, "%zu of the %zu elections", tally->vacant,
+                    tally->count);
     }
 }
 
-static void say_finding(struct sentence *sentence, const struct finding *finding,
-                        size_t elections) {
-    say(sentence, "%s", finding->text);
+static void say_finding(char *sentence, const struct finding *finding, size_t elections) {
+    text_append(sentence, SENTENCE_SIZE, "%s", finding->text);
     if (finding->elections == 1 && elections > 1) {
-        say(sentence, " (%s)", finding->entry->name);
+        text_append(sentence, SENTENCE_SIZE, " (%s)", finding->entry->name);
     } else if (finding->elections > 1 && finding->elections < elections) {
-        say(sentence, " (%zu elections)", finding->elections);
+        text_append(sentence, SENTENCE_SIZE, " (%zu elections)", finding->elections);
     }
 }
 
@@ -96,20 +87,24 @@ static void say_finding(struct sentence *sentence, const struct finding *finding
 static void put_sentence(struct json_writer *json, const struct tally *tally,
                          const struct findings *findings) {
     const struct finding *first = &findings->all[0];
-    struct sentence sentence = {""};
-    say_who_leads(&sentence, tally);
+    char sentence[SENTENCE_SIZE] = "";
+    say_who_leads(sentence, tally);
     if (findings->count > 0) {
-        say(&sentence, first->vacancy ? ": " : first->level == LEVEL_NOTICE ? ", and " : ", but ");
-        say_finding(&sentence, first, first->vacancy ? tally->vacant : tally->count);
+        text_append(sentence, SENTENCE_SIZE,
+                    first->vacancy                 ? ": "
+                    : first->level == LEVEL_NOTICE ? ", and "
+                                                   : ", but ");
+        say_finding(sentence, first, first->vacancy ? tally->vacant : tally->count);
     } else {
         if (tally->standbys > 0) {
-            say(&sentence, " with %u standby%s", tally->standbys, tally->standbys > 1 ? "s" : "");
+            text_append(sentence, SENTENCE_SIZE, " with %u standby%s", tally->standbys,
+                        tally->standbys > 1 ? "s" : "");
         }
-        say(&sentence,
-            findings->incomplete ? ", and no problem is known here" : ", and all is well");
+        text_append(sentence, SENTENCE_SIZE,
+                    findings->incomplete ? ", and no problem is known here" : ", and all is well");
     }
-    say(&sentence, ".");
-    json_put_text(json, "text", sentence.text);
+    text_append(sentence, SENTENCE_SIZE, ".");
+    json_put_text(json, "text", sentence);
 }
 
 static void put_findings(struct json_writer *json, const struct findings *findings,
@@ -118,15 +113,15 @@ static void put_findings(struct json_writer *json, const struct findings *findin
     json_put(json, "findings", "[");
     for (size_t i = 0; i < findings->count; i++) {
         const struct finding *finding = &findings->all[i];
-        struct sentence clause = {""};
-        say_finding(&clause, finding, elections);
+        char clause[SENTENCE_SIZE] = "";
+        say_finding(clause, finding, elections);
         level = finding->level > level ? finding->level : level;
         json_put(json, NULL, "{");
         json_put_text(json, "code", finding->code);
         json_put_text(json, "level", level_names[finding->level]);
         json_put_text(json, "subject", finding->subject[0] != '\0' ? finding->subject : NULL);
         json_put_text(json, "election", finding->elections == 1 ? finding->entry->name : NULL);
-        json_put_text(json, "text", clause.text);
+        json_put_text(json, "text", clause);
         json_append(json, "}");
     }
     json_append(json, "]");

@@ -34,10 +34,10 @@ char *lock_session_format(const struct lock_session *session) {
 }
 
 bool lock_session_parse(struct lock_session *session, const char *text, size_t length) {
-    struct text_part rest = {text, length};
+    struct span rest = {text, length};
     uint64_t lease_ms = 0;
-    bool valid = parse_cut_whole(&rest, ' ', NUMBER_MAX, &session->beat) &&
-                 parse_cut_whole(&rest, ' ', LOCK_LEASE_MAX_MS, &lease_ms);
+    bool valid = span_cut_whole(&rest, ' ', NUMBER_MAX, &session->beat) &&
+                 span_cut_whole(&rest, ' ', LOCK_LEASE_MAX_MS, &lease_ms);
     session->lease_ms = (int64_t)lease_ms;
     text_copy_printable(session->identity, sizeof session->identity, rest.text, rest.length);
     return valid;
@@ -59,16 +59,16 @@ char *lock_entry_format(const struct lock_entry *entry) {
     return text;
 }
 
-static bool parse_user(struct lock_entry *entry, struct text_part word, uint64_t *taken) {
+static bool parse_user(struct lock_entry *entry, struct span word, uint64_t *taken) {
     struct lock_user user = {.slot = LOCK_WAITER};
-    struct text_part id = word;
+    struct span id = word;
     if (word.length != LOCK_ID_DIGITS) {
         uint64_t slot = 0;
         uint64_t since_ms = 0;
-        if (!parse_cut_whole(&word, ':', entry->slots - 1, &slot) || (*taken >> slot & 1) != 0) {
+        if (!span_cut_whole(&word, ':', entry->slots - 1, &slot) || (*taken >> slot & 1) != 0) {
             return false;
         }
-        id = parse_cut(&word, ':');
+        id = span_cut(&word, ':');
         if (!parse_whole(word.text, word.length, NUMBER_MAX, &since_ms)) {
             return false;
         }
@@ -84,24 +84,24 @@ static bool parse_user(struct lock_entry *entry, struct text_part word, uint64_t
 }
 
 bool lock_entry_parse(struct lock_entry *entry, const char *text, size_t length) {
-    struct text_part rest = {text, length};
+    struct span rest = {text, length};
     uint64_t slots = 0;
     uint64_t taken = 0;
-    bool valid = parse_cut_whole(&rest, ' ', LOCK_SLOTS_MAX, &slots) && slots > 0;
+    bool valid = span_cut_whole(&rest, ' ', LOCK_SLOTS_MAX, &slots) && slots > 0;
     entry->slots = (unsigned)slots;
     entry->user_count = 0;
     while (valid && rest.length > 0) {
-        valid = parse_user(entry, parse_cut(&rest, ' '), &taken);
+        valid = parse_user(entry, span_cut(&rest, ' '), &taken);
     }
     entry->damaged = !valid;
     entry->user_count = valid ? entry->user_count : 0;
     return valid;
 }
 
-bool lock_sessions_parse(struct lock_table *table, struct text_part lines) {
+bool lock_sessions_parse(struct lock_table *table, struct span lines) {
     while (lines.length > 0) {
-        struct text_part name = parse_cut(&lines, '\n');
-        struct text_part text = parse_cut(&lines, '\n');
+        struct span name = span_cut(&lines, '\n');
+        struct span text = span_cut(&lines, '\n');
         uint64_t id;
         if (!lock_id_parse(name.text, name.length, &id) ||
             table->session_count == LOCK_SESSIONS_MAX ||
@@ -112,10 +112,10 @@ bool lock_sessions_parse(struct lock_table *table, struct text_part lines) {
     return true;
 }
 
-void lock_entries_parse(struct lock_table *table, struct text_part lines) {
+void lock_entries_parse(struct lock_table *table, struct span lines) {
     while (lines.length > 0) {
-        struct text_part name = parse_cut(&lines, '\n');
-        struct text_part text = parse_cut(&lines, '\n');
+        struct span name = span_cut(&lines, '\n');
+        struct span text = span_cut(&lines, '\n');
         char copy[LOCK_NAME_MAX + 1];
         if (lock_name_is_valid(name.text, name.length)) {
             memcpy(copy, name.text, name.length);

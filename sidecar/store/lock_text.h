@@ -28,7 +28,7 @@ bool lock_entry_parse(struct lock_entry *entry, const char *text, size_t length)
 
 /* These add items that have two lines each: the ID or name, and the text. A lock whose name is not
  * valid is skipped. */
-bool lock_sessions_parse(struct lock_table *table, struct text_part lines);
-void lock_entries_parse(struct lock_table *table, struct text_part lines);
+bool lock_sessions_parse(struct lock_table *table, struct span lines);
+void lock_entries_parse(struct lock_table *table, struct span lines);
 
 #endif

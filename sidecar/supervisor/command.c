@@ -1,5 +1,6 @@
 #include "supervisor/command.h"
 
+#include "base/minmax.h"
 #include "supervisor/terminal.h"
 
 #include <assert.h>
@@ -44,8 +45,8 @@ static int64_t kill_ns(const struct command *command) {
     if (run->ended_ns == 0 || !command->rules.leased) {
         return run->limit_kill_ns;
     }
-    return sooner(run->limit_kill_ns,
-                  run->ended_ns + (run->shutting_down ? SHUTDOWN_NS : BACKGROUND_NS));
+    return min_i64(run->limit_kill_ns,
+                   run->ended_ns + (run->shutting_down ? SHUTDOWN_NS : BACKGROUND_NS));
 }
 
 static struct gavel_instant kill_at(const struct command *command) {
@@ -54,7 +55,7 @@ static struct gavel_instant kill_at(const struct command *command) {
     }
     const struct gavel_instant *deadline = &command->lease.deadline;
     assert(command->lease.token != 0);
-    return (struct gavel_instant){sooner(deadline->boot_ns - KILL_BEFORE_NS, kill_ns(command)),
+    return (struct gavel_instant){min_i64(deadline->boot_ns - KILL_BEFORE_NS, kill_ns(command)),
                                   deadline->real_ns - KILL_BEFORE_NS};
 }
 
@@ -79,13 +80,13 @@ int64_t command_arm(struct command *command) {
         return NEVER_NS;
     }
     guard_kill_at(&command->guard, kill_at(command));
-    int64_t due_ns = sooner(kill_ns(command), run->limit_ns);
+    int64_t due_ns = min_i64(kill_ns(command), run->limit_ns);
     if (run->killing) {
         due_ns = gavel_deadline_ns(run->denial_printed ? DENIED_RETRY_NS : KILL_RETRY_NS);
     } else if (command->rules.leased) {
         bool warns = !run->final_deadline && run->ended_ns == 0;
         int64_t before_ns = warns ? command->lease.grace_ns : KILL_BEFORE_NS;
-        due_ns = sooner(due_ns, gavel_now_ns() + lease_left_ns(command) - before_ns);
+        due_ns = min_i64(due_ns, gavel_now_ns() + lease_left_ns(command) - before_ns);
     }
     return due_ns;
 }
@@ -122,7 +123,7 @@ bool command_start(struct command *command, uint64_t token) {
     *run = (struct command_run){.limit_ns = NEVER_NS, .limit_kill_ns = NEVER_NS};
     if (rules->max_time_ns > 0) {
         run->limit_ns = gavel_deadline_ns(rules->max_time_ns);
-        run->limit_kill_ns = run->limit_ns + sooner(rules->max_time_ns, LIMIT_GRACE_MAX_NS);
+        run->limit_kill_ns = run->limit_ns + min_i64(rules->max_time_ns, LIMIT_GRACE_MAX_NS);
     }
     guard_kill_at(&command->guard, kill_at(command));
     struct children_setup setup = {.name = rules->name,
@@ -235,7 +236,7 @@ void command_lose_lease(struct command *command) {
 
 void command_time_out(struct command *command, int64_t grace_ns) {
     struct command_run *run = &command->run;
-    int64_t due_ns = gavel_deadline_ns(sooner(grace_ns, LIMIT_GRACE_MAX_NS));
+    int64_t due_ns = gavel_deadline_ns(min_i64(grace_ns, LIMIT_GRACE_MAX_NS));
     if (due_ns < run->limit_kill_ns) {
         run->limit_ns = run->timed_out ? NEVER_NS : gavel_now_ns();
         run->limit_kill_ns = due_ns;

@@ -21,10 +21,6 @@
 #define EXIT_STOPPED 124 /* as timeout(1) */
 #define EXIT_GAVEL 125
 
-static inline int64_t sooner(int64_t one_ns, int64_t other_ns) {
-    return one_ns < other_ns ? one_ns : other_ns;
-}
-
 struct command_rules {
     const char *name; /* starts each message, as in "gavel exec" */
     char *const *argv;

@@ -1,6 +1,7 @@
 #include "supervisor/supervisor.h"
 
 #include "base/duration.h"
+#include "base/minmax.h"
 #include "cli/request.h"
 #include "supervisor/environment.h"
 #include "supervisor/signals.h"
@@ -64,12 +65,12 @@ void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const
     }
     notice_set(&supervisor->notice, cause, text, now_ns);
     if (timeout_applies(supervisor) || cause == WAIT_UNKNOWN) {
-        supervisor->unanswered_ns = sooner(supervisor->unanswered_ns, now_ns);
+        supervisor->unanswered_ns = min_i64(supervisor->unanswered_ns, now_ns);
     } else {
         supervisor->unanswered_ns = NEVER_NS;
     }
     if (cause == WAIT_STORE && supervisor->probe.fd < 0 && supervisor->probe_ns != NEVER_NS) {
-        supervisor->probe_ns = sooner(supervisor->probe_ns, now_ns + PROBE_TROUBLE_NS);
+        supervisor->probe_ns = min_i64(supervisor->probe_ns, now_ns + PROBE_TROUBLE_NS);
     }
 }
 
@@ -100,7 +101,7 @@ static int64_t check_wait(struct supervisor *supervisor) {
     } else if (notice_take(notice, now_ns)) {
         command_print(&supervisor->command, "waiting: %s", notice->text);
     }
-    return sooner(give_up_ns, notice->due_ns);
+    return min_i64(give_up_ns, notice->due_ns);
 }
 
 /* --- Probes ----------------------------------------------------------------------------------- */
@@ -315,8 +316,8 @@ static void forward_signals(struct supervisor *supervisor) {
 
 static void sleep_until(struct supervisor *supervisor, int64_t due_ns) {
     struct command *command = &supervisor->command;
-    due_ns = sooner(sooner(due_ns, supervisor->probe_ns), command_arm(command));
-    int64_t wait_ns = sooner(due_ns - gavel_now_ns(), SLEEP_MAX_NS);
+    due_ns = min_i64(min_i64(due_ns, supervisor->probe_ns), command_arm(command));
+    int64_t wait_ns = min_i64(due_ns - gavel_now_ns(), SLEEP_MAX_NS);
     struct pollfd wanted[] = {
         {.fd = command->sigchld, .events = POLLIN},
         {.fd = supervisor->guard_gone ? -1 : command->guard.channel, .events = POLLIN},
@@ -336,7 +337,7 @@ static void run_once(struct supervisor *supervisor) {
         inputs[i](supervisor);
     }
     for (size_t i = 0; i < sizeof timers / sizeof timers[0] && !supervisor->done; i++) {
-        due_ns = sooner(due_ns, timers[i](supervisor));
+        due_ns = min_i64(due_ns, timers[i](supervisor));
     }
     if (!supervisor->done) {
         sleep_until(supervisor, due_ns);

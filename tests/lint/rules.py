@@ -52,6 +52,8 @@ USES = {
     "sidecar/clients": set(),
     "health": {"health", "net/httpd.h", "base", "election", "publish/board.h", "store/store.h"},
 }
+# Inline functions without any effect, which even the pure rules may use.
+PURE = {"base/hash.h", "base/minmax.h"}
 # The folders and files that may include a library's headers.
 LIBRARIES = {
     "uv.h": ("sidecar/process", "sidecar/candidate", "sidecar/jobs",
@@ -105,7 +107,7 @@ def check_includes(path: str, text: str) -> Iterator[str]:
     prefix = longest_prefix(path, USES)
     for kind, name in INCLUDE.findall(text):
         if kind == '"' and prefix and "/" in name:
-            allowed = USES[prefix]
+            allowed = USES[prefix] | PURE if USES[prefix] else set()
             if name not in allowed and name.split("/")[0] not in allowed:
                 yield f"{path}: {prefix} may not include {name}"
         for library, folders in LIBRARIES.items():

@@ -1,4 +1,5 @@
 /* Checks of each event of a process, by the simulator's own books. */
+#include "base/minmax.h"
 #include "members.h"
 
 #include "host.h"
@@ -34,7 +35,7 @@ static struct sim_member *member_named(struct world *world, const char *identity
 }
 
 static int64_t poll_ns(const struct election_config *config) {
-    return earlier(config->poll_ns, config->ttl_ns / 3);
+    return min_i64(config->poll_ns, config->ttl_ns / 3);
 }
 
 static int64_t grace_ns(const struct sim_member *member) {
@@ -106,7 +107,7 @@ static void check_turn(struct sim_member *member, const struct election_actions 
     if (competes && looks && book->free_since_ns != 0 && boot_of(member) >= turn_ns) {
         blame(member, "leaves a lock free for more than two graces");
     }
-    if (book->awaits_turn && actions->wake_ns > later(turn_ns, boot_of(member))) {
+    if (book->awaits_turn && actions->wake_ns > max_i64(turn_ns, boot_of(member))) {
         blame(member, "sleeps beyond its turn");
     }
     if (actions->request.op == OP_ACQUIRE && actions->request.take && member->paused) {
@@ -122,12 +123,12 @@ static void check_gap(struct world *world) {
         const struct election_config *config = &member->host->config;
         bool deaf = member->host->watch_silent_until_ns != 0;
         int64_t notice_ns =
-            later(deaf ? config->ttl_ns / 3 : poll_ns(config), config->margin_ns / 2);
+            max_i64(deaf ? config->ttl_ns / 3 : poll_ns(config), config->margin_ns / 2);
         int64_t max_ns = notice_ns + GRACES_MAX * grace_ns(member);
-        max_ns += max_ns * -earlier(member->host->boot.ppm, 0) / 900000;
+        max_ns += max_ns * -min_i64(member->host->boot.ppm, 0) / 900000;
         max_ns += 12 * world->network.max_ns + 10 * NS_PER_MS; /* requests and timers */
         if (member_competes(member) &&
-            world->now_ns - later(all->released_ns, member->changed_ns) > max_ns) {
+            world->now_ns - max_i64(all->released_ns, member->changed_ns) > max_ns) {
             blame(member, "lets a vacancy last more than two graces longer");
         }
     }
@@ -201,7 +202,7 @@ int64_t member_unready_ns(const struct sim_member *member) {
 
 /* How long it has led in its present condition. */
 static int64_t led_ns(const struct sim_member *member) {
-    return boot_of(member) - later(member->book.cause_since_ns, member->book.leads_since_ns);
+    return boot_of(member) - max_i64(member->book.cause_since_ns, member->book.leads_since_ns);
 }
 
 static void note_proven(struct sim_member *member) {
@@ -377,9 +378,9 @@ static void note_crowd(const struct sim_member *member) {
     int64_t count = (int64_t)member->group.roster.other_count + 1;
     if (count > FEW_MEMBERS) {
         int64_t interval_ns =
-            later(count * BEAT_APART_NS, member->group.self.interval_ms * NS_PER_MS);
-        all->interval_ns = later(all->interval_ns, interval_ns);
-        all->recovered_ns = later(all->recovered_ns, world->now_ns + 5 * interval_ns);
+            max_i64(count * BEAT_APART_NS, member->group.self.interval_ms * NS_PER_MS);
+        all->interval_ns = max_i64(all->interval_ns, interval_ns);
+        all->recovered_ns = max_i64(all->recovered_ns, world->now_ns + 5 * interval_ns);
     }
 }
 
@@ -405,7 +406,7 @@ void member_check_pace(struct sim_member *member, bool exchanges) {
     }
     int64_t due_ns = book->started_ns + grace_ns(member);
     if (member->group.seats[0].advice.pending &&
-        later(member->group.wake_ns, boot_of(member) + 1) > due_ns) {
+        max_i64(member->group.wake_ns, boot_of(member) + 1) > due_ns) {
         blame(member, "waits for the records for more than a grace");
     }
 }

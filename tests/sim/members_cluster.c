@@ -1,5 +1,7 @@
 #include "members_cluster.h"
 
+#include "base/minmax.h"
+
 #include <stdio.h>
 #include <string.h>
 
@@ -210,7 +212,7 @@ static int64_t next_event_ns(const struct cluster *cluster, const struct replica
     for (size_t i = 0; i < cluster->election_count; i++) {
         const struct place *place = &replica->places[i];
         bool busy = place->replied || place->woken || place->advised || place->revoked != 0;
-        next_ns = earlier(next_ns, busy ? 0 : place->election.wake_ns);
+        next_ns = min_i64(next_ns, busy ? 0 : place->election.wake_ns);
     }
     return next_ns;
 }
@@ -218,10 +220,10 @@ static int64_t next_event_ns(const struct cluster *cluster, const struct replica
 void cluster_advance(struct cluster *cluster, int64_t until_ns) {
     for (int i = 0; i < cluster->replica_count; i++) {
         if (cluster->replicas[i].running) {
-            until_ns = earlier(until_ns, next_event_ns(cluster, &cluster->replicas[i]));
+            until_ns = min_i64(until_ns, next_event_ns(cluster, &cluster->replicas[i]));
         }
     }
-    int64_t time_ns = later(until_ns - cluster->now.boot_ns, TICK_NS);
+    int64_t time_ns = max_i64(until_ns - cluster->now.boot_ns, TICK_NS);
     cluster->now.boot_ns += time_ns;
     cluster->now.real_ns += time_ns;
     int first = rng_index(&cluster->rng, cluster->replica_count);

@@ -1,4 +1,5 @@
 /* Faults of the records, and what pods and operators do. */
+#include "base/minmax.h"
 #include "members.h"
 
 #include "faults.h"
@@ -85,7 +86,7 @@ static void forge_transfer(struct world *world) {
     const uint64_t tokens[] = {world->greatest_token, TOKEN_MAX, 1};
     record.token = tokens[rng_index(rng, 3)];
     record.begin_ms = forged_span_ms(world);
-    record.end_ms = earlier(2 * record.begin_ms, FOR_EVER_MS);
+    record.end_ms = min_i64(2 * record.begin_ms, FOR_EVER_MS);
     (void)snprintf(record.target, sizeof record.target, "%s",
                    rng_chance(rng, 700) ? any_member(world)->host->identity : "ghost-0");
     transfer_record_format(&record, text);
@@ -133,7 +134,7 @@ static void disturb_batches(struct world *world) {
     int64_t time_ns = up_to_ttls(world, kind == 0 ? 10 : 4);
     world_trace(world, "host %d: its batches %s for %lld ms", member->host->index, texts[kind],
                 (long long)(time_ns / NS_PER_MS));
-    *untils_ns[kind] = earlier(world->now_ns + time_ns, world->plan.chaos_until_ns);
+    *untils_ns[kind] = min_i64(world->now_ns + time_ns, world->plan.chaos_until_ns);
 }
 
 /* --- Pods and operators ----------------------------------------------------------------------- */

@@ -1,4 +1,5 @@
 /* Drives a host's group as members.c and candidate.c do. */
+#include "base/minmax.h"
 #include "members.h"
 
 #include "host.h"
@@ -43,7 +44,7 @@ struct sim_member *member_receive(struct world *world, const struct message *mes
 static void on_timer(struct world *world, const struct message *message);
 
 static int64_t due_ns(const struct sim_member *member) {
-    return earlier(member->group.wake_ns, member->stop_ns);
+    return min_i64(member->group.wake_ns, member->stop_ns);
 }
 
 /* Replaced timers stay in the queue, so none is set for more than a ttl. */
@@ -52,10 +53,10 @@ static void arm(struct sim_member *member) {
     if (due_ns(member) >= member->timer_ns) {
         return;
     }
-    member->timer_ns = earlier(due_ns(member), now_of(member).boot_ns + world->plan.ttl_max_ns);
+    member->timer_ns = min_i64(due_ns(member), now_of(member).boot_ns + world->plan.ttl_max_ns);
     int64_t after_ns = sim_clock_reach(&member->host->boot, member->timer_ns) - world->now_ns;
     int64_t late_ns = rng_between(&world->members->rng, NS_PER_US, NS_PER_MS);
-    member_call(member, later(after_ns, 0) + late_ns, on_timer, ++member->timer);
+    member_call(member, max_i64(after_ns, 0) + late_ns, on_timer, ++member->timer);
 }
 
 static void exit_process(struct sim_member *member) {

@@ -14,6 +14,7 @@
  */
 #include "members_loops.h"
 
+#include "base/minmax.h"
 #include "members_cluster.h"
 
 #include <string.h>
@@ -127,7 +128,7 @@ static void flip(struct scene *scene, int index) {
 /* The delay after it has had the election so often, and failed each time. */
 static int64_t delay_ns(const struct scene *scene, unsigned count) {
     count -= count > 0 && scene->fault >= FAULT_EXIT; /* one restart is not a loop */
-    return count > 0 ? later(scene->delay_ns, scene->cluster.ttl_ns) << count : scene->delay_ns;
+    return count > 0 ? max_i64(scene->delay_ns, scene->cluster.ttl_ns) << count : scene->delay_ns;
 }
 
 /* The healthy replica decides by a record, which shows the state of up to 1.5 ttl ago. */
@@ -137,7 +138,7 @@ static void check_handover(struct scene *scene, int index) {
     int64_t since_ns = cluster->now.boot_ns - loop->changed_ns;
     int64_t worked_ns = loop->down ? 0 : since_ns;
     if (since_ns < 2 * cluster->ttl_ns) {
-        worked_ns = later(worked_ns, loop->up_ns + loop->up_ns / 8 + 10 * NS_PER_MS);
+        worked_ns = max_i64(worked_ns, loop->up_ns + loop->up_ns / 8 + 10 * NS_PER_MS);
     }
     cluster_trace(cluster, &cluster->replicas[index], "is the successor", 0);
     cluster_require(cluster, worked_ns >= delay_ns(scene, loop->losses),
@@ -206,7 +207,7 @@ static void run_loops(struct scene *scene, unsigned faults) {
                 if (cluster->now.boot_ns >= loop->next_ns) {
                     flip(scene, i);
                 }
-                next_ns = earlier(next_ns, loop->next_ns);
+                next_ns = min_i64(next_ns, loop->next_ns);
             }
         }
         cluster_require(cluster,

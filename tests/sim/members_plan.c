@@ -1,3 +1,4 @@
+#include "base/minmax.h"
 #include "members.h"
 
 #include "base/memory.h"
@@ -97,7 +98,7 @@ void members_begin(struct world *world) {
     }
     for (int i = 0; plan->strain == STRAIN_NONE && i < plan->hosts; i++) {
         int64_t *silent_until_ns = &world->hosts[i].watch_silent_until_ns;
-        *silent_until_ns = earlier(*silent_until_ns, plan->chaos_until_ns); /* it is a fault */
+        *silent_until_ns = min_i64(*silent_until_ns, plan->chaos_until_ns); /* it is a fault */
     }
     plan->fault_every_ns = all->mode == MODE_FORGED ? plan->ttl_max_ns : plan->fault_every_ns / 2;
     plan->end_ns = all->recovered_ns + 3600 * NS_PER_S; /* members_sample() ends it */

@@ -1,3 +1,4 @@
+#include "base/minmax.h"
 #include "members.h"
 
 #include "members/spread.h"
@@ -13,10 +14,10 @@ int64_t members_known_ns(const struct world *world, const struct sim_member *exc
     int64_t changed_ns = all->ordered_ns;
     for (int i = 0; i < world->plan.hosts; i++) {
         if (&all->members[i] != except) {
-            changed_ns = later(changed_ns, all->members[i].changed_ns);
+            changed_ns = max_i64(changed_ns, all->members[i].changed_ns);
         }
     }
-    return later(all->recovered_ns, changed_ns + KNOWN_TTLS * world->plan.ttl_max_ns);
+    return max_i64(all->recovered_ns, changed_ns + KNOWN_TTLS * world->plan.ttl_max_ns);
 }
 
 static bool is_rival(const struct sim_member *member) {

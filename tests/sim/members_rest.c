@@ -1,4 +1,5 @@
 /* Once nothing changes any more, the right replica must lead, stay, and be quiet. */
+#include "base/minmax.h"
 #include "members.h"
 
 #include "host.h"
@@ -33,7 +34,7 @@ static void check_orders(struct sim_member *member) {
     const struct election_config *config = &member->host->config;
     int64_t max_ns = ORDER_TTLS * world->plan.ttl_max_ns + world->plan.wait_ns + ORDER_EXTRA_NS +
                      12 * world->members->interval_ns +
-                     later(config->drain_ns, config->valid_for_ns);
+                     max_i64(config->drain_ns, config->valid_for_ns);
     for (size_t i = 0; host_is_awake(world, member->host) && i < OPEN_ORDERS_MAX; i++) {
         struct open_order *order = &member->book.orders[i];
         if (order->caller == 0) {
@@ -154,9 +155,9 @@ static unsigned doublings_for(const struct sim_member *leader, const struct sim_
 static int64_t delay_max_ns(const struct sim_member *leader) {
     int64_t ttl_ns = leader->world->plan.ttl_max_ns;
     int64_t wait_ns = leader->cause == CAUSE_POD_NOT_READY ? member_unready_ns(leader) : 0;
-    wait_ns = later(wait_ns, ttl_ns << earlier(leader->book.steps, 12));
+    wait_ns = max_i64(wait_ns, ttl_ns << min_i64(leader->book.steps, 12));
     unsigned doublings = doublings_for(leader, member_successor(leader));
-    wait_ns = later(wait_ns, doublings > 0 ? 3 * ttl_ns << doublings : 0);
+    wait_ns = max_i64(wait_ns, doublings > 0 ? 3 * ttl_ns << doublings : 0);
     return wait_ns + wait_ns / 10 + 4 * ttl_ns;
 }
 
@@ -164,14 +165,15 @@ static int64_t delay_max_ns(const struct sim_member *leader) {
 static void check_unfit(struct world *world, const struct sim_member *leader) {
     const struct sim_member *successor = member_successor(leader);
     int64_t ttl_ns = world->plan.ttl_max_ns;
-    int64_t wait_ns = leader->book.steps > 0 ? ttl_ns << earlier(leader->book.steps, 12) : 0;
+    int64_t wait_ns = leader->book.steps > 0 ? ttl_ns << min_i64(leader->book.steps, 12) : 0;
     if (leader->cause == CAUSE_POD_NOT_READY) {
-        wait_ns = later(wait_ns, later(member_unready_ns(leader), WARM_UP_TTLS * ttl_ns));
+        wait_ns = max_i64(wait_ns, max_i64(member_unready_ns(leader), WARM_UP_TTLS * ttl_ns));
     }
     if (world->members->mode == MODE_STEERED && successor != NULL &&
         member_cause_condition(successor->cause) < member_cause_condition(leader->cause) &&
         world->now_ns >= members_known_ns(world, leader) &&
-        world->now_ns - later(leader->changed_ns, leader->lead_changed_ns) > wait_ns + ttl_ns / 5) {
+        world->now_ns - max_i64(leader->changed_ns, leader->lead_changed_ns) >
+            wait_ns + ttl_ns / 5) {
         world_violation(world, "members: host %d is unfit, but leads on", leader->host->index);
     }
 }
@@ -223,7 +225,7 @@ static void check_leader(struct world *world, struct sim_member *leader) {
         (leader == NULL || leader->host->published.token != all->rest_token)) {
         world_violation(world, "members: the right leader does not stay");
     } else if (leader == NULL) {
-        if (world->now_ns - later(since_ns, all->granted_ns) > 20 * world->plan.ttl_max_ns &&
+        if (world->now_ns - max_i64(since_ns, all->granted_ns) > 20 * world->plan.ttl_max_ns &&
             world->now_ns - world->last_lead_ns > 10 * world->plan.ttl_max_ns) {
             world_violation(world, "liveness: nobody leads long after the last fault");
         }
@@ -232,7 +234,7 @@ static void check_leader(struct world *world, struct sim_member *leader) {
     } else if (member_is_too_quick(leader) && leader->book.retaken >= RETAKEN_ENOUGH) {
         world_count(world, STAT_TOO_QUICK);
         world->settled = true; /* it goes on trying, ever more rarely */
-    } else if (world->now_ns - later(since_ns, leader->lead_changed_ns) > delay_max_ns(leader)) {
+    } else if (world->now_ns - max_i64(since_ns, leader->lead_changed_ns) > delay_max_ns(leader)) {
         world_violation(world, "members: host %d leads, but should step down for host %d",
                         leader->host->index, member_successor(leader)->host->index);
     }

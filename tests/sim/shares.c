@@ -1,5 +1,6 @@
 #include "shares.h"
 
+#include "base/minmax.h"
 #include "members_cluster.h"
 
 #define ROUNDS 2
@@ -21,8 +22,8 @@ static void check_shares(struct cluster *cluster) {
             share += replica_leads(replica, j);
         }
         if (replica->running && replica->options.priority == best) {
-            fewest = earlier(fewest, share);
-            most = later(most, share);
+            fewest = min_i64(fewest, share);
+            most = max_i64(most, share);
             total += share;
         }
     }

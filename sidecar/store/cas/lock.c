@@ -1,5 +1,7 @@
 #include "store/cas/lock.h"
 
+#include "base/minmax.h"
+
 #include <assert.h>
 #include <string.h>
 
@@ -7,14 +9,6 @@
 #define UNCONFIRMED_MAX 3             /* then the grant is left to expire */
 #define IDLE_MAX_NS (55 * NS_PER_S)   /* servers drop idle connections and logins */
 #define WAIT_MAX_NS (3600 * NS_PER_S) /* the longest ttl that an election accepts */
-
-static int64_t max_ns(int64_t a, int64_t b) {
-    return a > b ? a : b;
-}
-
-static uint64_t max_count(uint64_t a, uint64_t b) {
-    return a > b ? a : b;
-}
 
 /* --- What we know of the record --------------------------------------------------------------- */
 
@@ -55,11 +49,11 @@ static bool observe(struct cas_lock *lock, const struct cas_record *record, int6
     lock->record = *record;
     /* Made by hand or by another program, perhaps in place of a leader's record. */
     if (cas_is_held(record) && !record->has_nonce && record->token == 0) {
-        lock->record.ttl_ns = max_ns(record->ttl_ns, lock->request.wait_ns);
+        lock->record.ttl_ns = max_i64(record->ttl_ns, lock->request.wait_ns);
     }
-    lock->seen_token = max_count(lock->seen_token, record->token);
+    lock->seen_token = max_u64(lock->seen_token, record->token);
     lock->longest_ttl_ns =
-        max_ns(lock->longest_ttl_ns, record->ttl_ns < WAIT_MAX_NS ? record->ttl_ns : WAIT_MAX_NS);
+        max_i64(lock->longest_ttl_ns, record->ttl_ns < WAIT_MAX_NS ? record->ttl_ns : WAIT_MAX_NS);
     return changed;
 }
 
@@ -69,7 +63,7 @@ static int64_t expiry_ns(const struct cas_lock *lock) {
 }
 
 static uint64_t largest_token(const struct cas_lock *lock) {
-    return max_count(lock->seen_token, lock->request.seen_token);
+    return max_u64(lock->seen_token, lock->request.seen_token);
 }
 
 /* Whether we know of a later grant than the record does, as after a restore from a backup. */
@@ -157,8 +151,8 @@ static struct cas_action reply_no(const struct cas_lock *lock, int64_t now_ns) {
 /* --- Writes ----------------------------------------------------------------------------------- */
 
 static uint64_t mint(const struct cas_lock *lock, struct instant now) {
-    uint64_t clock_ms = (uint64_t)max_ns(now.real_ns / NS_PER_MS, 0);
-    return max_count(largest_token(lock) + 1, max_count(clock_ms, lock->config->token_floor));
+    uint64_t clock_ms = (uint64_t)max_i64(now.real_ns / NS_PER_MS, 0);
+    return max_u64(largest_token(lock) + 1, max_u64(clock_ms, lock->config->token_floor));
 }
 
 static struct cas_action write_record(struct cas_lock *lock, struct cas_record record,
@@ -175,10 +169,11 @@ static struct cas_action write_record(struct cas_lock *lock, struct cas_record r
     record.ttl_ns = lock->config->ttl_ns;
     if (record.state == CAS_WAITING) {
         /* A takeover from this grant leads at once, so it has to wait as long as we do. */
-        record.ttl_ns = max_ns(record.ttl_ns, max_ns(lock->request.wait_ns, lock->longest_ttl_ns));
+        record.ttl_ns =
+            max_i64(record.ttl_ns, max_i64(lock->request.wait_ns, lock->longest_ttl_ns));
     }
     /* No two writes are alike, even if the record has gone back to an earlier one. */
-    lock->beat = max_count(lock->beat, record.beat) + 1;
+    lock->beat = max_u64(lock->beat, record.beat) + 1;
     record.beat = lock->beat;
     record.digest = 0;
     record.version[0] = '\0';
@@ -198,7 +193,7 @@ static struct cas_action take_over(struct cas_lock *lock, struct instant now) {
     struct cas_record record = {.state = lock->doubt == DOUBT_NONE ? CAS_HELD : CAS_WAITING,
                                 .has_nonce = true,
                                 .token = mint(lock, now),
-                                .since_ms = max_ns(now.real_ns / NS_PER_MS, 0),
+                                .since_ms = max_i64(now.real_ns / NS_PER_MS, 0),
                                 .grants = lock->record.grants + (lock->record.state != CAS_ABSENT)};
     memcpy(record.nonce, lock->request.nonce, NONCE_BYTES);
     for (size_t i = 0; i < IDENTITY_MAX && lock->config->identity[i] != '\0'; i++) {
@@ -210,8 +205,8 @@ static struct cas_action take_over(struct cas_lock *lock, struct instant now) {
 /* Whether others may have led since we first asked for this grant. If we only find it now, it may
  * come from a backup, with a token below theirs. */
 static bool grant_is_old(const struct cas_lock *lock, struct instant now) {
-    return max_ns(now.boot_ns - lock->nonce_since.boot_ns,
-                  now.real_ns - lock->nonce_since.real_ns) >= lock->config->ttl_ns;
+    return max_i64(now.boot_ns - lock->nonce_since.boot_ns,
+                   now.real_ns - lock->nonce_since.real_ns) >= lock->config->ttl_ns;
 }
 
 /* Writes our own grant again. */

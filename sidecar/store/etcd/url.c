@@ -30,12 +30,12 @@ static bool parse_login(const char **at, struct etcd_url *url, struct error *err
     struct span first = {*at, strcspn(*at, "/?,")};
     struct authority_login login;
     bool found = authority_split_login(&first, &login);
-    if (strchr(first.start, '@') != NULL || (found && login.user.size == 0)) {
+    if (strchr(first.text, '@') != NULL || (found && login.user.length == 0)) {
         error_set(error, "has a misplaced @; write USER:PASSWORD@ once, before the first host, and "
                          "percent-encode any @ / ? or , in them");
         return false;
     }
-    *at = first.start;
+    *at = first.text;
     return decode(login.user, url->user, "user", error) &&
            decode(login.password, url->password, "password", error);
 }

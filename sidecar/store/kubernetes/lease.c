@@ -1,6 +1,7 @@
 #include "store/kubernetes/lease.h"
 
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/parse.h"
 #include "store/cas/fields.h"
 
@@ -175,12 +176,10 @@ static uint32_t count_of(const json_t *spec, const char *name) {
     return count > 0 && count <= INT32_MAX ? (uint32_t)count : 0;
 }
 
-/* FNV-1a, for json_dump_callback(). */
+/* For json_dump_callback(). */
 static int add_to_digest(const char *bytes, size_t size, void *context) {
     uint64_t *digest = context;
-    for (size_t i = 0; i < size; i++) {
-        *digest = (*digest ^ (unsigned char)bytes[i]) * UINT64_C(0x100000001b3);
-    }
+    *digest = fnv64(*digest, bytes, size);
     return 0;
 }
 
@@ -224,7 +223,7 @@ bool kube_lease_parse(const json_t *lease, struct cas_record *record) {
         return false;
     }
     *record = (struct cas_record){.since_ms = parse_time(rest_text(spec, "acquireTime")),
-                                  .digest = UINT64_C(0xcbf29ce484222325),
+                                  .digest = FNV64_START,
                                   .grants = count_of(spec, "leaseTransitions")};
     (void)snprintf(record->version, sizeof record->version, "%s", version);
     (void)json_dump_callback(spec, add_to_digest, &record->digest, JSON_SORT_KEYS);

@@ -1,5 +1,6 @@
 #include "store/kv/items.h"
 
+#include "base/hash.h"
 #include "base/memory.h"
 #include "base/parse.h"
 #include "store/lock_text.h"
@@ -131,14 +132,6 @@ bool kv_token_raise(uint64_t *token, const json_t *item) {
     return valid;
 }
 
-/* FNV-1a */
-static uint64_t mix(uint64_t hash, const char *text) {
-    do {
-        hash = (hash ^ (unsigned char)*text) * UINT64_C(0x100000001b3);
-    } while (*text++ != '\0');
-    return hash;
-}
-
 /* The epoch depends on where the text is. So a table that a late request makes again, a copy, and
  * a backup in another cluster each have a new epoch, and are closed. */
 bool kv_view_load_head(const struct kv_view *view, uint64_t except, struct lock_table *table) {
@@ -151,7 +144,8 @@ bool kv_view_load_head(const struct kv_view *view, uint64_t except, struct lock_
             !lock_id_parse(text + ID_AT, LOCK_ID_DIGITS, &id)) {
             return false;
         }
-        table->epoch = mix(mix(id, view->birth), view->server) | 1;
+        uint64_t hash = fnv64(id, view->birth, strlen(view->birth) + 1);
+        table->epoch = fnv64(hash, view->server, strlen(view->server) + 1) | 1;
         table->open =
             lock_id_parse(text + OPENED_AT, LOCK_ID_DIGITS, &opened) && opened == table->epoch;
     }

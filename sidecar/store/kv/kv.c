@@ -1,6 +1,7 @@
 #include "store/kv/kv.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "base/random.h"
 #include "net/backoff.h"
@@ -16,10 +17,6 @@
 #define CLAIM_MAX_MS 99999
 #define PAUSE_DOUBLINGS_MAX 10
 #define OUTRUN "timeout while other sidecars kept changing the same locks"
-
-static int64_t min_ns(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
 
 static uint64_t random_id(void) {
     uint64_t id;
@@ -207,12 +204,12 @@ static int64_t yield_until_ns(struct kv_run *run, const char *claim, int64_t now
         run->yields = json_object();
     }
     if (json_object_get(run->yields, claim) == NULL) {
-        int64_t pause_ns = min_ns((int64_t)pause_ms * NS_PER_MS, 3 * run->step->patience_ns);
+        int64_t pause_ns = min_i64((int64_t)pause_ms * NS_PER_MS, 3 * run->step->patience_ns);
         (void)json_object_set_new_nocheck(run->yields, claim, json_integer(now_ns + pause_ns));
     }
-    return min_ns(json_integer_value(json_object_get(run->yields, claim)),
-                  can_renew(run->step) ? NEVER_NS
-                                       : run->call.deadline_ns - run->step->timeout_ns / 2);
+    return min_i64(json_integer_value(json_object_get(run->yields, claim)),
+                   can_renew(run->step) ? NEVER_NS
+                                        : run->call.deadline_ns - run->step->timeout_ns / 2);
 }
 
 /* Until when other writers are to go first. */
@@ -263,8 +260,8 @@ static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
     struct kv *kv = run->call.kv;
     bool is_new = run->step->confirmed == 0;
     kv->pauses += kv->pauses < PAUSE_DOUBLINGS_MAX;
-    max_ns = min_ns(max_ns, (run->round_trip_ns + NS_PER_MS) << (kv->pauses + (is_new ? 2 : 0)));
-    max_ns = min_ns(max_ns, (run->call.deadline_ns - now_ns) / (is_new ? 3 : 8));
+    max_ns = min_i64(max_ns, (run->round_trip_ns + NS_PER_MS) << (kv->pauses + (is_new ? 2 : 0)));
+    max_ns = min_i64(max_ns, (run->call.deadline_ns - now_ns) / (is_new ? 3 : 8));
     kv_items_finish(&run->txn.expected);
     kv_items_finish(&run->txn.changes);
     run->txn.bid = 0;
@@ -298,7 +295,7 @@ static void add_claims(struct kv_run *run, int64_t now_ns) {
     }
     if (!standing) {
         (void)snprintf(run->claim, sizeof run->claim, "%0*d %016" PRIx64, CLAIM_DIGITS,
-                       (int)min_ns(3 * taken_ns / NS_PER_MS, CLAIM_MAX_MS), random_id());
+                       (int)min_i64(3 * taken_ns / NS_PER_MS, CLAIM_MAX_MS), random_id());
     }
     json_object_foreach(txn->expected.of[ITEM_CLAIM], name, value) {
         if (!is_ours(run, json_string_value(value))) {
@@ -334,8 +331,8 @@ static bool must_renew(const struct kv_run *run, int64_t now_ns) {
     int64_t trip_ns = run->call.kv->shortest_ns;
     int64_t below_ns = 78 * percent_ns;
     if (!run->step->holds) {
-        below_ns = min_ns(below_ns,
-                          run->step->confirmed > 0 ? 47 * percent_ns + 3 * trip_ns : 6 * trip_ns);
+        below_ns = min_i64(below_ns,
+                           run->step->confirmed > 0 ? 47 * percent_ns + 3 * trip_ns : 6 * trip_ns);
     }
     return run->call.deadline_ns - now_ns < below_ns;
 }
@@ -521,7 +518,7 @@ static void learn(struct kv_run *run, const struct kv_answer *answer) {
 void kv_answered(struct kv_call *call, struct kv_answer *answer) {
     struct kv_run *run = (struct kv_run *)call;
     run->round_trip_ns = clock_now().boot_ns - run->sent.boot_ns;
-    call->kv->shortest_ns = min_ns(call->kv->shortest_ns, run->round_trip_ns);
+    call->kv->shortest_ns = min_i64(call->kv->shortest_ns, run->round_trip_ns);
     if (call->txn == &run->fallback) {
         if (answer->written && !kv_items_are_empty(&run->txn.renewal.changes)) {
             run->attempted = run->sent; /* no earlier request has made this beat */

@@ -44,57 +44,51 @@ size_t record_format(const struct record *record, char text[RECORD_TEXT_MAX]) {
     return (size_t)length;
 }
 
-/* The part of the text that has not been parsed yet. */
-struct rest {
-    const char *at;
-    size_t length;
-};
-
 /* Parses the next line, which must be "KEY VALUE\n". */
-static bool next_value(struct rest *rest, const char *key, struct rest *value) {
+static bool next_value(struct span *rest, const char *key, struct span *value) {
     size_t key_length = strlen(key);
-    const char *line_end = memchr(rest->at, '\n', rest->length);
+    const char *line_end = memchr(rest->text, '\n', rest->length);
     if (line_end == NULL) {
         return false;
     }
-    size_t line_length = (size_t)(line_end - rest->at);
-    if (line_length <= key_length || memcmp(rest->at, key, key_length) != 0 ||
-        rest->at[key_length] != ' ') {
+    size_t line_length = (size_t)(line_end - rest->text);
+    if (line_length <= key_length || memcmp(rest->text, key, key_length) != 0 ||
+        rest->text[key_length] != ' ') {
         return false;
     }
-    value->at = rest->at + key_length + 1;
+    value->text = rest->text + key_length + 1;
     value->length = line_length - key_length - 1;
-    rest->at += line_length + 1;
+    rest->text += line_length + 1;
     rest->length -= line_length + 1;
     return true;
 }
 
-static bool next_number(struct rest *rest, const char *key, uint64_t min, uint64_t max,
+static bool next_number(struct span *rest, const char *key, uint64_t min, uint64_t max,
                         uint64_t *number) {
-    struct rest value;
-    return next_value(rest, key, &value) && parse_whole(value.at, value.length, max, number) &&
-           *number >= min && (value.at[0] != '0' || value.length == 1);
+    struct span value;
+    return next_value(rest, key, &value) && parse_whole(value.text, value.length, max, number) &&
+           *number >= min && (value.text[0] != '0' || value.length == 1);
 }
 
-static bool next_nonce(struct rest *rest, unsigned char *nonce) {
-    struct rest value;
+static bool next_nonce(struct span *rest, unsigned char *nonce) {
+    struct span value;
     return next_value(rest, "nonce", &value) &&
-           parse_hex(value.at, value.length, nonce, NONCE_BYTES);
+           parse_hex(value.text, value.length, nonce, NONCE_BYTES);
 }
 
-static bool next_holder(struct rest *rest, char *holder) {
-    struct rest value;
-    if (!next_value(rest, "holder", &value) || !is_displayable(value.at, value.length)) {
+static bool next_holder(struct span *rest, char *holder) {
+    struct span value;
+    if (!next_value(rest, "holder", &value) || !is_displayable(value.text, value.length)) {
         return false;
     }
-    memcpy(holder, value.at, value.length);
+    memcpy(holder, value.text, value.length);
     holder[value.length] = '\0';
     return true;
 }
 
 bool record_parse(const char *text, size_t length, struct record *record, const char **why) {
-    struct rest rest = {text, length};
-    struct rest version;
+    struct span rest = {text, length};
+    struct span version;
     struct record read = {0};
     uint64_t clean, longest_ttl_ns, written_ms;
 
@@ -106,7 +100,7 @@ bool record_parse(const char *text, size_t length, struct record *record, const 
         *why = "it is not a record";
         return false;
     }
-    if (version.length != 1 || version.at[0] != '1') {
+    if (version.length != 1 || version.text[0] != '1') {
         *why = "it has an unknown version";
         return false;
     }
@@ -115,7 +109,8 @@ bool record_parse(const char *text, size_t length, struct record *record, const 
         !next_number(&rest, "longest_ttl_ns", 1, RECORD_TTL_MAX_NS, &longest_ttl_ns) ||
         !next_nonce(&rest, read.nonce) ||
         !next_number(&rest, "written_ms", 0, INT64_MAX, &written_ms) ||
-        !next_holder(&rest, read.holder) || rest.length != 4 || memcmp(rest.at, "end\n", 4) != 0) {
+        !next_holder(&rest, read.holder) || rest.length != 4 ||
+        memcmp(rest.text, "end\n", 4) != 0) {
         *why = "it is damaged";
         return false;
     }

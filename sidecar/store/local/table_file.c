@@ -56,22 +56,22 @@ static enum attempt fail(const struct place *place, const char *what) {
 /* --- The file --------------------------------------------------------------------------------- */
 
 /* "gavel1 EPOCH OPEN TOKEN TICK", the sessions, an empty line, the locks, and TRAILER. */
-static bool parse_table(struct lock_table *table, struct text_part text) {
-    struct text_part head = parse_cut(&text, '\n');
+static bool parse_table(struct lock_table *table, struct span text) {
+    struct span head = span_cut(&text, '\n');
     uint64_t open = 0;
     uint64_t tick = 0;
-    (void)parse_cut(&head, ' ');
-    struct text_part epoch = parse_cut(&head, ' ');
+    (void)span_cut(&head, ' ');
+    struct span epoch = span_cut(&head, ' ');
     if (!lock_id_parse(epoch.text, epoch.length, &table->epoch) ||
-        !parse_cut_whole(&head, ' ', 1, &open) ||
-        !parse_cut_whole(&head, ' ', TOKEN_MAX, &table->token) ||
-        !parse_cut_whole(&head, ' ', INT64_MAX, &tick)) {
+        !span_cut_whole(&head, ' ', 1, &open) ||
+        !span_cut_whole(&head, ' ', TOKEN_MAX, &table->token) ||
+        !span_cut_whole(&head, ' ', INT64_MAX, &tick)) {
         return false;
     }
     table->open = open == 1;
     table->tick = (int64_t)tick;
-    struct text_part sessions = {text.text, 0};
-    while (parse_cut(&text, '\n').length > 0) {
+    struct span sessions = {text.text, 0};
+    while (span_cut(&text, '\n').length > 0) {
         sessions.length = (size_t)(text.text - sessions.text);
     }
     lock_entries_parse(table, text);
@@ -89,7 +89,7 @@ static bool parse_file(struct lock_table *table, const char *text, size_t length
     if (strlen(text) != length || strcmp(text + length - trailer, TRAILER) != 0) {
         return true;
     }
-    return parse_table(table, (struct text_part){text, length - trailer});
+    return parse_table(table, (struct span){text, length - trailer});
 }
 
 static enum attempt read_table(const struct place *place) {

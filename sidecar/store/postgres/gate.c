@@ -1,6 +1,7 @@
 #include "store/postgres/gate.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "store/postgres/table.h"
 
@@ -35,7 +36,7 @@ static bool may_skip(const struct pg_gate *gate) {
 /* The timeout for one round trip. */
 static int64_t step_timeout_ns(const struct pg_gate *gate) {
     int64_t limit = may_skip(gate) ? ADDRESS_TIMEOUT_NS
-                                   : pg_max(2 * ADDRESS_TIMEOUT_NS, gate->params->connect_step_ns);
+                                   : max_i64(2 * ADDRESS_TIMEOUT_NS, gate->params->connect_step_ns);
     int64_t given = gate->route->target.connect_timeout_ns;
     return given > 0 && given < limit ? given : limit;
 }

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -19,14 +20,14 @@ static void schedule(struct pg_lock_connection *connection, int64_t connect_at_n
                      int64_t give_up_at_ns) {
     connection->connect_at_ns = connect_at_ns;
     connection->give_up_at_ns = give_up_at_ns;
-    timer_start(&connection->timer, pg_min(connect_at_ns, give_up_at_ns));
+    timer_start(&connection->timer, min_i64(connect_at_ns, give_up_at_ns));
 }
 
 /* After a server failure all replicas reconnect. Spread them over up to a second, depending on the
  * ttl. */
 static int64_t reconnect_delay_ns(const struct pg_lock_connection *connection) {
     return backoff_spread(
-        pg_max(50 * NS_PER_MS, pg_min(connection->params->setup->ttl_ns / 10, NS_PER_S)));
+        max_i64(50 * NS_PER_MS, min_i64(connection->params->setup->ttl_ns / 10, NS_PER_S)));
 }
 
 static int64_t backoff_ns(struct pg_lock_connection *connection, enum pg_failure failure) {
@@ -44,7 +45,7 @@ static void set_down(struct pg_lock_connection *connection, enum pg_failure fail
 
 static void measure_round_trip(struct pg_lock_connection *connection) {
     int64_t took_ns = clock_now().boot_ns - connection->link->sent.boot_ns;
-    connection->round_trip_ns = pg_max(took_ns, (connection->round_trip_ns + took_ns) / 2);
+    connection->round_trip_ns = max_i64(took_ns, (connection->round_trip_ns + took_ns) / 2);
 }
 
 static void start_gate(struct pg_lock_connection *connection) {
@@ -221,8 +222,8 @@ void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, boo
     bool sent = pg_link_send(connection->link, sql->text);
     int64_t sent_ns = connection->link->sent.boot_ns;
     /* New backends burden a slow server, so its usual slowness opens none. */
-    int64_t overdue_ns = pg_max(
-        2 * pg_max(params->attempt_ms * NS_PER_MS, connection->round_trip_ns), OVERDUE_MIN_NS);
+    int64_t overdue_ns = max_i64(
+        2 * max_i64(params->attempt_ms * NS_PER_MS, connection->round_trip_ns), OVERDUE_MIN_NS);
     schedule(connection, holds ? NEVER_NS : sent_ns + overdue_ns,
              sent ? sent_ns + params->silence_ns : 0);
     free(sql->text);

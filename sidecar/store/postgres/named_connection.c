@@ -1,6 +1,7 @@
 #include "store/postgres/named_connection.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -25,8 +26,8 @@ static int64_t timeout_ns(const struct pg_named_connection *connection) {
     int64_t given_ns = connection->route.target.connect_timeout_ns;
     int64_t limit_ns = may_skip(connection)
                            ? ADDRESS_TIMEOUT_NS
-                           : pg_max(2 * ADDRESS_TIMEOUT_NS, connection->params->connect_step_ns);
-    return given_ns > 0 ? pg_min(given_ns, limit_ns) : limit_ns;
+                           : max_i64(2 * ADDRESS_TIMEOUT_NS, connection->params->connect_step_ns);
+    return given_ns > 0 ? min_i64(given_ns, limit_ns) : limit_ns;
 }
 
 void pg_named_connection_cancel_opening(struct pg_named_connection *connection) {

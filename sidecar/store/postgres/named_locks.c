@@ -1,6 +1,7 @@
 #include "store/postgres/named_locks.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/random.h"
 #include "store/postgres/commit.h"
 #include "store/postgres/named_reply.h"
@@ -150,7 +151,7 @@ static void send_text(struct pg_named_locks *steps, const char *text) {
 
 /* With no reply by this time, the connection may be dead. */
 static int64_t silent_from_ns(const struct pg_named_locks *steps, const struct lock_step *step) {
-    return steps->connection.link->sent.boot_ns + pg_max(step->patience_ns, OVERDUE_MIN_NS) +
+    return steps->connection.link->sent.boot_ns + max_i64(step->patience_ns, OVERDUE_MIN_NS) +
            2 * steps->round_trip_ns;
 }
 
@@ -184,10 +185,10 @@ static void proceed(struct pg_named_locks *steps) {
     }
     int64_t due_ns = NEVER_NS;
     for (size_t i = 0; i < REQUESTS; i++) {
-        due_ns = pg_min(due_ns, deadline_ns(&steps->requests[i]));
+        due_ns = min_i64(due_ns, deadline_ns(&steps->requests[i]));
     }
     timer_start(&steps->timer,
-                request != NULL ? pg_min(due_ns, overdue_at_ns(steps)) : steps->idle_until_ns);
+                request != NULL ? min_i64(due_ns, overdue_at_ns(steps)) : steps->idle_until_ns);
 }
 
 /* --- Replies ---------------------------------------------------------------------------------- */
@@ -315,7 +316,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     pg_named_connection_cancel_opening(&steps->connection);
     int64_t sent_ns =
         request != NULL && request->sent.boot_ns != 0 ? request->sent.boot_ns : link->sent.boot_ns;
-    steps->round_trip_ns = pg_max(clock_now().boot_ns - sent_ns, steps->round_trip_ns / 2);
+    steps->round_trip_ns = max_i64(clock_now().boot_ns - sent_ns, steps->round_trip_ns / 2);
     if (PQtransactionStatus(link->conn) != PQTRANS_IDLE) { /* the error has freed the header */
         send_text(steps, "ROLLBACK");
     }

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "base/random.h"
 #include "store/postgres/batches.h"
@@ -316,7 +317,7 @@ static int64_t send_due_ns(const struct pg_session *session) {
             renewal_follows = true;
         }
         if (election->grant.held) {
-            oldest_ns = pg_min(oldest_ns, election->checked_ns);
+            oldest_ns = min_i64(oldest_ns, election->checked_ns);
         }
     }
     if (!queued) {

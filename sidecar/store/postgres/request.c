@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "store/postgres/commit.h"
 
@@ -199,7 +200,7 @@ static bool needs_new_probe(const struct pg_election *election, struct instant n
     const struct pg_op *op = &election->op;
     int64_t waited_ns = now.boot_ns - op->sent.boot_ns;
     if (op->row_action == PG_ROW_RAISE && !pg_renewals_need_row(election->params)) {
-        return waited_ns > 0 && pg_is_slow(election->params, pg_max(waited_ns, round_trip_ns));
+        return waited_ns > 0 && pg_is_slow(election->params, max_i64(waited_ns, round_trip_ns));
     }
     return op->row_action == PG_ROW_MINT && pg_is_slow(election->params, waited_ns);
 }
@@ -219,8 +220,8 @@ struct pg_row_job pg_request_send_row(struct pg_election *election, struct insta
     }
     if (request->op == OP_RELEASE && request->patience_ns > 0) {
         /* A commit that hangs must not keep the lock: the next attempt releases without a mark. */
-        op->deadline_ns = pg_min(op->called.boot_ns + request->timeout_ns,
-                                 now.boot_ns + 2 * request->patience_ns + 4 * round_trip_ns);
+        op->deadline_ns = min_i64(op->called.boot_ns + request->timeout_ns,
+                                  now.boot_ns + 2 * request->patience_ns + 4 * round_trip_ns);
     }
     struct pg_row_job job = {.name = &election->name,
                              .seen_token = request->seen_token,
@@ -292,7 +293,7 @@ static void report_foreign_holder(struct pg_election *election, int pid, const c
     }
     bool sidecar = strncmp(application, PG_APPLICATION, strlen(PG_APPLICATION)) == 0;
     int64_t slow_ns = sidecar ? SLOW_MINT_TTLS * election->params->setup->ttl_ns : 0;
-    if (now_ns - election->foreign_since_ns < pg_max(MINT_TIME_MAX_NS, slow_ns)) {
+    if (now_ns - election->foreign_since_ns < max_i64(MINT_TIME_MAX_NS, slow_ns)) {
         return;
     }
     event->reply.reason = REASON_FOREIGN_VALUE;

@@ -1,6 +1,7 @@
 #include "store/postgres/second.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 
 #include <assert.h>
 #include <inttypes.h>
@@ -70,12 +71,12 @@ static int64_t spare_due_ns(struct pg_second *second, const struct pg_second_use
     if (busy->advice && busy->user != user) { /* it ends sooner than the spare could open */
         int64_t usual_ns = 2 * (second->round_trip_ns + PG_ADVICE_WAIT_MS * NS_PER_MS);
         due_ns =
-            pg_max(user->waiting_since_ns + user->patience_ns, busy->link.sent.boot_ns + usual_ns);
+            max_i64(user->waiting_since_ns + user->patience_ns, busy->link.sent.boot_ns + usual_ns);
     }
     if (find_line(second, PG_LINK_READY) != NULL) {
         return due_ns;
     }
-    return find_line(second, PG_LINK_DOWN) != NULL ? pg_max(due_ns, second->no_spare_until_ns)
+    return find_line(second, PG_LINK_DOWN) != NULL ? max_i64(due_ns, second->no_spare_until_ns)
                                                    : NEVER_NS;
 }
 
@@ -96,7 +97,7 @@ static int64_t line_due_ns(const struct pg_second_line *line) {
     case PG_LINK_CONNECTING:
         return line->link.step_began_ns + step_timeout_ns(line->second);
     case PG_LINK_READY:
-        return pg_max(line->keep_until_ns, line->advice ? line->second->advice_until_ns : 0);
+        return max_i64(line->keep_until_ns, line->advice ? line->second->advice_until_ns : 0);
     case PG_LINK_BUSY:
         if (line->abandoned && rows->waiting_since_ns != 0 && line_of(line->second, rows) == NULL) {
             return rows->waiting_since_ns +
@@ -112,19 +113,19 @@ static int64_t line_due_ns(const struct pg_second_line *line) {
 static void arm(struct pg_second *second) {
     int64_t due_ns = NEVER_NS;
     for (size_t i = 0; i < PG_USER_COUNT; i++) {
-        due_ns = pg_min(due_ns, line_due_ns(&second->lines[i]));
-        due_ns = pg_min(due_ns, spare_due_ns(second, &second->users[i]));
+        due_ns = min_i64(due_ns, line_due_ns(&second->lines[i]));
+        due_ns = min_i64(due_ns, spare_due_ns(second, &second->users[i]));
     }
     timer_start(&second->timer, due_ns);
 }
 
 static void keep_line(struct pg_second_line *line, int64_t keep_ns) {
     line->keep_until_ns =
-        pg_max(line->keep_until_ns, clock_now().boot_ns + pg_max(keep_ns, line->idle_ns));
+        max_i64(line->keep_until_ns, clock_now().boot_ns + max_i64(keep_ns, line->idle_ns));
 }
 
 static void trust_line(struct pg_second_line *line, int64_t time_ns) {
-    line->trusted_until_ns = pg_max(line->trusted_until_ns, clock_now().boot_ns + time_ns);
+    line->trusted_until_ns = max_i64(line->trusted_until_ns, clock_now().boot_ns + time_ns);
 }
 
 static void open_line(struct pg_second_line *line, const struct pg_route *route) {
@@ -158,7 +159,7 @@ static void on_opened(void *context) {
     second->text[0] = '\0';
     int64_t took_ns = clock_now().boot_ns - line->opened_ns;
     second->slow_to_open = took_ns > QUICK_STEP_NS / 2;
-    line->idle_ns = pg_max(IDLE_MIN_NS, IDLE_PER_CONNECT * took_ns);
+    line->idle_ns = max_i64(IDLE_MIN_NS, IDLE_PER_CONNECT * took_ns);
     line->keep_until_ns = clock_now().boot_ns + (line->advice ? 0 : line->idle_ns);
     trust_line(line, line->idle_ns);
     second->changed(second->context);
@@ -225,7 +226,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
         keep_line(line, user != NULL ? user->keep_ns : 0);
     }
     trust_line(line,
-               pg_max(line->idle_ns, user == &second->users[PG_USER_ROWS] ? user->keep_ns : 0));
+               max_i64(line->idle_ns, user == &second->users[PG_USER_ROWS] ? user->keep_ns : 0));
     if (status == PQTRANS_INERROR && !elsewhere) {
         send_on(line, NULL, "ROLLBACK"); /* a new backend would be slower at first */
         line->advice = advice;

@@ -1,6 +1,7 @@
 #include "store/postgres/sql.h"
 
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "election/election.h"
 #include "store/postgres/sql_parts.h"
 
@@ -111,12 +112,12 @@ void pg_params_init(struct pg_params *params, const struct store_setup *setup) {
     int64_t attempt_ns = setup->ttl_ns / 6;
     attempt_ns = attempt_ns < 2 * NS_PER_S ? attempt_ns : 2 * NS_PER_S;
     params->attempt_ms = attempt_ns / NS_PER_MS;
-    params->statement_ms = pg_max(setup->ttl_ns - setup->margin_ns, attempt_ns) / NS_PER_MS;
+    params->statement_ms = max_i64(setup->ttl_ns - setup->margin_ns, attempt_ns) / NS_PER_MS;
     params->lease_ms = (setup->ttl_ns + setup->margin_ns + NS_PER_MS - 1) / NS_PER_MS;
     params->ttl_ms = (setup->ttl_ns + NS_PER_MS - 1) / NS_PER_MS;
     /* A lease has to cover two round trips, so a slower server cannot keep a leader. */
-    params->connect_step_ns = pg_max(setup->ttl_ns / 2, CONNECT_STEP_MIN_NS);
-    params->silence_ns = pg_max(setup->ttl_ns, SILENCE_MIN_NS);
+    params->connect_step_ns = max_i64(setup->ttl_ns / 2, CONNECT_STEP_MIN_NS);
+    params->silence_ns = max_i64(setup->ttl_ns, SILENCE_MIN_NS);
 }
 
 void pg_params_finish(struct pg_params *params) {

@@ -70,12 +70,6 @@ struct pg_params {
     int64_t connect_step_ns; /* the longest time for one round trip while connecting */
     int64_t silence_ns; /* a connection is closed if a reply takes longer: no lease still runs */
 };
-static inline int64_t pg_min(int64_t a, int64_t b) {
-    return a < b ? a : b;
-}
-static inline int64_t pg_max(int64_t a, int64_t b) {
-    return a > b ? a : b;
-}
 static inline const char *pg_schema(const struct pg_params *params) {
     return params->options->schema[0] != '\0' ? params->options->schema : "public";
 }

@@ -1,6 +1,8 @@
 /* The rules of lock_table.c in SQL. The contract tests compare the two. */
 #include "store/postgres/sql_steps.h"
 
+#include "base/hash.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "store/lock_text.h"
 #include "store/postgres/failure.h"
@@ -407,7 +409,7 @@ static void begin(struct pg_sql *sql, const struct pg_named_message *message) {
                " set_config('plan_cache_mode', 'force_generic_plan', true),"
                " set_config('enable_seqscan', 'off', true),"
                " set_config('enable_bitmapscan', 'off', true), set_config('jit', 'off', true);",
-               pg_max(1, message->timeout_ms));
+               max_i64(1, message->timeout_ms));
 }
 
 static void commit(struct pg_sql *sql, const struct pg_named_message *message) {
@@ -421,12 +423,9 @@ static unsigned session_part(uint64_t id) {
     return 1 + (unsigned)(id % PG_SESSION_PARTS);
 }
 
-/* FNV-1a. It is part of the stored format. */
+/* This is part of the stored format. */
 static unsigned lock_part(const char *name) {
-    uint32_t hash = UINT32_C(2166136261);
-    for (; *name != '\0'; name++) {
-        hash = (hash ^ (unsigned char)*name) * UINT32_C(16777619);
-    }
+    uint32_t hash = fnv32(FNV32_START, name, strlen(name));
     return PG_SESSION_PARTS + 1 + (hash ^ hash >> 16) % LOCK_PARTS;
 }
 

@@ -138,19 +138,19 @@ struct redis_command redis_locks_command(const struct store_setup *setup,
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-static struct text_part part_of(const redisReply *raw, size_t member) {
-    return (struct text_part){raw->element[member]->str, raw->element[member]->len};
+static struct span part_of(const redisReply *raw, size_t member) {
+    return (struct span){raw->element[member]->str, raw->element[member]->len};
 }
 
-static bool parse_result(struct text_part line, struct lock_change *change) {
+static bool parse_result(struct span line, struct lock_change *change) {
     uint64_t result = 0;
     uint64_t slots = 0;
     uint64_t ahead = 0;
-    if (!parse_cut_whole(&line, ' ', LOCK_DAMAGED, &result) ||
-        !parse_cut_whole(&line, ' ', LOCK_SLOTS_MAX, &slots)) {
+    if (!span_cut_whole(&line, ' ', LOCK_DAMAGED, &result) ||
+        !span_cut_whole(&line, ' ', LOCK_SLOTS_MAX, &slots)) {
         return false;
     }
-    struct text_part held = parse_cut(&line, ' ');
+    struct span held = span_cut(&line, ' ');
     if (held.length > slots ||
         (line.length > 0 && !parse_whole(line.text, line.length, UINT_MAX, &ahead))) {
         return false;
@@ -171,13 +171,13 @@ static bool parse_verdict(const redisReply *raw, struct lock_step *step) {
                                         [LOCK_STEP_GONE] = "gone",
                                         [LOCK_STEP_STALE] = "stale",
                                         [LOCK_STEP_FULL] = "full"};
-    struct text_part epoch = part_of(raw, MEMBER_EPOCH);
-    step->result.open = parse_is(part_of(raw, MEMBER_OPEN), "1");
+    struct span epoch = part_of(raw, MEMBER_EPOCH);
+    step->result.open = span_is(part_of(raw, MEMBER_OPEN), "1");
     if (!lock_id_parse(epoch.text, epoch.length, &step->result.epoch) && !step->listing) {
         return false;
     }
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        if (parse_is(part_of(raw, MEMBER_VERDICT), names[i])) {
+        if (span_is(part_of(raw, MEMBER_VERDICT), names[i])) {
             step->result.verdict = (enum lock_verdict)i;
             return true;
         }
@@ -193,9 +193,9 @@ bool redis_locks_parse(const redisReply *raw, struct lock_step *step, struct loc
         return false;
     }
     step->result.token = reply->token;
-    struct text_part results = part_of(raw, MEMBER_RESULTS);
+    struct span results = part_of(raw, MEMBER_RESULTS);
     for (size_t i = 0; step->result.verdict == LOCK_STEP_DONE && i < step->change_count; i++) {
-        if (!parse_result(parse_cut(&results, '\n'), &step->changes[i])) {
+        if (!parse_result(span_cut(&results, '\n'), &step->changes[i])) {
             return false;
         }
     }
@@ -203,15 +203,15 @@ bool redis_locks_parse(const redisReply *raw, struct lock_step *step, struct loc
         return true;
     }
     lock_table_finish(table);
-    table->partial = parse_is(part_of(raw, MEMBER_VERDICT), "partial");
+    table->partial = span_is(part_of(raw, MEMBER_VERDICT), "partial");
     step->result.table = table;
     lock_entries_parse(table, part_of(raw, MEMBER_LOCKS));
     return lock_sessions_parse(table, part_of(raw, MEMBER_SESSIONS));
 }
 
 bool redis_locks_read_turn(const redisReply *text, uint64_t *session, const char **name) {
-    struct text_part rest = {text->str, text->len};
-    struct text_part id = parse_cut(&rest, ' ');
+    struct span rest = {text->str, text->len};
+    struct span id = span_cut(&rest, ' ');
     *name = rest.text;
     return lock_id_parse(id.text, id.length, session) && lock_name_is_valid(rest.text, rest.length);
 }

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "base/text.h"
 #include "store/redis/requests.h"
 
@@ -15,10 +16,6 @@
 #define SLOW_REPLICAS_FACTOR 4          /* WAIT gets this much more time after a slow one */
 
 static void settle(struct redis_pipeline *pipeline);
-
-static int64_t earlier(int64_t a_ns, int64_t b_ns) {
-    return a_ns < b_ns ? a_ns : b_ns;
-}
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
@@ -57,7 +54,7 @@ static bool has_owner(const struct redis_op *op) {
 static int64_t first_deadline_ns(const struct list *ops) {
     int64_t at_ns = NEVER_NS;
     LIST_EACH (op, ops, redis_op, link) {
-        at_ns = earlier(at_ns, op->deadline_ns);
+        at_ns = min_i64(at_ns, op->deadline_ns);
     }
     return at_ns;
 }
@@ -180,8 +177,8 @@ static void send_wait(struct redis_pipeline *pipeline) {
     int64_t now_ns = clock_now().boot_ns;
     int64_t patience_ns = pipeline->setup.timing->patience_ns *
                           (connection->replicas_slow ? SLOW_REPLICAS_FACTOR : 1);
-    int64_t until_ns = earlier(now_ns + patience_ns, first_deadline_ns(&pipeline->sent));
-    until_ns = earlier(until_ns, first_deadline_ns(&pipeline->unconfirmed));
+    int64_t until_ns = min_i64(now_ns + patience_ns, first_deadline_ns(&pipeline->sent));
+    until_ns = min_i64(until_ns, first_deadline_ns(&pipeline->unconfirmed));
     struct redis_op *op = memory_zeroed(1, sizeof *op);
     op->request.patience_ns = patience_ns;
     op->deadline_ns = NEVER_NS;
@@ -430,7 +427,7 @@ static int64_t silence_limit_ns(const struct redis_pipeline *pipeline) {
     /* A renewal may be waiting behind a more patient request. Only WAIT is meant to block. */
     int64_t patience_ns = oldest->request.patience_ns;
     if (oldest->request.op != OP_NONE) {
-        patience_ns = earlier(patience_ns, pipeline->setup.timing->patience_ns);
+        patience_ns = min_i64(patience_ns, pipeline->setup.timing->patience_ns);
     }
     return since_ns + redis_timing_silence_ns(pipeline->setup.timing, patience_ns);
 }
@@ -537,10 +534,10 @@ static void on_timer(struct timer *timer) {
 
 static void arm(struct redis_pipeline *pipeline) {
     const struct redis_connection *connection = &pipeline->connection;
-    int64_t at_ns = earlier(silence_limit_ns(pipeline), first_deadline_ns(&pipeline->sent));
-    at_ns = earlier(at_ns, first_deadline_ns(&pipeline->unconfirmed));
+    int64_t at_ns = min_i64(silence_limit_ns(pipeline), first_deadline_ns(&pipeline->sent));
+    at_ns = min_i64(at_ns, first_deadline_ns(&pipeline->unconfirmed));
     LIST_EACH (op, &pipeline->queued, redis_op, link) {
-        at_ns = earlier(at_ns, earlier(op->deadline_ns, send_time_ns(connection, op)));
+        at_ns = min_i64(at_ns, min_i64(op->deadline_ns, send_time_ns(connection, op)));
     }
     timer_start(&pipeline->timer, connection->broken || needs_wait(connection) ? 0 : at_ns);
 }

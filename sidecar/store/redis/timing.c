@@ -1,5 +1,6 @@
 #include "store/redis/timing.h"
 
+#include "base/minmax.h"
 #include "election/instant.h"
 
 #include <stddef.h>
@@ -11,23 +12,15 @@
 #define STEP_DOUBLINGS 3
 #define STEP_MAX_NS (30 * NS_PER_S)
 
-static int64_t shorter(int64_t a_ns, int64_t b_ns) {
-    return a_ns < b_ns ? a_ns : b_ns;
-}
-
-static int64_t longer(int64_t a_ns, int64_t b_ns) {
-    return a_ns > b_ns ? a_ns : b_ns;
-}
-
 /* One slow reply is a pause of the server, and says nothing about the next. */
 static int64_t usual_ns(const struct redis_timing *timing) {
-    return shorter(timing->round_trips_ns[0], timing->round_trips_ns[1]);
+    return min_i64(timing->round_trips_ns[0], timing->round_trips_ns[1]);
 }
 
 static int64_t slowest_ns(const struct redis_timing *timing) {
     int64_t max_ns = 0;
     for (size_t i = 0; i < REDIS_ROUND_TRIPS; i++) {
-        max_ns = longer(max_ns, timing->round_trips_ns[i]);
+        max_ns = max_i64(max_ns, timing->round_trips_ns[i]);
     }
     return max_ns;
 }
@@ -56,23 +49,23 @@ bool redis_timing_is_slow(const struct redis_timing *timing) {
 int64_t redis_timing_silence_ns(const struct redis_timing *timing, int64_t patience_ns) {
     int64_t trip_ns = usual_ns(timing);
     int64_t wait_ns = 2 * trip_ns + 3 * (slowest_ns(timing) - trip_ns);
-    return longer(patience_ns, shorter(wait_ns, SILENT_ROUND_TRIPS_MAX * trip_ns));
+    return max_i64(patience_ns, min_i64(wait_ns, SILENT_ROUND_TRIPS_MAX * trip_ns));
 }
 
 int64_t redis_timing_connect_ns(const struct redis_timing *timing, int64_t min_ns) {
     /* If a queue has just begun, an attempt that gives up early is followed by two more. */
     int64_t needed_ns =
-        longer(CONNECT_ROUND_TRIPS * usual_ns(timing), 3 * timing->round_trips_ns[0]);
-    return longer(shorter(needed_ns, redis_timing_step_max_ns(timing)), min_ns);
+        max_i64(CONNECT_ROUND_TRIPS * usual_ns(timing), 3 * timing->round_trips_ns[0]);
+    return max_i64(min_i64(needed_ns, redis_timing_step_max_ns(timing)), min_ns);
 }
 
 int64_t redis_timing_step_ns(const struct redis_timing *timing, unsigned failures) {
-    int64_t seen_ns = shorter(2 * timing->connect_ns, redis_timing_step_max_ns(timing));
+    int64_t seen_ns = min_i64(2 * timing->connect_ns, redis_timing_step_max_ns(timing));
     return redis_timing_connect_ns(
         timing,
-        longer(seen_ns, STEP_MIN_NS << (failures < STEP_DOUBLINGS ? failures : STEP_DOUBLINGS)));
+        max_i64(seen_ns, STEP_MIN_NS << (failures < STEP_DOUBLINGS ? failures : STEP_DOUBLINGS)));
 }
 
 int64_t redis_timing_step_max_ns(const struct redis_timing *timing) {
-    return shorter(longer(timing->useful_ns, STEP_MIN_NS), STEP_MAX_NS);
+    return min_i64(max_i64(timing->useful_ns, STEP_MIN_NS), STEP_MAX_NS);
 }

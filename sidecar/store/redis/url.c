@@ -66,8 +66,8 @@ static bool decode(struct span part, char *out, size_t size, const char *what,
 
 static bool parse_database(struct span part, unsigned *database, struct error *error) {
     uint64_t number;
-    if (part.size > DATABASE_DIGITS_MAX ||
-        !parse_whole(part.start, part.size, UINT32_MAX, &number)) {
+    if (part.length > DATABASE_DIGITS_MAX ||
+        !parse_whole(part.text, part.length, UINT32_MAX, &number)) {
         error_set(error, "store URL: the database must be a number, as in redis://host:6379/2 or "
                          "redis+unix:///path?db=2");
         return false;
@@ -89,8 +89,8 @@ static bool split_user(struct span *authority, struct redis_url *url, struct err
         return false;
     }
     /* Templates write "redis://:$PASSWORD@host" whether there is a password or not. */
-    url->has_password = login.password.size > 0;
-    url->has_user = login.user.size > 0;
+    url->has_password = login.password.length > 0;
+    url->has_user = login.user.length > 0;
     url->has_only_user = url->has_user && !login.has_colon;
     return decode(login.password, url->password, sizeof url->password, "password", error) &&
            decode(login.user, url->user, sizeof url->user, "user", error);
@@ -122,9 +122,9 @@ static bool parse_endpoint(struct span text, uint16_t default_port, char *name, 
 
 static bool parse_sentinels(struct span list, struct redis_url *url, struct error *error) {
     for (bool more = true; more;) {
-        const char *comma = memchr(list.start, ',', list.size);
-        struct span endpoint = {list.start,
-                                comma == NULL ? list.size : (size_t)(comma - list.start)};
+        const char *comma = memchr(list.text, ',', list.length);
+        struct span endpoint = {list.text,
+                                comma == NULL ? list.length : (size_t)(comma - list.text)};
         if (url->sentinel_count == REDIS_SENTINELS_MAX) {
             error_set(error, "store URL: more than %d Sentinels", REDIS_SENTINELS_MAX);
             return false;
@@ -136,8 +136,8 @@ static bool parse_sentinels(struct span list, struct redis_url *url, struct erro
         }
         more = comma != NULL;
         if (more) {
-            list.size -= (size_t)(comma + 1 - list.start);
-            list.start = comma + 1;
+            list.length -= (size_t)(comma + 1 - list.text);
+            list.text = comma + 1;
         }
     }
     return true;
@@ -148,11 +148,11 @@ static bool split_master(const char **path, struct redis_url *url, struct error 
     struct span master = {*path + 1, 0};
     if (**path == '/') {
         /* The characters that Sentinel allows in a name. */
-        master.size = strspn(master.start, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                                           "0123456789.-_");
+        master.length = strspn(master.text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                                            "0123456789.-_");
     }
-    const char *end = master.start + master.size;
-    if (master.size == 0 || (*end != '/' && *end != '?' && *end != '\0')) {
+    const char *end = master.text + master.length;
+    if (master.length == 0 || (*end != '/' && *end != '?' && *end != '\0')) {
         error_set(error, "store URL: the name of the master must follow the Sentinels, "
                          "as in redis+sentinel://host1,host2,host3/mymaster");
         return false;
@@ -245,14 +245,14 @@ static bool parse_query(const char *query, bool chosen, struct redis_url *url,
 static bool parse_path(const char *path, struct redis_url *url, struct error *error) {
     struct span database = {path, 0};
     if (path[0] == '/') {
-        database.start++;
-        database.size = strcspn(database.start, "?");
+        database.text++;
+        database.length = strcspn(database.text, "?");
     }
-    if (database.size > 0 && !parse_database(database, &url->database, error)) {
+    if (database.length > 0 && !parse_database(database, &url->database, error)) {
         return false;
     }
-    const char *query = database.start + database.size;
-    return query[0] == '\0' || parse_query(query + 1, database.size > 0, url, error);
+    const char *query = database.text + database.length;
+    return query[0] == '\0' || parse_query(query + 1, database.length > 0, url, error);
 }
 
 static bool parse_tcp(const char *rest, const struct scheme *scheme, struct redis_url *url,
@@ -276,7 +276,7 @@ static bool parse_tcp(const char *rest, const struct scheme *scheme, struct redi
         return false;
     }
     struct span authority = {rest, strcspn(rest, "/?")};
-    const char *path = rest + authority.size;
+    const char *path = rest + authority.length;
     if (strchr(path, '@') != NULL) {
         error_set(error, "store URL: there is an @ after a slash; write %%2F for a slash and %%40 "
                          "for an @ in the user or password");
@@ -303,19 +303,19 @@ static bool parse_local(const char *rest, struct redis_url *url, struct error *e
     if (strncmp(rest, "//", 2) == 0) {
         rest += 2;
         struct span authority = {rest, strcspn(rest, "/?#")};
-        rest += authority.size;
+        rest += authority.length;
         if (!split_user(&authority, url, error)) {
             return false;
         }
-        if (authority.size != 0) {
+        if (authority.length != 0) {
             error_set(error, "store URL: redis+unix has no host; write redis+unix:///path with "
                              "three slashes, or redis+unix://user:password@/path");
             return false;
         }
     }
     struct span path = {rest, strcspn(rest, "?#")};
-    rest += path.size;
-    if (path.size < 2 || path.start[0] != '/') {
+    rest += path.length;
+    if (path.length < 2 || path.text[0] != '/') {
         error_set(error, "store URL: the socket's path must be absolute, as in "
                          "redis+unix:///run/redis/redis.sock");
         return false;

@@ -1,9 +1,9 @@
 #include "store/redlock/batches.h"
 
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/memory.h"
 #include "store/redis/batch.h"
-#include "store/redlock/digest.h"
 #include "store/redlock/tally.h"
 
 #include <assert.h>
@@ -160,7 +160,7 @@ static bool differs_again(const struct part *part, const struct store_record *ha
     char text[STORE_RECORD_NAME_MAX + 2 * STORE_RECORD_TEXT_MAX + 64];
     (void)snprintf(text, sizeof text, "%td %zu %s\n%s\n%s", part - part->ballot->parts,
                    part->batch.election, has->name, has->found, model != NULL ? model : "\n");
-    uint64_t digest = redlock_digest(text);
+    uint64_t digest = fnv64(FNV64_START, text, strlen(text));
     for (size_t i = 0; i < REDLOCK_DIFFERENCES_MAX; i++) {
         struct redlock_difference *known = &batches->differences[i];
         if (known->seen_ns != 0 && known->digest == digest) {

@@ -1,13 +1,13 @@
 #include "store/redlock/redlock.h"
 
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/memory.h"
 #include "base/timer.h"
 #include "store/redis/node.h"
 #include "store/redis/redis.h"
 #include "store/redis/requests.h"
 #include "store/redlock/batches.h"
-#include "store/redlock/digest.h"
 #include "store/redlock/list.h"
 #include "store/redlock/round.h"
 #include "store/url_text.h"
@@ -299,7 +299,7 @@ static void redlock_lock_space(const struct store *base, size_t election, char *
     redis_names_space(space, sizeof space, store->setup.namespace_,
                       store->setup.elections[election]);
     snprintf(text, size, "redlock-%zu-%016" PRIx64 "/%s", store->list.count,
-             redlock_digest(store->list.all), space);
+             fnv64(FNV64_START, store->list.all, strlen(store->list.all)), space);
 }
 
 static bool redlock_parse(const char *url, struct store_url *parsed, struct error *error) {

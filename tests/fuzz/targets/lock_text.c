@@ -59,7 +59,7 @@ static void take_all(struct lock_table *table, const struct lock_entry *entry) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    struct text_part input = {(const char *)data, size};
+    struct span input = {(const char *)data, size};
     struct lock_session single = {0};
     struct lock_table table = {0};
     if (lock_session_parse(&single, input.text, size)) {

@@ -1,5 +1,6 @@
 /* The members' records, one per line: the first byte picks its cell. A sidecar that leads must cope
  * with them, and write only what it can read again. */
+#include "base/minmax.h"
 #include "members/group.h"
 #include "members/listing.h"
 
@@ -123,7 +124,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
             group_exchanged(&group, &(struct store_event){.reply.outcome = OUTCOME_YES}, now);
         }
         require(group.wake_ns != NEVER_NS);
-        int64_t sleep_ns = later(group.wake_ns - now.boot_ns, NS_PER_S);
+        int64_t sleep_ns = max_i64(group.wake_ns - now.boot_ns, NS_PER_S);
         now = (struct instant){now.boot_ns + sleep_ns, now.real_ns + sleep_ns};
     }
     check_json(&group, listing_members);

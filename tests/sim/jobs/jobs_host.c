@@ -1,4 +1,5 @@
 /* Replicas: their clocks, and all that the driver needs of its process. */
+#include "base/minmax.h"
 #include "jobs_world.h"
 
 #include "base/clock.h"
@@ -188,7 +189,7 @@ static void make_calls(int index) {
 int64_t host_timer_ns(const struct host *host) {
     int64_t due_ns = NEVER_NS;
     for (int i = 0; i < host->timer_count; i++) {
-        due_ns = job_min(due_ns, host->timers[i]->due_ns);
+        due_ns = min_i64(due_ns, host->timers[i]->due_ns);
     }
     return due_ns != NEVER_NS ? due_ns - BOOT_NS : NEVER_NS;
 }

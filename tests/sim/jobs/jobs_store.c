@@ -1,4 +1,5 @@
 /* The way of a batch to the store and back. */
+#include "base/minmax.h"
 #include "jobs_world.h"
 
 #include "base/clock.h"
@@ -139,7 +140,7 @@ static void report(struct request *request) {
 
 /* A store leaves a dead connection once its patience is over. */
 static void give_up(struct request *request) {
-    request->timeout_ns = job_max(request->patience_ns, world.now_ns);
+    request->timeout_ns = max_i64(request->patience_ns, world.now_ns);
     request->next_ns = NEVER_NS;
 }
 

@@ -18,7 +18,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-lost-is-sure', 'claim.c', 'stored->mark != 0 && stored->mark == server_mark', 'true'),
     ('job-nothing-restored', 'claim.c', 'return job_is_newer(record, stored);',
      'return !memory->known && stored == NULL;'),
-    ('job-loss-unmarked', 'claim.c', 'hash = add_to_hash(hash, &now_ns, sizeof now_ns);', 'hash = 1;'),
+    ('job-loss-unmarked', 'claim.c', 'hash = fnv32(hash, &now_ns, sizeof now_ns);', 'hash = 1;'),
     ('job-void-by-call', 'claim.c', 'strcmp(record->id, job_void(record, token).id) == 0;', 'token != 0;'),
     # scheduled jobs: the driver
     ('job-expects-anything', 'jobs_store.c', ' || !store_record_is_same(stored, asked->expected)', ''),

@@ -38,13 +38,13 @@ CHANGES: list[tuple[str, ...]] = [
      'session->draining && session->confirmed > 0'),
     ('lock-leaves-before-last-release', 'session.c', 'step->change_count == session->queues.count;', 'true;'),
     ('lock-own-leave-closes', 'session.c', '} else if (step->leave) {', '} else if (false) {'),
-    ('lock-long-lease', 'session.c', 'earlier(config->ttl_ns, CLOSED_NS)', 'config->ttl_ns'),
+    ('lock-long-lease', 'session.c', 'min_i64(config->ttl_ns, CLOSED_NS)', 'config->ttl_ns'),
     ('lock-no-margin', 'session.c', 'return session->lease_ns - session->lease_ns / 5;', 'return session->lease_ns;'),
     ('lock-lease-from-reply', 'session.c', 'confirm(session, step, event->reply.sent);',
      'confirm(session, step, (struct instant){.boot_ns = now_ns, '
      '.real_ns = event->reply.sent.real_ns + now_ns - event->reply.sent.boot_ns});'),
     ('lock-one-clock', 'session.c', 'int64_t valid_ns = lease_remaining_ns(&session->lease, now);',
-     'int64_t valid_ns = later(0, session->lease.boot_deadline_ns - now.boot_ns);',
+     'int64_t valid_ns = max_i64(0, session->lease.boot_deadline_ns - now.boot_ns);',
      'session.c', 'lease_remaining_ns(&session->lease, now) == 0', 'lease_is_over(&session->lease, now)'),
     ('lock-renews-late', 'session.c', 'sent.boot_ns + session->lease_ns / 3;',
      'sent.boot_ns + session->lease_ns * 2 / 3;'),
@@ -127,7 +127,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-abandoned-kept', 'session.c', 'call, session->lease.boot_deadline_ns);', 'call, NEVER_NS);'),
     ('lock-drain-releases', 'session.c', '&session->queues, session->valid_until_ns);',
      '&session->queues, now.boot_ns);'),
-    ('lock-drain-extends', 'session.c', 'return session->draining ? later(', 'return false ? later('),
+    ('lock-drain-extends', 'session.c', 'return session->draining ? max_i64(', 'return false ? max_i64('),
     ('lock-drain-waits-for-ever', 'session.c', 'queues_limit_holds(&session->queues, session->valid_until_ns);', ''),
 ]
 
@@ -153,7 +153,7 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-low-bid-counts', 'kv-kv.c', 'bid != 0 && bid <= head.token && !run->raising', 'false'),
     ('kv-bid-not-folded', 'kv-plan.c', 'if (bid > token) {', 'if (false) {'),
     ('kv-uses-not-read', 'kv-plan.c', 'work->unread || ', ''),
-    ('kv-copy-keeps-epoch', 'kv-items.c', 'mix(mix(id, view->birth), view->server)', 'id'),
+    ('kv-copy-keeps-epoch', 'kv-items.c', 'fnv64(hash, view->server, strlen(view->server) + 1)', 'id'),
     ('kv-turn-not-reported', 'kv-watch.c', 'report(watch, entry->name);', ''),
     # crowds
     ('kv-no-pause', 'kv-kv.c', 'backoff_spread(max_ns > 0 ? max_ns : 0) + 1', '1'),

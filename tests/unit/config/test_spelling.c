@@ -8,9 +8,9 @@
 
 /* Values as platforms and people write them. */
 
-static void assert_value(struct value value, const char *expected) {
+static void assert_value(struct span value, const char *expected) {
     char text[64];
-    (void)snprintf(text, sizeof text, "%.*s", (int)value.length, value.start);
+    (void)snprintf(text, sizeof text, "%.*s", (int)value.length, value.text);
     assert_string_equal(text, expected);
 }
 

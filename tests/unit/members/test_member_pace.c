@@ -1,5 +1,6 @@
 /* When a sidecar reads and writes the members' records. The ttl is 10 s. */
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "members/beat.h"
 #include "members/group.h"
 #include "members/steady.h"
@@ -122,8 +123,8 @@ static void answer(struct rig *rig) {
 static unsigned count_requests(struct rig *rig, int64_t time_ns) {
     int64_t end_ns = rig->now.boot_ns + time_ns;
     unsigned count = 0;
-    while (earlier(rig->group.wake_ns, rig->reply_ns) < end_ns) {
-        rig->now.boot_ns = later(rig->now.boot_ns, earlier(rig->group.wake_ns, rig->reply_ns));
+    while (min_i64(rig->group.wake_ns, rig->reply_ns) < end_ns) {
+        rig->now.boot_ns = max_i64(rig->now.boot_ns, min_i64(rig->group.wake_ns, rig->reply_ns));
         if (rig->now.boot_ns >= rig->reply_ns) {
             answer(rig);
         } else if (group_step(&rig->group, &rig->batch, rig->now)) {

@@ -17,8 +17,8 @@
     for (const char *const *text = (const char *const[]){__VA_ARGS__, NULL}; *(text) != NULL;      \
          (text)++)
 
-static struct text_part part(const char *text) {
-    return (struct text_part){text, strlen(text)};
+static struct span part(const char *text) {
+    return span_of(text);
 }
 
 static void a_name_is_plain_utf8(void **state) {
