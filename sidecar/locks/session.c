@@ -210,7 +210,7 @@ static void add_table_work(struct session *session, struct lock_step *step, int6
 }
 
 static void add_attempt(struct session *session, struct lock_step *step, struct instant now) {
-    session->attempt = (uint64_t)max_i64((int64_t)session->attempt + 1, now.real_ns / NS_PER_MS);
+    session->attempt = (uint64_t)max_i64((int64_t)session->attempt + 1, now.real_ns / NS_PER_US);
     step->attempt = session->attempt;
     step->confirmed = session->confirmed;
     step->may_look = !session->unsure;

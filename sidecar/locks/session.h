@@ -25,12 +25,11 @@
  *   ends for good on either clock, because a holder that was notified of a loss doesn't resume.
  * - Steps. One is in flight at a time, with all pending changes. It names what the session wants to
  *   keep and take, so repeating it does no harm. Each attempt has a higher number, which is also
- *   the beat, and at least the wall clock in milliseconds. The table refuses any other, or a late
- *   take would hold a lock that nobody owns. So above 1,000 steps a second, the beat gets ahead of
- *   the clock. Only a step with a change, and before any was confirmed, creates the session. At a
- *   shutdown, the step with the last releases also deletes it. Where writers can conflict, a step
- *   may last longer than a lease. The store then renews the session in between, each time with a
- *   new attempt.
+ *   the beat, and at least the wall clock in microseconds, which steps can't outrun. The table
+ *   refuses any other, or a late take would hold a lock that nobody owns. Only a step with a
+ *   change, and before any was confirmed, creates the session. At a shutdown, the step with the
+ *   last releases also deletes it. Where writers can conflict, a step may last longer than a lease.
+ *   The store then renews the session in between, each time with a new attempt.
  * - Going back. A step also names the last confirmed number. If the table has a lower one or no
  *   such session while the lease still runs, the sidecar ends its locks and closes the table.
  * - Dead sessions. Each renewal reads all sessions. A sidecar that has seen a beat stand still for

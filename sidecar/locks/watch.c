@@ -16,9 +16,9 @@ static int64_t stale_by_clock_ns(const struct lock_session *session, struct inst
     if (session->beat < LOCK_WALL_BEAT_MIN) {
         return trusts_counters ? NEVER_NS : 0;
     }
-    int64_t now_ms = now.real_ns / NS_PER_MS;
-    int64_t left_ms = (int64_t)session->beat + session->lease_ms - now_ms;
-    return lock_session_is_fresh(session, now_ms) ? now.boot_ns + left_ms * NS_PER_MS : 0;
+    int64_t now_us = now.real_ns / NS_PER_US;
+    int64_t left_us = (int64_t)session->beat + session->lease_ms * 1000 - now_us;
+    return lock_session_is_fresh(session, now_us) ? now.boot_ns + left_us * NS_PER_US : 0;
 }
 
 static void expire(struct watched_session *session, int64_t dead_ns) {

@@ -30,9 +30,9 @@ struct lock_session *lock_table_add_session(struct lock_table *table, uint64_t i
     return session;
 }
 
-bool lock_session_is_fresh(const struct lock_session *session, int64_t now_ms) {
+bool lock_session_is_fresh(const struct lock_session *session, int64_t now_us) {
     return session->beat >= LOCK_WALL_BEAT_MIN &&
-           llabs(now_ms - (int64_t)session->beat) < session->lease_ms;
+           llabs(now_us - (int64_t)session->beat) < session->lease_ms * 1000;
 }
 
 struct lock_entry *lock_table_entry(const struct lock_table *table, const char *name) {
@@ -225,7 +225,7 @@ static bool is_crowded(const struct work *work, const struct lock_entry *entry,
         const struct lock_user *user = &entry->users[i];
         const struct lock_session *session = lock_table_session(work->table, user->session);
         count += user->slot == LOCK_WAITER && session != NULL &&
-                 lock_session_is_fresh(session, site->now_us / 1000);
+                 lock_session_is_fresh(session, site->now_us);
     }
     return site->waiters_max > 0 && count >= site->waiters_max + change->returns;
 }

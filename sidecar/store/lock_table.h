@@ -79,7 +79,7 @@ struct lock_entry *lock_table_add_entry(struct lock_table *table, const char *na
 void lock_entry_add_user(struct lock_entry *entry, struct lock_user user);
 
 /* By the wall clock alone: whether its beat is within its lease of this time. */
-bool lock_session_is_fresh(const struct lock_session *session, int64_t now_ms);
+bool lock_session_is_fresh(const struct lock_session *session, int64_t now_us);
 /* Whether this session waits, and a free slot is kept for it. */
 bool lock_entry_is_turn_of(const struct lock_entry *entry, uint64_t session);
 

@@ -114,7 +114,7 @@ static void allow_polls(struct host *host) {
 
 /* Whether the beat is further from the host's wall clock than this part of the session's lease. */
 static bool looks_stale(const struct host *host, const struct lock_session *session, int percent) {
-    int64_t age_ms = host_now(host).real_ns / NS_PER_MS - (int64_t)session->beat;
+    int64_t age_ms = (host_now(host).real_ns / NS_PER_US - (int64_t)session->beat) / 1000;
     return session->beat < LOCK_WALL_BEAT_MIN ? host->config.brief
                                               : llabs(age_ms) > session->lease_ms * percent / 100;
 }
@@ -155,7 +155,7 @@ static void note_first_call(struct host *host) {
     host->called_ns = world.now_ns;
     host->dead_count = 0;
     LIST_EACH (session, &world.table.sessions, lock_session, link) {
-        bool past = (int64_t)session->beat < host_now(host).real_ns / NS_PER_MS;
+        bool past = (int64_t)session->beat < host_now(host).real_ns / NS_PER_US;
         if (owner_of(session->id) == NULL && past && looks_stale(host, session, 101) &&
             host->dead_count < SURVEY_MAX) {
             host->dead[host->dead_count++] = (struct lock_removal){session->id, session->beat};

@@ -114,9 +114,10 @@ static bool has_callers(const struct host *host) {
 static void submit(struct host *host, struct instant now) {
     host->sent = now;
     check_request(host);
+    int64_t ahead_us = (int64_t)host->step.attempt - now.real_ns / NS_PER_US;
     if (host->step.session != 0 && !host->step.leave &&
-        (int64_t)host->step.attempt < now.real_ns / NS_PER_MS) {
-        violate("the beat of S%d is behind its wall clock", host->index);
+        (ahead_us < 0 || (ahead_us > 1 && host->clock_set_ns == 0))) {
+        violate("the beat of S%d differs from its wall clock", host->index);
     }
     if (world.kv) {
         backend_submit(host);

@@ -80,9 +80,11 @@ CHANGES: list[tuple[str, ...]] = [
      'watch_expire(&session->watch, session->ended[i].id, session->ended[i].dead_ns);', ''),
     ('lock-own-holders-ignored', 'session.c', 'session->queues.held > 0 ? holders_done_ns(session) : 0', '0'),
     # busy
-    ('lock-beat-tells-no-time', 'session.c', 'now.real_ns / NS_PER_MS);', '0);'),
+    ('lock-beat-tells-no-time', 'session.c', 'now.real_ns / NS_PER_US);', '0);'),
+    ('lock-beat-outruns-clock', 'session.c', '(int64_t)session->attempt + 1, now',
+     '(int64_t)session->attempt + 1000, now'),
     ('lock-first-sight-is-fresh', 'watch.c', 'watched ? NEVER_NS : stale_by', 'true ? NEVER_NS : stale_by'),
-    ('lock-first-sight-is-stale', 'watch.c', 'lock_session_is_fresh(session, now_ms) ?', 'false ?'),
+    ('lock-first-sight-is-stale', 'watch.c', 'lock_session_is_fresh(session, now_us) ?', 'false ?'),
     ('lock-change-unnoticed', 'watch.c', 'watched ? NEVER_NS : stale_by', 'false ? NEVER_NS : stale_by'),
     ('lock-brief-trusts-counters', 'session.c', '!session->config.brief);', 'true);'),
     ('lock-counters-are-stale', 'session.c', '!session->config.brief);', 'false);'),

@@ -100,7 +100,7 @@ static struct lock_call *hold(struct rig *rig, const char *name) {
 /* Its last beat was `age_ms` before the start. */
 static void add_holder(struct rig *rig, const char *name, uint64_t id, int64_t age_ms) {
     struct lock_session *session = lock_table_add_session(&rig->table, id);
-    session->beat = (uint64_t)(WALL_MS - age_ms);
+    session->beat = (uint64_t)(WALL_MS - age_ms) * 1000;
     session->lease_ms = LOCK_LEASE_MAX_MS;
     struct lock_entry *entry = lock_table_add_entry(&rig->table, name);
     entry->slots = 1;
