@@ -138,7 +138,7 @@ static void notify_application(struct candidate *candidate,
 
 static void send_deferred_release(void *context) {
     struct candidates *all = context;
-    all->store->ops->submit(all->store, &all->release);
+    store_submit(all->store, &all->release);
 }
 
 /* The label should be gone before another pod can lead. The wait takes at most half of the time
@@ -169,7 +169,7 @@ static void send_request(struct candidate *candidate, const struct election_acti
         defer_release(candidate, &request)) {
         return;
     }
-    store->ops->submit(store, &request);
+    store_submit(store, &request);
 }
 
 /* --- One step --------------------------------------------------------------------------------- */

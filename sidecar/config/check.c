@@ -92,8 +92,8 @@ void config_report_finish(struct config_report *report) {
 
 struct checker {
     struct config *config;
-    const struct store_ops *store; /* NULL: none claims the URL */
-    struct store_url url;          /* zeroed if it is not valid */
+    const struct store_type *store; /* NULL: none claims the URL */
+    struct store_url url;           /* zeroed if it is not valid */
     struct config_report *report;
     char *const *environment;
 };
@@ -226,7 +226,7 @@ static void default_socket(struct checker *checker) {
 
 static void set_store_defaults(struct checker *checker) {
     struct config *config = checker->config;
-    const struct store_ops *store = checker->store;
+    const struct store_type *store = checker->store;
     if (store->default_ttl_ns > 0 && !is_given(checker, OPTION_TTL)) {
         config->ttl_ns = store->default_ttl_ns;
     }
@@ -486,9 +486,8 @@ static void check_no_election(struct checker *checker) {
 
 static void check_locks(struct checker *checker) {
     const struct config *config = checker->config;
-    const struct store_ops *store = checker->store;
-    if ((config->no_election || config->http_locks) && store != NULL &&
-        store->submit_lock_step == NULL) {
+    const struct store_type *store = checker->store;
+    if ((config->no_election || config->http_locks) && store != NULL && store->no_locks != NULL) {
         struct error error;
         error_set(&error, "needs named locks, but the store (%s) has none; %s", store->kind,
                   store->no_locks != NULL ? store->no_locks : "use another store");
@@ -677,7 +676,7 @@ static void check_tls(struct checker *checker) {
 
 const void *config_store_settings(const struct config *config) {
     struct error error;
-    const struct store_ops *store = store_for_url(config->store_url, &error);
+    const struct store_type *store = store_for_url(config->store_url, &error);
     for (size_t i = 0; stores[i] != NULL; i++) {
         if (stores[i] == store) {
             return config->store_settings[i];
@@ -696,7 +695,7 @@ static void check_store_options(struct checker *checker) {
     const struct config *config = checker->config;
     bool all_good = true;
     for (size_t id = OPTION_COUNT; option_at(id) != NULL; id++) {
-        const struct store_ops *owner = option_owner(id);
+        const struct store_type *owner = option_owner(id);
         all_good = all_good && !is_bad(checker, id);
         if (owner != checker->store && is_given(checker, id) && !is_bad(checker, id) &&
             !is_off(checker, id)) {
@@ -763,7 +762,7 @@ static void parse_url(struct checker *checker) {
 /* Checks the common options for which the store has stricter rules. */
 static void check_store_limits(struct checker *checker) {
     const struct config *config = checker->config;
-    const struct store_ops *store = checker->store;
+    const struct store_type *store = checker->store;
     struct error error;
     if (!is_bad(checker, OPTION_TTL) && config->ttl_ns < store->min_ttl_ns) {
         reject_time(checker, OPTION_TTL, "is too short for this store; use at least",

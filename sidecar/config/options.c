@@ -484,7 +484,7 @@ const struct option *option_at(size_t id) {
     return id < OPTION_COUNT ? &options[id] : store_option(id, &store);
 }
 
-const struct store_ops *option_owner(size_t id) {
+const struct store_type *option_owner(size_t id) {
     size_t store;
     return id < OPTION_COUNT || store_option(id, &store) == NULL ? NULL : stores[store];
 }

@@ -73,7 +73,7 @@ extern const struct option options[OPTION_COUNT];
  */
 const struct option *option_at(size_t id);
 /* The store that the option belongs to. NULL: it is for all. */
-const struct store_ops *option_owner(size_t id);
+const struct store_type *option_owner(size_t id);
 /* The struct with its value, for its parse and print functions. */
 void *option_settings(const struct config *config, size_t id);
 

@@ -94,7 +94,7 @@ void exchange_send(struct exchange *exchange, struct store *store,
         batch->count = left < STORE_BATCH_MAX ? left : STORE_BATCH_MAX;
         batch->done = on_batch;
         batch->context = exchange;
-        store->ops->submit_batch(store, batch);
+        store_submit_batch(store, batch);
     }
 }
 

@@ -90,7 +90,7 @@ static void search_next(struct timer *timer) {
     batch->count = 1;
     batch->done = on_searched;
     batch->context = jobs;
-    jobs->store->ops->submit_batch(jobs->store, batch);
+    store_submit_batch(jobs->store, batch);
 }
 
 /* --- Calls ------------------------------------------------------------------------------------ */
@@ -257,7 +257,6 @@ struct jobs *jobs_create(const struct jobs_setup *setup) {
 }
 
 void jobs_start(struct jobs *jobs, struct store *store) {
-    assert(store->ops->submit_batch != NULL);
     jobs->store = store;
     timer_start_after(&jobs->search.timer, 0);
     for (size_t i = 0; i < jobs->setup.election_count; i++) {

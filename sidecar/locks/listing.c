@@ -143,7 +143,7 @@ static void ask(struct lock_listing *listing) {
                                        .context = listing,
                                        .listing = true,
                                        .only = listing->only[0] != '\0' ? listing->only : NULL};
-    listing->store->ops->submit_lock_step(listing->store, &listing->step);
+    store_submit_lock_step(listing->store, &listing->step);
 }
 
 static void on_listed(struct lock_step *step, const struct store_event *event) {
@@ -183,7 +183,7 @@ static void on_listed(struct lock_step *step, const struct store_event *event) {
 
 bool lock_listing_read(struct lock_listing *listing, struct lock_reader *reader,
                        struct error *error) {
-    if (listing->store->ops->submit_lock_step == NULL) {
+    if (store_type_of(listing->store)->no_locks != NULL) {
         (void)locks_explain(listing->locks, &(struct lock_call){.cause = CALL_CAUSE_UNSUPPORTED},
                             error);
         return false;

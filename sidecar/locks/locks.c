@@ -52,7 +52,7 @@ const char *locks_explain(const struct locks *locks, const struct lock_call *cal
         [CALL_CAUSE_EXPIRED] = {"expired", "the sidecar could not renew its locks in time"},
         [CALL_CAUSE_FORGOTTEN] = {"forgotten", "the store has lost this sidecar's locks"},
     };
-    const struct store_ops *ops = locks->setup.store_ops;
+    const struct store_type *type = locks->setup.store_type;
     const char *problem = locks->session.problem.text;
     assert(call->cause != CALL_CAUSE_NONE);
     if (fixed[call->cause].text != NULL) {
@@ -60,9 +60,8 @@ const char *locks_explain(const struct locks *locks, const struct lock_call *cal
     } else if (call->cause == CALL_CAUSE_OTHER_SLOTS) {
         error_set(text, "the lock is in use with slots=%u, not %u; ask for the same number",
                   call->other_slots, call->slots);
-    } else if (ops->submit_lock_step == NULL) {
-        error_set(text, "the store (%s) has no named locks; %s", ops->kind,
-                  ops->no_locks != NULL ? ops->no_locks : "use another store");
+    } else if (type->no_locks != NULL) {
+        error_set(text, "the store (%s) has no named locks; %s", type->kind, type->no_locks);
     } else {
         error_set(text, "%s", problem[0] != '\0' ? problem : "the store does not reply");
     }
@@ -132,7 +131,7 @@ static void run(struct locks *locks) {
     struct instant now = clock_now();
     struct lock_call *call;
     if (session_step(session, &locks->step, now)) {
-        locks->store->ops->submit_lock_step(locks->store, &locks->step);
+        store_submit_lock_step(locks->store, &locks->step);
     }
     while ((call = session_next_news(session)) != NULL) {
         call->told(call);
@@ -197,7 +196,7 @@ static void on_stepped(struct lock_step *step, const struct store_event *event) 
 
 void locks_call(struct locks *locks, struct lock_call *call, const char *name) {
     locks->setup.counters->locks.used = true;
-    if (locks->setup.store_ops->submit_lock_step == NULL) {
+    if (locks->setup.store_type->no_locks != NULL) {
         queues_refuse(&locks->session.queues, call, CALL_CAUSE_UNSUPPORTED);
     } else {
         session_call(&locks->session, call, name, clock_now());
@@ -252,15 +251,15 @@ void locks_check_clocks(struct locks *locks) {
 
 struct locks *locks_create(const struct locks_setup *setup) {
     struct locks *locks = memory_zeroed(1, sizeof *locks);
-    size_t changes_max = setup->store_ops->lock_changes_max;
+    size_t changes_max = setup->store_type->lock_changes_max;
     struct session_config config = {.ttl_ns = setup->ttl_ns,
                                     .token_floor = setup->token_floor,
                                     .changes_max =
                                         changes_max != 0 ? changes_max : LOCK_CHANGES_MAX,
                                     .efficiency = setup->efficiency,
                                     .brief = setup->brief,
-                                    .one_server = setup->store_ops->one_server,
-                                    .identity_cure = setup->store_ops->identity_cure};
+                                    .one_server = setup->store_type->one_server,
+                                    .identity_cure = setup->store_type->identity_cure};
     uint64_t random;
     random_bytes(&random, sizeof random);
     locks->setup = *setup;
@@ -274,7 +273,7 @@ struct locks *locks_create(const struct locks_setup *setup) {
 }
 
 void locks_start(struct locks *locks, struct store *store) {
-    assert(locks->store == NULL && store->ops == locks->setup.store_ops);
+    assert(locks->store == NULL && store_type_of(store) == locks->setup.store_type);
     locks->store = store;
 }
 

@@ -15,7 +15,7 @@ struct locks;
 
 struct locks_setup {
     uv_loop_t *loop;
-    const struct store_ops *store_ops;
+    const struct store_type *store_type;
     struct counters *counters;
     struct store_status *status; /* follows the steps; NULL: the elections keep it */
     int64_t ttl_ns;

@@ -127,7 +127,7 @@ static void step(struct members *members) {
         group_stop(&members->group, now);
     }
     if (group_step(&members->group, &members->batch, now)) {
-        members->store->ops->submit_batch(members->store, &members->batch);
+        store_submit_batch(members->store, &members->batch);
     }
     show_standings(members);
     show_trouble(members);
@@ -248,7 +248,6 @@ struct members *members_create(const struct members_setup *setup) {
 
 void members_start(struct members *members, struct store *store) {
     assert(members->store == NULL);
-    assert(store->ops->submit_batch != NULL || !group_has_records(&members->group));
     members->store = store;
     arm(members);
 }

@@ -30,7 +30,7 @@ struct reading {
 struct access {
     uv_loop_t *loop;
     struct config *config;
-    const struct store_ops *ops;
+    const struct store_type *type;
     struct store *store;          /* NULL: not open, or closing */
     struct tls *tls;              /* NULL: the URL has not used TLS so far */
     struct file_watch *tls_watch; /* NULL: the same, or closing */
@@ -175,18 +175,18 @@ static void use_tls(struct access *access, struct reading *reading) {
 }
 
 static bool pass_on(struct access *access, struct config_secrets *secrets, struct error *error) {
-    assert(access->ops != NULL);
+    assert(access->type != NULL);
     struct store_access fresh = {.url = secrets->url,
                                  .user = secrets->user,
                                  .password = secrets->password,
                                  .sentinel_user = secrets->sentinel_user,
                                  .sentinel_password = secrets->sentinel_password,
                                  .tls = access->tls};
-    const struct store_ops *ops = store_for_url(fresh.url, error);
-    if (ops != NULL && ops != access->ops) {
+    const struct store_type *type = store_for_url(fresh.url, error);
+    if (type != NULL && type != access->type) {
         error_set(error, "is for another kind of store; restart gavel to use it");
     }
-    if (ops != access->ops || !ops->reload(access->store, &fresh, error)) {
+    if (type != access->type || !store_reload(access->store, &fresh, error)) {
         return false;
     }
     config_swap_secrets(access->config, secrets); /* the old strings are freed with `secrets` */
@@ -229,7 +229,7 @@ static void use_other_password(struct access *access) {
                       : NULL;
     struct store_access fresh = access_current(access);
     fresh.password = form > 0 ? other : fresh.password;
-    if (!access->ops->reload(access->store, &fresh, &text)) {
+    if (!store_reload(access->store, &fresh, &text)) {
         memory_free_secret(other);
         return;
     }
@@ -248,7 +248,7 @@ static void use_again(struct access *access) {
     struct error ignored;
     struct store_access same = access_current(access);
     same.password = access->form > 0 ? access->other_password : same.password;
-    (void)access->ops->reload(access->store, &same, &ignored);
+    (void)store_reload(access->store, &same, &ignored);
 }
 
 static void use_secrets(struct access *access, struct reading *reading) {
@@ -352,8 +352,8 @@ struct access *access_create(uv_loop_t *loop, struct config *config, struct erro
     struct tls_finding finding;
     access->loop = loop;
     access->config = config;
-    access->ops = store_for_url(config->store_url, error);
-    assert(access->ops != NULL);
+    access->type = store_for_url(config->store_url, error);
+    assert(access->type != NULL);
     if (uses_tls(config->store_url)) {
         watch_tls_files(access);
         struct tls *tls = tls_create(&files, &finding);

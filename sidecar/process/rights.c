@@ -16,7 +16,7 @@ static void reply(struct client *client, bool usable, const char *detail) {
 
 static void on_tried(struct store_batch *trial, const struct store_event *event) {
     struct rights *rights = trial->context;
-    const struct store_ops *ops = rights->store->ops;
+    const struct store_type *type = store_type_of(rights->store);
     struct client *client = rights->client;
     trial->done = NULL;
     rights->client = NULL;
@@ -24,12 +24,12 @@ static void on_tried(struct store_batch *trial, const struct store_event *event)
         return;
     }
     client_end(client);
-    bool hidden = event->reply.server[0] == '\0' && !ops->one_server;
+    bool hidden = event->reply.server[0] == '\0' && !type->one_server;
     if (event->reply.outcome != OUTCOME_YES) {
         reply(client, false, event->text);
     } else if (trial->trial == TRIAL_LOCKS && hidden && !rights->efficiency) {
         reply(client, false, "the store hides its identity, so locks need --mode efficiency");
-    } else if (trial->trial == TRIAL_RECORDS && ops->loose_records) {
+    } else if (trial->trial == TRIAL_RECORDS && type->loose_records) {
         reply(client, true, "only members; this store has no jobs");
     } else {
         reply(client, true, event->text);
@@ -47,7 +47,7 @@ static void submit(struct rights *rights, struct client *client, enum store_tria
                                          .count = 1,
                                          .done = on_tried,
                                          .context = rights};
-    rights->store->ops->submit_batch(rights->store, &rights->trial);
+    store_submit_batch(rights->store, &rights->trial);
 }
 
 static void start(struct client *client, const struct span words[WORDS_MAX], size_t count) {
@@ -67,7 +67,7 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
     }
     if (rights->trial.done != NULL) {
         client_send_error(client, ERROR_TOO_MANY, "another test of the rights is in flight");
-    } else if (trial == TRIAL_LOCKS && rights->store->ops->submit_lock_step == NULL) {
+    } else if (trial == TRIAL_LOCKS && store_type_of(rights->store)->no_locks != NULL) {
         reply(client, false, "this store has no named locks");
     } else {
         (void)client_begin(client, entry);

@@ -61,7 +61,7 @@ struct sidecar {
     uv_loop_t loop;
     struct election_config settings;
 
-    const struct store_ops *store_ops;
+    const struct store_type *store_type;
     char *store_url; /* for people, as it was at the start */
     struct store *store;
     struct store_status store_status;
@@ -258,7 +258,7 @@ static void close_parts(struct sidecar *sidecar) {
         access_close(sidecar->access);
     }
     if (sidecar->store != NULL) {
-        sidecar->store_ops->close(sidecar->store, on_part_closed, sidecar);
+        store_close(sidecar->store, on_part_closed, sidecar);
     }
 }
 
@@ -386,7 +386,7 @@ static void board_lock_space(void *context, size_t election, char *text, size_t 
     struct sidecar *sidecar = context;
     text[0] = '\0';
     if (sidecar->store != NULL && !sidecar->closing) {
-        sidecar->store_ops->lock_space(sidecar->store, election, text, size);
+        store_lock_space(sidecar->store, election, text, size);
     }
 }
 
@@ -418,7 +418,7 @@ static void init_board(struct sidecar *sidecar) {
     if (config->tls_verify == TLS_VERIFY_NONE) {
         board->process_warnings |= WARNING_TLS_UNVERIFIED;
     }
-    board->store_kind = sidecar->store_ops->kind;
+    board->store_kind = sidecar->store_type->kind;
     board->store_url = sidecar->store_url = memory_text(store_show_url(config->store_url, &url));
     board->mode = config->efficiency ? "efficiency" : "correctness";
     board->min_validity_ns =
@@ -478,7 +478,7 @@ static void create_jobs(struct sidecar *sidecar) {
                                .identity = config->identity,
                                .ttl_ns = config->ttl_ns,
                                .patience_ns = election_attempt_ns(&sidecar->settings),
-                               .one_server = sidecar->store_ops->one_server,
+                               .one_server = sidecar->store_type->one_server,
                                .efficiency = config->efficiency,
                                .brief = sidecar->owner != NULL,
                                .reply = job_dialogue_reply,
@@ -524,26 +524,24 @@ static void on_members_reply(void *context, uint64_t caller, const char *line, b
 
 static void create_members(struct sidecar *sidecar) {
     const struct config *config = sidecar->config;
-    bool has_records = sidecar->store_ops->submit_batch != NULL;
-    struct members_setup setup = {
-        .loop = &sidecar->loop,
-        .board = &sidecar->board,
-        .group = {.election = &sidecar->settings,
-                  .elections = (const char *const *)config->elections,
-                  .election_count = config->election_count,
-                  .home = has_records ? config_members_election(config) : config->election_count,
-                  .version = build_version(),
-                  .address = config->address,
-                  .priority = config->priority,
-                  .preempt = config->preempt,
-                  .preempt_ns = config->preempt_ns,
-                  .spread = config->spread,
-                  .guest = sidecar->settings.observes},
-        .follow_pod = config->follow_pod,
-        .advised = on_advised,
-        .reply = on_members_reply,
-        .stopped = on_part_drained,
-        .context = sidecar};
+    struct members_setup setup = {.loop = &sidecar->loop,
+                                  .board = &sidecar->board,
+                                  .group = {.election = &sidecar->settings,
+                                            .elections = (const char *const *)config->elections,
+                                            .election_count = config->election_count,
+                                            .home = config_members_election(config),
+                                            .version = build_version(),
+                                            .address = config->address,
+                                            .priority = config->priority,
+                                            .preempt = config->preempt,
+                                            .preempt_ns = config->preempt_ns,
+                                            .spread = config->spread,
+                                            .guest = sidecar->settings.observes},
+                                  .follow_pod = config->follow_pod,
+                                  .advised = on_advised,
+                                  .reply = on_members_reply,
+                                  .stopped = on_part_drained,
+                                  .context = sidecar};
     sidecar->members = members_create(&setup);
     sidecar->board.members_json = board_members_json;
     sidecar->board.history_json = board_history_json;
@@ -558,7 +556,7 @@ static void on_locks_told(void *context) {
 
 static void create_locks(struct sidecar *sidecar) {
     struct locks_setup setup = {.loop = &sidecar->loop,
-                                .store_ops = sidecar->store_ops,
+                                .store_type = sidecar->store_type,
                                 .counters = &sidecar->counters,
                                 .status =
                                     sidecar->config->no_election ? &sidecar->store_status : NULL,
@@ -665,7 +663,7 @@ static bool start_listeners(struct sidecar *sidecar, struct error *error) {
 
 static void fill_settings(struct sidecar *sidecar) {
     const struct config *config = sidecar->config;
-    size_t watches_max = sidecar->store_ops->watches_max;
+    size_t watches_max = sidecar->store_type->watches_max;
     bool unwatched = watches_max != 0 && config->election_count > watches_max;
     assert(config->margin_ns > 0 && config->margin_ns < config->ttl_ns);
     sidecar->settings = (struct election_config){.ttl_ns = config->ttl_ns,
@@ -678,9 +676,9 @@ static void fill_settings(struct sidecar *sidecar) {
                                                  .step_down = config->step_down,
                                                  .require_app = (enum app_rule)config->require_app,
                                                  .app_check = config->app_check != NULL,
-                                                 .one_pace = sidecar->store_ops->batches,
+                                                 .one_pace = sidecar->store_type->batches,
                                                  .unwatched = unwatched,
-                                                 .poll_ns = sidecar->store_ops->poll_ns,
+                                                 .poll_ns = sidecar->store_type->poll_ns,
                                                  .identity = config->identity};
     if (sidecar->owner != NULL && !sidecar->owner->competes) {
         sidecar->settings.observes = true;
@@ -749,7 +747,7 @@ static bool open_store(struct sidecar *sidecar, struct error *error) {
                                 .on_lock_turn = on_lock_turn,
                                 .on_server_changed = on_server_changed,
                                 .context = sidecar};
-    sidecar->store = sidecar->store_ops->open(&setup, error);
+    sidecar->store = sidecar->store_type->open(&setup, error);
     if (sidecar->store == NULL) {
         return false;
     }
@@ -833,7 +831,7 @@ static bool start(struct sidecar *sidecar) {
         owner_ready(sidecar->owner);
     }
     log_event(LOG_INFO, "started", LOG_TEXT("identity", config->identity),
-              LOG_TEXT("store", sidecar->store_ops->kind), LOG_TEXT("mode", sidecar->board.mode),
+              LOG_TEXT("store", sidecar->store_type->kind), LOG_TEXT("mode", sidecar->board.mode),
               LOG_NUMBER("ttl_ms", config->ttl_ns / NS_PER_MS),
               LOG_NUMBER("elections", config->election_count));
     return true;
@@ -907,13 +905,13 @@ int sidecar_run(struct config *config, struct owner *owner) {
 #endif
     sidecar->config = config;
     sidecar->owner = owner;
-    sidecar->store_ops = store_for_url(config->store_url, &error);
+    sidecar->store_type = store_for_url(config->store_url, &error);
     raise_open_files_limit();
-    int loop_status = sidecar->store_ops != NULL ? uv_loop_init(&sidecar->loop) : 0;
+    int loop_status = sidecar->store_type != NULL ? uv_loop_init(&sidecar->loop) : 0;
     if (loop_status != 0) {
         error_set(&error, "cannot create the event loop: %s", uv_strerror(loop_status));
     }
-    if (sidecar->store_ops == NULL || loop_status != 0) {
+    if (sidecar->store_type == NULL || loop_status != 0) {
         fail_start(sidecar, error.text);
         free(sidecar);
         return 1;
@@ -925,8 +923,7 @@ int sidecar_run(struct config *config, struct owner *owner) {
     }
     create_candidates(sidecar);
     create_locks(sidecar);
-    if (sidecar->store_ops->submit_batch != NULL && !sidecar->store_ops->loose_records &&
-        !config->socket_off && !config->no_election) {
+    if (!sidecar->store_type->loose_records && !config->socket_off && !config->no_election) {
         create_jobs(sidecar);
     }
     int status = run(sidecar);

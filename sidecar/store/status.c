@@ -29,7 +29,9 @@ void store_status_problem(struct store_status *status, size_t about, bool up, co
 
 void store_status_reply(struct store_status *status, size_t about,
                         const struct store_event *event) {
-    if (event->reply.outcome != OUTCOME_UNSURE) {
+    if (event->reply.reason == REASON_FOREIGN_VALUE && event->text[0] != '\0') {
+        store_status_problem(status, about, true, event->text);
+    } else if (event->reply.outcome != OUTCOME_UNSURE) {
         store_status_ok(status, about);
     } else {
         bool up = event->reply.reason != REASON_STORE_UNREACHABLE;

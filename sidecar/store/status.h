@@ -26,7 +26,7 @@ struct store_status {
 void store_status_ok(struct store_status *status, size_t about);
 /* A request has failed. `up`: the server answers, but has refused it. */
 void store_status_problem(struct store_status *status, size_t about, bool up, const char *text);
-/* One of the two, depending on the reply's outcome. */
+/* One of the two, depending on the reply. A value that gavel did not write is a problem too. */
 struct store_event;
 void store_status_reply(struct store_status *status, size_t about, const struct store_event *event);
 /* The same for a batch of small records, unless it is only advice. */

@@ -12,13 +12,13 @@
 #include <string.h>
 
 /* To add a store, add it here and its folder to CMakeLists.txt. */
-const struct store_ops *const stores[] = {
-    &local_store_ops,
-    &redis_store_ops,
-    &redlock_store_ops,
-    &postgres_store_ops,
-    &kubernetes_store_ops,
-    &etcd_store_ops,
+const struct store_type *const stores[] = {
+    &local_store_type,
+    &redis_store_type,
+    &redlock_store_type,
+    &postgres_store_type,
+    &kubernetes_store_type,
+    &etcd_store_type,
     NULL,
 };
 
@@ -35,7 +35,7 @@ const char *store_url_forms(char text[STORE_FORMS_MAX]) {
     return text;
 }
 
-const struct store_ops *store_for_url(const char *url, struct error *error) {
+const struct store_type *store_for_url(const char *url, struct error *error) {
     char forms[STORE_FORMS_MAX];
     for (size_t i = 0; stores[i] != NULL; i++) {
         if (stores[i]->claims(url)) {
@@ -56,7 +56,7 @@ const struct store_ops *store_for_url(const char *url, struct error *error) {
 
 /* Replaces *text with a URL if a store knows its form. Returns false if that store refuses it.
  * `only` is the one store to ask; NULL: all. */
-static bool convert_paste(char **text, const struct store_ops *only, struct error *error) {
+static bool convert_paste(char **text, const struct store_type *only, struct error *error) {
     /* Each byte may be percent-encoded, and names may become longer. */
     size_t size = 4 * strlen(*text) + STORE_FORMS_MAX;
     char *out = memory_zeroed(1, size);
@@ -80,7 +80,7 @@ char *store_url_from_text(const char *text, struct error *error) {
     struct error ignored;
     struct store_url parsed = {.tls = false};
     char *url = paste_unwrap(text);
-    const struct store_ops *store = store_for_url(url, &ignored);
+    const struct store_type *store = store_for_url(url, &ignored);
     /* "redis:6379,password=..." only looks like a URL. A real one keeps its store's errors. */
     bool is_url =
         store != NULL && (strstr(url, ":/") != NULL || store->parse(url, &parsed, &ignored));
@@ -100,6 +100,6 @@ char *store_url_from_text(const char *text, struct error *error) {
 const char *store_show_url(const char *url, struct store_url *parsed) {
     struct error ignored;
     memset(parsed, 0, sizeof *parsed);
-    const struct store_ops *store = store_for_url(url, &ignored);
+    const struct store_type *store = store_for_url(url, &ignored);
     return store != NULL && store->parse(url, parsed, &ignored) ? parsed->shown : "(hidden)";
 }

@@ -16,7 +16,7 @@
 /*
  * The interface of a store, which holds the locks of all elections of this process. Each store has
  * a folder of its own. Nothing outside it knows its name, its URLs or its options, except for the
- * list in store.c.
+ * list in store.c. This file is for the store's callers; call.h is for those who write a store.
  *
  * - Everything runs on the loop thread, and nothing blocks it.
  * - Each request gets exactly one STORE_REPLY, through its own callback. It arrives shortly after
@@ -39,6 +39,7 @@
  *   release, but a store whose lock belongs to its connection does free it.
  */
 struct store;
+struct store_ops;
 
 #define STORE_URL_SHOWN_MAX 2048
 /* What a URL says, for people and for checks against other options. */
@@ -117,7 +118,8 @@ enum store_exit {
     STORE_EXIT_FREE, /* the same, but a --drain shorter than --valid-for is refused in every mode */
 };
 
-struct store_ops {
+/* What is known about a kind of store without opening it: its URLs, options and traits. */
+struct store_type {
     const char *kind;     /* its name in JSON and messages, e.g. "local" */
     const char *url_form; /* of its URLs, for messages: "SCHEME:PLACE" */
     /* For the example in --help, which takes the first store that has one. */
@@ -129,6 +131,9 @@ struct store_ops {
     bool one_server;    /* replies name no server, because no other one can take its place */
     bool loose_records; /* two changes of one record may both succeed, so they only serve advice */
     enum store_exit on_exit;
+    const char *no_locks;      /* what to use instead for named locks; NULL: it has them */
+    const char *identity_cure; /* how to make a server show its identity; NULL: they all do */
+    size_t lock_changes_max;   /* in one step; 0: LOCK_CHANGES_MAX */
     const char *no_user; /* why --store-user and --store-password do not apply; NULL: they do */
     const char *no_tls;  /* the same for --tls-ca and so on, whatever the URL */
     bool user_alone;     /* a user needs no password, or the store finds it elsewhere */
@@ -162,37 +167,33 @@ struct store_ops {
 
     /* Creates the store. It connects at the first request. On NULL, error is set. */
     struct store *(*open)(const struct store_setup *setup, struct error *error);
-    void (*submit)(struct store *store, const struct store_request *request); /* copies it */
-    /* NULL: the store has no small records. */
-    void (*submit_batch)(struct store *store, struct store_batch *batch);
-    /* NULL: the store has no named locks, and `no_locks` says what to use instead. */
-    void (*submit_lock_step)(struct store *store, struct lock_step *step);
-    const char *no_locks;
-    const char *identity_cure; /* how to make a server show its identity; NULL: they all do */
-    size_t lock_changes_max;   /* in one step; 0: LOCK_CHANGES_MAX */
-    /* Uses another URL, user, password and TLS files for all connections from now on. On false,
-     * `error` says why not, and the old ones stay in use: the URL is not valid, or names another
-     * lock space. On true, the old strings are no longer needed. */
-    bool (*reload)(struct store *store, const struct store_access *access, struct error *error);
-    /* Names the place of this election's lock, so that people can compare replicas:
-     * "RUN_ID/0/gavel:{default/a}". Empty while unknown. */
-    void (*lock_space)(const struct store *store, size_t election, char *text, size_t size);
-    void (*close)(struct store *store, void (*closed)(void *context), void *context);
-};
-
-/* The first member of every store. */
-struct store {
     const struct store_ops *ops;
 };
 
+const struct store_type *store_type_of(const struct store *store);
+
+/* Copies the request. */
+void store_submit(struct store *store, const struct store_request *request);
+void store_submit_batch(struct store *store, struct store_batch *batch);
+/* Only if the store has named locks, see `no_locks`. */
+void store_submit_lock_step(struct store *store, struct lock_step *step);
+/* Uses another URL, user, password and TLS files for all connections from now on. On false, `error`
+ * says why not, and the old ones stay in use: the URL is not valid, or names another lock space. On
+ * true, the old strings are no longer needed. */
+bool store_reload(struct store *store, const struct store_access *access, struct error *error);
+/* Names the place of this election's lock, so that people can compare replicas:
+ * "RUN_ID/0/gavel:{default/a}". Empty while unknown. */
+void store_lock_space(const struct store *store, size_t election, char *text, size_t size);
+void store_close(struct store *store, void (*closed)(void *context), void *context);
+
 /* All stores, terminated by NULL. */
-extern const struct store_ops *const stores[];
+extern const struct store_type *const stores[];
 
 /* The URL for what the user has given: a URL, or a provider's connection string. It may still be
  * invalid. Free it with memory_free_secret(). On NULL, error is set. Re-entrant. */
 char *store_url_from_text(const char *text, struct error *error);
 /* The store that claims the URL. On NULL, error lists the supported URLs. */
-const struct store_ops *store_for_url(const char *url, struct error *error);
+const struct store_type *store_for_url(const char *url, struct error *error);
 /* The URL without secrets, for people; "(hidden)" if it is not valid. Valid as long as `parsed`. */
 const char *store_show_url(const char *url, struct store_url *parsed);
 /* The forms of all URLs, separated by commas. Returns `text`. */

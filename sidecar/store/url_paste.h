@@ -6,7 +6,7 @@
 
 /*
  * What providers show in place of a URL: a client's command line, or settings for a driver. Each
- * store turns its own kinds into a URL, see store_ops.from_paste. Any part of the text may be a
+ * store turns its own kinds into a URL, see store_type.from_paste. Any part of the text may be a
  * password, so no error quotes it. Re-entrant.
  */
 enum paste_result {

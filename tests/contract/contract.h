@@ -24,7 +24,7 @@ struct contract_space {
 
 struct contract_subject {
     const char *name;
-    const struct store_ops *ops;
+    const struct store_type *type;
 
     /* Called once: creates the empty server or folder and sets `url`, and what else it needs.
      * On false, it is not possible here (e.g. a program is missing), `why` says why, and the suite

@@ -177,7 +177,7 @@ struct client *client_open(struct harness *harness, size_t index,
     free_calls(client);
     memset(client, 0, sizeof *client);
     client->batch_timeout_ns = HARNESS_TIMEOUT_NS;
-    client->batch_use = contract_subject.ops->loose_records ? BATCH_RARE : BATCH_WORK;
+    client->batch_use = contract_subject.type->loose_records ? BATCH_RARE : BATCH_WORK;
     client->harness = harness;
     snprintf(client->identity, sizeof client->identity, "%s", identities[index]);
     client->setup = (struct store_setup){
@@ -198,19 +198,19 @@ struct client *client_open(struct harness *harness, size_t index,
     if (change != NULL) {
         change(&client->setup);
     }
-    client->store = contract_subject.ops->open(&client->setup, &error);
+    client->store = contract_subject.type->open(&client->setup, &error);
     if (client->store == NULL) {
         fail_msg("open: %s", error.text);
         return NULL;
     }
-    assert_ptr_equal(client->store->ops, contract_subject.ops);
+    assert_ptr_equal(store_type_of(client->store), contract_subject.type);
     return client;
 }
 
 void client_start_close(struct client *client) {
     client->closing = true;
     client->in_close = true;
-    client->store->ops->close(client->store, on_closed, client);
+    store_close(client->store, on_closed, client);
     client->in_close = false;
     LIST_EACH (call, &client->calls, batch_call, link) {
         free_batch(call);
@@ -338,7 +338,7 @@ void client_send(struct client *client, enum store_op op, const struct store_req
     passed.op = op;
     passed.done = on_event;
     passed.context = client;
-    client->store->ops->submit(client->store, &passed);
+    store_submit(client->store, &passed);
     client->in_call = false;
     memset(&passed, 0xff, sizeof passed);
 }
@@ -371,7 +371,7 @@ const struct batch_call *client_send_batch(struct client *client, size_t electio
     list_append(&client->calls, &call->link);
     client->pending_count++;
     client->in_call = true;
-    client->store->ops->submit_batch(client->store, batch);
+    store_submit_batch(client->store, batch);
     client->in_call = false;
     return call;
 }

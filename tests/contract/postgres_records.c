@@ -14,7 +14,7 @@
 /* SKIP_RETURN_CODE in CMakeLists.txt */
 #define EXIT_SKIPPED 77
 
-const struct contract_subject contract_subject = {.name = "postgres", .ops = &postgres_store_ops};
+const struct contract_subject contract_subject = {.name = "postgres", .type = &postgres_store_type};
 
 static void sql(const char *text) {
     if (!postgres_server_sql(contract_space.data, "app", text)) {

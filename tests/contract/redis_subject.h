@@ -21,7 +21,7 @@ static inline void redis_subject_thaw(struct contract_space *space) {
 
 #define REDIS_SUBJECT(title, ...)                                                                  \
     {                                                                                              \
-        .name = (title), .ops = &redis_store_ops, .start = start, .stop = stop,                    \
+        .name = (title), .type = &redis_store_type, .start = start, .stop = stop,                  \
         .freeze = redis_subject_freeze, .thaw = redis_subject_thaw, .wakes = true,                 \
         .expires = true, __VA_ARGS__                                                               \
     }

@@ -10,7 +10,7 @@
 #define NODES 3
 #define LINGER_NS (200 * NS_PER_MS) /* as in batches.c */
 
-const struct contract_subject contract_subject = {.name = "redlock", .ops = &redlock_store_ops};
+const struct contract_subject contract_subject = {.name = "redlock", .type = &redlock_store_type};
 
 static struct redis_server *servers[NODES];
 static const struct store_record read_a = {.name = "a"};

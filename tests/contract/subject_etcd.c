@@ -2,4 +2,4 @@
 
 #include "store/etcd/etcd.h"
 
-const struct contract_subject contract_subject = KIT_SUBJECT("etcd", &etcd_store_ops);
+const struct contract_subject contract_subject = KIT_SUBJECT("etcd", &etcd_store_type);

@@ -28,7 +28,7 @@ static void thaw(struct contract_space *space) {
 
 const struct contract_subject contract_subject = {
     .name = "fake",
-    .ops = &fake_store_ops,
+    .type = &fake_store_type,
     .start = start,
     .stop = stop,
     .freeze = freeze,

@@ -3,4 +3,4 @@
 #include "store/kubernetes/kubernetes.h"
 
 const struct contract_subject contract_subject =
-    KIT_SUBJECT("kube-apiserver", &kubernetes_store_ops);
+    KIT_SUBJECT("kube-apiserver", &kubernetes_store_type);

@@ -2,4 +2,4 @@
 
 #include "store/kubernetes/kubernetes.h"
 
-const struct contract_subject contract_subject = KIT_SUBJECT("kubernetes", &kubernetes_store_ops);
+const struct contract_subject contract_subject = KIT_SUBJECT("kubernetes", &kubernetes_store_type);

@@ -116,7 +116,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
 
 const struct contract_subject contract_subject = {
     .name = "local",
-    .ops = &local_store_ops,
+    .type = &local_store_type,
     .start = start,
     .stop = stop,
     .freeze = freeze,

@@ -46,7 +46,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
 
 const struct contract_subject contract_subject = {
     .name = "postgres",
-    .ops = &postgres_store_ops,
+    .type = &postgres_store_type,
     .start = start,
     .stop = stop,
     .freeze = freeze,

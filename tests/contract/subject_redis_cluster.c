@@ -44,7 +44,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
 }
 
 const struct contract_subject contract_subject = {.name = "redis_cluster",
-                                                  .ops = &redis_store_ops,
+                                                  .type = &redis_store_type,
                                                   .start = start,
                                                   .stop = stop,
                                                   .freeze = freeze,

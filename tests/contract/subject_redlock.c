@@ -72,7 +72,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
 }
 
 const struct contract_subject contract_subject = {.name = "redlock",
-                                                  .ops = &redlock_store_ops,
+                                                  .type = &redlock_store_type,
                                                   .start = start,
                                                   .stop = stop,
                                                   .freeze = freeze,

@@ -18,8 +18,8 @@ int main(int count, char **arguments) {
         fprintf(stderr, "SKIPPED: contract of %s: %s\n", contract_subject.name, why);
         return EXIT_SKIPPED;
     }
-    if (!contract_subject.ops->claims(contract_space.url) ||
-        !contract_subject.ops->parse(contract_space.url, &parsed, &error)) {
+    if (!contract_subject.type->claims(contract_space.url) ||
+        !contract_subject.type->parse(contract_space.url, &parsed, &error)) {
         fprintf(stderr, "contract of %s: the store refuses the URL %s\n", contract_subject.name,
                 contract_space.url);
         failed = 1;

@@ -178,15 +178,14 @@ static void close_inside_a_wake(void **state) {
 static void lock_space_identifies_the_lock(void **state) {
     struct harness *harness = *state;
     char spaces[2][2][512] = {0};
-    const struct store_ops *ops = contract_subject.ops;
 
     for (size_t election = 0; election < 2; election++) {
         client_acquire(&harness->clients[0], election, NULL);
         struct store_request request = request_new(harness, election);
         client_expect(&harness->clients[1], OP_ACQUIRE, &request, OUTCOME_NO);
         for (size_t i = 0; i < 2; i++) {
-            ops->lock_space(harness->clients[i].store, election, spaces[i][election],
-                            sizeof spaces[i][election]);
+            store_lock_space(harness->clients[i].store, election, spaces[i][election],
+                             sizeof spaces[i][election]);
         }
         assert_string_not_equal(spaces[0][election], "");
         assert_string_equal(spaces[0][election], spaces[1][election]);
@@ -194,23 +193,23 @@ static void lock_space_identifies_the_lock(void **state) {
     assert_string_not_equal(spaces[0][0], spaces[0][1]);
 
     char tiny[4] = "xxx";
-    ops->lock_space(harness->clients[0].store, 0, tiny, sizeof tiny);
+    store_lock_space(harness->clients[0].store, 0, tiny, sizeof tiny);
     assert_true(strlen(tiny) < sizeof tiny);
 }
 
 static void store_describes_itself(void **state) {
     (void)state;
     struct error error = {""};
-    const struct store_ops *ops = contract_subject.ops;
-    assert_non_null(ops->kind);
-    assert_string_not_equal(ops->kind, "");
-    assert_true(ops->poll_ns >= 0);
-    assert_true(ops->claims(contract_space.url));
+    const struct store_type *type = contract_subject.type;
+    assert_non_null(type->kind);
+    assert_string_not_equal(type->kind, "");
+    assert_true(type->poll_ns >= 0);
+    assert_true(type->claims(contract_space.url));
     struct store_url parsed;
-    assert_true(ops->parse(contract_space.url, &parsed, &error));
+    assert_true(type->parse(contract_space.url, &parsed, &error));
     assert_string_not_equal(parsed.shown, "");
-    assert_false(ops->claims(""));
-    assert_false(ops->claims("unknown:place"));
+    assert_false(type->claims(""));
+    assert_false(type->claims("unknown:place"));
 }
 
 int contract_lifecycle(void) {

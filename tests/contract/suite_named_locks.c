@@ -122,7 +122,7 @@ static void send_step(struct party *party, struct lock_step step) {
     party->step.context = party;
     party->answered = false;
     party->client->in_call = true;
-    contract_subject.ops->submit_lock_step(party->client->store, &party->step);
+    store_submit_lock_step(party->client->store, &party->step);
     party->client->in_call = false;
 }
 
@@ -131,7 +131,7 @@ static const struct lock_step_result *await_step(struct party *party) {
     assert_string_equal(party->event.text, "");
     assert_int_equal(party->event.reply.outcome, OUTCOME_YES);
     assert_true(party->event.reply.sent.boot_ns > 0);
-    assert_true(party->event.reply.server[0] != '\0' || contract_subject.ops->one_server);
+    assert_true(party->event.reply.server[0] != '\0' || contract_subject.type->one_server);
     if (party->step.session != 0 && party->step.result.verdict == LOCK_STEP_DONE) {
         party->confirmed = party->step.attempt;
     }
@@ -370,7 +370,7 @@ static void tokens_rise_and_any_name_is_text(void **state) {
 static void a_removal_needs_the_same_beat_and_leaves_nothing(void **state) {
     struct party *dead = with_open_table(state);
     struct party *heir = dead + 1;
-    size_t max = contract_subject.ops->lock_changes_max;
+    size_t max = contract_subject.type->lock_changes_max;
     struct lock_change changes[MANY];
     char names[MANY][8];
     for (size_t i = 0; i < MANY; i++) {
@@ -519,7 +519,7 @@ int contract_named_locks(void) {
         NAMED_TEST(a_release_wakes_the_next_waiter),
         NAMED_TEST(a_step_times_out_and_may_be_closed_in_flight),
     };
-    return contract_subject.ops->submit_lock_step == NULL
+    return contract_subject.type->no_locks != NULL
                ? 0
                : cmocka_run_group_tests_name("named locks", tests, NULL, NULL);
 }

@@ -2,6 +2,7 @@
 #include "harness.h"
 
 #include "base/clock.h"
+#include "store/call.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -348,7 +349,7 @@ static void reload_in_flight(void **state) {
         for (int turn = 0; turn < turns; turn++) {
             uv_run(&harness->loop, UV_RUN_NOWAIT);
         }
-        assert_true(client->store->ops->reload(client->store, &client->setup.access, &error));
+        assert_true(store_reload(client->store, &client->setup.access, &error));
         client_wait(client);
         expect_result(call, 0, RECORD_FOUND, NULL);
     }
@@ -404,16 +405,16 @@ int contract_records(void) {
     const struct CMUnitTest tests[] = {
         HARNESS_TEST(created_replaced_and_deleted),
         HARNESS_TEST(stale_changes_are_refused),
-        HARNESS_TEST_IF(!contract_subject.ops->loose_records, one_client_wins_each_round),
+        HARNESS_TEST_IF(!contract_subject.type->loose_records, one_client_wins_each_round),
         HARNESS_TEST(records_do_not_mix),
         HARNESS_TEST(any_name_and_text_survives),
         HARNESS_TEST(full_batches),
         HARNESS_TEST(many_batches_in_flight),
         HARNESS_TEST(locks_go_on_beside),
-        HARNESS_TEST_IF(!contract_subject.ops->loose_records, replies_name_the_server),
+        HARNESS_TEST_IF(!contract_subject.type->loose_records, replies_name_the_server),
         HARNESS_TEST_IF(contract_subject.freeze != NULL, unsure_changes_are_made_once_or_never),
         HARNESS_TEST_IF(contract_subject.disconnect != NULL, lost_connections_are_replaced),
-        HARNESS_TEST_IF(contract_subject.ops->reload != NULL, reload_in_flight),
+        HARNESS_TEST_IF(contract_subject.type->ops->reload != NULL, reload_in_flight),
         HARNESS_TEST(closed_in_flight),
         HARNESS_TEST_IF(contract_subject.damage != NULL, damage_is_reported),
     };

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "store/call.h"
 #include "store/records.h"
 
 #include <assert.h>
@@ -555,7 +556,7 @@ static struct store *fake_open(const struct store_setup *setup, struct error *er
         return NULL;
     }
     struct fake_store *store = memory_zeroed(1, sizeof *store);
-    store->store.ops = &fake_store_ops;
+    store->store.type = &fake_store_type;
     store->setup = *setup;
     store->server = server;
     store->notices = memory_zeroed(setup->election_count, sizeof *store->notices);
@@ -597,13 +598,18 @@ static void fake_close(struct store *base, void (*closed)(void *context), void *
     uv_close((uv_handle_t *)&store->notify, on_store_closed);
 }
 
-const struct store_ops fake_store_ops = {
-    .kind = "fake",
-    .claims = fake_claims,
-    .parse = fake_parse,
-    .open = fake_open,
+static const struct store_ops ops = {
     .submit = fake_submit,
     .submit_batch = fake_submit_batch,
     .lock_space = fake_lock_space,
-    .close = fake_close,
+    .close_alone = fake_close,
+};
+
+const struct store_type fake_store_type = {
+    .kind = "fake",
+    .no_locks = "use another store",
+    .claims = fake_claims,
+    .parse = fake_parse,
+    .open = fake_open,
+    .ops = &ops,
 };

@@ -62,7 +62,7 @@ struct fake_server {
     struct fake_server *next;
 };
 
-extern const struct store_ops fake_store_ops;
+extern const struct store_type fake_store_type;
 
 struct fake_server *fake_server_create(const char *name);
 /* All its stores must be closed. `server` may be NULL. */

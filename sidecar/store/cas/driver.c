@@ -50,7 +50,7 @@ static void server_answered(struct cas_store *store) {
 void cas_store_connected(struct cas_store *store, const char *address, const char *version) {
     char text[sizeof store->setup.status->version] = "";
     if (version[0] != '\0') {
-        (void)snprintf(text, sizeof text, "%s %s", store->base.ops->kind, version);
+        (void)snprintf(text, sizeof text, "%s %s", store->base.type->kind, version);
     }
     store_status_connected(store->setup.status, text, &LOG_TEXT("address", address), 1);
 }
@@ -388,9 +388,9 @@ static void on_all_closed(void *context) {
     closed(closed_context);
 }
 
-void cas_store_init(struct cas_store *store, const struct store_ops *ops,
+void cas_store_init(struct cas_store *store, const struct store_type *type,
                     const struct cas_backend *backend, const struct store_setup *setup) {
-    store->base.ops = ops;
+    store->base.type = type;
     store->backend = backend;
     store->setup = *setup;
     store->handles.empty = on_all_closed;

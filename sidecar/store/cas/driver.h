@@ -4,8 +4,8 @@
 #include "base/log.h"
 #include "base/timer.h"
 #include "net/rest.h"
+#include "store/call.h"
 #include "store/cas/lock.h"
-#include "store/store.h"
 
 /*
  * The common part of stores on a compare-and-swap record: it runs lock.h on the loop, starts and
@@ -67,9 +67,9 @@ struct cas_store {
 };
 
 /* `store` is zeroed, except that handles may already be counted in it. */
-void cas_store_init(struct cas_store *store, const struct store_ops *ops,
+void cas_store_init(struct cas_store *store, const struct store_type *type,
                     const struct cas_backend *backend, const struct store_setup *setup);
-/* For store_ops. */
+/* For store_type. */
 void cas_store_submit(struct store *base, const struct store_request *request);
 void cas_store_close(struct store *base, void (*closed)(void *context), void *context);
 

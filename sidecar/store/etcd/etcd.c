@@ -181,7 +181,7 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
         free(store);
         return NULL;
     }
-    cas_store_init(&store->cas, &etcd_store_ops, &backend, setup);
+    cas_store_init(&store->cas, &etcd_store_type, &backend, setup);
     etcd_gateway_start(&store->gateway, &store->cas);
     store->records.gateway = &store->gateway;
     etcd_locks_init(&store->locks, &store->gateway);
@@ -202,7 +202,16 @@ static void lock_space(const struct store *base, size_t election, char *text, si
     }
 }
 
-const struct store_ops etcd_store_ops = {
+static const struct store_ops ops = {
+    .submit = cas_store_submit,
+    .submit_batch = submit_batch,
+    .submit_lock_step = submit_lock_step,
+    .reload = reload,
+    .lock_space = lock_space,
+    .close_alone = cas_store_close,
+};
+
+const struct store_type etcd_store_type = {
     .kind = "etcd",
     .url_form = "etcd://HOST[:PORT],HOST..., etcd:URL,URL...",
     .watches_max = CAS_WATCHES_MAX,
@@ -211,11 +220,6 @@ const struct store_ops etcd_store_ops = {
     .claims = etcd_url_claims,
     .parse = etcd_url_describe,
     .open = open_store,
-    .submit = cas_store_submit,
-    .submit_batch = submit_batch,
-    .submit_lock_step = submit_lock_step,
     .lock_changes_max = ETCD_LOCK_CHANGES_MAX,
-    .reload = reload,
-    .lock_space = lock_space,
-    .close = cas_store_close,
+    .ops = &ops,
 };

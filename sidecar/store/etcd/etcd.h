@@ -6,6 +6,6 @@
 /* etcd 3.4 or later, through its JSON gateway. An election is the key PREFIX NAMESPACE/ELECTION,
  * and its small records are keys below that. etcd's own leases are not used: a stalled etcd leader
  * can revoke them early. */
-extern const struct store_ops etcd_store_ops;
+extern const struct store_type etcd_store_type;
 
 #endif

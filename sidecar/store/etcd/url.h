@@ -22,7 +22,7 @@ struct etcd_url {
 bool etcd_url_claims(const char *text);
 /* `text` must be claimed. On failure, `error` quotes none of it. */
 bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error);
-/* store_ops.parse */
+/* store_type.parse */
 bool etcd_url_describe(const char *text, struct store_url *parsed, struct error *error);
 
 #endif

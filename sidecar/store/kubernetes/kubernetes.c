@@ -253,7 +253,7 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
         free(store);
         return NULL;
     }
-    cas_store_init(&store->cas, &kubernetes_store_ops, &backend, setup);
+    cas_store_init(&store->cas, &kubernetes_store_type, &backend, setup);
     cas_store_set_server(&store->cas, KIND); /* all API servers show the same objects */
     store->records = kube_records_create(&store->cas, &store->leases);
     store->advice = kube_records_create(&store->cas, &store->advice_leases);
@@ -279,7 +279,16 @@ static void lock_space(const struct store *base, size_t election, char *text, si
                    store->leases.namespace_, store->cas.setup.elections[election]);
 }
 
-const struct store_ops kubernetes_store_ops = {
+static const struct store_ops ops = {
+    .submit = cas_store_submit,
+    .submit_batch = submit_batch,
+    .submit_lock_step = submit_lock_step,
+    .reload = reload,
+    .lock_space = lock_space,
+    .close_alone = cas_store_close,
+};
+
+const struct store_type kubernetes_store_type = {
     .kind = KIND,
     .url_form = "kubernetes, kubernetes:URL",
     .watches_max = CAS_WATCHES_MAX,
@@ -293,11 +302,6 @@ const struct store_ops kubernetes_store_ops = {
     .claims = claims,
     .parse = parse,
     .open = open_store,
-    .submit = cas_store_submit,
-    .submit_batch = submit_batch,
-    .submit_lock_step = submit_lock_step,
     .lock_changes_max = KUBE_LOCK_CHANGES_MAX,
-    .reload = reload,
-    .lock_space = lock_space,
-    .close = cas_store_close,
+    .ops = &ops,
 };

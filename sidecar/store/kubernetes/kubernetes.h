@@ -5,6 +5,6 @@
 
 /* Kubernetes 1.19 or later. An election is the Lease of the same name, which client-go's leader
  * election can share. */
-extern const struct store_ops kubernetes_store_ops;
+extern const struct store_type kubernetes_store_type;
 
 #endif

@@ -86,7 +86,7 @@ struct kv {
 /* `kv` is zeroed. The other arguments must outlive it. */
 void kv_init(struct kv *kv, const struct kv_ops *ops, const struct store_setup *setup,
              struct open_handles *handles, const char *server);
-/* store_ops.submit_lock_step */
+/* store_type.submit_lock_step */
 void kv_submit(struct kv *kv, struct lock_step *step);
 /* The backend drops its calls and the watch. Finish it once the handles are closed. */
 void kv_close(struct kv *kv);

@@ -28,6 +28,6 @@
  * The table of named locks is one file that each step replaces, without a sync. No holder survives
  * a power failure, and tokens then rely on the clock.
  */
-extern const struct store_ops local_store_ops;
+extern const struct store_type local_store_type;
 
 #endif

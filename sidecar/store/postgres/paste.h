@@ -3,7 +3,7 @@
 
 #include "store/url_paste.h"
 
-/* store_ops.from_paste: a command line of psql, its PG* variables, or settings as libpq, Npgsql
+/* store_type.from_paste: a command line of psql, its PG* variables, or settings as libpq, Npgsql
  * and PDO write them. */
 enum paste_result pg_from_paste(const struct paste *paste, struct url_text *url,
                                 struct error *error);

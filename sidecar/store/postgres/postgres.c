@@ -6,6 +6,7 @@
 #include "base/minmax.h"
 #include "base/parse.h"
 #include "base/random.h"
+#include "store/call.h"
 #include "store/postgres/batches.h"
 #include "store/postgres/lock_connection.h"
 #include "store/postgres/named_locks.h"
@@ -802,7 +803,7 @@ static struct store *postgres_open(const struct store_setup *setup, struct error
         return NULL;
     }
     struct pg_store *store = memory_zeroed(1, sizeof *store);
-    store->base.ops = &postgres_store_ops;
+    store->base.type = &postgres_store_type;
     store->setup = *setup;
     store->handles.empty = on_empty;
     store->handles.context = store;
@@ -875,7 +876,16 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
     return true;
 }
 
-const struct store_ops postgres_store_ops = {
+static const struct store_ops ops = {
+    .submit = postgres_submit,
+    .submit_batch = postgres_submit_batch,
+    .submit_lock_step = postgres_submit_lock_step,
+    .reload = postgres_reload,
+    .lock_space = postgres_lock_space,
+    .close_alone = postgres_close,
+};
+
+const struct store_type postgres_store_type = {
     .kind = "postgres",
     .url_form = "postgres://USER@HOST:PORT/DATABASE",
     .poll_ns = POLL_NS,
@@ -893,11 +903,6 @@ const struct store_ops postgres_store_ops = {
     .claims = pg_url_claims,
     .parse = pg_url_parse,
     .open = postgres_open,
-    .submit = postgres_submit,
-    .submit_batch = postgres_submit_batch,
-    .submit_lock_step = postgres_submit_lock_step,
     .identity_cure = "grant the role EXECUTE on pg_postmaster_start_time()",
-    .reload = postgres_reload,
-    .lock_space = postgres_lock_space,
-    .close = postgres_close,
+    .ops = &ops,
 };

@@ -29,6 +29,6 @@
  * rows, so a missing row is noticed, and updates rarely touch the index. Commits are synchronous,
  * because a server that recovers from the crash of a backend keeps its identity.
  */
-extern const struct store_ops postgres_store_ops;
+extern const struct store_type postgres_store_type;
 
 #endif

@@ -3,7 +3,7 @@
 
 #include "store/url_paste.h"
 
-/* store_ops.from_paste: a command line of redis-cli, valkey-cli or redli, or a configuration of
+/* store_type.from_paste: a command line of redis-cli, valkey-cli or redli, or a configuration of
  * StackExchange.Redis, as Azure shows it. */
 enum paste_result redis_from_paste(const struct paste *paste, struct url_text *url,
                                    struct error *error);

@@ -6,6 +6,7 @@
 #include "base/parse.h"
 #include "base/random.h"
 #include "election/proof.h"
+#include "store/call.h"
 #include "store/redis/batch.h"
 #include "store/redis/cluster.h"
 #include "store/redis/listeners.h"
@@ -712,7 +713,7 @@ static struct store *open_store(const struct store_setup *setup, const char *nod
                                 struct error *error) {
     static const struct redis_options defaults = {.wait_replicas = 0};
     struct redis_store *store = memory_zeroed(1, sizeof *store);
-    store->base.ops = &redis_store_ops;
+    store->base.type = &redis_store_type;
     store->setup = *setup;
     store->options = setup->settings != NULL ? setup->settings : &defaults;
     store->node.list = node_list;
@@ -949,7 +950,16 @@ static const struct option options[] = {
      .max = 100},
 };
 
-const struct store_ops redis_store_ops = {
+static const struct store_ops ops = {
+    .submit = redis_submit,
+    .submit_batch = redis_submit_batch,
+    .submit_lock_step = redis_submit_lock_step,
+    .reload = redis_reload,
+    .lock_space = redis_lock_space,
+    .close_alone = redis_close,
+};
+
+const struct store_type redis_store_type = {
     .kind = "redis",
     .url_example = "redis://redis.internal",
     .url_form = "redis://HOST:PORT/DATABASE, redis+sentinel://HOST,HOST,HOST/MASTER, both with TLS "
@@ -961,11 +971,6 @@ const struct store_ops redis_store_ops = {
     .claims = redis_url_claims,
     .parse = redis_parse,
     .open = redis_open,
-    .submit = redis_submit,
-    .submit_batch = redis_submit_batch,
-    .submit_lock_step = redis_submit_lock_step,
     .identity_cure = "allow INFO in scripts",
-    .reload = redis_reload,
-    .lock_space = redis_lock_space,
-    .close = redis_close,
+    .ops = &ops,
 };

@@ -32,7 +32,7 @@
  *                               and how the lease before it ended
  *     gavel:{NS/NAME}:released  the channel
  */
-extern const struct store_ops redis_store_ops;
+extern const struct store_type redis_store_type;
 
 /* Values of its options. */
 struct redis_options {

@@ -196,7 +196,7 @@ static void repair(struct part *part) {
     part->repair.done = on_repaired;
     part->state = count > 0 ? PART_REPAIRING : PART_ENDED;
     if (count > 0) {
-        part->node->ops->submit_batch(part->node, &part->repair);
+        store_submit_batch(part->node, &part->repair);
     }
 }
 
@@ -286,7 +286,7 @@ void redlock_batches_submit(struct redlock_batches *batches, struct store_batch 
         if (backlog(batches, i) >= BACKLOG_MAX) {
             on_replied(&part->batch, &behind);
         } else {
-            part->node->ops->submit_batch(part->node, &part->batch);
+            store_submit_batch(part->node, &part->batch);
         }
     }
 }

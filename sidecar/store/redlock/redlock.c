@@ -4,6 +4,7 @@
 #include "base/hash.h"
 #include "base/memory.h"
 #include "base/timer.h"
+#include "store/call.h"
 #include "store/redis/node.h"
 #include "store/redis/redis.h"
 #include "store/redis/requests.h"
@@ -210,7 +211,7 @@ static void redlock_drive(struct redlock_store *store, size_t index) {
             request.election = index;
             request.done = redlock_on_event;
             request.context = &store->nodes[node];
-            redis_store_ops.submit(store->nodes[node].store, &request);
+            store_submit(store->nodes[node].store, &request);
         }
         memset(&event, 0, sizeof event);
         if (!round_poll_reply(round, &event.reply)) {
@@ -310,7 +311,7 @@ static bool redlock_parse(const char *url, struct store_url *parsed, struct erro
     url_text_add(&text, "redlock:");
     for (size_t i = 0; valid && i < list.count; i++) {
         struct store_url node;
-        (void)redis_store_ops.parse(list.urls[i], &node, error);
+        (void)redis_store_type.parse(list.urls[i], &node, error);
         url_text_add(&text, "%s%s", i > 0 ? "," : "", node.shown);
         parsed->tls = parsed->tls || node.tls;
         parsed->skips_check = parsed->skips_check || node.skips_check;
@@ -340,7 +341,7 @@ static bool redlock_reload(struct store *base, const struct store_access *access
         }
         struct store_access node = *access;
         node.url = fresh.urls[same];
-        valid = redis_store_ops.reload(store->nodes[i].store, &node, error);
+        valid = store_reload(store->nodes[i].store, &node, error);
         assert(valid);
     }
     redlock_list_finish(&fresh);
@@ -373,7 +374,7 @@ static void redlock_close(struct store *base, void (*closed)(void *context), voi
     store->handles.closing = true;
     for (size_t i = 0; i < store->list.count; i++) {
         struct store *node = store->nodes[i].store;
-        node->ops->close(node, on_node_closed, store);
+        store_close(node, on_node_closed, store);
     }
     redlock_batches_close(&store->batches);
     timer_close(&store->timer);
@@ -408,7 +409,7 @@ static void on_closed_ignored(void *context) {
 static struct store *open_failed(struct redlock_store *store) {
     for (size_t i = 0; i < store->list.count; i++) {
         if (store->nodes[i].store != NULL) {
-            redis_store_ops.close(store->nodes[i].store, on_closed_ignored, NULL);
+            store_close(store->nodes[i].store, on_closed_ignored, NULL);
         }
     }
     redlock_list_finish(&store->list);
@@ -420,7 +421,7 @@ static struct store *open_failed(struct redlock_store *store) {
 
 static struct store *redlock_open(const struct store_setup *setup, struct error *error) {
     struct redlock_store *store = memory_zeroed(1, sizeof *store);
-    store->base.ops = &redlock_store_ops;
+    store->base.type = &redlock_store_type;
     store->setup = *setup;
     store->rounds = memory_zeroed(setup->election_count, sizeof *store->rounds);
     store->ops = memory_zeroed(setup->election_count, sizeof *store->ops);
@@ -448,17 +449,21 @@ static struct store *redlock_open(const struct store_setup *setup, struct error 
     return &store->base;
 }
 
-const struct store_ops redlock_store_ops = {
+static const struct store_ops ops = {
+    .submit = redlock_submit,
+    .submit_batch = redlock_submit_batch,
+    .reload = redlock_reload,
+    .lock_space = redlock_lock_space,
+    .close_alone = redlock_close,
+};
+
+const struct store_type redlock_store_type = {
     .kind = "redlock",
     .url_form = "redlock:URL,URL,URL of independent Redis servers",
     .loose_records = true,
     .claims = redlock_list_claims,
     .parse = redlock_parse,
     .open = redlock_open,
-    .submit = redlock_submit,
-    .submit_batch = redlock_submit_batch,
     .no_locks = "use a sidecar whose --store is one of its nodes, as redis://HOST:PORT",
-    .reload = redlock_reload,
-    .lock_space = redlock_lock_space,
-    .close = redlock_close,
+    .ops = &ops,
 };

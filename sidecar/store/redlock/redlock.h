@@ -11,7 +11,7 @@
  * All replicas must use the same names in the URL. The records contain the node list, and a
  * candidate does not lead if another list differs by more than one node.
  */
-extern const struct store_ops redlock_store_ops;
+extern const struct store_type redlock_store_type;
 
 /* Whether no node has a request in flight. A reply needs only a majority, so it may come sooner. */
 bool redlock_is_idle(const struct store *base);

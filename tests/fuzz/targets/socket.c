@@ -8,6 +8,7 @@
 #include "locks/dialogue.h"
 #include "members/dialogue.h"
 #include "members/members.h"
+#include "store/call.h"
 
 #include <signal.h>
 #include <stdint.h>
@@ -115,42 +116,54 @@ void members_history_json(struct members *members, const struct board_entry *ent
 /* Named locks are real, on a table in memory. Each input has new ones. */
 static struct lock_desk desk;
 static struct lock_table table;
-static struct lock_step *pending;
+static struct store store;
+static struct store_call *pending;
 
-static void submit_lock_step(struct store *store, struct lock_step *step) {
-    (void)store;
+static void start_call(struct store *unused, struct store_call *call) {
+    const struct lock_step *step = call->step;
+    (void)unused;
     require(pending == NULL);
     for (size_t i = 0; i < step->change_count; i++) {
         require(lock_name_is_valid(step->changes[i].name, strlen(step->changes[i].name)));
     }
-    pending = step;
+    pending = call;
 }
 
 static void answer_lock_step(void) {
     static int64_t now_us;
-    struct lock_step *step = pending;
-    if (step == NULL) {
+    struct store_call *call = pending;
+    if (call == NULL) {
         return;
     }
     now_us += LOCK_TICK_US;
     struct lock_site site = {.server = "", .identity = "pod-a", .now_us = now_us, .new_epoch = 1};
     struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = clock_now()}};
     pending = NULL;
-    lock_table_step(&table, step, &site);
+    lock_table_step(&table, call->step, &site);
     lock_table_settle(&table);
-    step->done(step, &event);
+    (void)store_finish(call, &event);
 }
 
 static void on_locks_told(void *context) {
     lock_desk_flush(context);
 }
 
+static void ignore_store(struct store *unused) {
+    (void)unused;
+}
+
+static void on_store_closed(void *unused) {
+    (void)unused;
+}
+
 static void start_locks(void) {
     static const struct store_ops ops = {
-        .kind = "fake", .one_server = true, .submit_lock_step = submit_lock_step};
-    static struct store store = {.ops = &ops};
+        .start = start_call, .close = ignore_store, .free = ignore_store};
+    static const struct store_type type = {.kind = "fake", .one_server = true, .ops = &ops};
+    store = (struct store){.type = NULL};
+    store_init(&store, &type, &(struct store_setup){.loop = &loop});
     struct locks_setup setup = {.loop = &loop,
-                                .store_ops = &ops,
+                                .store_type = &type,
                                 .counters = &counters,
                                 .ttl_ns = 10 * NS_PER_S,
                                 .efficiency = true,
@@ -165,6 +178,7 @@ static void stop_locks(void) {
     require(locks_session(desk.locks)->queues.waiting == 0);
     pending = NULL;
     locks_close(desk.locks);
+    store_close(&store, on_store_closed, NULL);
     (void)uv_run(&loop, UV_RUN_NOWAIT);
     locks_free(desk.locks);
     lock_table_finish(&table);

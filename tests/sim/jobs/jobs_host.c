@@ -92,7 +92,6 @@ void host_start(int index) {
                                .brief = world.brief,
                                .reply = caller_reply};
     host->jobs = jobs_create(&setup);
-    host->store.ops = &sim_store_ops;
     jobs_start(host->jobs, &host->store);
 }
 

@@ -64,7 +64,7 @@ static int64_t one_way_ns(const struct host *host) {
     return rng_chance(&world.rng, 10) ? random_ns(0, 5000) : random_ns(1, 20);
 }
 
-static void submit_batch(struct store *store, struct store_batch *batch) {
+void store_submit_batch(struct store *store, struct store_batch *batch) {
     struct request *request = world.requests;
     struct host *host = &world.hosts[world.current];
     struct rng *rng = &world.rng;
@@ -100,8 +100,6 @@ static void submit_batch(struct store *store, struct store_batch *batch) {
         request->timeout_ns = request->patience_ns; /* only this connection is slow */
     }
 }
-
-const struct store_ops sim_store_ops = {.submit_batch = submit_batch};
 
 static void learn_token(struct host *host, const struct store_record *asked) {
     struct job_record record;

@@ -3,6 +3,7 @@
 
 #include "jobs/jobs.h"
 #include "rng.h"
+#include "store/call.h"
 
 /*
  * Replicas that call the same scheduled job, in virtual time. Each has the real driver and rule of
@@ -171,7 +172,6 @@ bool host_is_good(const struct host *host);
 void host_check_good(void);
 
 /* jobs_store.c */
-extern const struct store_ops sim_store_ops;
 void store_turn(void);
 int64_t store_next_ns(void);
 void store_free(void);

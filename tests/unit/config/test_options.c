@@ -141,7 +141,7 @@ static void load_value(struct loaded *loaded, size_t id, bool by_flag, const cha
         (void)sprintf(entry, "%s=%s", option_variable(option_at(id)->name, variable), value);
         environment[variables++] = entry;
     }
-    const struct store_ops *owner = option_owner(id);
+    const struct store_type *owner = option_owner(id);
     bool postgres = owner != NULL && strcmp(owner->kind, "postgres") == 0;
     char redis_store[] = "--store=rediss+sentinel://h/m";
     char postgres_store[] = "--store=postgres://h/db";

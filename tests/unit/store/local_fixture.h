@@ -63,12 +63,12 @@ static inline void fixture_open(struct fixture *fixture, const struct local_kit 
                                           .status = &fixture->status,
                                           .on_event = on_event,
                                           .context = fixture};
-    fixture->store = local_store_ops.open(&fixture->setup, &error);
+    fixture->store = local_store_type.open(&fixture->setup, &error);
     assert_non_null(fixture->store);
 }
 
 static inline void fixture_close(struct fixture *fixture) {
-    local_store_ops.close(fixture->store, on_closed, fixture);
+    store_close(fixture->store, on_closed, fixture);
     uv_run(&fixture->loop, UV_RUN_DEFAULT);
     assert_true(fixture->closed);
     assert_int_equal(uv_loop_close(&fixture->loop), 0);
@@ -119,7 +119,7 @@ static inline enum outcome fixture_do(struct fixture *fixture, enum store_op op,
     request.op = op;
     request.done = on_event;
     request.context = fixture;
-    local_store_ops.submit(fixture->store, &request);
+    store_submit(fixture->store, &request);
     assert_true(fixture_run(fixture, WAIT_MS, &fixture->answers, min));
     return fixture->answer.reply.outcome;
 }

@@ -79,7 +79,7 @@ static inline bool rig_on_refused(void *context) {
 static inline void rig_login(struct rig *rig, const char *user, const char *password) {
     struct error error = {""};
     struct store_access access = {.url = rig->url, .user = user, .password = password};
-    if (!redis_store_ops.reload(rig->store, &access, &error)) {
+    if (!store_reload(rig->store, &access, &error)) {
         fail_msg("%s", error.text);
     }
 }
@@ -107,7 +107,7 @@ static inline void rig_init(struct rig *rig) {
 
 static inline void rig_open(struct rig *rig) {
     struct error error = {""};
-    rig->store = redis_store_ops.open(&rig->setup, &error);
+    rig->store = redis_store_type.open(&rig->setup, &error);
     if (rig->store == NULL) {
         fail_msg("%s", error.text);
     }
@@ -139,7 +139,7 @@ static inline void rig_submit(struct rig *rig, enum store_op op,
     passed.op = op;
     passed.done = rig_on_event;
     passed.context = rig;
-    redis_store_ops.submit(rig->store, &passed);
+    store_submit(rig->store, &passed);
     /* Never before the call returns. */
     assert_int_equal(rig->replies[request->election], before);
 }
@@ -183,7 +183,7 @@ static inline void rig_on_closed(void *context) {
 }
 
 static inline void rig_close(struct rig *rig) {
-    redis_store_ops.close(rig->store, rig_on_closed, rig);
+    store_close(rig->store, rig_on_closed, rig);
     assert_false(rig->closed);
     int64_t start_ns = clock_now().boot_ns;
     while (!rig->closed && clock_now().boot_ns - start_ns < 20 * NS_PER_S) {

@@ -60,7 +60,7 @@ static int setup(void **state) {
                                           .status = &fixture->status,
                                           .on_event = on_event,
                                           .context = fixture};
-    fixture->store = fake_store_ops.open(&fixture->setup, &error);
+    fixture->store = fake_store_type.open(&fixture->setup, &error);
     assert_non_null(fixture->store);
     *state = fixture;
     return 0;
@@ -68,7 +68,7 @@ static int setup(void **state) {
 
 static int teardown(void **state) {
     struct fixture *fixture = *state;
-    fake_store_ops.close(fixture->store, on_closed, fixture);
+    store_close(fixture->store, on_closed, fixture);
     uv_run(&fixture->loop, UV_RUN_DEFAULT);
     assert_null(fixture->store);
     assert_int_equal(uv_loop_close(&fixture->loop), 0);
@@ -86,7 +86,7 @@ static const struct store_reply *acquire(struct fixture *fixture, unsigned char 
     unsigned before = fixture->answers;
     request.done = on_event;
     request.context = fixture;
-    fake_store_ops.submit(fixture->store, &request);
+    store_submit(fixture->store, &request);
     while (fixture->answers == before) {
         uv_run(&fixture->loop, UV_RUN_ONCE);
     }
@@ -195,10 +195,10 @@ static void unknown_server_is_an_error(void **state) {
     struct store_setup other = fixture->setup;
     struct error error = {""};
     other.access.url = "fake:nowhere";
-    assert_null(fake_store_ops.open(&other, &error));
+    assert_null(fake_store_type.open(&other, &error));
     assert_string_not_equal(error.text, "");
     struct store_url parsed;
-    assert_false(fake_store_ops.parse("fake:", &parsed, &error));
+    assert_false(fake_store_type.parse("fake:", &parsed, &error));
 }
 
 int main(void) {

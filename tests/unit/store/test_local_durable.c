@@ -279,13 +279,13 @@ static void fixture_open(struct fixture *fixture, const struct local_kit *kit) {
                                           .status = &fixture->status,
                                           .on_event = on_event,
                                           .context = fixture};
-    fixture->store = local_store_ops.open(&fixture->setup, &error);
+    fixture->store = local_store_type.open(&fixture->setup, &error);
     assert_non_null(fixture->store);
 }
 
 static void fixture_close(struct fixture *fixture) {
     if (!fixture->closed) {
-        local_store_ops.close(fixture->store, on_closed, fixture);
+        store_close(fixture->store, on_closed, fixture);
     }
     uv_run(&fixture->loop, UV_RUN_DEFAULT);
     assert_true(fixture->closed);
@@ -301,7 +301,7 @@ static const struct store_reply *fixture_acquire(struct fixture *fixture, unsign
     request.op = OP_ACQUIRE;
     request.done = on_event;
     request.context = fixture;
-    local_store_ops.submit(fixture->store, &request);
+    store_submit(fixture->store, &request);
     while (fixture->events == before) {
         uv_run(&fixture->loop, UV_RUN_ONCE);
     }
@@ -377,7 +377,7 @@ static void closing_waits_for_a_hung_disk(void **state) {
     acquire_with_hung_disk(&fixture, kit, 1);
     struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(2));
     kit_expect(&job, OUTCOME_NO); /* the blocked job already has the lock */
-    local_store_ops.close(fixture.store, on_closed, &fixture);
+    store_close(fixture.store, on_closed, &fixture);
     for (int i = 0; i < 5; i++) {
         uv_run(&fixture.loop, UV_RUN_NOWAIT);
     }
@@ -424,7 +424,7 @@ static void record_of_a_job_is_durable_before_the_reply(void **state) {
                                 .done = on_batch,
                                 .context = &fixture};
     reset(NULL, 0);
-    local_store_ops.submit_batch(fixture.store, &batch);
+    store_submit_batch(fixture.store, &batch);
     while (fixture.events == 1) {
         uv_run(&fixture.loop, UV_RUN_ONCE);
     }

@@ -243,7 +243,7 @@ static void closing_waits_for_a_blocked_attempt(void **state) {
     init_count = 0;
     uv_mutex_unlock(&mutex);
     bool tried = fixture_run(&fixture, WAIT_MS, &init_count, 1);
-    local_store_ops.close(fixture.store, on_closed, &fixture);
+    store_close(fixture.store, on_closed, &fixture);
     for (int i = 0; i < 5; i++) {
         uv_run(&fixture.loop, UV_RUN_NOWAIT);
     }

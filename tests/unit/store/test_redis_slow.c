@@ -184,13 +184,13 @@ static void batch_that_writes_waits_for_the_replicas(void **state) {
     require_a_replica(peer);
     peer->reply = BATCH_REPLY("2");
     for (unsigned i = 1; i <= 2; i++) {
-        redis_store_ops.submit_batch(peer->rig->store, &batch);
+        store_submit_batch(peer->rig->store, &batch);
         wait_for(peer, &seen.waits, i);
         peer_send(seen.script, i == 1 ? ":0\r\n" : ":1\r\n");
         expect(peer, i == 1 ? OUTCOME_UNSURE : OUTCOME_YES);
     }
     peer->reply = BATCH_REPLY("0"); /* nothing is written */
-    redis_store_ops.submit_batch(peer->rig->store, &batch);
+    store_submit_batch(peer->rig->store, &batch);
     expect(peer, OUTCOME_YES);
 }
 
@@ -204,7 +204,7 @@ static void send_advice(struct peer *peer, int64_t timeout_ns) {
                                  .count = 2,
                                  .done = on_batch,
                                  .context = peer->rig};
-    redis_store_ops.submit_batch(peer->rig->store, &batch);
+    store_submit_batch(peer->rig->store, &batch);
 }
 
 static void advice_needs_no_replicas_and_ends_no_connection(void **state) {

@@ -57,13 +57,13 @@ static void life_of_a_lock(void **state) {
     struct fixture *fixture = *state;
     char space[256];
     rig_open(&fixture->rig);
-    redis_store_ops.lock_space(fixture->rig.store, 0, space, sizeof space);
+    store_lock_space(fixture->rig.store, 0, space, sizeof space);
     assert_string_equal(space, "");
     struct store_request request = rig_request(0, 1);
     const struct store_event *event = acquire(&fixture->rig, OUTCOME_YES);
     request.token = event->reply.token;
     memcpy(request.server, event->reply.server, sizeof request.server);
-    redis_store_ops.lock_space(fixture->rig.store, 0, space, sizeof space);
+    store_lock_space(fixture->rig.store, 0, space, sizeof space);
     assert_int_equal(strcspn(space, "/"), 40);
     assert_string_equal(space + 40, "/0/gavel:{ns/one}");
     rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_YES);
@@ -262,7 +262,7 @@ static void release_wakes_others(void **state) {
         assert_int_equal(fixture->other.releases, clean + 1);
         assert_int_equal(fixture->other.release_clean, clean);
     }
-    redis_store_ops.close(fixture->other.store, rig_on_closed, &fixture->other);
+    store_close(fixture->other.store, rig_on_closed, &fixture->other);
     rig_run(&fixture->rig, 100 * NS_PER_MS, NULL, 0);
     assert_true(fixture->other.closed);
     rig_finish(&fixture->other);

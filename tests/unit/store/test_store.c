@@ -12,10 +12,10 @@
 static void local_urls_go_to_the_local_store(void **state) {
     (void)state;
     struct error error = {""};
-    assert_ptr_equal(store_for_url("local:/var/lib/gavel", &error), &local_store_ops);
-    assert_string_equal(local_store_ops.kind, "local");
+    assert_ptr_equal(store_for_url("local:/var/lib/gavel", &error), &local_store_type);
+    assert_string_equal(local_store_type.kind, "local");
     /* Wrong ones too: the store itself says what is wrong with them. */
-    assert_ptr_equal(store_for_url("local:", &error), &local_store_ops);
+    assert_ptr_equal(store_for_url("local:", &error), &local_store_type);
     assert_string_equal(error.text, "");
 }
 
@@ -24,9 +24,9 @@ static void redis_urls_go_to_the_redis_store(void **state) {
     static const char *const urls[] = {"redis://localhost", "redis+unix:///run/redis.sock"};
     for (size_t i = 0; i < sizeof urls / sizeof urls[0]; i++) {
         struct error error = {""};
-        const struct store_ops *ops = store_for_url(urls[i], &error);
-        assert_non_null(ops);
-        assert_string_equal(ops->kind, "redis");
+        const struct store_type *type = store_for_url(urls[i], &error);
+        assert_non_null(type);
+        assert_string_equal(type->kind, "redis");
     }
 }
 
