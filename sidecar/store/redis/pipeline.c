@@ -27,16 +27,13 @@ static struct redis_op *take_first(struct list *ops) {
     return op;
 }
 
-struct redis_op *redis_op_create(const struct store_request *request, struct store_batch *batch,
-                                 int64_t hold_ns) {
-    assert(request->op != OP_NONE && (request->op == OP_RECORDS) == (batch != NULL));
-    int64_t now_ns = clock_now().boot_ns;
+struct redis_op *redis_op_create(struct store_call *call, int64_t hold_ns) {
     struct redis_op *op = memory_zeroed(1, sizeof *op);
-    *op = (struct redis_op){.request = *request,
-                            .batch = batch,
-                            .advice = store_batch_is_advice(batch),
-                            .deadline_ns = now_ns + request->timeout_ns,
-                            .hold_ns = now_ns + hold_ns};
+    *op = (struct redis_op){.call = call,
+                            .request = call->request,
+                            .advice = call->lane == LANE_ADVICE,
+                            .deadline_ns = call->deadline_ns,
+                            .hold_ns = call->called.boot_ns + hold_ns};
     return op;
 }
 
@@ -44,11 +41,6 @@ void redis_op_free(struct redis_op *op) {
     free(op->event);
     free(op->texts);
     free(op);
-}
-
-/* Whether somebody waits for its outcome. */
-static bool has_owner(const struct redis_op *op) {
-    return op->request.op != OP_NONE && !op->overdue;
 }
 
 static int64_t first_deadline_ns(const struct list *ops) {
@@ -212,7 +204,7 @@ static void on_error(struct redis_pipeline *pipeline, struct redis_op *op,
     char text[REDIS_OP_TEXT];
 
     if (!op->body && (failure == REDIS_FAILURE_NOSCRIPT || redis_failure_is_refusal(reply->str))) {
-        if (!op->advice && op->step == NULL) {
+        if (!op->advice && op->request.op != OP_LOCKS) {
             pipeline->connection.no_evalsha = failure != REDIS_FAILURE_NOSCRIPT;
         }
         op->body = true; /* every script may be repeated, should this one have run after all */
@@ -230,7 +222,7 @@ static void on_error(struct redis_pipeline *pipeline, struct redis_op *op,
     }
     redis_failure_explain(text, sizeof text, reply->str);
     set_unsure(pipeline, op, REASON_STORE_REFUSED, text);
-    op->event->reply.denied = op->step != NULL && redis_failure_is_lasting(reply->str);
+    op->event->reply.denied = op->request.op == OP_LOCKS && redis_failure_is_lasting(reply->str);
     if (op->advice) {
         return;
     }
@@ -478,8 +470,7 @@ static void set_overdue(struct redis_pipeline *pipeline, struct redis_op *op) {
     struct redis_op *copy = memory_zeroed(1, sizeof *copy);
     *copy = *op;
     set_timed_out(pipeline, copy);
-    op->batch = NULL;
-    op->step = NULL;
+    op->call = NULL;
     op->overdue = true;
     int64_t grace_ns = 2 * redis_timing_step_max_ns(pipeline->setup.timing);
     op->deadline_ns = op->advice ? NEVER_NS : op->deadline_ns + grace_ns;
@@ -546,7 +537,7 @@ static void arm(struct redis_pipeline *pipeline) {
 static void settle(struct redis_pipeline *pipeline) {
     for (struct redis_op *op;
          !pipeline->closed && (op = take_first(&pipeline->finished)) != NULL;) {
-        if (has_owner(op)) {
+        if (op->call != NULL) {
             pipeline->setup.on_outcome(pipeline->setup.context, op);
         }
         redis_op_free(op);
@@ -632,7 +623,7 @@ void redis_pipeline_take_all(struct redis_pipeline *pipeline, const char *why, s
     set_all_unsure(pipeline, &pipeline->unconfirmed, REASON_STORE_UNREACHABLE, why);
     set_all_unsure(pipeline, &pipeline->sent, REASON_STORE_UNREACHABLE, why);
     for (struct redis_op *op; (op = take_first(&pipeline->finished)) != NULL;) {
-        if (has_owner(op)) {
+        if (op->call != NULL) {
             list_append(ops, &op->link);
         } else {
             redis_op_free(op);

@@ -1,9 +1,9 @@
 #ifndef GAVEL_STORE_REDIS_PIPELINE_H
 #define GAVEL_STORE_REDIS_PIPELINE_H
 
+#include "store/call.h"
 #include "store/redis/dialer.h"
 #include "store/redis/peer.h"
-#include "store/store.h"
 
 /*
  * The connection for all requests to one server. Replies are matched to requests by their order,
@@ -20,9 +20,8 @@
 
 /* One request. The pipeline frees it, with `event` and `texts`. */
 struct redis_op {
-    struct store_request request;    /* OP_NONE stands for WAIT */
-    struct store_batch *batch;       /* of OP_RECORDS */
-    struct lock_step *step;          /* of OP_LOCKS */
+    struct store_call *call;         /* NULL for WAIT, and once it is overdue */
+    struct store_request request;    /* a copy of the call's; OP_NONE stands for WAIT */
     struct instant sent;             /* zero: not sent */
     struct store_event *event;       /* an outcome that is reported later; else NULL */
     char *texts;                     /* of the batch's results, until then */
@@ -32,7 +31,7 @@ struct redis_op {
     int64_t deadline_ns;   /* BOOTTIME */
     int64_t hold_ns;       /* BOOTTIME; not sent earlier, except after redis_pipeline_unhold() */
     bool body;             /* sent as EVAL */
-    bool advice;           /* remains known when `batch` is gone */
+    bool advice;           /* remains known when `call` is gone */
     bool overdue;          /* reported as timed out, so its reply is ignored */
     bool asking;           /* sent after ASKING, ... */
     bool asking_pending;   /* ... whose reply comes first ... */
@@ -42,9 +41,8 @@ struct redis_op {
     int64_t retry_ns; /* BOOTTIME */
 };
 
-/* Copies the request. It is held back for `hold_ns`, or until redis_pipeline_unhold(). */
-struct redis_op *redis_op_create(const struct store_request *request, struct store_batch *batch,
-                                 int64_t hold_ns);
+/* It is held back for `hold_ns`, or until redis_pipeline_unhold(). */
+struct redis_op *redis_op_create(struct store_call *call, int64_t hold_ns);
 /* Sets `event`. */
 void redis_op_set_unsure(struct redis_op *op, enum election_reason reason, const char *text);
 void redis_op_free(struct redis_op *op);

@@ -54,12 +54,10 @@ struct redis_locks {
 
 struct redis_store {
     struct store base;
-    struct store_setup setup;
     const struct redis_options *options;
     struct redis_node node; /* without a list: not a node of Redlock */
     struct redis_access access;
     struct redis_way_back back;
-    struct open_handles handles;
     struct resolver resolver; /* for the server in the URL; in a cluster, for the subscriber's */
     struct redis_sentinels sentinels; /* only with Sentinels, as is `watcher` */
     struct redis_watcher watcher;
@@ -77,8 +75,6 @@ struct redis_store {
     struct log_limit clock_limit;
     bool connected_before;
     bool identity_reported; /* that the server hides its identity */
-    void (*closed)(void *context);
-    void *closed_context;
 };
 
 static struct redis_store *redis_store_of(struct store *store) {
@@ -132,11 +128,11 @@ static void watch_clock(struct redis_store *store, struct redis_clock *clock,
                                   .server_now_us = reply->server_now_us,
                                   .sent_ns = reply->sent.boot_ns,
                                   .arrived_ns = clock_now().boot_ns};
-    int64_t step_ns = measure_step(clock, &sample, store->setup.margin_ns);
+    int64_t step_ns = measure_step(clock, &sample, store->base.setup.margin_ns);
     if (step_ns == 0) {
         return;
     }
-    store->setup.status->clock_steps++;
+    store->base.setup.status->clock_steps++;
     if (log_allow(&store->clock_limit, LOG_EVERY_MS, &suppressed)) {
         log_event(LOG_WARN, "clock-step", LOG_TEXT("clock", "store"),
                   LOG_NUMBER("step_ms", step_ns / NS_PER_MS), LOG_NUMBER("suppressed", suppressed));
@@ -184,7 +180,36 @@ static void report_hidden_identity(struct redis_store *store, bool hidden) {
 
 /* --- Requests and replies --------------------------------------------------------------------- */
 
-static void dispatch(struct redis_store *store, struct redis_op *op) {
+/* Returns how long the call waits for the subscription to releases. An acquire that came before the
+ * subscription would miss a release in between. */
+static int64_t subscribe_before(struct redis_store *store, const struct store_call *call) {
+    if (store->subscriber.state == REDIS_SUBSCRIBER_IDLE) {
+        redis_subscriber_kick(&store->subscriber);
+    }
+    redis_subscriber_check_early(&store->subscriber);
+    bool waits = call->request.op == OP_ACQUIRE && !redis_subscriber_is_settled(&store->subscriber);
+    return waits ? store->timing.patience_ns / HOLD_SHARE : 0;
+}
+
+static void redis_start(struct store *base, struct store_call *call) {
+    struct redis_store *store = redis_store_of(base);
+    const struct store_request *request = &call->request;
+    int64_t hold_ns = 0;
+    if (call->lane == LANE_LEASE || store->timing.patience_ns == 0) { /* leases set the pace */
+        store->timing.patience_ns =
+            request->patience_ns != 0 ? request->patience_ns : request->timeout_ns;
+    }
+    if (call->lane != LANE_ADVICE && store->access.url.sentinel) {
+        redis_watcher_start(&store->watcher);
+    }
+    if (call->kind == CALL_LOCKS && store->locks == NULL) {
+        store->locks = memory_zeroed(1, sizeof *store->locks);
+        redis_turns_init(&store->locks->turns, &store->base.setup, &store->subscriber);
+    } else if (call->kind != CALL_LOCKS && call->lane != LANE_ADVICE) {
+        hold_ns = subscribe_before(store, call);
+    }
+    /* The pipeline watches the deadline, since a request that has timed out keeps its place. */
+    struct redis_op *op = redis_op_create(call, hold_ns);
     if (store->cluster != NULL) {
         redis_cluster_submit(store->cluster, op);
     } else {
@@ -192,93 +217,43 @@ static void dispatch(struct redis_store *store, struct redis_op *op) {
     }
 }
 
-static void submit(struct redis_store *store, const struct store_request *request,
-                   struct store_batch *batch) {
-    assert(request->election < store->setup.election_count);
-    if (batch == NULL || store->timing.patience_ns == 0) { /* leases set the pace */
-        store->timing.patience_ns =
-            request->patience_ns != 0 ? request->patience_ns : request->timeout_ns;
-    }
-    if (store_batch_is_advice(batch)) {
-        dispatch(store, redis_op_create(request, batch, 0));
-        return;
-    }
-    if (store->access.url.sentinel) {
-        redis_watcher_start(&store->watcher);
-    }
-    if (store->subscriber.state == REDIS_SUBSCRIBER_IDLE) {
-        redis_subscriber_kick(&store->subscriber);
-    }
-    redis_subscriber_check_early(&store->subscriber);
-    /* Subscribe before trying: a release in between would be missed. */
-    bool hold = request->op == OP_ACQUIRE && !redis_subscriber_is_settled(&store->subscriber);
-    dispatch(store,
-             redis_op_create(request, batch, hold ? store->timing.patience_ns / HOLD_SHARE : 0));
-}
-
-static void redis_submit(struct store *base, const struct store_request *request) {
-    assert(request->done != NULL);
-    submit(redis_store_of(base), request, NULL);
-}
-
-static void redis_submit_batch(struct store *base, struct store_batch *batch) {
-    store_batch_start(batch, clock_now());
-    struct store_request request = {.op = OP_RECORDS,
-                                    .election = batch->election,
-                                    .timeout_ns = batch->timeout_ns,
-                                    .patience_ns = batch->patience_ns};
-    submit(redis_store_of(base), &request, batch);
-}
-
-static void redis_submit_lock_step(struct store *base, struct lock_step *step) {
-    struct redis_store *store = redis_store_of(base);
-    struct store_request request = {
-        .op = OP_LOCKS, .timeout_ns = step->timeout_ns, .patience_ns = step->patience_ns};
-    if (store->locks == NULL) {
-        store->locks = memory_zeroed(1, sizeof *store->locks);
-        redis_turns_init(&store->locks->turns, &store->setup, &store->subscriber);
-    }
-    if (store->timing.patience_ns == 0) {
-        store->timing.patience_ns = step->patience_ns != 0 ? step->patience_ns : step->timeout_ns;
-    }
-    if (store->access.url.sentinel) {
-        redis_watcher_start(&store->watcher);
-    }
-    struct redis_op *op = redis_op_create(&request, NULL, 0);
-    op->step = step;
-    dispatch(store, op);
-}
-
 static struct redis_command format_request(void *context, const struct redis_op *op, bool body) {
     const struct redis_store *store = context;
-    if (op->step != NULL) {
-        return redis_locks_command(&store->setup, op->step, body);
+    if (op->call->kind == CALL_LOCKS) {
+        return redis_locks_command(&store->base.setup, op->call->step, body);
     }
-    if (op->batch != NULL) {
-        return redis_batch_command(&store->setup, op->batch, body);
+    if (op->call->kind == CALL_RECORDS) {
+        return redis_batch_command(&store->base.setup, op->call->batch, body);
     }
     const struct redis_node *node = store->node.list != NULL ? &store->node : NULL;
-    return redis_command_script(&store->setup, node, &op->request, body);
+    return redis_command_script(&store->base.setup, node, &op->request, body);
 }
 
-/* Reports replies that are valid but need the user's attention. */
-static void report_unusual(struct redis_store *store, const struct redis_peer *peer, size_t about,
-                           struct store_event *event) {
-    struct store_status *status = store->setup.status;
+/* Some replies are valid, but need the user's attention. */
+static void redis_report(struct store_call *call, struct store_event *event) {
+    const struct store_setup *setup = &call->store->setup;
+    const struct redis_pipeline *pipeline = call->context;
+    struct store_status *status = setup->status;
+    size_t about = store_call_about(call);
     bool no = event->reply.outcome == OUTCOME_NO;
     bool foreign = no && event->reply.reason == REASON_FOREIGN_VALUE;
     bool listed = no && event->reply.reason == REASON_STORE_REFUSED;
-    if (foreign || listed) {
+    if (event->reply.outcome == OUTCOME_UNSURE) {
+        store_status_reply(status, about, event);
+        if (call->kind == CALL_LEASE) { /* a server that refuses locks counts as down, too */
+            status->up = false;
+        }
+    } else if (foreign || listed) {
         char space[REDIS_NAME_SIZE];
-        redis_names_space(space, sizeof space, store->setup.namespace_,
-                          store->setup.elections[event->election]);
+        redis_names_space(space, sizeof space, setup->namespace_,
+                          setup->elections[event->election]);
         snprintf(event->text, sizeof event->text,
                  foreign ? "%.94s:lease holds a value that gavel did not write"
                          : "a Redlock node; to use it alone, stop its sidecars, wait W, delete "
                            "field list of %.60s:record",
                  space);
         store_status_problem(status, about, true, event->text);
-    } else if (peer->clock.stopped) {
+    } else if (pipeline->peer.clock.stopped) {
         static const char text[] = "the server's clock has stopped, so no lease expires";
         store_status_problem(status, STORE_ABOUT_ALL, true, text);
         if (no) { /* the candidate waits for this lease to expire */
@@ -289,33 +264,9 @@ static void report_unusual(struct redis_store *store, const struct redis_peer *p
     }
 }
 
-static void deliver(struct redis_store *store, const struct redis_op *op,
-                    struct store_event *event) {
-    size_t about = op->batch != NULL ? STORE_ABOUT_RECORDS : op->request.election;
-    event->type = STORE_REPLY;
-    event->op = op->request.op;
-    event->election = op->request.election;
-    if (op->step != NULL) {
-        op->step->done(op->step, event);
-        return;
-    }
-    if (store_batch_is_advice(op->batch)) {
-        op->batch->done(op->batch, event);
-        return;
-    }
-    if (event->reply.outcome != OUTCOME_UNSURE) {
-        report_unusual(store, &op->pipeline->peer, about, event);
-    } else {
-        store_status_reply(store->setup.status, about, event);
-        if (op->batch == NULL) { /* a server that refuses locks counts as down, too */
-            store->setup.status->up = false;
-        }
-    }
-    if (op->batch != NULL) {
-        op->batch->done(op->batch, event);
-    } else {
-        op->request.done(op->request.context, event);
-    }
+static void deliver(const struct redis_op *op, struct store_event *event) {
+    op->call->context = op->pipeline; /* for redis_report() */
+    (void)store_finish(op->call, event);
 }
 
 /* A grant that no replica acknowledged also leaves an end in the record, while the promoted replica
@@ -339,22 +290,23 @@ static void ignore_identity(struct store_reply *reply) {
 /* Whether a YES promises something that must survive a failover. */
 static bool needs_replicas(const struct redis_store *store, const struct redis_op *op,
                            const struct store_reply *reply) {
-    if (op->step != NULL) {
-        return store->replicas.required > 0 && op->step->session != 0;
+    if (op->call->step != NULL) {
+        return store->replicas.required > 0 && op->call->step->session != 0;
     }
     return store->replicas.required > 0 && reply->outcome == OUTCOME_YES &&
-           (op->batch != NULL ? redis_batch_has_written(op->batch) : op->request.op != OP_RELEASE);
+           (op->call->batch != NULL ? redis_batch_has_written(op->call->batch)
+                                    : op->request.op != OP_RELEASE);
 }
 
 static bool parse_reply(struct redis_store *store, const struct redis_op *op, const redisReply *raw,
                         struct store_event *event) {
-    if (op->step != NULL) {
-        return redis_locks_parse(raw, op->step, &store->locks->tables[op->step->listing],
-                                 &event->reply);
+    if (op->call->step != NULL) {
+        return redis_locks_parse(raw, op->call->step,
+                                 &store->locks->tables[op->call->step->listing], &event->reply);
     }
-    if (op->batch != NULL) {
-        bool valid = redis_batch_parse(raw, op->batch, &event->reply);
-        redis_batch_explain(&store->setup, op->batch, event);
+    if (op->call->batch != NULL) {
+        bool valid = redis_batch_parse(raw, op->call->batch, &event->reply);
+        redis_batch_explain(&store->base.setup, op->call->batch, event);
         return valid;
     }
     redisReply copy = *raw;
@@ -381,8 +333,8 @@ static enum redis_pipeline_verdict on_reply(void *context, struct redis_op *op,
         !op->pipeline->peer.is_process) {
         ignore_identity(&event.reply);
     }
-    if (store_batch_is_advice(op->batch)) { /* without WAIT, which would hold up renewals */
-        deliver(store, op, &event);
+    if (op->advice) { /* without WAIT, which would hold up renewals */
+        deliver(op, &event);
         return REDIS_PIPELINE_DONE;
     }
     event.reply.warnings &= ~(uint32_t)WARNING_STORE_REPLICATED_ASYNC; /* replaced below */
@@ -395,22 +347,23 @@ static enum redis_pipeline_verdict on_reply(void *context, struct redis_op *op,
     /* The id of a Redlock node has no colon. */
     report_hidden_identity(store, strchr(event.reply.server, ':') == NULL);
     watch_clock(store, &peer->clock, &event.reply);
-    if (op->step != NULL) {
-        redis_turns_follow(&store->locks->turns, op->step, op->pipeline);
+    if (op->call->step != NULL) {
+        redis_turns_follow(&store->locks->turns, op->call->step, op->pipeline);
     }
     if (needs_replicas(store, op, &event.reply)) {
         ignore_end(&event.reply);
         op->event = memory_zeroed(1, sizeof *op->event);
         *op->event = event;
-        op->texts = op->batch != NULL ? redis_batch_keep_texts(op->batch) : NULL;
+        op->texts = op->call->batch != NULL ? redis_batch_keep_texts(op->call->batch) : NULL;
         return REDIS_PIPELINE_UNCONFIRMED;
     }
-    deliver(store, op, &event);
+    deliver(op, &event);
     return REDIS_PIPELINE_DONE;
 }
 
 static void on_outcome(void *context, const struct redis_op *op) {
-    deliver(context, op, op->event);
+    (void)context;
+    deliver(op, op->event);
 }
 
 /* --- Redis Cluster ---------------------------------------------------------------------------- */
@@ -419,18 +372,19 @@ static void go_back(struct redis_store *store, const char *why);
 
 static unsigned election_slot(const struct redis_store *store, size_t election) {
     char space[REDIS_NAME_SIZE];
-    redis_names_space(space, sizeof space, store->setup.namespace_,
-                      store->setup.elections[election]);
+    redis_names_space(space, sizeof space, store->base.setup.namespace_,
+                      store->base.setup.elections[election]);
     return redis_slot_of(space);
 }
 
 static unsigned slot_of(void *context, const struct redis_op *op) {
     const struct redis_store *store = context;
     char locks[REDIS_NAME_SIZE];
-    if (op->request.op != OP_LOCKS && (op->batch == NULL || op->batch->trial != TRIAL_LOCKS)) {
+    const struct store_batch *batch = op->call->batch;
+    if (op->call->kind != CALL_LOCKS && (batch == NULL || batch->trial != TRIAL_LOCKS)) {
         return election_slot(store, op->request.election);
     }
-    return redis_slot_of(redis_locks_key(store->setup.namespace_, locks));
+    return redis_slot_of(redis_locks_key(store->base.setup.namespace_, locks));
 }
 
 static void on_doubt(void *context) {
@@ -500,13 +454,13 @@ static void on_open(void *context, struct redis_pipeline *pipeline,
     }
     pipeline->peer.is_process = connector->handshake.is_process;
     const char *run_id = connector->handshake.run_id; /* an identity starts with it */
-    if (store->locks != NULL && store->setup.on_server_changed != NULL &&
+    if (store->locks != NULL && store->base.setup.on_server_changed != NULL &&
         strncmp(pipeline->peer.server, run_id, strlen(run_id)) != 0) {
-        store->setup.on_server_changed(store->setup.context);
+        store->base.setup.on_server_changed(store->base.setup.context);
     }
-    store->setup.status->version[0] = '\0'; /* this server may hide its own */
+    store->base.setup.status->version[0] = '\0'; /* this server may hide its own */
     struct log_field address = LOG_TEXT("address", connector->address);
-    store_status_connected(store->setup.status, connector->handshake.version, &address, 1);
+    store_status_connected(store->base.setup.status, connector->handshake.version, &address, 1);
     if (redis_master_has_moved(&store->subscriber.route.master, redis_pipeline_master(pipeline))) {
         redis_subscriber_move(&store->subscriber);
     } else {
@@ -576,7 +530,7 @@ static void on_release(void *context, size_t election, const struct redis_releas
     struct redis_store *store = context;
     struct store_event event = {.type = STORE_WAKE, .election = election, .clean = release->clean};
     memcpy(event.nonce, release->nonce, NONCE_BYTES);
-    store->setup.on_event(store->setup.context, &event);
+    store->base.setup.on_event(store->base.setup.context, &event);
 }
 
 static void on_settled(void *context) {
@@ -603,23 +557,23 @@ static bool check_names(const struct store_setup *setup, struct error *error) {
 }
 
 static bool on_refused(void *context) {
-    const struct store_setup *setup = &((const struct redis_store *)context)->setup;
+    const struct store_setup *setup = &((const struct store *)context)->setup;
     return setup->on_refused != NULL && setup->on_refused(setup->context);
 }
 
 /* Initializes the connections without connecting. */
 static void connections_init(struct redis_store *store) {
-    const struct store_setup *setup = &store->setup;
-    resolver_init(&store->resolver, setup->loop, &store->handles, store->access.url.host,
+    const struct store_setup *setup = &store->base.setup;
+    resolver_init(&store->resolver, setup->loop, &store->base.handles, store->access.url.host,
                   store->access.url.port);
     struct redis_sentinels *sentinels = store->access.url.sentinel ? &store->sentinels : NULL;
     if (sentinels != NULL) {
-        redis_sentinels_init(sentinels, &store->access.url, setup->loop, &store->handles);
+        redis_sentinels_init(sentinels, &store->access.url, setup->loop, &store->base.handles);
     }
     struct redis_connector_setup connector = {.loop = setup->loop,
                                               .access = &store->access,
                                               .resolver = &store->resolver,
-                                              .handles = &store->handles,
+                                              .handles = &store->base.handles,
                                               .on_refused = on_refused,
                                               .refused_context = store};
     /* The nodes of a cluster are neither independent, nor can they be reached by path. */
@@ -670,11 +624,8 @@ static void forget_way_back(struct redis_store *store) {
     explicit_bzero(&store->back, sizeof store->back);
 }
 
-/* All handles are closed. */
-static void on_empty(void *context) {
-    struct redis_store *store = context;
-    void (*closed)(void *) = store->closed;
-    void *closed_context = store->closed_context;
+static void redis_free(struct store *base) {
+    struct redis_store *store = redis_store_of(base);
     redis_pipeline_finish(&store->pipeline);
     if (store->cluster != NULL) {
         redis_cluster_free(store->cluster);
@@ -689,7 +640,6 @@ static void on_empty(void *context) {
     forget_way_back(store);
     explicit_bzero(&store->access.url, sizeof store->access.url);
     free(store);
-    closed(closed_context);
 }
 
 static void set_access(struct redis_store *store, const struct store_access *access) {
@@ -713,8 +663,6 @@ static struct store *open_store(const struct store_setup *setup, const char *nod
                                 struct error *error) {
     static const struct redis_options defaults = {.wait_replicas = 0};
     struct redis_store *store = memory_zeroed(1, sizeof *store);
-    store->base.type = &redis_store_type;
-    store->setup = *setup;
     store->options = setup->settings != NULL ? setup->settings : &defaults;
     store->node.list = node_list;
     store->replicas.required = store->options->wait_replicas;
@@ -731,8 +679,7 @@ static struct store *open_store(const struct store_setup *setup, const char *nod
         choose_node_id(store);
         store->lists_apart = memory_zeroed(setup->election_count, 1);
     }
-    store->handles.empty = on_empty;
-    store->handles.context = store;
+    store_init(&store->base, &redis_store_type, setup);
     connections_init(store);
     return &store->base;
 }
@@ -749,16 +696,12 @@ struct store *redis_node_open(const struct store_setup *setup, const char *node_
 
 unsigned redis_node_lists_apart(const struct store *node, size_t election) {
     const struct redis_store *store = (const struct redis_store *)node;
-    assert(store->lists_apart != NULL && election < store->setup.election_count);
+    assert(store->lists_apart != NULL && election < store->base.setup.election_count);
     return store->lists_apart[election];
 }
 
-static void redis_close(struct store *base, void (*closed)(void *context), void *context) {
+static void redis_close(struct store *base) {
     struct redis_store *store = redis_store_of(base);
-    assert(!store->handles.closing);
-    store->closed = closed;
-    store->closed_context = context;
-    store->handles.closing = true;
     if (store->cluster != NULL) {
         redis_cluster_close(store->cluster);
         redis_listeners_close(store->listeners);
@@ -790,8 +733,8 @@ static void redis_lock_space(const struct store *base, size_t election, char *te
     text[0] = '\0';
     if (run_id > 0) {
         char space[REDIS_NAME_SIZE];
-        redis_names_space(space, sizeof space, store->setup.namespace_,
-                          store->setup.elections[election]);
+        redis_names_space(space, sizeof space, store->base.setup.namespace_,
+                          store->base.setup.elections[election]);
         snprintf(text, size, "%.*s/%u/%s", (int)run_id, server, store->access.url.database, space);
     }
 }
@@ -878,7 +821,7 @@ static void go_back(struct redis_store *store, const char *why) {
     } else {
         redis_pipeline_reload(&store->pipeline);
     }
-    if (!store->handles.closing) {
+    if (!store->base.handles.closing) {
         redis_subscriber_move(&store->subscriber); /* it may listen on the new server */
     }
 }
@@ -895,7 +838,7 @@ static void move_to_url(struct redis_store *store) {
     }
     redis_pipeline_move(&store->pipeline, "the store URL has changed");
     store->back.open = true; /* the move itself is no trouble */
-    if (!store->handles.closing) {
+    if (!store->base.handles.closing) {
         redis_subscriber_move(&store->subscriber);
     }
 }
@@ -951,12 +894,12 @@ static const struct option options[] = {
 };
 
 static const struct store_ops ops = {
-    .submit = redis_submit,
-    .submit_batch = redis_submit_batch,
-    .submit_lock_step = redis_submit_lock_step,
+    .start = redis_start,
+    .report = redis_report,
     .reload = redis_reload,
     .lock_space = redis_lock_space,
-    .close_alone = redis_close,
+    .close = redis_close,
+    .free = redis_free,
 };
 
 const struct store_type redis_store_type = {

@@ -32,7 +32,7 @@ struct part {
 struct ballot {
     struct list_link link;
     struct redlock_batches *batches;
-    struct store_batch *batch;        /* the caller's; NULL: answered */
+    struct store_call *call;          /* NULL: answered */
     struct store_record_copy *copies; /* of its records */
     size_t count;
     const struct store_record **models; /* by record, what to repair it to; NULL: leave it */
@@ -93,21 +93,18 @@ static bool is_clear(const struct ballot *ballot) {
 
 /* The callback may close the store. The ballot stays until the loop goes on. */
 static void answer(struct ballot *ballot, struct store_event *event) {
-    struct store_batch *batch = ballot->batch;
-    ballot->batch = NULL;
+    struct store_call *call = ballot->call;
+    ballot->call = NULL;
     ballot->decide_ns = NEVER_NS;
-    event->type = STORE_REPLY;
-    event->op = OP_RECORDS;
-    event->election = batch->election;
-    event->reply.sent = batch->called;
-    batch->done(batch, event);
+    event->reply.sent = call->called;
+    (void)store_finish(call, event);
 }
 
 static void succeed(struct ballot *ballot) {
     struct store_event event = {.reply.outcome = OUTCOME_YES};
     bool all_replied = parts_in(ballot, PART_REPLIED) == node_count(ballot);
     for (size_t i = 0; i < ballot->count; i++) {
-        struct store_record *record = &ballot->batch->records[i];
+        struct store_record *record = &ballot->call->batch->records[i];
         struct tally tally = count_votes(ballot, i);
         record->result = tally.winner->result;
         record->found = tally.winner->found;
@@ -141,7 +138,7 @@ static void decide(struct ballot *ballot) {
     } else if (asked == 0 || now_ns >= ballot->decide_ns || is_clear(ballot)) {
         succeed(ballot);
     } else if (ballot->decide_ns == NEVER_NS) {
-        int64_t linger_ns = ballot->batch->timeout_ns / LINGER_SHARE;
+        int64_t linger_ns = ballot->call->batch->timeout_ns / LINGER_SHARE;
         ballot->decide_ns = now_ns + (linger_ns < LINGER_MAX_NS ? linger_ns : LINGER_MAX_NS);
     }
 }
@@ -201,10 +198,10 @@ static void repair(struct part *part) {
 }
 
 static void advance(struct ballot *ballot) {
-    if (ballot->batch != NULL) {
+    if (ballot->call != NULL) {
         decide(ballot);
     }
-    if (ballot->batch != NULL || ballot->batches->handles->closing) {
+    if (ballot->call != NULL || ballot->batches->handles->closing) {
         return;
     }
     for (size_t i = 0; i < node_count(ballot); i++) {
@@ -255,20 +252,20 @@ static size_t backlog(const struct redlock_batches *batches, size_t node) {
     LIST_EACH (ballot, &batches->ballots, ballot, link) {
         enum part_state state = ballot->parts[node].state;
         bool waits = state == PART_ASKED || state == PART_REPAIRING;
-        count += waits && ballot->batch == NULL ? 1 : 0;
+        count += waits && ballot->call == NULL ? 1 : 0;
     }
     return count;
 }
 
-void redlock_batches_submit(struct redlock_batches *batches, struct store_batch *batch) {
+void redlock_batches_start(struct redlock_batches *batches, struct store_call *call) {
     static const struct store_event behind = {
         .reply = {.outcome = OUTCOME_UNSURE, .reason = REASON_STORE_UNREACHABLE},
         .text = "no reply to earlier requests"};
-    assert(!batches->handles->closing && store_batch_is_advice(batch));
-    store_batch_start(batch, clock_now());
+    const struct store_batch *batch = call->batch;
+    assert(call->lane == LANE_ADVICE);
     struct ballot *ballot = memory_zeroed(1, sizeof *ballot);
     ballot->batches = batches;
-    ballot->batch = batch;
+    ballot->call = call;
     ballot->copies = store_batch_copy(batch);
     ballot->count = batch->count;
     ballot->models = (const struct store_record **)memory_zeroed(batch->count, sizeof(void *));

@@ -2,8 +2,8 @@
 #define GAVEL_STORE_REDLOCK_BATCHES_H
 
 #include "base/timer.h"
+#include "store/call.h"
 #include "store/redlock/list.h"
-#include "store/store.h"
 
 /*
  * Small records on Redlock. A batch goes to every node, and is answered as soon as a majority
@@ -34,7 +34,7 @@ struct redlock_batches {
 
 void redlock_batches_init(struct redlock_batches *batches, uv_loop_t *loop,
                           struct open_handles *handles, const struct redlock_list *list);
-void redlock_batches_submit(struct redlock_batches *batches, struct store_batch *batch);
+void redlock_batches_start(struct redlock_batches *batches, struct store_call *call);
 /* Close the nodes first. */
 void redlock_batches_close(struct redlock_batches *batches);
 /* Once all handles are closed. */

@@ -31,16 +31,12 @@ struct redlock_node {
 
 struct redlock_store {
     struct store base;
-    struct store_setup setup;
     struct redlock_list list;
     struct redlock_node nodes[QUORUM_NODES_MAX];
-    struct round *rounds; /* by election */
-    enum store_op *ops;   /* the current one, by election */
+    struct round *rounds;      /* by election */
+    struct store_call **calls; /* the current one, by election */
     struct redlock_batches batches;
     struct timer timer;
-    struct open_handles handles; /* nodes and timers */
-    void (*closed)(void *context);
-    void *closed_context;
 };
 
 static struct redlock_store *of(struct store *store) {
@@ -57,7 +53,7 @@ static const char *name_for(const char *name, const char *problem) {
 
 /* Lists the failing nodes by name, as far as they fit. */
 static void show_problem(const struct redlock_store *store) {
-    struct store_status *status = store->setup.status;
+    struct store_status *status = store->base.setup.status;
     size_t failing = 0;
     size_t length = 0;
     for (size_t i = 0; i < store->list.count; i++) {
@@ -102,7 +98,7 @@ static size_t same_server(const struct redlock_store *store, size_t node) {
 }
 
 static void show_nodes(const struct redlock_store *store) {
-    struct store_status *status = store->setup.status;
+    struct store_status *status = store->base.setup.status;
     size_t length = 0;
     size_t share = sizeof status->nodes / store->list.count;
     for (size_t i = 0; i < store->list.count; i++) {
@@ -118,9 +114,11 @@ static void show_nodes(const struct redlock_store *store) {
     }
 }
 
-/* Sums up the status of the nodes. `reason` explains why the store is down if no node does. */
-static void redlock_show(struct redlock_store *store, bool up, const char *reason) {
-    struct store_status *status = store->setup.status;
+/* Sums up the status of the nodes. The event explains why the store is down if no node does. */
+static void redlock_report(struct store_call *call, struct store_event *event) {
+    const struct redlock_store *store = of(call->store);
+    bool up = event->reply.outcome != OUTCOME_UNSURE;
+    struct store_status *status = store->base.setup.status;
     uint64_t reconnects = 0;
     uint64_t clock_steps = 0;
     status->up = up;
@@ -138,7 +136,7 @@ static void redlock_show(struct redlock_store *store, bool up, const char *reaso
     show_problem(store);
     show_nodes(store);
     if (!up && status->problem[0] == '\0') {
-        snprintf(status->problem, sizeof status->problem, "%s", reason);
+        snprintf(status->problem, sizeof status->problem, "%s", event->text);
     }
 }
 
@@ -176,8 +174,8 @@ static void explain(const struct redlock_store *store, const struct round *round
                  known ? failure_of(store, round) : "");
     } else if (event->reply.reason == REASON_FOREIGN_VALUE) {
         char space[REDIS_NAME_SIZE];
-        redis_names_space(space, sizeof space, store->setup.namespace_,
-                          store->setup.elections[event->election]);
+        redis_names_space(space, sizeof space, store->base.setup.namespace_,
+                          store->base.setup.elections[event->election]);
         snprintf(event->text, sizeof event->text,
                  "no majority, because %.74s:lease holds a value on some nodes that gavel did not "
                  "write",
@@ -187,7 +185,7 @@ static void explain(const struct redlock_store *store, const struct round *round
 
 static int64_t earliest_ns(const struct redlock_store *store, int64_t now_ns) {
     int64_t at_ns = NEVER_NS;
-    for (size_t i = 0; i < store->setup.election_count; i++) {
+    for (size_t i = 0; i < store->base.setup.election_count; i++) {
         int64_t wake_ns = round_wake_ns(&store->rounds[i], now_ns);
         at_ns = wake_ns < at_ns ? wake_ns : at_ns;
     }
@@ -205,32 +203,29 @@ static void redlock_drive(struct redlock_store *store, size_t index) {
     struct round *round = &store->rounds[index];
     struct store_request request;
     size_t node;
-    struct store_event event;
-    do {
+    for (;;) {
         while (round_next(round, clock_now().boot_ns, &node, &request)) {
             request.election = index;
             request.done = redlock_on_event;
             request.context = &store->nodes[node];
             store_submit(store->nodes[node].store, &request);
         }
-        memset(&event, 0, sizeof event);
+        struct store_event event = {.election = index};
         if (!round_poll_reply(round, &event.reply)) {
             break;
         }
-        event.type = STORE_REPLY;
-        event.op = store->ops[index];
-        event.election = index;
         explain(store, round, &event);
-        redlock_show(store, event.reply.outcome != OUTCOME_UNSURE, event.text);
-        round->request.done(round->request.context, &event); /* may start an operation, or close */
-    } while (!store->handles.closing);
+        if (!store_finish(store->calls[index], &event)) { /* it may start the next call */
+            return;
+        }
+    }
     redlock_arm(store);
 }
 
 static void on_timer(struct timer *timer) {
     struct redlock_store *store = timer->context;
     int64_t now_ns = clock_now().boot_ns;
-    for (size_t i = 0; i < store->setup.election_count && !store->handles.closing; i++) {
+    for (size_t i = 0; i < store->base.setup.election_count && !store->base.handles.closing; i++) {
         round_tick(&store->rounds[i], now_ns);
         redlock_drive(store, i);
     }
@@ -241,8 +236,8 @@ static void on_wake(struct redlock_store *store, size_t node, const struct store
     struct store_event wake = *event;
     bool released = round_on_release(round, node, event->nonce, &wake.clean);
     redlock_drive(store, event->election);
-    if (released && !store->handles.closing) {
-        store->setup.on_event(store->setup.context, &wake);
+    if (released && !store->base.handles.closing) {
+        store->base.setup.on_event(store->base.setup.context, &wake);
     }
 }
 
@@ -250,7 +245,7 @@ static void on_wake(struct redlock_store *store, size_t node, const struct store
 static void redlock_on_event(void *context, const struct store_event *event) {
     struct redlock_node *node = context;
     struct redlock_store *store = node->owner;
-    if (store->handles.closing || event->type == STORE_LOST) {
+    if (store->base.handles.closing || event->type == STORE_LOST) {
         return;
     }
     if (event->type == STORE_WAKE) {
@@ -270,21 +265,22 @@ static void redlock_on_event(void *context, const struct store_event *event) {
 
 /* --- The operations of a store ---------------------------------------------------------------- */
 
-static void redlock_submit(struct store *base, const struct store_request *request) {
+/* The round watches the deadline, and the nodes do so for a batch. */
+static void redlock_start(struct store *base, struct store_call *call) {
     struct redlock_store *store = of(base);
-    assert(request->op != OP_RECORDS && request->done != NULL);
-    store->ops[request->election] = request->op;
-    round_start(&store->rounds[request->election], request, clock_now().boot_ns);
-    redlock_drive(store, request->election);
-}
-
-static void redlock_submit_batch(struct store *base, struct store_batch *batch) {
-    redlock_batches_submit(&of(base)->batches, batch);
+    size_t election = call->request.election;
+    if (call->kind == CALL_RECORDS) {
+        redlock_batches_start(&store->batches, call);
+        return;
+    }
+    store->calls[election] = call;
+    round_start(&store->rounds[election], &call->request, call->called.boot_ns);
+    redlock_drive(store, election);
 }
 
 bool redlock_is_idle(const struct store *base) {
     const struct redlock_store *store = (const struct redlock_store *)base;
-    for (size_t i = 0; i < store->setup.election_count; i++) {
+    for (size_t i = 0; i < store->base.setup.election_count; i++) {
         for (size_t node = 0; node < store->list.count; node++) {
             if (store->rounds[i].nodes[node].pending.op != OP_NONE) {
                 return false;
@@ -297,8 +293,8 @@ bool redlock_is_idle(const struct store *base) {
 static void redlock_lock_space(const struct store *base, size_t election, char *text, size_t size) {
     const struct redlock_store *store = (const struct redlock_store *)base;
     char space[REDIS_NAME_SIZE];
-    redis_names_space(space, sizeof space, store->setup.namespace_,
-                      store->setup.elections[election]);
+    redis_names_space(space, sizeof space, store->base.setup.namespace_,
+                      store->base.setup.elections[election]);
     snprintf(text, size, "redlock-%zu-%016" PRIx64 "/%s", store->list.count,
              fnv64(FNV64_START, store->list.all, strlen(store->list.all)), space);
 }
@@ -350,31 +346,25 @@ static bool redlock_reload(struct store *base, const struct store_access *access
 
 /* --- Opening and closing ---------------------------------------------------------------------- */
 
-static void on_empty(void *context) {
-    struct redlock_store *store = context;
-    void (*closed)(void *) = store->closed;
-    void *closed_context = store->closed_context;
+static void redlock_free(struct store *base) {
+    struct redlock_store *store = of(base);
     redlock_batches_finish(&store->batches);
     redlock_list_finish(&store->list);
     free(store->rounds);
-    free(store->ops);
+    free((void *)store->calls);
     free(store);
-    closed(closed_context);
 }
 
 static void on_node_closed(void *context) {
     struct redlock_store *store = context;
-    handles_remove(&store->handles);
+    handles_remove(&store->base.handles);
 }
 
-static void redlock_close(struct store *base, void (*closed)(void *context), void *context) {
+static void redlock_close(struct store *base) {
     struct redlock_store *store = of(base);
-    store->closed = closed;
-    store->closed_context = context;
-    store->handles.closing = true;
     for (size_t i = 0; i < store->list.count; i++) {
-        struct store *node = store->nodes[i].store;
-        store_close(node, on_node_closed, store);
+        handles_add(&store->base.handles);
+        store_close(store->nodes[i].store, on_node_closed, store);
     }
     redlock_batches_close(&store->batches);
     timer_close(&store->timer);
@@ -382,13 +372,13 @@ static void redlock_close(struct store *base, void (*closed)(void *context), voi
 
 static bool on_refused(void *context) {
     const struct redlock_node *node = context;
-    const struct store_setup *setup = &node->owner->setup;
+    const struct store_setup *setup = &node->owner->base.setup;
     return setup->on_refused != NULL && setup->on_refused(setup->context);
 }
 
-static bool open_node(struct redlock_store *store, size_t index, struct error *error) {
+static bool open_node(struct redlock_store *store, struct store_setup setup, size_t index,
+                      struct error *error) {
     struct redlock_node *node = &store->nodes[index];
-    struct store_setup setup = store->setup;
     node->owner = store;
     node->index = index;
     setup.access.url = store->list.urls[index];
@@ -412,19 +402,14 @@ static struct store *open_failed(struct redlock_store *store) {
             store_close(store->nodes[i].store, on_closed_ignored, NULL);
         }
     }
-    redlock_list_finish(&store->list);
-    free(store->rounds);
-    free(store->ops);
-    free(store);
+    redlock_free(&store->base);
     return NULL;
 }
 
 static struct store *redlock_open(const struct store_setup *setup, struct error *error) {
     struct redlock_store *store = memory_zeroed(1, sizeof *store);
-    store->base.type = &redlock_store_type;
-    store->setup = *setup;
     store->rounds = memory_zeroed(setup->election_count, sizeof *store->rounds);
-    store->ops = memory_zeroed(setup->election_count, sizeof *store->ops);
+    store->calls = (struct store_call **)memory_zeroed(setup->election_count, sizeof(void *));
     if (!redlock_list_parse(setup->access.url, &store->list, error)) {
         return open_failed(store);
     }
@@ -434,15 +419,14 @@ static struct store *redlock_open(const struct store_setup *setup, struct error 
         round_init(&store->rounds[i], &config);
     }
     for (size_t i = 0; i < store->list.count; i++) {
-        if (!open_node(store, i, error)) {
+        if (!open_node(store, *setup, i, error)) {
             return open_failed(store);
         }
     }
-    store->handles =
-        (struct open_handles){.count = store->list.count, .empty = on_empty, .context = store};
-    timer_init(&store->timer, setup->loop, &store->handles, on_timer, store);
+    store_init(&store->base, &redlock_store_type, setup);
+    timer_init(&store->timer, setup->loop, &store->base.handles, on_timer, store);
     store->timer.input_first = true;
-    redlock_batches_init(&store->batches, setup->loop, &store->handles, &store->list);
+    redlock_batches_init(&store->batches, setup->loop, &store->base.handles, &store->list);
     for (size_t i = 0; i < store->list.count; i++) {
         store->batches.nodes[i] = store->nodes[i].store;
     }
@@ -450,11 +434,12 @@ static struct store *redlock_open(const struct store_setup *setup, struct error 
 }
 
 static const struct store_ops ops = {
-    .submit = redlock_submit,
-    .submit_batch = redlock_submit_batch,
+    .start = redlock_start,
+    .report = redlock_report,
     .reload = redlock_reload,
     .lock_space = redlock_lock_space,
-    .close_alone = redlock_close,
+    .close = redlock_close,
+    .free = redlock_free,
 };
 
 const struct store_type redlock_store_type = {
