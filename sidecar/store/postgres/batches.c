@@ -172,7 +172,7 @@ static bool asks_for_room(const struct pg_batches *batches, const struct store_b
 static void keep_if_room(struct pg_batches *batches, const struct store_batch *batch,
                          const struct pg_reply *reply) {
     bool room = pg_is_true(pg_value(pg_find_result(reply, "row"), 0, "room"));
-    pg_second_keep_for_advice(batches->second, room ? batches->params->setup->ttl_ns * 2 / 3 : 0);
+    pg_pool_keep_for_advice(batches->pool, room ? batches->params->setup->ttl_ns * 2 / 3 : 0);
     if (asks_for_room(batches, batch) && reply->failed && reply->failure == PG_FAILURE_CONFIG &&
         pg_find_result(reply, "found") != NULL) {
         batches->room_is_hidden = true;
@@ -215,19 +215,20 @@ static void on_unreachable(void *context, const struct pg_reply *reply) {
     pg_batches_fail_all(context, reply->failure, reply->text);
 }
 
-void pg_batches_init(struct pg_batches *batches, struct pg_second *second) {
-    batches->params = second->params;
-    batches->second = second;
-    second->users[PG_USER_RECORDS] = (struct pg_second_user){
+void pg_batches_init(struct pg_batches *batches, struct pg_pool *pool) {
+    batches->params = pool->params;
+    batches->pool = pool;
+    pool->clients[PG_CLIENT_RECORDS] = (struct pg_pool_client){
         .replied = on_reply,
         .unreachable = on_unreachable,
         .context = batches,
-        .patience_ns = second->params->attempt_ms * NS_PER_MS / 2,
-        .keep_ns = second->params->setup->ttl_ns, /* jobs read several times within a ttl */
+        .patience_ns = pool->params->attempt_ms * NS_PER_MS / 2,
+        .keep_ns = pool->params->setup->ttl_ns, /* jobs read several times within a ttl */
     };
 }
 
-/* Advice that a job is waiting behind is as urgent as that job. */
+/* Batches are sent in order. So if a job's batch is in the queue, advice ahead of it must not be
+ * held back. */
 static bool has_only_advice(const struct pg_batches *batches) {
     LIST_EACH (batch, &batches->queue.batches, store_batch, link) {
         if (!store_batch_is_advice(batch)) {
@@ -240,11 +241,11 @@ static bool has_only_advice(const struct pg_batches *batches) {
 void pg_batches_prepare(struct pg_batches *batches) {
     struct store_batch *batch = batch_queue_first(&batches->queue);
     if (store_batch_is_advice(batch) && batch != batches->running &&
-        pg_second_is_reserved(batches->second)) {
+        pg_pool_is_reserved(batches->pool)) {
         pg_batches_fail(batches, batch, PG_FAILURE_TEMPORARY,
                         "the server is so slow that renewals need the second connection");
     }
-    batches->second->users[PG_USER_RECORDS].advice = has_only_advice(batches);
+    batches->pool->clients[PG_CLIENT_RECORDS].advice = has_only_advice(batches);
 }
 
 void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer,
@@ -277,8 +278,8 @@ void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer,
     }
     batches->running = batch;
     int64_t patience_ns = store_batch_is_advice(batch)
-                              ? batches->second->users[PG_USER_RECORDS].patience_ns
+                              ? batches->pool->clients[PG_CLIENT_RECORDS].patience_ns
                               : batch->patience_ns;
-    pg_second_send(batches->second, PG_USER_RECORDS, &sql,
-                   patience_ns > 0 ? patience_ns + 2 * round_trip_ns : 0);
+    pg_pool_send(batches->pool, PG_CLIENT_RECORDS, &sql,
+                 patience_ns > 0 ? patience_ns + 2 * round_trip_ns : 0);
 }

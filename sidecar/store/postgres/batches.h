@@ -2,7 +2,7 @@
 #define GAVEL_STORE_POSTGRES_BATCHES_H
 
 #include "store/batch_queue.h"
-#include "store/postgres/second.h"
+#include "store/postgres/pool.h"
 
 /*
  * Batches of small records, in the table gavel_job. Each is one message on the second connection,
@@ -13,7 +13,7 @@ enum pg_batch_step { PG_BATCH_CHECK, PG_BATCH_CREATE, PG_BATCH_RECORDS };
 
 struct pg_batches {
     const struct pg_params *params;
-    struct pg_second *second;
+    struct pg_pool *pool;
     struct batch_queue queue;
     enum pg_batch_step step;     /* what is sent next, or is in flight */
     struct store_batch *running; /* the batch in flight; NULL: none, or it has ended */
@@ -24,11 +24,11 @@ struct pg_batches {
     char server[SERVER_ID_MAX]; /* at the other end of the lock connection at that time */
 };
 
-/* Becomes a user of `second`. The caller initializes `queue`, adds to it, and closes it. */
-void pg_batches_init(struct pg_batches *batches, struct pg_second *second);
-/* Call it before asking for the records' turn. It may end batches of advice, and so call back. */
+/* Becomes a client of `pool`. The caller initializes `queue`, adds to it, and closes it. */
+void pg_batches_init(struct pg_batches *batches, struct pg_pool *pool);
+/* Call it before pg_pool_acquire(). It may end batches of advice, and so call back. */
 void pg_batches_prepare(struct pg_batches *batches);
-/* Sends the next message for the oldest batch. It must be the records' turn on the second
+/* Sends the next message for the oldest batch. The records must have acquired a
  * connection. Peer and round trip are those of a lock connection that is up. */
 void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer, int64_t round_trip_ns);
 /* These end batches with UNSURE. */

@@ -41,8 +41,8 @@ struct pg_session {
     int64_t send_at_ns;  /* BOOTTIME until which queued requests wait for others; 0: they don't */
     bool in_transaction; /* --pg-lock transaction: a transaction is open */
     bool has_standbys;   /* replication is active */
-    enum { GLANCE_UNPREPARED, GLANCE_READY, GLANCE_REFUSED } glance;
-    char statement[32]; /* the name of the prepared glance */
+    enum { POLL_UNPREPARED, POLL_READY, POLL_REFUSED } poll;
+    char statement[32]; /* the name of the prepared poll */
 };
 
 struct pg_store {
@@ -53,7 +53,7 @@ struct pg_store {
     struct pg_election *elections;
     struct pg_session *sessions;
     size_t session_count;
-    struct pg_second second;
+    struct pg_pool pool;
     size_t row_election; /* of the last message about a row */
     enum pg_row_action row_action;
     struct pg_batches batches;
@@ -132,7 +132,7 @@ static bool holds_any(const struct pg_session *session) {
     return false;
 }
 
-/* The next request for the second connection, in turn after the last one served. */
+/* The next request that needs the pool, in turn after the last one served. */
 static bool next_row_request(const struct pg_store *store, size_t *election) {
     size_t count = store->setup.election_count;
     for (size_t n = 1; n <= count; n++) {
@@ -183,8 +183,8 @@ static void send_batch(struct pg_store *store) {
         (void)pg_lock_ask_turn(&session->connection); /* connects */
     }
     bool ready = session != NULL && session->connection.up;
-    if (pg_second_ask_turn(&store->second, PG_USER_RECORDS,
-                           ready ? session->connection.route : NULL)) {
+    if (pg_pool_acquire(&store->pool, PG_CLIENT_RECORDS,
+                        ready ? session->connection.route : NULL)) {
         assert(ready);
         pg_batches_send(&store->batches, &session->peer, session->connection.round_trip_ns);
     }
@@ -227,25 +227,26 @@ static void fail_requests(struct pg_session *session, enum pg_failure failure, c
 }
 
 /* The second connection may have shared the fate of the first, and the gate needs its slot. */
-static void close_second(struct pg_store *store) {
+static void close_pool(struct pg_store *store) {
     if (store->session_count == 1) {
-        pg_second_close_unused(&store->second);
+        pg_pool_close_unused(&store->pool);
     }
 }
 
 /* Reporting a reply may call back into the store. */
-static void apply_step(struct pg_store *store, size_t election, struct pg_step step) {
-    switch (step.next) {
+static void apply_decision(struct pg_store *store, size_t election, struct pg_decision decision) {
+    switch (decision.next) {
     case PG_NEXT_WAIT:
         break;
     case PG_NEXT_REPLY:
-        send_reply(store, election, step.event);
+        send_reply(store, election, decision.event);
         break;
     case PG_NEXT_UNSURE:
-        send_unsure(store, election, step.reason, step.text);
+        send_unsure(store, election, decision.reason, decision.text);
         break;
     case PG_NEXT_DISCONNECT:
-        pg_lock_disconnect(&session_for(store, election)->connection, PG_FAILURE_OTHER, step.text);
+        pg_lock_disconnect(&session_for(store, election)->connection, PG_FAILURE_OTHER,
+                           decision.text);
         break;
     }
 }
@@ -277,14 +278,14 @@ static void add_extra_probes(struct pg_session *session) {
 static void collect_jobs(struct pg_session *session, struct instant now) {
     struct pg_store *store = session->store;
     struct pg_lock_message *message = &session->message;
-    bool glances = session->glance != GLANCE_REFUSED && !session->in_transaction;
+    bool may_poll = session->poll != POLL_REFUSED && !session->in_transaction;
     message->count = 0;
-    message->depth = glances ? PG_DEPTH_KEY : PG_DEPTH_FULL;
+    message->depth = may_poll ? PG_DEPTH_KEY : PG_DEPTH_FULL;
     for (size_t i = session->first; i < session->first + session->count; i++) {
         struct pg_election *election = &store->elections[i];
         if (pg_request_needs_lock_connection(&election->op)) {
-            enum pg_depth depth = pg_glance_depth(&election->glance, &store->params,
-                                                  &election->op.request, now.boot_ns);
+            enum pg_depth depth =
+                pg_poll_depth(&election->cache, &store->params, &election->op.request, now.boot_ns);
             message->depth = depth > message->depth ? depth : message->depth;
             message->jobs[message->count] = pg_request_send_lock(election, now);
             message->jobs[message->count++].election = i;
@@ -294,7 +295,7 @@ static void collect_jobs(struct pg_session *session, struct instant now) {
     session->sent = now;
     add_extra_probes(session);
     for (size_t i = 0; message->depth == PG_DEPTH_FULL && i < message->count; i++) {
-        pg_glance_forget(&store->elections[message->jobs[i].election].glance);
+        pg_poll_forget(&store->elections[message->jobs[i].election].cache);
     }
     unsigned char nonce[NONCE_BYTES];
     random_bytes(nonce, sizeof nonce);
@@ -348,13 +349,13 @@ static void send_locks(struct pg_session *session) {
     if (message->depth == PG_DEPTH_FULL) {
         pg_sql_locks(&sql, params, &session->peer, message, session->in_transaction);
     } else {
-        if (session->glance == GLANCE_UNPREPARED) {
+        if (session->poll == POLL_UNPREPARED) {
             /* A pooler's session may still have the statement of its last client. */
             (void)snprintf(session->statement, sizeof session->statement, "gavel_poll_%.8s",
                            message->nonce);
-            pg_sql_prepare_glance(&sql, params, session->statement, &message->jobs[0].name->key);
+            pg_sql_prepare_poll(&sql, params, session->statement, &message->jobs[0].name->key);
         }
-        pg_sql_glance(&sql, params, &session->peer, message, session->statement);
+        pg_sql_poll(&sql, params, &session->peer, message, session->statement);
     }
     pg_lock_send(&session->connection, &sql, holds_any(session));
 }
@@ -363,8 +364,7 @@ static void send_row(struct pg_store *store) {
     size_t i = 0;
     bool queued = !store->handles.closing && next_row_request(store, &i);
     const struct pg_session *session = session_for(store, i);
-    if (!pg_second_ask_turn(&store->second, PG_USER_ROWS,
-                            queued ? session->connection.route : NULL)) {
+    if (!pg_pool_acquire(&store->pool, PG_CLIENT_ROWS, queued ? session->connection.route : NULL)) {
         return;
     }
     struct pg_election *election = &store->elections[i];
@@ -375,7 +375,7 @@ static void send_row(struct pg_store *store) {
     store->row_election = i;
     store->row_action = election->op.row_action;
     pg_sql_row(&sql, &store->params, store->row_action, &job);
-    pg_second_send(&store->second, PG_USER_ROWS, &sql, 0);
+    pg_pool_send(&store->pool, PG_CLIENT_ROWS, &sql, 0);
 }
 
 /* After a reply: sends what it has queued. */
@@ -391,7 +391,7 @@ static void continue_work(struct pg_store *store) {
     arm(store);
 }
 
-/* Events of the second connection. */
+/* Events of the pool. */
 
 static void on_changed(void *context) {
     continue_work(context);
@@ -400,14 +400,15 @@ static void on_changed(void *context) {
 static void on_row_reply(void *context, const struct pg_reply *reply) {
     struct pg_store *store = context;
     size_t i = store->row_election;
-    apply_step(store, i, pg_request_row_replied(&store->elections[i], store->row_action, reply));
+    apply_decision(store, i,
+                   pg_request_row_replied(&store->elections[i], store->row_action, reply));
 }
 
 /* Treats the request's message about its row as failed, whether it was sent or not. */
 static void fail_row(struct pg_store *store, size_t i, const struct pg_reply *reply) {
     struct pg_election *election = &store->elections[i];
     election->op.stage = PG_STAGE_ROW_SENT;
-    apply_step(store, i, pg_request_row_replied(election, election->op.row_action, reply));
+    apply_decision(store, i, pg_request_row_replied(election, election->op.row_action, reply));
 }
 
 static void on_rows_unreachable(void *context, const struct pg_reply *reply) {
@@ -424,7 +425,7 @@ static void on_rows_unreachable(void *context, const struct pg_reply *reply) {
 static void on_lost(void *context, enum pg_failure failure, const char *text) {
     struct pg_session *session = context;
     publish_lost(session, text);
-    close_second(session->store);
+    close_pool(session->store);
     fail_requests(session, failure, text, false);
     continue_work(session->store);
 }
@@ -486,8 +487,8 @@ static void handle_error(struct pg_session *session, const struct pg_reply *repl
     for (size_t i = 0; i < session->requests && !session->store->handles.closing; i++) {
         struct pg_election *election = &session->store->elections[jobs[i].election];
         const char *returned = returned_by(reply, jobs[i].action, i);
-        apply_step(session->store, jobs[i].election,
-                   pg_request_lock_failed(election, &jobs[i], returned, reply));
+        apply_decision(session->store, jobs[i].election,
+                       pg_request_lock_failed(election, &jobs[i], returned, reply));
     }
     /* Reconnecting lets the gate find a way around a feature that is refused now. */
     bool refused = reply->failure != PG_FAILURE_TEMPORARY && !holds_any(session);
@@ -510,45 +511,45 @@ static void handle_full_check(struct pg_session *session, const struct pg_reply 
         if (i < session->requests) {
             struct pg_election *election = &store->elections[jobs[i].election];
             const char *returned = returned_by(reply, jobs[i].action, i);
-            apply_step(store, jobs[i].election,
-                       pg_request_lock_replied(election, &jobs[i], returned, keys, (int)row));
+            apply_decision(store, jobs[i].election,
+                           pg_request_lock_replied(election, &jobs[i], returned, keys, (int)row));
         } else if (i < count) {
             struct pg_election *election = &store->elections[jobs[i].election];
-            apply_step(store, jobs[i].election,
-                       pg_request_extra_probe_replied(election, session->sent, keys, (int)row));
+            apply_decision(store, jobs[i].election,
+                           pg_request_extra_probe_replied(election, session->sent, keys, (int)row));
         }
     }
 }
 
-/* After an error a full check follows, which reports it if it is not just the glance's. */
-static void handle_glance(struct pg_session *session, const struct pg_reply *reply) {
+/* A failed poll is followed by a full check. If that fails too, it reports the error. */
+static void handle_poll(struct pg_session *session, const struct pg_reply *reply) {
     struct pg_store *store = session->store;
     const struct pg_lock_message *message = &session->message;
     if (reply->failed && reply->failure != PG_FAILURE_TEMPORARY) {
-        session->glance = GLANCE_REFUSED;
+        session->poll = POLL_REFUSED;
         log_event(LOG_WARN, "store-limited", LOG_TEXT("refused", reply->text),
                   LOG_TEXT("effect", "each poll on this connection reads pg_locks"));
     } else if (reply->count > 0) { /* PREPARE comes first, and an error does not undo it */
-        session->glance = GLANCE_READY;
+        session->poll = POLL_READY;
     }
     for (size_t i = 0; session->connection.up && i < message->count; i++) {
         size_t election = message->jobs[i].election;
-        apply_step(store, election,
-                   pg_request_glanced(&store->elections[election], message->depth, reply, i));
+        apply_decision(store, election,
+                       pg_request_polled(&store->elections[election], message->depth, reply, i));
     }
 }
 
 /* On a slow link, a holder has no time to open the second connection, or to wait for it. */
-static void adapt_second(const struct pg_session *session) {
+static void adapt_pool(const struct pg_session *session) {
     struct pg_store *store = session->store;
     int64_t round_trip_ns = session->connection.round_trip_ns;
-    store->second.round_trip_ns = round_trip_ns;
+    store->pool.round_trip_ns = round_trip_ns;
     if (CONNECT_ROUND_TRIPS * round_trip_ns <= store->setup.ttl_ns / 4 || !holds_any(session)) {
         return;
     }
-    pg_second_keep(&store->second, store->setup.ttl_ns);
+    pg_pool_keep(&store->pool, store->setup.ttl_ns);
     if (pg_renewals_need_row(&store->params) && pg_is_slow(&store->params, round_trip_ns)) {
-        pg_second_reserve(&store->second, store->setup.ttl_ns);
+        pg_pool_reserve(&store->pool, store->setup.ttl_ns);
     }
 }
 
@@ -564,13 +565,13 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     if (problem != NULL) {
         pg_lock_disconnect(connection, PG_FAILURE_WRONG_SERVER, problem);
     } else if (session->message.depth != PG_DEPTH_FULL) {
-        handle_glance(session, reply);
+        handle_poll(session, reply);
     } else if (reply->failed) {
         handle_error(session, reply);
     } else {
         handle_full_check(session, reply);
     }
-    adapt_second(session);
+    adapt_pool(session);
     continue_work(store);
 }
 
@@ -589,11 +590,11 @@ static void on_notified(void *context, const char *payload) {
             struct pg_sql plan = {0};
             struct pg_row_job job = {.name = &store->elections[i].name, .peer = &session->peer};
             pg_sql_plan_mint(&plan, &store->params, &job);
-            pg_second_prepare(&store->second, session->connection.route, &plan);
+            pg_pool_warm_up(&store->pool, session->connection.route, &plan);
         } else if (strcmp(what, " clean") == 0 || what[0] == '\0') {
             struct store_event event = {
                 .type = STORE_WAKE, .election = i, .clean = what[0] != '\0'};
-            pg_glance_forget(&store->elections[i].glance);
+            pg_poll_forget(&store->elections[i].cache);
             store->setup.on_event(store->setup.context, &event);
         }
         return;
@@ -605,21 +606,21 @@ static void on_opened(void *context, const struct pg_peer *peer) {
     struct pg_store *store = session->store;
     session->peer = *peer;
     session->in_transaction = false;
-    session->glance = store->params.options->transaction ? GLANCE_READY : GLANCE_UNPREPARED;
+    session->poll = store->params.options->transaction ? POLL_READY : POLL_UNPREPARED;
     if (peer->no_table) {
-        session->glance = GLANCE_REFUSED;
+        session->poll = POLL_REFUSED;
     }
     for (size_t i = session->first; i < session->first + session->count; i++) {
         struct pg_election *election = &store->elections[i];
         assert(!election->grant.held);
-        pg_glance_forget(&election->glance);
+        pg_poll_forget(&election->cache);
         if (election->op.stage == PG_STAGE_LOCK_SENT) { /* on a connection that went silent */
             election->op.stage = PG_STAGE_LOCK_QUEUED;
         }
     }
     store->connected_before = true;
-    close_second(store);
-    adapt_second(session);
+    close_pool(store);
+    adapt_pool(session);
     continue_work(store);
 }
 
@@ -638,14 +639,14 @@ static const struct pg_lock_events lock_events = {on_opened, on_failed,   on_los
 /* The timer. */
 
 /* The most specific reason for a timeout. */
-static void explain_timeout(const struct pg_session *session, bool waits_for_second,
+static void explain_timeout(const struct pg_session *session, bool waits_for_pool,
                             char text[PG_TEXT_MAX]) {
     if (!session->connection.up) {
         pg_lock_why_down(&session->connection, text);
     } else {
         pg_route_blame(session->connection.route,
-                       waits_for_second ? pg_second_why_waiting(&session->store->second)
-                                        : "the server did not reply in time",
+                       waits_for_pool ? pg_pool_why_waiting(&session->store->pool)
+                                      : "the server did not reply in time",
                        text);
     }
 }
@@ -763,7 +764,7 @@ static void postgres_close(struct store *base, void (*closed)(void *context), vo
     for (size_t i = 0; i < store->session_count; i++) {
         pg_lock_close(&store->sessions[i].connection);
     }
-    pg_second_close(&store->second);
+    pg_pool_close(&store->pool);
     pg_named_locks_close(&store->named_locks);
     batch_queue_close(&store->batches.queue);
     timer_close(&store->timer);
@@ -781,18 +782,18 @@ static void session_init(struct pg_session *session, struct pg_store *store, siz
     pg_lock_init(&session->connection, &store->handles);
 }
 
-static void second_init(struct pg_store *store) {
-    store->second =
-        (struct pg_second){.params = &store->params, .changed = on_changed, .context = store};
-    store->second.users[PG_USER_ROWS] = (struct pg_second_user){
+static void pool_init(struct pg_store *store) {
+    store->pool =
+        (struct pg_pool){.params = &store->params, .changed = on_changed, .context = store};
+    store->pool.clients[PG_CLIENT_ROWS] = (struct pg_pool_client){
         .replied = on_row_reply,
         .unreachable = on_rows_unreachable,
         .context = store,
         .patience_ns = ROW_PATIENCE_NS,
         .keep_ns = pg_renewals_need_row(&store->params) ? store->setup.ttl_ns : 0,
     };
-    pg_second_init(&store->second, &store->handles);
-    pg_batches_init(&store->batches, &store->second);
+    pg_pool_init(&store->pool, &store->handles);
+    pg_batches_init(&store->batches, &store->pool);
     batch_queue_init(&store->batches.queue, store->setup.loop, &store->handles, on_batch_expired,
                      store);
 }
@@ -822,7 +823,7 @@ static struct store *postgres_open(const struct store_setup *setup, struct error
     for (size_t i = 0; i < store->session_count; i++) {
         session_init(&store->sessions[i], store, each ? i : 0, each ? 1 : setup->election_count);
     }
-    second_init(store);
+    pool_init(store);
     pg_named_locks_init(&store->named_locks, &store->params, &store->handles);
     char names[256];
     pg_url_environment(names, sizeof names);

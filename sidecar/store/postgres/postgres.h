@@ -12,7 +12,7 @@
  *   LOST event at once.
  * - Tokens, the clean mark and probes that write use a second, short-lived connection, so that no
  *   statement on the first one ever waits.
- * - Followers poll with a glance, see glance.h.
+ * - Followers use a cheap poll, see poll.h.
  * - The store reports no server time. A grant is PRIOR_CLEAN only if the row has the mark of its
  *   current token, from the same run of the same server. Any other grant has to wait.
  * - A probe without a timely reply is UNSURE. The connection is closed only when no lease on it can

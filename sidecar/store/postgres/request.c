@@ -32,75 +32,75 @@ static int64_t parse_ttl(const char *text) {
     return ms <= TTL_MAX_MS ? (int64_t)ms * NS_PER_MS : 0;
 }
 
-static struct pg_step queue_lock(struct pg_op *op, enum pg_lock_action action) {
+static struct pg_decision queue_lock(struct pg_op *op, enum pg_lock_action action) {
     assert(op->stage != PG_STAGE_LOCK_QUEUED);
     op->stage = PG_STAGE_LOCK_QUEUED;
     op->probe = PG_PROBE_NONE;
     op->lock_action = action;
-    return (struct pg_step){.next = PG_NEXT_WAIT};
+    return (struct pg_decision){.next = PG_NEXT_WAIT};
 }
 
-static struct pg_step queue_row(struct pg_op *op, enum pg_row_action action) {
+static struct pg_decision queue_row(struct pg_op *op, enum pg_row_action action) {
     assert(op->stage != PG_STAGE_LOCK_QUEUED);
     op->stage = PG_STAGE_ROW_QUEUED;
     op->row_action = action;
-    return (struct pg_step){.next = PG_NEXT_WAIT};
+    return (struct pg_decision){.next = PG_NEXT_WAIT};
 }
 
-static struct pg_step make_reply(const struct pg_op *op, enum outcome outcome) {
-    struct pg_step step = {.next = PG_NEXT_REPLY,
-                           .event = {.type = STORE_REPLY, .op = op->request.op}};
-    step.event.reply.outcome = outcome;
-    step.event.reply.sent = op->sent.boot_ns != 0 ? op->sent : op->called;
-    step.event.reply.expires_in_ns = -1;
-    return step;
+static struct pg_decision make_reply(const struct pg_op *op, enum outcome outcome) {
+    struct pg_decision decision = {.next = PG_NEXT_REPLY,
+                                   .event = {.type = STORE_REPLY, .op = op->request.op}};
+    decision.event.reply.outcome = outcome;
+    decision.event.reply.sent = op->sent.boot_ns != 0 ? op->sent : op->called;
+    decision.event.reply.expires_in_ns = -1;
+    return decision;
 }
 
-static struct pg_step reply_yes(const struct pg_election *election) {
+static struct pg_decision reply_yes(const struct pg_election *election) {
     assert(election->grant.minted);
-    struct pg_step step = make_reply(&election->op, OUTCOME_YES);
+    struct pg_decision decision = make_reply(&election->op, OUTCOME_YES);
     const struct pg_grant *grant = &election->grant;
-    step.event.reply.token = grant->token;
-    step.event.reply.longest_ttl_ns = grant->longest_ttl_ns;
-    step.event.reply.prior = grant->prior;
-    step.event.reply.doubt = grant->doubt;
-    step.event.reply.held_since_ms = grant->granted_ms;
+    decision.event.reply.token = grant->token;
+    decision.event.reply.longest_ttl_ns = grant->longest_ttl_ns;
+    decision.event.reply.prior = grant->prior;
+    decision.event.reply.doubt = grant->doubt;
+    decision.event.reply.held_since_ms = grant->granted_ms;
     if (election->op.request.op == OP_ACQUIRE) {
-        step.event.reply.prior_token = grant->prior_token;
-        memcpy(step.event.reply.holder, grant->prior_holder, sizeof grant->prior_holder);
+        decision.event.reply.prior_token = grant->prior_token;
+        memcpy(decision.event.reply.holder, grant->prior_holder, sizeof grant->prior_holder);
     }
-    return step;
+    return decision;
 }
 
-static struct pg_step row_confirmed(struct pg_election *election) {
+static struct pg_decision row_confirmed(struct pg_election *election) {
     if (election->op.probe == PG_PROBE_NONE) {
         return reply_yes(election);
     }
     election->op.stage = PG_STAGE_ROW_DONE;
-    return (struct pg_step){.next = PG_NEXT_WAIT};
+    return (struct pg_decision){.next = PG_NEXT_WAIT};
 }
 
-static struct pg_step reply_no(const struct pg_election *election, const char *text) {
-    struct pg_step step = make_reply(&election->op, OUTCOME_NO);
-    step.event.reply.reason = REASON_RENEWAL_REFUSED;
-    (void)snprintf(step.event.text, sizeof step.event.text, "%s", text);
-    return step;
+static struct pg_decision reply_no(const struct pg_election *election, const char *text) {
+    struct pg_decision decision = make_reply(&election->op, OUTCOME_NO);
+    decision.event.reply.reason = REASON_RENEWAL_REFUSED;
+    (void)snprintf(decision.event.text, sizeof decision.event.text, "%s", text);
+    return decision;
 }
 
-static struct pg_step reply_unsure(enum election_reason reason, const char *text) {
-    struct pg_step step = {.next = PG_NEXT_UNSURE, .reason = reason};
-    (void)snprintf(step.text, sizeof step.text, "%s", text);
-    return step;
+static struct pg_decision reply_unsure(enum election_reason reason, const char *text) {
+    struct pg_decision decision = {.next = PG_NEXT_UNSURE, .reason = reason};
+    (void)snprintf(decision.text, sizeof decision.text, "%s", text);
+    return decision;
 }
 
-static struct pg_step disconnect(const char *text) {
-    struct pg_step step = {.next = PG_NEXT_DISCONNECT};
-    (void)snprintf(step.text, sizeof step.text, "%s", text);
-    return step;
+static struct pg_decision disconnect(const char *text) {
+    struct pg_decision decision = {.next = PG_NEXT_DISCONNECT};
+    (void)snprintf(decision.text, sizeof decision.text, "%s", text);
+    return decision;
 }
 
 /* Releases the lock before reporting the error: a grant without a token must not keep it. */
-static struct pg_step unlock_and_fail(struct pg_op *op, const char *text) {
+static struct pg_decision unlock_and_fail(struct pg_op *op, const char *text) {
     op->failing = true;
     pg_copy_line(op->text, sizeof op->text, text);
     return queue_lock(op, PG_UNLOCK);
@@ -175,7 +175,7 @@ struct pg_lock_job pg_request_send_lock(struct pg_election *election, struct ins
     struct pg_lock_job job = {.name = &election->name,
                               .action = PG_PROBE,
                               .held = election->grant.held,
-                              .holder_pid = election->glance.holder_pid};
+                              .holder_pid = election->cache.holder_pid};
     assert(pg_request_needs_lock_connection(op));
     election->checked_ns = now.boot_ns;
     memcpy(job.nonce, op->request.nonce, NONCE_BYTES);
@@ -185,7 +185,7 @@ struct pg_lock_job pg_request_send_lock(struct pg_election *election, struct ins
     } else {
         op->probe = PG_PROBE_SENT;
     }
-    /* A glance before a try proved nothing. And where a probe is enough to renew the lease, it is
+    /* A poll before a try proved nothing. And where a probe is enough to renew the lease, it is
      * also enough to start it: the row only adds the token. */
     if (op->sent.boot_ns == 0 || job.action == PG_TRY ||
         (op->probe == PG_PROBE_SENT && !pg_renewals_need_row(election->params))) {
@@ -235,19 +235,19 @@ struct pg_row_job pg_request_send_row(struct pg_election *election, struct insta
 
 /* Replies from the lock connection. */
 
-struct pg_step pg_request_glanced(struct pg_election *election, enum pg_depth depth,
-                                  const struct pg_reply *reply, size_t i) {
+struct pg_decision pg_request_polled(struct pg_election *election, enum pg_depth depth,
+                                     const struct pg_reply *reply, size_t i) {
     struct pg_op *op = &election->op;
-    bool same = pg_glance_confirms(&election->glance, depth, reply, i, clock_now().boot_ns);
+    bool same = pg_poll_confirms(&election->cache, depth, reply, i, clock_now().boot_ns);
     if (op->stage != PG_STAGE_LOCK_SENT) {
-        return (struct pg_step){.next = PG_NEXT_WAIT};
+        return (struct pg_decision){.next = PG_NEXT_WAIT};
     }
     if (!same) {
         return queue_lock(op, op->lock_action);
     }
-    struct pg_step step = {.next = PG_NEXT_REPLY, .event = election->glance.answer};
-    step.event.reply.sent = op->sent;
-    return step;
+    struct pg_decision decision = {.next = PG_NEXT_REPLY, .event = election->cache.answer};
+    decision.event.reply.sent = op->sent;
+    return decision;
 }
 
 static bool awaits_probe(const struct pg_op *op) {
@@ -255,13 +255,13 @@ static bool awaits_probe(const struct pg_op *op) {
 }
 
 /* The message for the row checks nonce and token, and may be changing them right now. */
-static struct pg_step after_probe_beside_row(struct pg_election *election, bool own) {
+static struct pg_decision after_probe_beside_row(struct pg_election *election, bool own) {
     election->op.probe = PG_PROBE_NONE;
     if (!own) {
         return reply_no(election, "the lock is gone");
     }
     return election->op.stage == PG_STAGE_ROW_DONE ? reply_yes(election)
-                                                   : (struct pg_step){.next = PG_NEXT_WAIT};
+                                                   : (struct pg_decision){.next = PG_NEXT_WAIT};
 }
 
 static bool has_row(const PGresult *keys, int row) {
@@ -273,8 +273,8 @@ static bool row_matches_name(const struct pg_election *election, const PGresult 
            strcmp(pg_value(keys, row, "name"), election->name.name) == 0;
 }
 
-static struct pg_step key_collision(const struct pg_election *election, const char *namespace_,
-                                    const char *name) {
+static struct pg_decision key_collision(const struct pg_election *election, const char *namespace_,
+                                        const char *name) {
     char text[PG_TEXT_MAX];
     (void)snprintf(text, sizeof text,
                    "lock key %s already belongs to %.30s/%.60s in the table: use another "
@@ -306,10 +306,10 @@ static void report_foreign_holder(struct pg_election *election, int pid, const c
 }
 
 /* Reports the holder of the lock, and what the record says. */
-static struct pg_step reply_with_holder(struct pg_election *election, const PGresult *keys,
-                                        int row) {
-    struct pg_step step = make_reply(&election->op, OUTCOME_NO);
-    struct store_reply *reply = &step.event.reply;
+static struct pg_decision reply_with_holder(struct pg_election *election, const PGresult *keys,
+                                            int row) {
+    struct pg_decision decision = make_reply(&election->op, OUTCOME_NO);
+    struct store_reply *reply = &decision.event.reply;
     int pid = (int)strtol(pg_value(keys, row, "other"), NULL, 10);
     reply->reason = REASON_HELD_BY_OTHER;
     reply->held = pid > 0 || election->grant.held;
@@ -331,16 +331,16 @@ static struct pg_step reply_with_holder(struct pg_election *election, const PGre
         pg_copy_line(reply->holder, sizeof reply->holder, pg_value(keys, row, "holder"));
         reply->held_since_ms = strtoll(pg_value(keys, row, "granted_ms"), NULL, 10);
     } else if (pid > 0) {
-        report_foreign_holder(election, pid, pg_value(keys, row, "application"), &step.event);
+        report_foreign_holder(election, pid, pg_value(keys, row, "application"), &decision.event);
     } else {
         election->foreign_pid = 0;
     }
     if (election->op.request.op == OP_RENEW) {
         reply->reason = REASON_RENEWAL_REFUSED;
     } else if (!election->grant.held) {
-        pg_glance_remember(&election->glance, &step.event, keys, row, clock_now().boot_ns);
+        pg_poll_remember(&election->cache, &decision.event, keys, row, clock_now().boot_ns);
     }
-    return step;
+    return decision;
 }
 
 /* Records the result of a try. The lock counts as held only if pg_locks shows it. "null" means that
@@ -362,7 +362,7 @@ static bool row_matches_grant(const struct pg_election *election, const char *no
     return strcmp(nonce, own) == 0 && parse_number(token) == election->grant.token;
 }
 
-static struct pg_step after_probe(struct pg_election *election, const PGresult *keys, int row) {
+static struct pg_decision after_probe(struct pg_election *election, const PGresult *keys, int row) {
     bool transaction = election->params->options->transaction;
     if (!transaction && election->grant.minted &&
         !row_matches_grant(election, pg_value(keys, row, "nonce"), pg_value(keys, row, "token"))) {
@@ -371,11 +371,12 @@ static struct pg_step after_probe(struct pg_election *election, const PGresult *
     if (!election->grant.minted) {
         return reply_no(election, "the lock has no token");
     }
-    return queue_row_probe(election) ? (struct pg_step){.next = PG_NEXT_WAIT} : reply_yes(election);
+    return queue_row_probe(election) ? (struct pg_decision){.next = PG_NEXT_WAIT}
+                                     : reply_yes(election);
 }
 
-static struct pg_step after_acquire(struct pg_election *election, const struct pg_lock_job *job,
-                                    const char *returned, const PGresult *keys, int row) {
+static struct pg_decision after_acquire(struct pg_election *election, const struct pg_lock_job *job,
+                                        const char *returned, const PGresult *keys, int row) {
     struct pg_op *op = &election->op;
     if (job->action == PG_TRY && strcmp(returned, "f") == 0) {
         if (election->params->options->transaction) {
@@ -395,7 +396,7 @@ static struct pg_step after_acquire(struct pg_election *election, const struct p
     return queue_row(op, PG_ROW_MINT);
 }
 
-static struct pg_step after_unlock(struct pg_op *op, bool good) {
+static struct pg_decision after_unlock(struct pg_op *op, bool good) {
     assert(op->stage == PG_STAGE_LOCK_SENT);
     if (!good) {
         return disconnect("the lock was released, but is still there");
@@ -406,8 +407,8 @@ static struct pg_step after_unlock(struct pg_op *op, bool good) {
     return queue_row(op, PG_ROW_NOTIFY);
 }
 
-static struct pg_step release_without_lock(struct pg_election *election, const PGresult *keys,
-                                           int row) {
+static struct pg_decision release_without_lock(struct pg_election *election, const PGresult *keys,
+                                               int row) {
     struct pg_op *op = &election->op;
     char nonce[2 * NONCE_BYTES + 1];
     format_hex(op->request.nonce, NONCE_BYTES, nonce);
@@ -419,8 +420,9 @@ static struct pg_step release_without_lock(struct pg_election *election, const P
     return reply_no(election, "");
 }
 
-struct pg_step pg_request_lock_replied(struct pg_election *election, const struct pg_lock_job *job,
-                                       const char *returned, const PGresult *keys, int row) {
+struct pg_decision pg_request_lock_replied(struct pg_election *election,
+                                           const struct pg_lock_job *job, const char *returned,
+                                           const PGresult *keys, int row) {
     bool own = strcmp(pg_value(keys, row, "own"), "1") == 0;
     bool live = election->op.stage == PG_STAGE_LOCK_SENT;
     if (job->action == PG_TRY) {
@@ -433,7 +435,7 @@ struct pg_step pg_request_lock_replied(struct pg_election *election, const struc
         return after_probe_beside_row(election, own);
     }
     if (!live) {
-        return (struct pg_step){.next = PG_NEXT_WAIT};
+        return (struct pg_decision){.next = PG_NEXT_WAIT};
     }
     if (job->action == PG_UNLOCK) {
         return after_unlock(&election->op, !election->grant.held && !own);
@@ -467,8 +469,8 @@ struct pg_step pg_request_lock_replied(struct pg_election *election, const struc
     return reply_with_holder(election, keys, row);
 }
 
-struct pg_step pg_request_extra_probe_replied(struct pg_election *election, struct instant sent,
-                                              const PGresult *keys, int row) {
+struct pg_decision pg_request_extra_probe_replied(struct pg_election *election, struct instant sent,
+                                                  const PGresult *keys, int row) {
     struct pg_op *op = &election->op;
     bool renews = op->stage == PG_STAGE_LOCK_QUEUED && op->request.op == OP_RENEW &&
                   !op->request.raise_token && owns_grant(election) && election->grant.minted;
@@ -476,15 +478,16 @@ struct pg_step pg_request_extra_probe_replied(struct pg_election *election, stru
     if (!renews || strcmp(pg_value(keys, row, "own"), "1") != 0 ||
         !row_matches_name(election, keys, row) ||
         !row_matches_grant(election, pg_value(keys, row, "nonce"), pg_value(keys, row, "token"))) {
-        return (struct pg_step){.next = PG_NEXT_WAIT};
+        return (struct pg_decision){.next = PG_NEXT_WAIT};
     }
     op->sent = sent;
     election->checked_ns = sent.boot_ns;
     return reply_yes(election);
 }
 
-struct pg_step pg_request_lock_failed(struct pg_election *election, const struct pg_lock_job *job,
-                                      const char *returned, const struct pg_reply *reply) {
+struct pg_decision pg_request_lock_failed(struct pg_election *election,
+                                          const struct pg_lock_job *job, const char *returned,
+                                          const struct pg_reply *reply) {
     bool live = election->op.stage == PG_STAGE_LOCK_SENT || awaits_probe(&election->op);
     enum election_reason reason = pg_failure_reason(reply->failure);
     if (job->action == PG_TRY && strcmp(returned, "t") == 0) {
@@ -497,7 +500,7 @@ struct pg_step pg_request_lock_failed(struct pg_election *election, const struct
         election->grant.held = false;
     }
     if (!live) {
-        return (struct pg_step){.next = PG_NEXT_WAIT};
+        return (struct pg_decision){.next = PG_NEXT_WAIT};
     }
     return reply_unsure(reason, election->op.failing ? election->op.text : reply->text);
 }
@@ -553,13 +556,13 @@ static const char *why_not_written(const struct pg_reply *reply,
            "does not see the lock";
 }
 
-static struct pg_step reply_not_committed(const struct pg_reply *reply) {
+static struct pg_decision reply_not_committed(const struct pg_reply *reply) {
     bool lost = reply->failed && reply->failure == PG_FAILURE_LOST;
     return reply_unsure(lost ? REASON_STORE_UNREACHABLE : REASON_STORE_REFUSED,
                         pg_why_not_committed(reply));
 }
 
-static struct pg_step after_mint(struct pg_election *election, const struct pg_reply *reply) {
+static struct pg_decision after_mint(struct pg_election *election, const struct pg_reply *reply) {
     const PGresult *result = pg_find_result(reply, "minted");
     bool wanted = election->params->options->synchronous;
     if (!pg_is_committed(reply)) {
@@ -582,7 +585,7 @@ static struct pg_step after_mint(struct pg_election *election, const struct pg_r
     return row_confirmed(election);
 }
 
-static struct pg_step after_raise(struct pg_election *election, const struct pg_reply *reply) {
+static struct pg_decision after_raise(struct pg_election *election, const struct pg_reply *reply) {
     const PGresult *result = pg_find_result(reply, "raised");
     const PGresult *row = pg_find_result(reply, "row");
     char nonce[2 * NONCE_BYTES + 1];
@@ -606,8 +609,8 @@ static struct pg_step after_raise(struct pg_election *election, const struct pg_
 }
 
 /* Handles a probe that read or wrote the row. */
-static struct pg_step after_row_probe(struct pg_election *election, enum pg_row_action action,
-                                      const struct pg_reply *reply) {
+static struct pg_decision after_row_probe(struct pg_election *election, enum pg_row_action action,
+                                          const struct pg_reply *reply) {
     const PGresult *row = pg_find_result(reply, "row");
     const PGresult *beat = pg_find_result(reply, "beaten");
     if (!pg_is_committed(reply) || row == NULL) {
@@ -633,7 +636,7 @@ void pg_request_mark_failed(struct pg_election *election, const char *why) {
               LOG_TEXT("why", why));
 }
 
-static struct pg_step after_mark(struct pg_election *election, const struct pg_reply *reply) {
+static struct pg_decision after_mark(struct pg_election *election, const struct pg_reply *reply) {
     const PGresult *result = pg_find_result(reply, "marked");
     if (!pg_is_committed(reply)) {
         pg_request_mark_failed(election, pg_why_not_committed(reply));
@@ -650,8 +653,8 @@ static struct pg_step after_mark(struct pg_election *election, const struct pg_r
     return reply_no(election, "");
 }
 
-struct pg_step pg_request_row_replied(struct pg_election *election, enum pg_row_action action,
-                                      const struct pg_reply *reply) {
+struct pg_decision pg_request_row_replied(struct pg_election *election, enum pg_row_action action,
+                                          const struct pg_reply *reply) {
     const PGresult *previous = pg_find_result(reply, "previous");
     if (PQntuples(previous) == 1) { /* a second attempt finds only our own grant */
         election->grant.prior_token = parse_number(pg_value(previous, 0, "previous"));
@@ -659,7 +662,7 @@ struct pg_step pg_request_row_replied(struct pg_election *election, enum pg_row_
                      pg_value(previous, 0, "holder"));
     }
     if (election->op.stage != PG_STAGE_ROW_SENT) {
-        return (struct pg_step){.next = PG_NEXT_WAIT};
+        return (struct pg_decision){.next = PG_NEXT_WAIT};
     }
     switch (action) {
     case PG_ROW_MINT:
@@ -680,7 +683,7 @@ struct pg_step pg_request_row_replied(struct pg_election *election, enum pg_row_
         break;
     }
     /* Without the notification, followers find the free lock when they poll. */
-    struct pg_step told = make_reply(&election->op, OUTCOME_YES);
+    struct pg_decision told = make_reply(&election->op, OUTCOME_YES);
     told.event.reply.token = election->op.request.token;
     return told;
 }

@@ -1,8 +1,8 @@
 #ifndef GAVEL_STORE_POSTGRES_REQUEST_H
 #define GAVEL_STORE_POSTGRES_REQUEST_H
 
-#include "store/postgres/glance.h"
 #include "store/postgres/link.h"
+#include "store/postgres/poll.h"
 #include "store/postgres/sql.h"
 
 /*
@@ -60,7 +60,7 @@ struct pg_election {
     struct pg_name name;
     struct pg_grant grant;
     struct pg_op op;
-    struct pg_glance glance;
+    struct pg_poll_cache cache;
     int64_t checked_ns; /* BOOTTIME of its last message on the lock connection */
     bool mark_failed;   /* writing the clean mark failed: release without one */
     int foreign_pid;    /* backend that holds the lock without a row; 0: none */
@@ -68,7 +68,7 @@ struct pg_election {
 };
 
 /* What the store must do next for a request. */
-struct pg_step {
+struct pg_decision {
     enum {
         PG_NEXT_WAIT,       /* nothing: the request is queued, or has already ended */
         PG_NEXT_REPLY,      /* report `event`, completed with facts about the connection */
@@ -92,20 +92,22 @@ struct pg_lock_job pg_request_send_lock(struct pg_election *election, struct ins
 struct pg_row_job pg_request_send_row(struct pg_election *election, struct instant now,
                                       int64_t round_trip_ns);
 /* Repeats the last answer, or queues the request for a full check. `i` is the index of its job. */
-struct pg_step pg_request_glanced(struct pg_election *election, enum pg_depth depth,
-                                  const struct pg_reply *reply, size_t i);
+struct pg_decision pg_request_polled(struct pg_election *election, enum pg_depth depth,
+                                     const struct pg_reply *reply, size_t i);
 /* `keys` describes this election's key in `row`. `returned` is the result of the lock function:
  * "t", "f", "null", or "" if none was called. */
-struct pg_step pg_request_lock_replied(struct pg_election *election, const struct pg_lock_job *job,
-                                       const char *returned, const PGresult *keys, int row);
+struct pg_decision pg_request_lock_replied(struct pg_election *election,
+                                           const struct pg_lock_job *job, const char *returned,
+                                           const PGresult *keys, int row);
 /* The reply to an extra probe, which left at `sent`. It can only confirm a queued renewal. */
-struct pg_step pg_request_extra_probe_replied(struct pg_election *election, struct instant sent,
-                                              const PGresult *keys, int row);
-struct pg_step pg_request_lock_failed(struct pg_election *election, const struct pg_lock_job *job,
-                                      const char *returned, const struct pg_reply *reply);
+struct pg_decision pg_request_extra_probe_replied(struct pg_election *election, struct instant sent,
+                                                  const PGresult *keys, int row);
+struct pg_decision pg_request_lock_failed(struct pg_election *election,
+                                          const struct pg_lock_job *job, const char *returned,
+                                          const struct pg_reply *reply);
 /* Also takes a reply whose request has ended. */
-struct pg_step pg_request_row_replied(struct pg_election *election, enum pg_row_action action,
-                                      const struct pg_reply *reply);
+struct pg_decision pg_request_row_replied(struct pg_election *election, enum pg_row_action action,
+                                          const struct pg_reply *reply);
 /* Writing the clean mark failed. It is not tried again while the lock is held: the lock is released
  * without it. */
 void pg_request_mark_failed(struct pg_election *election, const char *why);

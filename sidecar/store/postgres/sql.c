@@ -361,7 +361,7 @@ void pg_sql_settings(struct pg_sql *sql, const struct pg_params *params, unsigne
         add_setting(sql, "tcp_keepalives_count", 3, local);
         add_setting(sql, "tcp_user_timeout", params->lease_ms, local);
     }
-    if (!local) { /* or the server may plan a prepared glance again each time */
+    if (!local) { /* or the server may plan a prepared poll again each time */
         pg_sql_add(sql, ", pg_catalog.set_config('plan_cache_mode', 'force_generic_plan', false)");
     }
     add_no_transaction_timeout(sql, local);

@@ -133,9 +133,9 @@ struct pg_lock_job {
     bool held;                        /* we hold the lock, as far as we know */
     size_t election;                  /* index of its election */
     unsigned char nonce[NONCE_BYTES]; /* the grant it is for; not sent to the server */
-    int holder_pid;                   /* for a glance: the backend that held the lock; 0: none */
+    int holder_pid;                   /* for a poll: the backend that held the lock; 0: none */
 };
-/* How much a message reads. All but the last are glances, see glance.h. */
+/* How much a message reads. All but the last are polls, see poll.h. */
 enum pg_depth {
     PG_DEPTH_KEY,    /* whether the key is free */
     PG_DEPTH_ROW,    /* also the version of its row */
@@ -156,10 +156,10 @@ void pg_sql_locks(struct pg_sql *sql, const struct pg_params *params, const stru
                   const struct pg_lock_message *message, bool in_transaction);
 /* Returns free(version) with a row per job, in order. PG_DEPTH_SERVER adds fact and alive. Without
  * --pg-lock transaction, the session must have prepared `statement`. */
-void pg_sql_glance(struct pg_sql *sql, const struct pg_params *params, const struct pg_peer *peer,
-                   const struct pg_lock_message *message, const char *statement);
-void pg_sql_prepare_glance(struct pg_sql *sql, const struct pg_params *params,
-                           const char *statement, const struct pg_key *first);
+void pg_sql_poll(struct pg_sql *sql, const struct pg_params *params, const struct pg_peer *peer,
+                 const struct pg_lock_message *message, const char *statement);
+void pg_sql_prepare_poll(struct pg_sql *sql, const struct pg_params *params, const char *statement,
+                         const struct pg_key *first);
 #define PG_ROW_VERSION_MAX 96
 
 /* Actions on the second connection. Each is one message and one transaction. The first column

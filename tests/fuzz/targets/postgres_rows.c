@@ -84,20 +84,20 @@ static PGresult *make_settings(void) {
     return result;
 }
 
-static void check_step(const struct pg_election *election, const struct pg_step *step) {
-    const struct store_reply *reply = &step->event.reply;
+static void check_decision(const struct pg_election *election, const struct pg_decision *decision) {
+    const struct store_reply *reply = &decision->event.reply;
     require(memchr(reply->holder, '\0', sizeof reply->holder) != NULL);
-    require(memchr(step->event.text, '\0', sizeof step->event.text) != NULL);
-    require(memchr(step->text, '\0', sizeof step->text) != NULL);
-    if (step->next == PG_NEXT_WAIT) {
+    require(memchr(decision->event.text, '\0', sizeof decision->event.text) != NULL);
+    require(memchr(decision->text, '\0', sizeof decision->text) != NULL);
+    if (decision->next == PG_NEXT_WAIT) {
         require(pg_request_needs_lock_connection(&election->op) ||
                 election->op.stage == PG_STAGE_ROW_QUEUED);
     }
-    if (step->next == PG_NEXT_REPLY && reply->outcome == OUTCOME_YES) {
+    if (decision->next == PG_NEXT_REPLY && reply->outcome == OUTCOME_YES) {
         const struct pg_grant *grant = &election->grant;
         require(election->op.probe == PG_PROBE_NONE);
         require(reply->prior != PRIOR_END);
-        require(step->event.op != OP_ACQUIRE ||
+        require(decision->event.op != OP_ACQUIRE ||
                 (grant->held && grant->minted && grant->token == reply->token));
     }
 }
@@ -118,9 +118,9 @@ static void begin(struct pg_election *election, struct input *input) {
 }
 
 static void play(struct pg_election *election, struct input *input) {
-    struct pg_step step = {.next = PG_NEXT_WAIT};
+    struct pg_decision decision = {.next = PG_NEXT_WAIT};
     begin(election, input);
-    for (int i = 0; i < 8 && step.next == PG_NEXT_WAIT && input->size > 0; i++) {
+    for (int i = 0; i < 8 && decision.next == PG_NEXT_WAIT && input->size > 0; i++) {
         PGresult *result = read_result(input);
         PGresult *last = PQmakeEmptyPGresult(NULL, PGRES_COMMAND_OK);
         unsigned flags = read_byte(input);
@@ -145,13 +145,13 @@ static void play(struct pg_election *election, struct input *input) {
             (void)pg_request_send_row(election, now, 0);
         }
         if (locks && reply.failed) {
-            step = pg_request_lock_failed(election, &job, returned[flags >> 4 & 3], &reply);
+            decision = pg_request_lock_failed(election, &job, returned[flags >> 4 & 3], &reply);
         } else if (locks) {
-            step = pg_request_lock_replied(election, &job, returned[flags >> 4 & 3], result, 0);
+            decision = pg_request_lock_replied(election, &job, returned[flags >> 4 & 3], result, 0);
         } else {
-            step = pg_request_row_replied(election, election->op.row_action, &reply);
+            decision = pg_request_row_replied(election, election->op.row_action, &reply);
         }
-        check_step(election, &step);
+        check_decision(election, &decision);
         PQclear(result);
         PQclear(settings);
         PQclear(last);

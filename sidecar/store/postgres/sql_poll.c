@@ -1,5 +1,5 @@
 /*
- * A glance tests a key with a shared lock that ends with the message. So glances do not disturb
+ * A poll tests a key with a shared lock that ends with the message. So polls do not disturb
  * each other, and leave nothing behind in a pooler's session.
  */
 #include "store/postgres/sql_parts.h"
@@ -20,8 +20,8 @@ static void add_one_key(struct pg_sql *sql, const struct pg_params *params,
     pg_sql_add(sql, ";");
 }
 
-void pg_sql_prepare_glance(struct pg_sql *sql, const struct pg_params *params,
-                           const char *statement, const struct pg_key *first) {
+void pg_sql_prepare_poll(struct pg_sql *sql, const struct pg_params *params, const char *statement,
+                         const struct pg_key *first) {
     if (params->setup->election_count == 1) {
         pg_sql_add(sql, "PREPARE %s AS ", statement);
         add_one_key(sql, params, first, PG_DEPTH_ROW);
@@ -57,8 +57,8 @@ static void add_execute(struct pg_sql *sql, const char *statement, const struct 
     pg_sql_add(sql, "}')");
 }
 
-void pg_sql_glance(struct pg_sql *sql, const struct pg_params *params, const struct pg_peer *peer,
-                   const struct pg_lock_message *message, const char *statement) {
+void pg_sql_poll(struct pg_sql *sql, const struct pg_params *params, const struct pg_peer *peer,
+                 const struct pg_lock_message *message, const char *statement) {
     bool transaction = params->options->transaction;
     const struct pg_key *key = &message->jobs[0].name->key;
     assert(message->depth < PG_DEPTH_FULL && (!transaction || message->count == 1));
