@@ -28,19 +28,6 @@ static bool has_only(struct span span, const char *characters) {
     return true;
 }
 
-bool authority_split_login(struct span *text, struct authority_login *login) {
-    bool found = span_has(*text, '@');
-    struct span both = {text->text, 0};
-    if (found) {
-        both = before(*text, '@');
-        *text = after(*text, '@');
-    }
-    login->user = before(both, ':');
-    login->password = after(both, ':');
-    login->has_colon = span_has(both, ':');
-    return found;
-}
-
 static bool looks_like_ipv6(struct span text) {
     return span_has(text, ':') && has_only(before(text, '%'), IPV6_CHARACTERS);
 }

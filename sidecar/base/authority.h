@@ -7,17 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Parses "USER:PASSWORD@HOST:PORT", in URLs and addresses. Callers add their own limits and
+/* Parses "HOST:PORT", in URLs and addresses. Callers add their own limits and
  * messages. libc only, re-entrant. */
-
-struct authority_login {
-    struct span user, password;
-    bool has_colon;
-};
-
-/* Removes everything up to the first @ from `text`. Without an @, returns false and an empty
- * login. */
-bool authority_split_login(struct span *text, struct authority_login *login);
 
 #define AUTHORITY_PORT_DIGITS_MAX 5
 

@@ -1,7 +1,6 @@
 #include "store/etcd/url.h"
 
-#include "base/authority.h"
-#include "store/url_part.h"
+#include "store/url.h"
 #include "store/url_text.h"
 
 #include <ctype.h>
@@ -25,25 +24,21 @@ static bool decode(struct span part, char *out, const char *what, struct error *
     return true;
 }
 
-/* Parses "USER:PASSWORD@", if it is there, and moves past it. */
-static bool parse_login(const char **at, struct etcd_url *url, struct error *error) {
-    struct span first = {*at, strcspn(*at, "/?,")};
-    struct authority_login login;
-    bool found = authority_split_login(&first, &login);
-    if (strchr(first.text, '@') != NULL || (found && login.user.length == 0)) {
+static bool parse_login(const struct url *parts, struct etcd_url *url, struct error *error) {
+    if (strchr(parts->hosts.text, '@') != NULL || (parts->has_login && parts->user.length == 0)) {
         error_set(error, "has a misplaced @; write USER:PASSWORD@ once, before the first host, and "
                          "percent-encode any @ / ? or , in them");
         return false;
     }
-    *at = first.text;
-    return decode(login.user, url->user, "user", error) &&
-           decode(login.password, url->password, "password", error);
+    return decode(parts->user, url->user, "user", error) &&
+           decode(parts->password, url->password, "password", error);
 }
 
-static bool parse_endpoints(const char **at, bool tls, struct etcd_url *url, struct error *error) {
-    for (;; (*at)++) {
+/* Each endpoint may be a URL of its own, so this reads on to the ? or the end. */
+static bool parse_endpoints(const char *at, bool tls, struct etcd_url *url, struct error *error) {
+    for (;; at++) {
         bool own_tls = tls;
-        if (origin_skip_scheme(at, &own_tls) && own_tls != tls) {
+        if (origin_skip_scheme(&at, &own_tls) && own_tls != tls) {
             error_set(error, "mixes plain HTTP and TLS; use etcd://HOST,HOST or "
                              "etcd:https://HOST,https://HOST");
             return false;
@@ -52,16 +47,16 @@ static bool parse_endpoints(const char **at, bool tls, struct etcd_url *url, str
             error_set(error, "has too many endpoints; use at most %d", ETCD_ENDPOINTS_MAX);
             return false;
         }
-        size_t size = strcspn(*at, ",?");
-        if (size > 0 && memchr(*at, '/', size - 1) != NULL) {
+        size_t size = strcspn(at, ",?");
+        if (size > 0 && memchr(at, '/', size - 1) != NULL) {
             error_set(error, "has a path, or a second etcd://; use etcd://HOST,HOST?prefix=PREFIX");
             return false;
         }
-        if (!origin_parse(&url->endpoints[url->count++], *at, size, tls, DEFAULT_PORT, error)) {
+        if (!origin_parse(&url->endpoints[url->count++], at, size, tls, DEFAULT_PORT, error)) {
             return false;
         }
-        *at += size;
-        if (**at != ',') {
+        at += size;
+        if (*at != ',') {
             return true;
         }
     }
@@ -70,12 +65,11 @@ static bool parse_endpoints(const char **at, bool tls, struct etcd_url *url, str
 static bool parse_query(const char *query, struct etcd_url *url, struct error *error) {
     struct url_parameter parameter;
     for (int count = 0; url_parameter_next(&query, &parameter); count++) {
-        if (!url_parameter_is(&parameter, "prefix") || count > 0) {
+        if (!url_word_is(parameter.name, "prefix") || count > 0) {
             error_set(error, "has an unknown or repeated parameter; the only one is ?prefix=");
             return false;
         }
-        struct span value = {parameter.value, parameter.value_size};
-        if (!decode(value, url->prefix, "prefix", error)) {
+        if (!decode(parameter.value, url->prefix, "prefix", error)) {
             return false;
         }
     }
@@ -115,8 +109,9 @@ bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error)
         error_set(error, "names no endpoint; use etcd://HOST:2379, or etcd:https://HOST:2379");
         return false;
     }
-    return parse_login(&at, url, error) && parse_endpoints(&at, tls, url, error) &&
-           (*at == '\0' || parse_query(at + 1, url, error));
+    struct url parts = url_split(at, "/?,");
+    return parse_login(&parts, url, error) && parse_endpoints(parts.hosts.text, tls, url, error) &&
+           parse_query(parts.query, url, error);
 }
 
 static void show(const struct etcd_url *url, struct url_text *text) {

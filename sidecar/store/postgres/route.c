@@ -1,10 +1,11 @@
 #include "store/postgres/route.h"
 
+#include "base/authority.h"
 #include "base/memory.h"
 #include "base/parse.h"
 #include "net/trust.h"
 #include "store/postgres/sql.h"
-#include "store/url_part.h"
+#include "store/postgres/url.h"
 #include "store/url_text.h"
 
 #include <assert.h>
@@ -24,40 +25,26 @@ static const char *value_of(const PQconninfoOption *options, const char *keyword
     return "";
 }
 
-static const char *after_scheme(const char *url) {
-    const char *colon = strstr(url, "://");
-    return colon != NULL ? colon + 3 : url;
-}
-
-/* The part of the URL after user and password, as libpq splits it. */
-static const char *after_credentials(const char *url) {
-    const char *start = after_scheme(url);
-    const char *end = start + strcspn(start, "@/");
-    return *end == '@' ? end + 1 : start;
-}
-
 /* Whether the database contains an @ followed by a '/', as in postgres://u:pass@wo/rd@host/db. */
 static bool is_split_in_password(const char *url) {
-    const char *path = after_credentials(url);
-    path += strcspn(path, "/?");
-    size_t length = strcspn(path, "?");
-    const char *at = memchr(path, '@', length);
-    return at != NULL && memchr(at, '/', length - (size_t)(at - path)) != NULL;
+    struct span path = pg_url_split(url).path;
+    (void)span_cut(&path, '@');
+    return span_has(path, '/');
 }
 
 /* Whether the parameters contain an @ where none belongs, as in postgres://u:pass@wo?rd=x@host/db.
  */
-static bool has_stray_at(const char *parameters) {
-    static const char *const allowed[] = {
-        "user=",   "password=",  "passfile=",    "service=",     "sslcert=", "sslkey=",
-        "sslcrl=", "sslcrldir=", "sslrootcert=", "sslpassword=", "host="};
-    for (; *parameters != '\0'; parameters += strcspn(parameters, "&")) {
-        parameters++; /* '?' or '&' */
+static bool has_stray_at(const char *query) {
+    static const char *const allowed[] = {"user",        "password",    "passfile", "service",
+                                          "sslcert",     "sslkey",      "sslcrl",   "sslcrldir",
+                                          "sslrootcert", "sslpassword", "host"};
+    struct url_parameter parameter;
+    while (url_parameter_next(&query, &parameter)) {
         bool known = false;
         for (size_t i = 0; i < sizeof allowed / sizeof allowed[0]; i++) {
-            known = known || strncmp(parameters, allowed[i], strlen(allowed[i])) == 0;
+            known = known || span_is(parameter.name, allowed[i]);
         }
-        if (!known && memchr(parameters, '@', strcspn(parameters, "&")) != NULL) {
+        if (!known && (span_has(parameter.name, '@') || span_has(parameter.value, '@'))) {
             return true;
         }
     }
@@ -66,18 +53,16 @@ static bool has_stray_at(const char *parameters) {
 
 /* Whether what libpq takes for the host or the database may be a part of the password. */
 static bool is_ambiguous(const char *url) {
-    const char *rest = after_credentials(url);
-    const char *parameters = rest + strcspn(rest, "?");
-    const char *credentials = after_scheme(url);
-    size_t length = (size_t)(rest - credentials);
-    const char *query = memchr(credentials, '?', length);
-    return memchr(rest, '@', (size_t)(parameters - rest)) != NULL || has_stray_at(parameters) ||
-           (query != NULL && memchr(query, '=', length - (size_t)(query - credentials)) != NULL);
+    struct url parts = pg_url_split(url);
+    struct span query_in_login = parts.login;
+    (void)span_cut(&query_in_login, '?');
+    return span_has(parts.hosts, '@') || span_has(parts.path, '@') || has_stray_at(parts.query) ||
+           span_has(query_in_login, '=');
 }
 
 /* The first character of the password that should have been percent-encoded, or '\0'. */
 static char unescaped_character(const char *url) {
-    const char *start = after_scheme(url);
+    const char *start = pg_url_split(url).login.text;
     const char *last = memrchr(start, '@', strcspn(start, "?"));
     const char *at = last != NULL ? start + strcspn(start, ":") : start;
     for (; last != NULL && at < last; at++) {
@@ -108,17 +93,14 @@ static size_t count_invalid_ports(const char *ports, size_t *count) {
 /* Whether one of the hosts is an IPv6 address without brackets. libpq takes its end for the port.
  */
 static bool has_bare_ipv6(const char *url) {
-    const char *host = after_credentials(url);
-    for (;; host++) {
-        size_t size = strcspn(host, ",/?");
-        if (url_is_bare_ipv6(host, size)) {
+    for (struct span hosts = pg_url_split(url).hosts; hosts.length > 0;) {
+        struct authority_host host;
+        if (authority_parse_host(span_cut(&hosts, ','), 0, &host) == AUTHORITY_BAD_IPV6 &&
+            !host.brackets) {
             return true;
         }
-        host += size;
-        if (*host != ',') {
-            return false;
-        }
     }
+    return false;
 }
 
 /* Finds signs that libpq splits the URL in the wrong places. NULL: none. */

@@ -1,7 +1,6 @@
 #include "store/postgres/url.h"
 
 #include "base/memory.h"
-#include "store/url_part.h"
 
 #include <libpq-fe.h>
 #include <stdio.h>
@@ -38,7 +37,7 @@ bool pg_url_claims(const char *url) {
     return after_scheme(url) != NULL;
 }
 
-/* Parameters that other drivers read, in the form of url_parameter_is(). They are about pools,
+/* Parameters that other drivers read, in the form of url_word_is(). They are about pools,
  * caches, the application's tables and its sessions, so they mean nothing to gavel. */
 static const char *const ignored[] = {
     /* Prisma */
@@ -102,16 +101,6 @@ struct translation {
     bool shows_names; /* what looks like a name cannot be a part of a password */
 };
 
-static bool has_name(const struct url_parameter *parameter, const char *name) {
-    return strlen(name) == parameter->name_size &&
-           strncmp(name, parameter->name, parameter->name_size) == 0;
-}
-
-static bool has_value(const struct url_parameter *parameter, const char *value) {
-    return strlen(value) == parameter->value_size &&
-           strncmp(value, parameter->value, parameter->value_size) == 0;
-}
-
 static void add(struct translation *translation, const char *text, size_t size) {
     char *end = translation->out + strlen(translation->out);
     *end++ = translation->separator;
@@ -131,12 +120,12 @@ static bool add_ssl(struct translation *translation, const struct url_parameter 
     static const char *const on[] = {"true", "1", "yes", "on", "no-verify"};
     const char *mode = NULL;
     for (size_t i = 0; i < sizeof modes / sizeof modes[0]; i++) {
-        mode = has_value(parameter, strchr(modes[i], '=') + 1) ? modes[i] : mode;
+        mode = span_is(parameter->value, strchr(modes[i], '=') + 1) ? modes[i] : mode;
     }
     for (size_t i = 0; i < sizeof on / sizeof on[0]; i++) {
-        mode = has_value(parameter, on[i]) ? "sslmode=require" : mode;
+        mode = span_is(parameter->value, on[i]) ? "sslmode=require" : mode;
     }
-    if (mode == NULL && !url_parameter_is_off(parameter)) {
+    if (mode == NULL && !url_value_is_off(parameter->value)) {
         error_set(error, "has a value of \"ssl\" that libpq does not know: write sslmode=require "
                          "or sslmode=verify-full");
         return false;
@@ -150,7 +139,7 @@ static bool add_ssl(struct translation *translation, const struct url_parameter 
 
 static bool is_known(const struct translation *translation, const struct url_parameter *parameter) {
     for (const PQconninfoOption *at = translation->known; at != NULL && at->keyword != NULL; at++) {
-        if (has_name(parameter, at->keyword)) {
+        if (span_is(parameter->name, at->keyword)) {
             return true;
         }
     }
@@ -159,7 +148,7 @@ static bool is_known(const struct translation *translation, const struct url_par
 
 static bool is_ignored(const struct url_parameter *parameter) {
     for (size_t i = 0; i < sizeof ignored / sizeof ignored[0]; i++) {
-        if (url_parameter_is(parameter, ignored[i])) {
+        if (url_word_is(parameter->name, ignored[i])) {
             return true;
         }
     }
@@ -171,18 +160,18 @@ static bool reject(const struct translation *translation, const struct url_param
     static const char letters[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.";
     for (size_t i = 0; translation->shows_names && i < sizeof replaced / sizeof replaced[0]; i++) {
-        if (url_parameter_is(parameter, replaced[i].name)) {
+        if (url_word_is(parameter->name, replaced[i].name)) {
             error_set(error, "has the parameter \"%s\" of another driver: use %s instead",
                       replaced[i].name, replaced[i].instead);
             return false;
         }
     }
-    if (translation->shows_names && parameter->name_size <= 40 &&
-        strspn(parameter->name, letters) >= parameter->name_size) {
+    if (translation->shows_names && parameter->name.length <= 40 &&
+        strspn(parameter->name.text, letters) >= parameter->name.length) {
         error_set(error,
                   "has the parameter \"%.*s\", which libpq does not know: remove it, or use one "
                   "from the libpq documentation",
-                  (int)parameter->name_size, parameter->name);
+                  (int)parameter->name.length, parameter->name.text);
     } else {
         error_set(error, "has a parameter that libpq does not know: remove it. Special characters "
                          "in values must be percent-encoded, & as %%26");
@@ -192,25 +181,25 @@ static bool reject(const struct translation *translation, const struct url_param
 
 /* What follows an unescaped & in one of these may be a part of it. */
 static bool may_be_secret(const struct url_parameter *parameter) {
-    return has_name(parameter, "password") || has_name(parameter, "sslpassword") ||
-           has_name(parameter, "options");
+    return span_is(parameter->name, "password") || span_is(parameter->name, "sslpassword") ||
+           span_is(parameter->name, "options");
 }
 
 static bool translate_parameters(struct translation *translation, const char *query,
                                  struct error *error) {
     struct url_parameter parameter;
     for (const char *at = query; url_parameter_next(&at, &parameter);) {
-        translation->has_sslmode = translation->has_sslmode || has_name(&parameter, "sslmode");
+        translation->has_sslmode = translation->has_sslmode || span_is(parameter.name, "sslmode");
     }
     while (url_parameter_next(&query, &parameter)) {
-        if (has_name(&parameter, "sslmode") && has_value(&parameter, "no-verify")) {
+        if (span_is(parameter.name, "sslmode") && span_is(parameter.value, "no-verify")) {
             add(translation, "sslmode=require", strlen("sslmode=require")); /* the same */
-        } else if (has_name(&parameter, "ssl")) {
+        } else if (span_is(parameter.name, "ssl")) {
             if (!add_ssl(translation, &parameter, error)) {
                 return false;
             }
         } else if (is_known(translation, &parameter)) {
-            add(translation, parameter.name, (size_t)(query - parameter.name));
+            add(translation, parameter.name.text, (size_t)(query - parameter.name.text));
         } else if (!is_ignored(&parameter)) {
             return reject(translation, &parameter, error);
         }
@@ -220,54 +209,48 @@ static bool translate_parameters(struct translation *translation, const char *qu
 }
 
 /* Whether the host before the parameters is complete, and not the start of a password. */
-static bool has_whole_host(const char *rest, const char *query) {
-    const char *start = rest;
-    for (const char *at = rest; at < query && *at != '/'; at++) {
-        start = *at == '@' ? at + 1 : start;
+static bool has_whole_host(const struct url *parts) {
+    struct span host = parts->hosts;
+    while (span_has(host, '@')) {
+        (void)span_cut(&host, '@');
     }
-    const char *slash = memchr(start, '/', (size_t)(query - start));
-    const char *colon = memchr(start, ':', (size_t)(query - start));
-    if (start[0] == '[') {
-        return slash != NULL;
-    }
-    return slash != NULL &&
-           (colon == NULL || colon > slash || colon + 1 + strspn(colon + 1, "0123456789") == slash);
+    struct span port = host;
+    (void)span_cut(&port, ':');
+    return parts->path.length > 0 &&
+           (host.text[0] == '[' || strspn(port.text, "0123456789") >= port.length);
 }
 
-/* The ? in front of the parameters, as libpq finds it: it allows one in a password. */
-static const char *find_query(const char *rest) {
-    const char *end = rest + strcspn(rest, "@/");
-    return strchr(*end == '@' ? end : rest, '?');
+struct url pg_url_split(const char *url) {
+    const char *slashes = strstr(url, "://");
+    return url_split(slashes != NULL ? slashes + 3 : url, "/");
 }
 
 bool pg_url_has_query(const char *url) {
-    return find_query(after_scheme(url)) != NULL;
+    return pg_url_split(url).query != NULL;
 }
 
 bool pg_url_sets(const char *url, const char *name) {
-    const char *rest = after_scheme(url);
-    size_t login = strcspn(rest, "@/");
-    size_t user = strcspn(rest, ":");
-    bool found = strcmp(name, "password") == 0 && rest[login] == '@' && user + 1 < login;
-    const char *query = find_query(rest);
+    struct url parts = pg_url_split(url);
+    bool found = strcmp(name, "password") == 0 && parts.password.length > 0;
     struct url_parameter parameter;
-    for (query = query != NULL ? query + 1 : ""; url_parameter_next(&query, &parameter);) {
-        bool tls = has_name(&parameter, "ssl") && !url_parameter_is_off(&parameter);
-        found = found || has_name(&parameter, name) || (tls && strcmp(name, "sslmode") == 0);
+    while (url_parameter_next(&parts.query, &parameter)) {
+        bool tls = span_is(parameter.name, "ssl") && !url_value_is_off(parameter.value);
+        found = found || span_is(parameter.name, name) || (tls && strcmp(name, "sslmode") == 0);
     }
     return found;
 }
 
 char *pg_url_translate(const char *url, struct error *error) {
     const char *rest = after_scheme(url);
-    const char *query = rest != NULL ? find_query(rest) : NULL;
+    struct url parts = pg_url_split(url);
+    const char *query = parts.query;
     PQconninfoOption *given = PQconninfoParse(url, NULL);
     bool valid = given != NULL;
     PQconninfoFree(given);
     if (rest == NULL || (valid && (query == NULL || strstr(query, "sslmode=no-verify") == NULL))) {
         return memory_text(url);
     }
-    size_t before = query != NULL ? (size_t)(query - rest) : strlen(rest);
+    size_t before = (size_t)(parts.path.text + parts.path.length - rest);
     /* With an @, the parameters may be the rest of a password: leave them to libpq. */
     bool whole = query != NULL && strchr(query, '@') != NULL;
     size_t size = sizeof libpq_scheme + strlen(url) + sizeof "?sslmode=verify-full";
@@ -277,13 +260,11 @@ char *pg_url_translate(const char *url, struct error *error) {
         return out;
     }
     PQconninfoOption *known = PQconninfoParse(libpq_scheme, NULL);
-    struct translation translation = {.known = known, .out = out, .separator = '?'};
-    if (query != NULL) {
-        translation.shows_names = has_whole_host(rest, query);
-        if (!translate_parameters(&translation, query + 1, error)) {
-            memory_free_secret(out);
-            out = NULL;
-        }
+    struct translation translation = {
+        .known = known, .out = out, .separator = '?', .shows_names = has_whole_host(&parts)};
+    if (!translate_parameters(&translation, query, error)) {
+        memory_free_secret(out);
+        out = NULL;
     }
     PQconninfoFree(known);
     return out;

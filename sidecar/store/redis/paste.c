@@ -1,7 +1,7 @@
 #include "store/redis/paste.h"
 
 #include "base/memory.h"
-#include "store/url_part.h"
+#include "store/url.h"
 
 #include <string.h>
 #include <strings.h>
@@ -132,17 +132,17 @@ static bool read_settings(char *settings, struct configuration *found, struct er
             return false;
         }
         const char *value = name + size + 1;
-        struct url_parameter setting = {name, value, size, strlen(value)};
-        if (url_parameter_is(&setting, "ssl") || url_parameter_is(&setting, "tls")) {
-            found->tls = !url_parameter_is_off(&setting);
-        } else if (url_parameter_is(&setting, "user") || url_parameter_is(&setting, "username")) {
+        struct url_parameter setting = {{name, size}, span_of(value)};
+        if (url_word_is(setting.name, "ssl") || url_word_is(setting.name, "tls")) {
+            found->tls = !url_value_is_off(setting.value);
+        } else if (url_word_is(setting.name, "user") || url_word_is(setting.name, "username")) {
             found->user = value;
-        } else if (url_parameter_is(&setting, "password")) {
+        } else if (url_word_is(setting.name, "password")) {
             found->password = value;
-        } else if (url_parameter_is(&setting, "servicename")) {
+        } else if (url_word_is(setting.name, "servicename")) {
             found->master = value;
-        } else if (url_parameter_is(&setting, "defaultdatabase") ||
-                   url_parameter_is(&setting, "database") || url_parameter_is(&setting, "db")) {
+        } else if (url_word_is(setting.name, "defaultdatabase") ||
+                   url_word_is(setting.name, "database") || url_word_is(setting.name, "db")) {
             found->database = value;
         }
     }

@@ -2,7 +2,7 @@
 
 #include "base/authority.h"
 #include "base/parse.h"
-#include "store/url_part.h"
+#include "store/url.h"
 #include "store/url_text.h"
 
 #include <assert.h>
@@ -76,24 +76,21 @@ static bool parse_database(struct span part, unsigned *database, struct error *e
     return true;
 }
 
-/* Parses "user:password@" and removes it from the authority. */
-static bool split_user(struct span *authority, struct redis_url *url, struct error *error) {
-    struct authority_login login;
-    (void)authority_split_login(authority, &login);
-    if (span_has(*authority, '@')) {
+static bool parse_login(const struct url *parts, struct redis_url *url, struct error *error) {
+    if (span_has(parts->hosts, '@')) {
         error_set(error, "store URL: more than one @; write %%40 for an @ in the user or password");
         return false;
     }
-    if (span_has(login.password, ':')) {
+    if (span_has(parts->password, ':')) {
         error_set(error, "store URL: write %%3A for a colon in the password");
         return false;
     }
     /* Templates write "redis://:$PASSWORD@host" whether there is a password or not. */
-    url->has_password = login.password.length > 0;
-    url->has_user = login.user.length > 0;
-    url->has_only_user = url->has_user && !login.has_colon;
-    return decode(login.password, url->password, sizeof url->password, "password", error) &&
-           decode(login.user, url->user, sizeof url->user, "user", error);
+    url->has_password = parts->password.length > 0;
+    url->has_user = parts->user.length > 0;
+    url->has_only_user = url->has_user && !span_has(parts->login, ':');
+    return decode(parts->password, url->password, sizeof url->password, "password", error) &&
+           decode(parts->user, url->user, sizeof url->user, "user", error);
 }
 
 static bool parse_endpoint(struct span text, uint16_t default_port, char *name, uint16_t *port,
@@ -122,9 +119,8 @@ static bool parse_endpoint(struct span text, uint16_t default_port, char *name, 
 
 static bool parse_sentinels(struct span list, struct redis_url *url, struct error *error) {
     for (bool more = true; more;) {
-        const char *comma = memchr(list.text, ',', list.length);
-        struct span endpoint = {list.text,
-                                comma == NULL ? list.length : (size_t)(comma - list.text)};
+        more = span_has(list, ',');
+        struct span endpoint = span_cut(&list, ',');
         if (url->sentinel_count == REDIS_SENTINELS_MAX) {
             error_set(error, "store URL: more than %d Sentinels", REDIS_SENTINELS_MAX);
             return false;
@@ -134,36 +130,25 @@ static bool parse_sentinels(struct span list, struct redis_url *url, struct erro
                             error)) {
             return false;
         }
-        more = comma != NULL;
-        if (more) {
-            list.length -= (size_t)(comma + 1 - list.text);
-            list.text = comma + 1;
-        }
     }
     return true;
 }
 
-/* Parses "/master" and removes it from the path. */
-static bool split_master(const char **path, struct redis_url *url, struct error *error) {
-    struct span master = {*path + 1, 0};
-    if (**path == '/') {
-        /* The characters that Sentinel allows in a name. */
-        master.length = strspn(master.text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
-                                            "0123456789.-_");
-    }
-    const char *end = master.text + master.length;
-    if (master.length == 0 || (*end != '/' && *end != '?' && *end != '\0')) {
+static bool parse_master(struct span master, struct redis_url *url, struct error *error) {
+    /* The characters that Sentinel allows in a name. */
+    static const char allowed[] =
+        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_";
+    if (master.length == 0 || strspn(master.text, allowed) < master.length) {
         error_set(error, "store URL: the name of the master must follow the Sentinels, "
                          "as in redis+sentinel://host1,host2,host3/mymaster");
         return false;
     }
-    *path = end;
     return decode(master, url->master, sizeof url->master, "name of the master", error);
 }
 
 /* Parameters that gavel cannot ignore, with its own way to say the same. */
 static const struct {
-    const char *name; /* see url_parameter_is() */
+    const char *name; /* see url_word_is() */
     const char *instead;
 } refused_parameters[] = {
     {"password", "write the password before the host, as in redis://:PASSWORD@host"},
@@ -182,9 +167,9 @@ static const struct {
 /* Sets `error` and returns false if ignoring the parameter would change what the URL means. */
 static bool may_ignore(const struct url_parameter *parameter, const struct redis_url *url,
                        struct error *error) {
-    bool ssl = url_parameter_is(parameter, "ssl");
-    if ((ssl || url_parameter_is(parameter, "tls")) && !url->tls &&
-        !url_parameter_is_off(parameter)) {
+    bool ssl = url_word_is(parameter->name, "ssl");
+    if ((ssl || url_word_is(parameter->name, "tls")) && !url->tls &&
+        !url_value_is_off(parameter->value)) {
         error_set(error,
                   "store URL: the parameter \"%s\" is not supported; for TLS, write "
                   "rediss:// instead of redis://",
@@ -192,7 +177,7 @@ static bool may_ignore(const struct url_parameter *parameter, const struct redis
         return false;
     }
     for (size_t i = 0; i < sizeof refused_parameters / sizeof refused_parameters[0]; i++) {
-        if (url_parameter_is(parameter, refused_parameters[i].name)) {
+        if (url_word_is(parameter->name, refused_parameters[i].name)) {
             error_set(error, "store URL: the parameter \"%s\" is not supported; %s",
                       refused_parameters[i].name, refused_parameters[i].instead);
             return false;
@@ -202,15 +187,14 @@ static bool may_ignore(const struct url_parameter *parameter, const struct redis
 }
 
 static bool skips_check(const struct url_parameter *parameter) {
-    struct url_parameter value = {.name = parameter->value, .name_size = parameter->value_size};
-    bool off = url_parameter_is_off(parameter) || url_parameter_is(&value, "none") ||
-               url_parameter_is(&value, "certnone");
-    if (url_parameter_is(parameter, "skipverify") || url_parameter_is(parameter, "insecure")) {
+    bool off = url_value_is_off(parameter->value) || url_word_is(parameter->value, "none") ||
+               url_word_is(parameter->value, "certnone");
+    if (url_word_is(parameter->name, "skipverify") || url_word_is(parameter->name, "insecure")) {
         return !off;
     }
-    return off && (url_parameter_is(parameter, "sslcertreqs") ||
-                   url_parameter_is(parameter, "sslcheckhostname") ||
-                   url_parameter_is(parameter, "verifypeer"));
+    return off && (url_word_is(parameter->name, "sslcertreqs") ||
+                   url_word_is(parameter->name, "sslcheckhostname") ||
+                   url_word_is(parameter->name, "verifypeer"));
 }
 
 /* Parses what follows the ?. Drivers have many parameters, for pools, timeouts and protocols. As
@@ -220,15 +204,14 @@ static bool parse_query(const char *query, bool chosen, struct redis_url *url,
     struct url_parameter parameter;
     while (url_parameter_next(&query, &parameter)) {
         unsigned before = url->database;
-        if (!url_parameter_is(&parameter, "db") && !url_parameter_is(&parameter, "database")) {
+        if (!url_word_is(parameter.name, "db") && !url_word_is(parameter.name, "database")) {
             if (!may_ignore(&parameter, url, error)) {
                 return false;
             }
             url->skips_check = url->skips_check || skips_check(&parameter);
             continue;
         }
-        struct span database = {parameter.value, parameter.value_size};
-        if (!parse_database(database, &url->database, error)) {
+        if (!parse_database(parameter.value, &url->database, error)) {
             return false;
         }
         if (chosen && url->database != before) {
@@ -239,20 +222,6 @@ static bool parse_query(const char *query, bool chosen, struct redis_url *url,
         chosen = true;
     }
     return true;
-}
-
-/* Parses "/DATABASE?PARAMETERS". All of it may be missing. */
-static bool parse_path(const char *path, struct redis_url *url, struct error *error) {
-    struct span database = {path, 0};
-    if (path[0] == '/') {
-        database.text++;
-        database.length = strcspn(database.text, "?");
-    }
-    if (database.length > 0 && !parse_database(database, &url->database, error)) {
-        return false;
-    }
-    const char *query = database.text + database.length;
-    return query[0] == '\0' || parse_query(query + 1, database.length > 0, url, error);
 }
 
 static bool parse_tcp(const char *rest, const struct scheme *scheme, struct redis_url *url,
@@ -275,39 +244,42 @@ static bool parse_tcp(const char *rest, const struct scheme *scheme, struct redi
                          "?, # and @ in the user or password");
         return false;
     }
-    struct span authority = {rest, strcspn(rest, "/?")};
-    const char *path = rest + authority.length;
-    if (strchr(path, '@') != NULL) {
+    struct url parts = url_split(rest, "/?");
+    struct span path = parts.path;
+    (void)span_cut(&path, '/');
+    if (span_has(path, '@')) {
         error_set(error, "store URL: there is an @ after a slash; write %%2F for a slash and %%40 "
                          "for an @ in the user or password");
         return false;
     }
-    if (!split_user(&authority, url, error)) {
+    if (!parse_login(&parts, url, error)) {
         return false;
     }
     if (scheme->sentinel) {
-        if (!parse_sentinels(authority, url, error) || !split_master(&path, url, error)) {
+        if (!parse_sentinels(parts.hosts, url, error) ||
+            !parse_master(span_cut(&path, '/'), url, error)) {
             return false;
         }
-    } else if (span_has(authority, ',')) {
+    } else if (span_has(parts.hosts, ',')) {
         error_set(error, "store URL: a comma follows the host; name one node of a cluster, use "
                          "redis+sentinel:// for Sentinels, and write parameters after a ?");
         return false;
-    } else if (!parse_endpoint(authority, PORT_DEFAULT, url->host, &url->port, error)) {
+    } else if (!parse_endpoint(parts.hosts, PORT_DEFAULT, url->host, &url->port, error)) {
         return false;
     }
-    return parse_path(path, url, error);
+    bool has_database = path.length > 0;
+    return (!has_database || parse_database(path, &url->database, error)) &&
+           parse_query(parts.query, has_database, url, error);
 }
 
 static bool parse_local(const char *rest, struct redis_url *url, struct error *error) {
     if (strncmp(rest, "//", 2) == 0) {
-        rest += 2;
-        struct span authority = {rest, strcspn(rest, "/?#")};
-        rest += authority.length;
-        if (!split_user(&authority, url, error)) {
+        struct url parts = url_split(rest + 2, "/?#");
+        rest = parts.path.text;
+        if (!parse_login(&parts, url, error)) {
             return false;
         }
-        if (authority.length != 0) {
+        if (parts.hosts.length != 0) {
             error_set(error, "store URL: redis+unix has no host; write redis+unix:///path with "
                              "three slashes, or redis+unix://user:password@/path");
             return false;
