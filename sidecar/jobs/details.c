@@ -44,11 +44,11 @@ void details_answered(struct job *job) {
 }
 
 /* Returns false if there is nothing to write. */
-static bool save(struct cell *cell, const char *text) {
-    if (cell->damage != NULL || store_record_is_same(cell->stored, text)) {
+static bool save(struct cached_record *cached, const char *text) {
+    if (cached->damage != NULL || store_record_is_same(cached->stored, text)) {
         return false;
     }
-    cell_replace(cell, text);
+    cache_replace(cached, text);
     return true;
 }
 

@@ -43,9 +43,9 @@ struct job *job_add(struct job_set *set, const char *key) {
 
 void job_free(struct job *job) {
     assert(list_is_empty(&job->callers));
-    cell_free(&job->record);
-    cell_free(&job->runs);
-    cell_free(&job->spelling);
+    cache_free(&job->record);
+    cache_free(&job->runs);
+    cache_free(&job->spelling);
     free(job);
 }
 
@@ -57,7 +57,7 @@ void job_write(struct job *job, const struct job_record *record) {
     char text[STORE_RECORD_TEXT_MAX + 1];
     assert(job->read && !job->record.replace);
     job_record_format(record, text);
-    cell_replace(&job->record, text);
+    cache_replace(&job->record, text);
 }
 
 bool job_has_run(const struct job *job) {

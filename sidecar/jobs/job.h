@@ -25,7 +25,7 @@ struct job {
     enum job_place place;
     bool evicted; /* a new job needs its place */
 
-    struct cell record;              /* "job.KEY" */
+    struct cached_record record;     /* "job.KEY" */
     const struct job_record *stored; /* points to `parsed`; NULL: the store has nothing to parse */
     struct job_record parsed;
     struct job_memory memory;
@@ -35,8 +35,8 @@ struct job {
     int64_t used_ns;  /* when it last had a caller here, or a new record */
 
     /* The details, see details.h. */
-    struct cell runs;     /* "runs.HASH" */
-    struct cell spelling; /* "name.HASH", only if the key is a hash */
+    struct cached_record runs;     /* "runs.HASH" */
+    struct cached_record spelling; /* "name.HASH", only if the key is a hash */
     struct job_history history;
     bool unsaved;          /* the store lacks a part of the history */
     unsigned detail_reads; /* so many exchanges must still read them */

@@ -22,7 +22,7 @@ struct tally {
 void listing_init(struct listing *listing) {
     *listing = (struct listing){.count = 2};
     for (unsigned i = 0; i < LISTING_PAGES; i++) {
-        struct cell *page = &listing->pages[i];
+        struct cached_record *page = &listing->pages[i];
         (void)snprintf(page->name, sizeof page->name, LISTING_PREFIX "%u", i);
     }
 }
@@ -34,16 +34,17 @@ void listing_ask(struct listing *listing, struct exchange *exchange) {
     listing->due = false;
 }
 
-static const char *next_text(const struct cell *page) {
+static const char *next_text(const struct cached_record *page) {
     return page->replace ? page->text : page->stored;
 }
 
-static bool exists(const struct cell *page) {
+static bool exists(const struct cached_record *page) {
     return next_text(page) != NULL || page->damage != NULL;
 }
 
 /* Also removes the keys of erased jobs, and those that two replicas have added at once. */
-static void read_page(struct cell *page, struct job_set *set, size_t *in_page, size_t *in_all) {
+static void read_page(struct cached_record *page, struct job_set *set, size_t *in_page,
+                      size_t *in_all) {
     char key[JOB_KEY_MAX + 1];
     char text[STORE_RECORD_TEXT_MAX + 1];
     const char *at = page->stored != NULL ? page->stored : "";
@@ -56,7 +57,7 @@ static void read_page(struct cell *page, struct job_set *set, size_t *in_page, s
         bool repeated = job->place == JOB_LISTED;
         job->place = JOB_LISTED;
         if ((repeated || job_is_erased(job)) && names_remove(next_text(page), key, text)) {
-            cell_replace(page, text);
+            cache_replace(page, text);
         } else {
             ++*in_page;
             ++*in_all;
@@ -67,10 +68,10 @@ static void read_page(struct cell *page, struct job_set *set, size_t *in_page, s
 static bool add_key(struct listing *listing, struct tally *tally, const char *key) {
     char text[STORE_RECORD_TEXT_MAX + 1];
     for (size_t i = 0; i < LISTING_PAGES && tally->all < JOBS_MAX; i++) {
-        struct cell *page = &listing->pages[i];
+        struct cached_record *page = &listing->pages[i];
         if (tally->by_page[i] < PAGE_KEYS && page->damage == NULL &&
             names_add(next_text(page), key, text)) {
-            cell_replace(page, text);
+            cache_replace(page, text);
             tally->by_page[i]++;
             tally->all++;
             return true;
@@ -176,6 +177,6 @@ void listing_answered(struct listing *listing, struct job_set *set) {
 
 void listing_free(struct listing *listing) {
     for (size_t i = 0; i < LISTING_PAGES; i++) {
-        cell_free(&listing->pages[i]);
+        cache_free(&listing->pages[i]);
     }
 }

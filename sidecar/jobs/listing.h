@@ -13,7 +13,7 @@
 #define LISTING_PREFIX "jobs." /* of a page's record, followed by its number */
 
 struct listing {
-    struct cell pages[LISTING_PAGES];
+    struct cached_record pages[LISTING_PAGES];
     size_t count;  /* of the pages to read: up to one behind the last */
     bool complete; /* the last exchange has reached the end */
     bool due;      /* it needs an exchange now */

@@ -154,10 +154,10 @@ static void forget_if_asked(struct job *job) {
 }
 
 static void erase(struct job *job) {
-    struct cell *cells[] = {&job->record, &job->runs, &job->spelling};
-    for (size_t i = 0; i < sizeof cells / sizeof(struct cell *); i++) {
-        if (cells[i]->stored != NULL) {
-            cell_replace(cells[i], NULL);
+    struct cached_record *cached[] = {&job->record, &job->runs, &job->spelling};
+    for (size_t i = 0; i < sizeof cached / sizeof(struct cached_record *); i++) {
+        if (cached[i]->stored != NULL) {
+            cache_replace(cached[i], NULL);
         }
     }
 }

@@ -9,33 +9,37 @@
 
 #define SPARE_MEMBERS 4 /* cells that are read behind the last one in use */
 #define SPARE_PAUSES 2
-#define NAME_SIZE 16
 
 struct exchange {
     int64_t began_ns;
     bool all;
-    bool replaces[CELL_COUNT];
-    char *texts[CELL_COUNT];
-    struct store_record *records;
-    struct entry {
-        size_t cell;
-        char name[NAME_SIZE];
-    } * entries; /* one for each record */
     size_t count;
+    size_t cells[CELL_COUNT];     /* those in the batch */
+    struct store_record *records; /* one for each of them */
 };
+
+static void format_name(unsigned cell, char *name, size_t size) {
+    if (cell < CELL_PAUSES) {
+        (void)snprintf(name, size, "member.%u", cell - CELL_MEMBERS);
+    } else if (cell < CELL_HISTORY) {
+        (void)snprintf(name, size, "pause.%u", cell - CELL_PAUSES);
+    } else if (cell < CELL_TRANSFER) {
+        (void)snprintf(name, size, "leader.%u", cell - CELL_HISTORY);
+    } else {
+        (void)snprintf(name, size, "transfer");
+    }
+}
 
 void roster_init(struct roster *roster, uint64_t own_hash) {
     *roster = (struct roster){.own_hash = own_hash};
+    for (unsigned i = 0; i < CELL_COUNT; i++) {
+        format_name(i, roster->cache[i].name, sizeof roster->cache[i].name);
+    }
 }
 
 static void end_exchange(struct roster *roster) {
-    struct exchange *exchange = roster->exchange;
-    for (size_t i = 0; i < CELL_COUNT; i++) {
-        free(exchange->texts[i]);
-    }
-    free(exchange->records);
-    free(exchange->entries);
-    free(exchange);
+    free(roster->exchange->records);
+    free(roster->exchange);
     roster->exchange = NULL;
 }
 
@@ -45,6 +49,7 @@ void roster_finish(struct roster *roster) {
     }
     for (size_t i = 0; i < CELL_COUNT; i++) {
         free(roster->cells[i]);
+        cache_free(&roster->cache[i]);
     }
 }
 
@@ -98,14 +103,12 @@ void roster_begin(struct roster *roster, int64_t now_ns, bool all) {
 
 bool roster_is_replacing(const struct roster *roster, size_t cell) {
     assert(roster->exchange != NULL && cell < CELL_COUNT);
-    return roster->exchange->replaces[cell];
+    return roster->cache[cell].replace;
 }
 
 void roster_replace(struct roster *roster, size_t cell, const char *text) {
-    bool damaged = roster->cells[cell] != NULL && roster->cells[cell]->damaged;
-    if (!roster_is_replacing(roster, cell) && !damaged) {
-        roster->exchange->replaces[cell] = true;
-        roster->exchange->texts[cell] = text != NULL ? memory_text(text) : NULL;
+    if (!roster_is_replacing(roster, cell) && roster->cache[cell].damage == NULL) {
+        cache_replace(&roster->cache[cell], text);
     }
 }
 
@@ -118,43 +121,20 @@ static size_t window_end(const struct roster *roster, size_t first, size_t end, 
     return used + spare < end ? used + spare : end;
 }
 
-static void format_name(size_t cell, char name[NAME_SIZE]) {
-    unsigned number = (unsigned)cell;
-    if (cell < CELL_PAUSES) {
-        (void)snprintf(name, NAME_SIZE, "member.%u", number - CELL_MEMBERS);
-    } else if (cell < CELL_HISTORY) {
-        (void)snprintf(name, NAME_SIZE, "pause.%u", number - CELL_PAUSES);
-    } else if (cell < CELL_TRANSFER) {
-        (void)snprintf(name, NAME_SIZE, "leader.%u", number - CELL_HISTORY);
-    } else {
-        (void)snprintf(name, NAME_SIZE, "transfer");
-    }
-}
-
 void roster_batch(struct roster *roster, struct store_batch *batch) {
     struct exchange *exchange = roster->exchange;
     assert(exchange != NULL && exchange->records == NULL);
     size_t members_end = window_end(roster, CELL_MEMBERS, CELL_PAUSES, SPARE_MEMBERS);
     size_t pauses_end = window_end(roster, CELL_PAUSES, CELL_HISTORY, SPARE_PAUSES);
-    size_t cells[CELL_COUNT];
     for (size_t i = 0; i < CELL_COUNT; i++) {
-        if (exchange->all || exchange->replaces[i] || i < members_end ||
+        if (exchange->all || roster->cache[i].replace || i < members_end ||
             (i >= CELL_PAUSES && i < pauses_end) || i == CELL_TRANSFER) {
-            cells[exchange->count++] = i;
+            exchange->cells[exchange->count++] = i;
         }
     }
     exchange->records = memory_zeroed(exchange->count, sizeof *exchange->records);
-    exchange->entries = memory_zeroed(exchange->count, sizeof *exchange->entries);
     for (size_t i = 0; i < exchange->count; i++) {
-        const struct cell *cell = roster->cells[cells[i]];
-        bool replace = exchange->replaces[cells[i]];
-        exchange->entries[i].cell = cells[i];
-        format_name(cells[i], exchange->entries[i].name);
-        exchange->records[i] =
-            (struct store_record){.name = exchange->entries[i].name,
-                                  .replace = replace,
-                                  .expected = replace && cell != NULL ? cell->text : NULL,
-                                  .text = exchange->texts[cells[i]]};
+        exchange->records[i] = cache_request(&roster->cache[exchange->cells[i]]);
     }
     batch->records = exchange->records;
     batch->count = exchange->count;
@@ -176,10 +156,11 @@ static bool has_changed(const struct member_record *before, const struct member_
     return before->cause != now->cause || (!same && !now->has_steadiness);
 }
 
-static bool parse_member(struct roster *roster, struct cell *cell, int64_t now_ns) {
+static bool parse_member(struct roster *roster, struct cell *cell, const char *text,
+                         int64_t now_ns) {
     struct member *member = &cell->member;
     struct member_record record = {.id = 0};
-    if (!member_record_parse(cell->text, &record)) {
+    if (!member_record_parse(text, &record)) {
         return false;
     }
     uint64_t hash = record_hash(record.identity);
@@ -199,14 +180,15 @@ static bool parse_member(struct roster *roster, struct cell *cell, int64_t now_n
 
 static bool parse_cell(struct roster *roster, size_t index, int64_t now_ns) {
     struct cell *cell = roster->cells[index];
+    const char *text = roster->cache[index].stored;
     if (index < CELL_PAUSES) {
-        return parse_member(roster, cell, now_ns);
+        return parse_member(roster, cell, text, now_ns);
     }
     if (index < CELL_HISTORY) {
-        return pause_record_parse(cell->text, &cell->pause);
+        return pause_record_parse(text, &cell->pause);
     }
-    return index < CELL_TRANSFER ? leader_record_parse(cell->text, &cell->leader)
-                                 : transfer_record_parse(cell->text, &cell->transfer);
+    return index < CELL_TRANSFER ? leader_record_parse(text, &cell->leader)
+                                 : transfer_record_parse(text, &cell->transfer);
 }
 
 static void take_result(struct roster *roster, size_t index, const struct store_record *record,
@@ -215,6 +197,8 @@ static void take_result(struct roster *roster, size_t index, const struct store_
     bool damaged = record->result == RECORD_DAMAGED;
     struct cell *cell = roster->cells[index];
     bool exists = damaged || text != NULL;
+    bool same = store_record_is_same(roster->cache[index].stored, text);
+    cache_update(&roster->cache[index], record, "");
     if (exists != (cell != NULL) && index < CELL_HISTORY && record->result != RECORD_WRITTEN) {
         roster->reshaped = true;
     }
@@ -223,18 +207,16 @@ static void take_result(struct roster *roster, size_t index, const struct store_
         roster->cells[index] = NULL;
         return;
     }
-    text = damaged ? "" : text;
-    if (cell != NULL && cell->damaged == damaged && strcmp(cell->text, text) == 0) {
+    if (cell != NULL && same) {
         return;
     }
     if (cell == NULL) {
         cell = roster->cells[index] = memory_zeroed(1, sizeof *cell);
     }
-    (void)snprintf(cell->text, sizeof cell->text, "%s", text);
     cell->damaged = damaged;
     cell->changed_ns = now_ns;
     cell->unseen_ns = roster->read_ns;
-    cell->valid = parse_cell(roster, index, now_ns);
+    cell->valid = !damaged && parse_cell(roster, index, now_ns);
 }
 
 static bool beat_later(const struct cell *one, const struct cell *other) {
@@ -297,7 +279,7 @@ void roster_succeeded(struct roster *roster, int64_t now_ns, int64_t outage_ns) 
     }
     roster->reshaped = false;
     for (size_t i = 0; i < exchange->count; i++) {
-        take_result(roster, exchange->entries[i].cell, &exchange->records[i], now_ns);
+        take_result(roster, exchange->cells[i], &exchange->records[i], now_ns);
     }
     roster->read_ns = exchange->began_ns;
     if (exchange->all) {
@@ -313,5 +295,8 @@ void roster_succeeded(struct roster *roster, int64_t now_ns, int64_t outage_ns) 
 
 void roster_failed(struct roster *roster) {
     assert(roster->exchange != NULL);
+    for (size_t i = 0; i < CELL_COUNT; i++) {
+        cache_update(&roster->cache[i], NULL, NULL);
+    }
     end_exchange(roster);
 }

@@ -2,6 +2,7 @@
 #define GAVEL_MEMBERS_ROSTER_H
 
 #include "members/record.h"
+#include "store/cache.h"
 
 /*
  * This sidecar's copy of the members' records, and the batch that updates it. Each record has a
@@ -42,8 +43,8 @@ struct member {
     bool declined; /* it did not take over, and has not beaten since */
 };
 
+/* What a record that exists says. */
 struct cell {
-    char text[RECORD_TEXT_SIZE];
     bool damaged;       /* it cannot be replaced, and has no text */
     bool valid;         /* the text was parsed */
     int64_t changed_ns; /* when we first saw this text */
@@ -57,7 +58,8 @@ struct cell {
 };
 
 struct roster {
-    uint64_t own_hash;                  /* of our identity */
+    uint64_t own_hash; /* of our identity */
+    struct cached_record cache[CELL_COUNT];
     struct cell *cells[CELL_COUNT];     /* NULL: no record */
     struct member *others[MEMBERS_MAX]; /* those that are neither gone nor hidden */
     size_t other_count;

@@ -48,7 +48,7 @@ CORE = [*(SIDECAR / 'election').glob('*.c'), SIDECAR / 'store' / 'cas' / 'lock.c
 MODELS = list(SIM.glob('*.c'))
 JOBS = [*(path for path in (SIDECAR / 'jobs').glob('*.c') if path.name != 'dialogue.c'),
         *(SIDECAR / 'base' / f'{name}.c' for name in ('memory', 'parse', 'text')),
-        SIDECAR / 'store' / 'records.c', *(SIM / 'jobs').glob('*.c')]
+        *(SIDECAR / 'store' / f'{name}.c' for name in ('cache', 'records')), *(SIM / 'jobs').glob('*.c')]
 LOCKS = [*(SIDECAR / 'locks' / f'{name}.c' for name in ('queues', 'session', 'watch')),
          *(SIDECAR / 'store' / f'lock_{name}.c' for name in ('table', 'text')),
          SIDECAR / 'base' / 'error.c', SIDECAR / 'net' / 'backoff.c', *(SIM / 'locks').glob('*.c')]
@@ -64,7 +64,7 @@ LOCKS_UNIT_PARTS = {'queues.c', 'session.c', 'watch.c', 'lock_table.c', 'lock_te
 VOTES = {path.name for path in SIM.glob('votes*.c')}
 SHARED = {f'{name}.c' for name in ('clocks', 'legal', 'model_store', 'schedule', 'shrink', 'trap')}
 ELECTION = {path.name for path in CORE}
-BASE = {'memory.c', 'parse.c', 'text.c', 'records.c'}
+BASE = {'memory.c', 'parse.c', 'text.c', 'cache.c', 'records.c'}
 PARTS = {'sim': {path.name for path in MODELS} - VOTES | ELECTION | GROUP.keys() | BASE,
          'votes': VOTES | SHARED | ELECTION, 'jobs': {path.name for path in JOBS},
          'locks': {path.name for path in LOCKS} | KV.keys()}
