@@ -23,11 +23,15 @@ static void replace(char *text, const char *part, size_t length) {
     *out = '\0';
 }
 
+void conceal_whole(char *text, const char *secret) {
+    replace(text, secret, strlen(secret));
+}
+
 void conceal(char *text, const char *secret) {
     if (secret == NULL) {
         return;
     }
-    replace(text, secret, strlen(secret));
+    conceal_whole(text, secret);
     while (*secret != '\0') {
         size_t length = strcspn(secret, delimiters);
         replace(text, secret, length);

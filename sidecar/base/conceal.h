@@ -7,4 +7,7 @@
  * secret may remain at its end. Re-entrant. */
 void conceal(char *text, const char *secret);
 
+/* Replaces only the whole secret, and no parts of it. */
+void conceal_whole(char *text, const char *secret);
+
 #endif

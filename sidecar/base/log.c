@@ -1,7 +1,9 @@
 #include "base/log.h"
 
 #include "base/clock.h"
+#include "base/conceal.h"
 #include "base/json.h"
+#include "base/memory.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -10,6 +12,7 @@
 #include <limits.h>
 #include <poll.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -19,6 +22,8 @@
 #define LINE_MAX_BYTES PIPE_BUF /* up to this length, writes to a pipe are atomic */
 #define TAIL_BYTES 80           /* reserved for what ends a line */
 #define VALUE_MAX_BYTES 1024    /* of one field, escaped */
+#define SECRET_MIN_BYTES 12
+#define SECRETS_MAX 32 /* tokens expire, so the one that was used longest ago makes room */
 
 static struct {
     bool json;
@@ -29,6 +34,8 @@ static struct {
     bool partial;  /* the last line was written in part: end it first */
     uint64_t lost; /* lines dropped since the last one written */
     uint64_t lost_total;
+    char *secrets[SECRETS_MAX]; /* the most recently used first */
+    size_t secret_count;
 } logger = {.json = true, .min_level = LOG_INFO, .fd = -1};
 
 static const char *const level_names[] = {"debug", "info", "warn", "error"};
@@ -71,6 +78,38 @@ void log_silence(void) {
         (void)close(logger.fd);
         logger.fd = -1;
     }
+}
+
+void log_add_secret(const char *secret) {
+    if (secret == NULL || strlen(secret) < SECRET_MIN_BYTES) {
+        return;
+    }
+    size_t i = 0;
+    while (i < logger.secret_count && strcmp(logger.secrets[i], secret) != 0) {
+        i++;
+    }
+    if (i == SECRETS_MAX) {
+        memory_free_secret(logger.secrets[--i]);
+        logger.secret_count--;
+    }
+    if (i == logger.secret_count) {
+        logger.secrets[logger.secret_count++] = memory_text(secret);
+    }
+    char *copy = logger.secrets[i];
+    memmove(logger.secrets + 1, logger.secrets, i * sizeof copy);
+    logger.secrets[0] = copy;
+}
+
+/* Returns a copy of the text without secrets, or NULL if it has none. */
+static char *without_secrets(const char *text) {
+    char *copy = NULL;
+    for (size_t i = 0; text != NULL && i < logger.secret_count; i++) {
+        if (strstr(text, logger.secrets[i]) != NULL) {
+            copy = copy != NULL ? copy : memory_text(text);
+            conceal_whole(copy, logger.secrets[i]);
+        }
+    }
+    return copy;
 }
 
 /* In the text format, unambiguous values need no quotes. */
@@ -180,7 +219,9 @@ void log_write(enum log_level level, const char *event, const struct log_field *
     uint64_t skipped = 0;
     for (size_t i = 1; i < count; i++) {
         size_t before = line.length;
-        put_field(&line, &fields[i]);
+        char *concealed = without_secrets(fields[i].text);
+        put_field(&line, concealed != NULL ? &LOG_TEXT(fields[i].name, concealed) : &fields[i]);
+        free(concealed);
         if (line.overflow) {
             line.length = before;
             line.overflow = false;

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/list.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/minmax.h"
 #include "base/parse.h"
@@ -381,6 +382,7 @@ static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now
     size_t count = 1;
     if (target->authorization != NULL) {
         headers[count++] = target->authorization;
+        log_add_secret(strrchr(target->authorization, ' ') + 1);
     }
     headers[count] = target->header;
     char *url = memory_format("%s%s", target->base, call->path);

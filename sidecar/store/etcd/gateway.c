@@ -1,6 +1,7 @@
 #include "store/etcd/gateway.h"
 
 #include "base/clock.h"
+#include "base/log.h"
 #include "base/memory.h"
 
 #include <inttypes.h>
@@ -204,6 +205,7 @@ static bool log_in(struct etcd_gateway *gateway) {
     if (gateway->logging_in || gateway->login.user[0] == '\0' || now_ns < gateway->next_login_ns) {
         return gateway->logging_in;
     }
+    log_add_secret(gateway->login.password);
     struct rest_request request = {
         .method = "POST",
         .path = "/v3/auth/authenticate",

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/conceal.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "net/trust.h"
 
@@ -359,6 +360,7 @@ bool pg_link_open(struct pg_link *link, const char *const *names, const char *co
     if (link->conn == NULL) {
         abort(); /* out of memory */
     }
+    log_add_secret(PQpass(link->conn));
     (void)PQsetErrorVerbosity(link->conn, PQERRORS_VERBOSE); /* includes the SQLSTATE */
     (void)PQsetNoticeReceiver(link->conn, on_notice, link);
     link->state = PG_LINK_CONNECTING;

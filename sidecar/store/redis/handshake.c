@@ -1,6 +1,7 @@
 #include "store/redis/handshake.h"
 
 #include "base/conceal.h"
+#include "base/log.h"
 #include "base/memory.h"
 #include "base/text.h"
 #include "election/states.h"
@@ -114,6 +115,7 @@ static struct login choose_login(const struct redis_handshake *handshake) {
 
 static bool send_auth(struct redis_handshake *handshake, struct redis_stream *stream) {
     struct login login = choose_login(handshake);
+    log_add_secret(login.password);
     if (login.user != NULL) {
         const char *both[] = {"AUTH", login.user, login.password != NULL ? login.password : ""};
         return send_command(handshake, stream, COMMAND_AUTH, 3, both);

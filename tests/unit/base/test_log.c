@@ -8,6 +8,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -112,6 +113,24 @@ static void writes_valid_json_for_any_bytes(void **state) {
         }
         json_decref(object);
     }
+}
+
+static void conceals_known_secrets(void **state) {
+    struct fixture *fixture = *state;
+    use_stderr(fixture, true, LOG_INFO);
+    char token[32];
+    for (int i = 0; i < 100; i++) { /* expired tokens must not push out a password in use */
+        (void)snprintf(token, sizeof token, "token-number-%03d", i);
+        log_add_secret(token);
+        log_add_secret(i % 10 == 0 ? "correct \"horse\"" : "postgres");
+    }
+    log_add_secret(NULL);
+    log_event(LOG_INFO, "failed", LOG_TEXT("detail", "correct \"horse\" or token-number-099?"),
+              LOG_TEXT("store", "postgres://db"));
+    json_t *object = read_json(fixture);
+    assert_string_equal(json_string_value(json_object_get(object, "detail")), "*** or ***?");
+    assert_string_equal(json_string_value(json_object_get(object, "store")), "postgres://db");
+    json_decref(object);
 }
 
 static void truncates_long_values(void **state) {
@@ -251,6 +270,7 @@ int main(void) {
         cmocka_unit_test_setup_teardown(writes_json, setup, teardown),
         cmocka_unit_test_setup_teardown(writes_text, setup, teardown),
         cmocka_unit_test_setup_teardown(writes_valid_json_for_any_bytes, setup, teardown),
+        cmocka_unit_test_setup_teardown(conceals_known_secrets, setup, teardown),
         cmocka_unit_test_setup_teardown(truncates_long_values, setup, teardown),
         cmocka_unit_test_setup_teardown(counts_fields_that_do_not_fit, setup, teardown),
         cmocka_unit_test_setup_teardown(omits_events_below_the_level, setup, teardown),

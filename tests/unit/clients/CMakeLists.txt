@@ -14,6 +14,7 @@ set(tsan_sources
     ${CMAKE_CURRENT_SOURCE_DIR}/page_threads.c
     ${CMAKE_SOURCE_DIR}/sidecar/publish/page.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/clock.c
+    ${CMAKE_SOURCE_DIR}/sidecar/base/conceal.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/error.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/json.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/log.c
