@@ -15,9 +15,9 @@ void kit_server_damage(struct contract_space *space, const char *namespace_, con
                        const char *record);
 void kit_skip_time(int64_t time_ns);
 
-#define KIT_SUBJECT(name_, ops_)                                                                   \
+#define KIT_SUBJECT(name_, type_)                                                                  \
     {                                                                                              \
-        .name = (name_), .ops = (ops_), .start = kit_server_start, .stop = kit_server_stop,        \
+        .name = (name_), .type = (type_), .start = kit_server_start, .stop = kit_server_stop,      \
         .freeze = kit_server_freeze, .thaw = kit_server_thaw, .disconnect = kit_server_disconnect, \
         .damage = kit_server_damage, .skip_time = kit_skip_time, .wakes = true, .expires = true,   \
         .reports_since = true                                                                      \
