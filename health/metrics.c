@@ -302,6 +302,11 @@ static void write_locks(struct page *page) {
            "Slots of named locks that callers of this sidecar hold.", (double)locks->held);
     metric(page, "gavel_locks_waiting", "gauge", "Calls that wait for a named lock.",
            (double)locks->waiting);
+    metric(page, "gavel_lock_oldest_age_seconds", "gauge",
+           "For how long the oldest named lock of this sidecar has been held, or 0.",
+           locks->oldest_ns != 0
+               ? (double)(clock_now().boot_ns - locks->oldest_ns) / (double)NS_PER_S
+               : 0);
     family(page, "gavel_lock_calls_total", "counter", "Calls for named locks, by result.");
     for (size_t i = 0; i < sizeof results / sizeof results[0]; i++) {
         fprintf(page->out, "gavel_lock_calls_total{result=\"%s\"%s} %" PRIu64 "\n", results[i].name,

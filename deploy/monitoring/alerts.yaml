@@ -269,6 +269,16 @@ groups:
           runbook: >-
             Check the work that they protected. See GavelLocksLost in operations.md.
 
+      - alert: GavelLockHeldLong
+        expr: gavel_lock_oldest_age_seconds > 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has held a named lock for over an hour"
+          description: A holder on {{ $labels.instance }} of {{ $labels.job }} may be stuck, and keep others waiting.
+          runbook: >-
+            Run gavelctl locks on that replica. See GavelLockHeldLong in operations.md.
+
       - alert: GavelWarning
         expr: max by (namespace, election_namespace, job, code) (gavel_warning) == 1
         for: 15m

@@ -415,6 +415,18 @@ tests:
           - {labels: 'ALERTS{alertname="GavelLocksLost",alertstate="firing",severity="warning",job="app",instance="a"}', value: 1}
       - {expr: 'ALERTS{alertname="GavelLocksLost"}', eval_time: 20m, exp_samples: []}
 
+  - name: a lock is held for long
+    interval: 1m
+    input_series:
+      - {series: 'gavel_lock_oldest_age_seconds{job="app",instance="a"}', values: '0+60x70 0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="GavelLockHeldLong"}', eval_time: 59m, exp_samples: []}
+      - expr: ALERTS{alertname="GavelLockHeldLong",alertstate="firing"}
+        eval_time: 65m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="GavelLockHeldLong",alertstate="firing",severity="warning",job="app",instance="a"}', value: 1}
+      - {expr: 'ALERTS{alertname="GavelLockHeldLong"}', eval_time: 75m, exp_samples: []}
+
   - name: a warning is active
     interval: 15s
     input_series:

@@ -329,6 +329,7 @@ static bool parse_flag(struct arguments *arguments, const char *argument) {
         {"--single-child", arguments->supervises, &arguments->single_child},
         {"--allow-setuid", arguments->supervises && !arguments->takes_job,
          &arguments->allow_setuid},
+        {"--break", arguments->takes_break, &arguments->breaks},
         {"--leaving", arguments->takes_leaving, &arguments->leaving},
     };
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
@@ -624,6 +625,9 @@ bool arguments_parse(struct arguments *arguments, int argc, char **argv, int *st
         check_lock(&parser);
     }
     check_names(&parser);
+    if (arguments->breaks && (arguments->lock == NULL || arguments->json)) {
+        usage_error(&parser, "--break needs the name of a lock, and does not go with --json");
+    }
     if (parser.seen[VALUE_FORGET] && (parser.seen[VALUE_RUNS] || arguments->json)) {
         usage_error(&parser, "--forget prints nothing; use it without --runs and --json");
     }

@@ -59,6 +59,7 @@ struct arguments {
     bool takes_pause;   /* --for TIME, --force */
     bool takes_leaving; /* --leaving */
     bool takes_lock;    /* the options of `lock` */
+    bool takes_break;   /* --break */
     bool names_lock;    /* NAME is that of a lock */
     enum private_use private_use;
     bool tests_store; /* with a private sidecar, it needs no election */
@@ -83,7 +84,7 @@ struct arguments {
     bool force;
     bool leaving;
     const char *lock; /* NULL: not given */
-    bool no_wait, spare_background, verbose;
+    bool no_wait, spare_background, verbose, breaks;
     int64_t wait_ns; /* these three keep their defaults unless they are given */
     unsigned slots;
     int busy_status;

@@ -13,6 +13,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* After the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store. */
 #define REPLY_NS (20 * NS_PER_S)
@@ -23,8 +24,9 @@ struct locker {
     struct supervisor supervisor; /* the first member */
     struct gavel_line grant;      /* as a lease; its token is 0 while we wait */
     int64_t started_ns, wait_until_ns;
-    int64_t reply_by_ns; /* of this connection's call */
-    bool confirms;       /* the sidecar answers `unlock` */
+    int64_t reply_by_ns;         /* of this connection's call */
+    bool confirms;               /* the sidecar answers `unlock` */
+    char held[GAVEL_HELD_BYTES]; /* our entry for GAVEL_HELD_VARIABLE; "": none */
 };
 
 /* Each connection makes one call. After a restart of the sidecar, a waiter asks again. */
@@ -34,6 +36,7 @@ static void on_connected(struct supervisor *supervisor) {
     char wait[24] = "-";
     locker->grant.token = 0;
     locker->confirms = false;
+    locker->held[0] = '\0';
     locker->reply_by_ns = NEVER_NS;
     if (locker->wait_until_ns != NEVER_NS) {
         int64_t left_ns = locker->wait_until_ns - gavel_now_ns();
@@ -145,6 +148,29 @@ static void handle_busy(struct supervisor *supervisor) {
     supervisor_exit(supervisor, arguments->busy_status);
 }
 
+static void check_nesting(struct locker *locker, const struct gavel_line *line) {
+    const struct arguments *arguments = locker->supervisor.arguments;
+    char quoted[QUOTED_NAME_BYTES];
+    if (arguments->slots == 1 && locker->grant.token == 0 &&
+        gavel_format_held(line, arguments->lock, locker->held) && arguments->wait_ns == NEVER_NS &&
+        gavel_is_held_above(locker->held)) {
+        supervisor_fail(&locker->supervisor, "%s: already-held: " GAVEL_HELD_ABOVE,
+                        text_quote(arguments->lock, quoted, sizeof quoted));
+    }
+}
+
+/* Our parent is the process that takes signals. The command's arguments may hold secrets. */
+static void handle_features(struct locker *locker, const struct gavel_line *line) {
+    struct supervisor *supervisor = &locker->supervisor;
+    const char *program = supervisor->arguments->child_argv[0];
+    char printable[GAVEL_WORD_MAX];
+    locker->confirms |= gavel_has_feature(line, "released");
+    if (gavel_has_feature(line, "process")) {
+        text_copy_printable(printable, sizeof printable, program, strlen(program));
+        gavel_send(supervisor->connection.fd, "process %d %s", (int)getppid(), printable);
+    }
+}
+
 static void on_line(struct supervisor *supervisor, const struct gavel_line *line) {
     struct locker *locker = (struct locker *)supervisor;
     struct span rest = {line->raw, strlen(line->raw)};
@@ -155,7 +181,8 @@ static void on_line(struct supervisor *supervisor, const struct gavel_line *line
         return;
     }
     if (span_is(verb, "features")) {
-        locker->confirms |= gavel_has_feature(line, "released");
+        handle_features(locker, line);
+        check_nesting(locker, line);
         return;
     }
     if (span_is(verb, "lease")) {
@@ -206,6 +233,19 @@ static void print_start(const struct locker *locker) {
     (void)fflush(stdout);
 }
 
+/* With -o, descendants may outlive the lock, and then have a right to wait for it. If this fails,
+ * a nested call only waits. */
+static void export_held(const struct locker *locker) {
+    const char *above = getenv(GAVEL_HELD_VARIABLE);
+    char *list = NULL;
+    if (locker->held[0] != '\0' && !locker->supervisor.arguments->spare_background &&
+        asprintf(&list, "%s%s%s", locker->held, above != NULL ? "\n" : "",
+                 above != NULL ? above : "") >= 0) {
+        (void)setenv(GAVEL_HELD_VARIABLE, list, 1);
+        free(list);
+    }
+}
+
 static int64_t step(struct supervisor *supervisor) {
     struct locker *locker = (struct locker *)supervisor;
     struct command *command = &supervisor->command;
@@ -216,6 +256,7 @@ static int64_t step(struct supervisor *supervisor) {
         if (supervisor->arguments->verbose) {
             print_start(locker);
         }
+        export_held(locker);
         supervisor_start_command(supervisor, command->lease.token);
     } else if (gavel_now_ns() >= locker->reply_by_ns) {
         supervisor_fail(supervisor, "%s: %s", supervisor->arguments->socket,

@@ -1,4 +1,4 @@
-/* `locks`: who holds named locks, and who waits. */
+/* `locks`: who holds named locks, and who waits. It also breaks a lock. */
 #include "cli/cli.h"
 #include "cli/request.h"
 #include "cli/table.h"
@@ -40,8 +40,9 @@ static void add_rows(json_t *rows, const json_t *lock) {
 
 static void print_listing(const json_t *listing, const struct arguments *arguments) {
     static const struct column columns[] = {
-        {"LOCK", "name", NULL},   {"SLOTS", "slots", NULL}, {"SIDECAR", "identity", NULL},
-        {"STATE", "state", NULL}, {"SLOT", "slot", NULL},   {"FOR", "since", format_since},
+        {"LOCK", "name", NULL},   {"SLOTS", "slots", NULL},     {"SIDECAR", "identity", NULL},
+        {"STATE", "state", NULL}, {"SLOT", "slot", NULL},       {"FOR", "since", format_since},
+        {"PID", "pid", NULL},     {"COMMAND", "command", NULL},
     };
     const json_t *locks = json_object_get(listing, "locks");
     json_t *rows = json_array();
@@ -75,6 +76,23 @@ static void print_listing(const json_t *listing, const struct arguments *argumen
                json_integer_value(json_object_get(listing, "waiting")));
 }
 
+/* For --break, if no caller of this sidecar holds the lock. */
+static void print_holders(const json_t *listing) {
+    const json_t *lock = json_array_get(json_object_get(listing, "locks"), 0);
+    const json_t *holders = json_object_get(lock, "holders");
+    size_t others = 0;
+    for (size_t i = 0; i < json_array_size(holders); i++) {
+        const json_t *holder = json_array_get(holders, i);
+        if (!json_is_true(json_object_get(holder, "self"))) {
+            print_line("%s holds this lock.", text_of(holder, "identity"));
+            others++;
+        }
+    }
+    print_line("%s", others > 0 ? "Nothing was changed. Run this command on that replica. If the "
+                                  "name is the HOST-PID of `gavel lock --store`, end that process."
+                                : "Nothing was changed: no caller holds this lock.");
+}
+
 static int print_reply(const struct arguments *arguments, const struct gavel_line *reply) {
     if (verb_is_refused(reply)) {
         (void)fprintf(stderr, "%s locks: this sidecar is too old for named locks; upgrade it\n",
@@ -86,29 +104,79 @@ static int print_reply(const struct arguments *arguments, const struct gavel_lin
     }
     json_t *json = json_loads(reply->raw, 0, NULL);
     bool valid = json_is_array(json_object_get(json, "locks"));
-    if (valid && arguments->json) {
+    if (valid && arguments->breaks) {
+        print_holders(json);
+    } else if (valid && arguments->json) {
         (void)puts(reply->raw);
     } else if (valid) {
         print_listing(json, arguments);
     }
     json_decref(json);
-    return valid ? 0 : print_no_reply(arguments, GAVEL_INVALID);
+    if (!valid) {
+        return print_no_reply(arguments, GAVEL_INVALID);
+    }
+    return arguments->breaks ? EXIT_REFUSED : 0;
+}
+
+static enum gavel_result send_request(const struct arguments *arguments, const char *verb,
+                                      struct gavel_line *reply) {
+    char line[ARGUMENT_NAME_BYTES]; /* as arguments.name, it would lose a space at its end */
+    (void)snprintf(line, sizeof line, "%s %s", verb,
+                   arguments->lock != NULL ? arguments->lock : "");
+    return request_send(arguments, line, gavel_deadline_ns(arguments->timeout_ns), reply);
+}
+
+static int list_locks(const struct arguments *arguments) {
+    struct gavel_line reply;
+    enum gavel_result result = send_request(arguments, "locks", &reply);
+    return result == GAVEL_OK ? print_reply(arguments, &reply) : print_no_reply(arguments, result);
+}
+
+static int break_lock(const struct arguments *arguments) {
+    struct gavel_line reply;
+    enum gavel_result result = send_request(arguments, "break", &reply);
+    if (result != GAVEL_OK) {
+        return print_no_reply(arguments, result);
+    }
+    if (verb_is_refused(&reply)) {
+        (void)fprintf(stderr,
+                      "%s locks: this sidecar is too old for --break; end the holder instead\n",
+                      cli_program);
+        return EXIT_NO_ANSWER;
+    }
+    if (reply.kind == GAVEL_LINE_ERROR) {
+        return print_refusal(arguments, &reply);
+    }
+    if (strncmp(reply.raw, "broken ", 7) != 0) {
+        return print_no_reply(arguments, GAVEL_INVALID);
+    }
+    if (strcmp(reply.raw, "broken 0") == 0) {
+        return list_locks(arguments);
+    }
+    print_line("Broke the lock for this sidecar's holders (%s). It is free when they have stopped, "
+               "and in 8 s at the latest.",
+               reply.raw + 7);
+    return 0;
 }
 
 int cli_locks(int argc, char **argv) {
     struct arguments arguments = {
         .command = "locks",
-        .synopsis = "[--json] [NAME]",
+        .synopsis = "[--json | --break] [NAME]",
         .help =
             "Reads the named locks of the namespace from the store, or only the lock NAME. Prints\n"
-            "which sidecars hold each one and for how long, and which wait, in their order.\n"
+            "which sidecars hold each one and for how long, and which wait, in their order. For\n"
+            "holders on this sidecar, it also prints the process and its command.\n"
             "\n"
-            "  --json  print one line of JSON instead of a table\n"
+            "  --json   print one line of JSON instead of a table\n"
+            "  --break  take the lock NAME away from its holders on this sidecar. It is free when\n"
+            "           they have stopped, or when their lease has expired\n"
             "\n"
-            "Exit status: 0 for success, 2 if the sidecar or the store does not reply or has no\n"
-            "named locks, 64 for a usage error.",
+            "Exit status: 0 for success, 1 if --break finds no holder on this sidecar, 2 if the\n"
+            "sidecar or the store does not reply or has no named locks, 64 for a usage error.",
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
+        .takes_break = true,
         .names_lock = true,
         .private_use = PRIVATE_LOCKS,
     };
@@ -116,11 +184,5 @@ int cli_locks(int argc, char **argv) {
     if (!arguments_parse(&arguments, argc, argv, &status)) {
         return status;
     }
-    struct gavel_line reply;
-    char line[ARGUMENT_NAME_BYTES]; /* as arguments.name, it would lose a space at its end */
-    (void)snprintf(line, sizeof line, "locks %s", arguments.lock != NULL ? arguments.lock : "");
-    enum gavel_result result =
-        request_send(&arguments, line, gavel_deadline_ns(arguments.timeout_ns), &reply);
-    return result == GAVEL_OK ? print_reply(&arguments, &reply)
-                              : print_no_reply(&arguments, result);
+    return arguments.breaks ? break_lock(&arguments) : list_locks(&arguments);
 }

@@ -4,6 +4,7 @@
 #include "base/list.h"
 #include "store/lock_step.h"
 
+#define LOCK_COMMAND_MAX 64
 #define LOCK_CALLS_MAX 10000 /* held or waiting, in one sidecar */
 
 enum call_state {
@@ -29,7 +30,14 @@ enum call_cause {
     CALL_CAUSE_DAMAGED,       /* this lock in the store */
     CALL_CAUSE_SHUTTING_DOWN, /* this sidecar */
     CALL_CAUSE_EXPIRED,       /* our session was not renewed in time */
+    CALL_CAUSE_BROKEN,        /* by an operator; the call stays CALL_HELD until its slot is free */
     CALL_CAUSE_FORGOTTEN,     /* the store has lost our session */
+};
+
+/* Who has made a call, for the listing. */
+struct lock_process {
+    int64_t pid;                        /* 0: unknown */
+    char command[LOCK_COMMAND_MAX + 1]; /* printable; "": unknown */
 };
 
 /* One caller's wish for one slot of a lock. Its owner zeroes it, sets the first three members, and
@@ -39,11 +47,14 @@ struct lock_call {
     int64_t wait_ns; /* for other holders; NEVER_NS: no limit */
     /* The state has changed, or why it waits. May end any call, and free this one if it is over. */
     void (*told)(struct lock_call *call);
+    const struct lock_process *process; /* optional */
 
     enum call_state state;
     enum call_cause cause;
     uint64_t token; /* CALL_HELD, like `slot` */
     unsigned slot;
+    int64_t granted_ns; /* BOOTTIME; locks.c sets it */
+    bool broken;        /* see queues_break() */
     unsigned other_slots;
 
     struct lock_queue *queue; /* private, like the rest; NULL: it is over */

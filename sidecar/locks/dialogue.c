@@ -1,4 +1,4 @@
-/* "lock" and "unlock": one connection owns any number of calls. */
+/* "lock" and "unlock": one connection owns any number of calls. "break" ends those of others. */
 #include "locks/dialogue.h"
 
 #include "base/clock.h"
@@ -19,12 +19,13 @@
 #define LEASE_LINES 12                 /* per lease, at most */
 #define USAGE                                                                                      \
     "a connection with locks accepts only lock ID WAIT_MS|- SLOTS NAME with a new number as ID, "  \
-    "and unlock ID"
+    "unlock ID, and process PID COMMAND"
 
 /* The state of one connection. */
 struct caller {
     struct client *client;
     struct lock_desk *desk;
+    struct lock_process process;
     struct list_link link, in_unflushed;
     bool unflushed;
     bool overflowed; /* it doesn't read, and is closed at the next flush */
@@ -39,6 +40,7 @@ struct numbered_call {
     struct caller *caller;
     uint64_t id;
     bool counted; /* in caller->held */
+    bool lost;    /* it was broken, and the client was notified */
 };
 
 /* --- Output ----------------------------------------------------------------------------------- */
@@ -174,12 +176,14 @@ static void free_call(struct caller *caller, struct numbered_call *call) {
 }
 
 static void on_told(struct lock_call *told) {
-    static const char *const verbs[] = {
-        [CALL_WAITING] = "wait", [CALL_FAILED] = "failed", [CALL_LOST] = "lost"};
+    static const char *const verbs[] = {[CALL_WAITING] = "wait",
+                                        [CALL_HELD] = "lost",
+                                        [CALL_FAILED] = "failed",
+                                        [CALL_LOST] = "lost"};
     struct numbered_call *call = (struct numbered_call *)told;
     struct caller *caller = call->caller;
     const struct locks *locks = caller->desk->locks;
-    if (told->state == CALL_HELD) {
+    if (told->state == CALL_HELD && !told->broken) {
         struct validity validity = validity_now(caller->desk);
         say(caller, "locked %" PRIu64 " %" PRIu64 " %u %" PRId64 " %" PRId64 " %" PRId64 "\n",
             call->id, told->token, told->slot, validity.ms, validity.deadline_ns,
@@ -195,14 +199,15 @@ static void on_told(struct lock_call *told) {
         say(caller, "released %" PRIu64 "\n", call->id);
     } else if (told->state == CALL_BUSY) {
         say(caller, "busy %" PRIu64 "\n", call->id);
-    } else if (told->cause != CALL_CAUSE_NONE) {
+    } else if (told->cause != CALL_CAUSE_NONE && !call->lost) {
         struct error text;
         char plain[400];
         const char *code = locks_explain(locks, told, &text);
         text_copy_printable(plain, sizeof plain, text.text, strlen(text.text));
         say(caller, "%s %" PRIu64 " %s %s\n", verbs[told->state], call->id, code, plain);
     }
-    if (told->state != CALL_WAITING) {
+    call->lost = told->broken;
+    if (told->state != CALL_WAITING && told->state != CALL_HELD) {
         free_call(caller, call);
     }
 }
@@ -260,6 +265,7 @@ static bool handle_lock(struct caller *caller, uint64_t id, struct span rest) {
     call->call.slots = (unsigned)slots;
     call->call.wait_ns = wait_ms <= WAIT_MAX_MS ? (int64_t)wait_ms * NS_PER_MS : NEVER_NS;
     call->call.told = on_told;
+    call->call.process = &caller->process;
     call->caller = caller;
     call->id = id;
     memory_check(tsearch(call, &caller->by_id, compare_ids));
@@ -284,12 +290,21 @@ static void handle_unlock(struct caller *caller, uint64_t id) {
     locks_wake(caller->desk->locks);
 }
 
+/* The sidecar can't see into another container, or which command `gavelctl lock` runs. */
+static void handle_process(struct caller *caller, uint64_t pid, struct span command) {
+    caller->process.pid = pid <= INT32_MAX ? (int64_t)pid : 0;
+    text_copy_printable(caller->process.command, sizeof caller->process.command, command.text,
+                        command.length);
+}
+
 static void handle_line(struct client *client, struct span line) {
     struct span verb = span_cut(&line, ' ');
     uint64_t id;
     bool numbered = cut_number(&line, &id);
     if (numbered && span_is(verb, "unlock") && line.length == 0) {
         handle_unlock(client->state, id);
+    } else if (numbered && span_is(verb, "process")) {
+        handle_process(client->state, id, line);
     } else if (!numbered || !span_is(verb, "lock") || !handle_lock(client->state, id, line)) {
         client_refuse(client, ERROR_BAD_REQUEST, USAGE);
     }
@@ -308,7 +323,9 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
     caller->client = client;
     caller->desk = client->context;
     list_append(&caller->desk->callers, &caller->link);
-    say(caller, "features released\n");
+    caller->process.pid = client->pid;
+    client_program(client, caller->process.command, sizeof caller->process.command);
+    say(caller, "features released process table=%016" PRIx64 "\n", caller->desk->table);
     handle_line(client, client->request);
 }
 
@@ -331,6 +348,31 @@ static void on_gone(struct client *client) {
         list_remove(&desk->unflushed, &caller->in_unflushed);
     }
 }
+
+static void start_break(struct client *client, const struct span words[WORDS_MAX], size_t count) {
+    (void)words; /* a name may contain spaces */
+    (void)count;
+    const struct lock_desk *desk = client->context;
+    struct span rest = client->request;
+    char name[LOCK_NAME_MAX + 1] = "";
+    char reply[32];
+    (void)span_cut(&rest, ' ');
+    const char *problem = check_call(1, rest);
+    if (problem != NULL) {
+        client_send_error(client, ERROR_BAD_REQUEST, problem);
+        return;
+    }
+    memcpy(name, rest.text, rest.length);
+    int length = snprintf(reply, sizeof reply, "broken %zu\n", locks_break(desk->locks, name));
+    client_count_ok(client);
+    client_send(client, reply, (size_t)length);
+}
+
+const struct dialogue break_dialogue = {
+    .verb = "break",
+    .start_words = start_break,
+    .needs_no_election = true,
+};
 
 const struct dialogue lock_dialogue = {
     .verb = "lock",

@@ -5,16 +5,18 @@
 #include "publish/dialogue.h"
 
 /* What all connections with locks share. It is the context of lock_dialogue's row, and zeroed apart
- * from `locks`. */
+ * from the first two members. */
 struct lock_desk {
     struct locks *locks;
+    uint64_t table; /* a hash of the store's URL and the namespace */
     struct list callers;
     struct list unflushed;
     size_t buffered;          /* bytes of output, for all of them */
     int64_t told_deadline_ns; /* of the session's lease, when the holders last heard of it */
 };
 
-extern const struct dialogue lock_dialogue;
+/* Both have the desk as their context. */
+extern const struct dialogue lock_dialogue, break_dialogue;
 
 /* For locks_setup.told_all: sends each connection what has gathered, in one write. */
 void lock_desk_flush(struct lock_desk *desk);

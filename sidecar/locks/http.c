@@ -156,7 +156,7 @@ static bool check_claim(struct claim *claim) {
 
 static void on_told(struct lock_call *call) {
     struct claim *claim = (struct claim *)call;
-    if (call->state == CALL_RELEASED) {
+    if (call->state == CALL_RELEASED || (call->broken && claim->trusted_ns == 0)) {
         release(claim);
     } else if (!claim->deleted && check_claim(claim) && call->state == CALL_HELD &&
                claim->pending != NULL) {
@@ -251,8 +251,8 @@ static bool has_token(const struct claim *claim, uint64_t token) {
 static void answer_post(struct lock_routes *routes, const struct lock_query *query,
                         struct httpd_reply *reply) {
     struct claim *claim = find_claim(routes, query);
-    bool held = claim != NULL && claim->call.state == CALL_HELD;
-    if (query->token != 0 && !has_token(claim, query->token)) {
+    bool held = claim != NULL && claim->call.state == CALL_HELD && !claim->call.broken;
+    if (query->token != 0 && !(held && has_token(claim, query->token))) {
         reply_not_held(reply);
     } else if (held && query->slots != 0 && query->slots != claim->call.slots) {
         http_reply_problem(
@@ -262,6 +262,9 @@ static void answer_post(struct lock_routes *routes, const struct lock_query *que
         reply_grant(claim, query->ttl_ns, clock_now().boot_ns, reply);
     } else {
         if (claim != NULL) {
+            if (claim->call.broken) {
+                locks_abandon_call(routes->locks, &claim->call); /* its work may still go on */
+            }
             release(claim); /* its caller has given up on that request */
         }
         struct pending *pending = hold(routes, reply);
@@ -327,7 +330,7 @@ static void answer_held(const struct httpd_request *request, const struct lock_q
     if (strcmp(request->method_name, "DELETE") == 0) {
         reply->status = 204; /* a release that stays unconfirmed is no error */
     } else if (claim != NULL && check_claim(claim) && claim->call.state == CALL_HELD &&
-               !request->hung_up) {
+               !claim->call.broken && !request->hung_up) {
         reply_grant(claim, query->ttl_ns, pending->came_ns, reply);
     } else if (pending->listing.text != NULL) {
         reply_json(reply, &pending->listing);

@@ -13,11 +13,18 @@
 
 /* --- JSON ------------------------------------------------------------------------------------- */
 
-/* Both are sorted. A large table must not cost a search through all sessions for each waiter. */
+struct own_holder {
+    const char *name;
+    unsigned slot;
+    const struct lock_process *process;
+};
+
+/* All are sorted. A large table must not cost a search through all sessions for each waiter. */
 struct index {
     const struct lock_session **sessions;
     const struct lock_entry **entries;
-    size_t session_count, entry_count;
+    struct own_holder *holders;
+    size_t session_count, entry_count, holder_count;
     uint64_t own_session;
 };
 
@@ -30,6 +37,24 @@ static int compare_sessions(const void *one, const void *other) {
 static int compare_entries(const void *one, const void *other) {
     return strcmp((*(const struct lock_entry *const *)one)->name,
                   (*(const struct lock_entry *const *)other)->name);
+}
+
+static int compare_holders(const void *one, const void *other) {
+    const struct own_holder *a = one;
+    const struct own_holder *b = other;
+    int order = strcmp(a->name, b->name);
+    return order != 0 ? order : (a->slot > b->slot) - (a->slot < b->slot);
+}
+
+static void index_holders(struct index *index, const struct lock_queues *queues) {
+    index->holders = memory_zeroed(queues->held, sizeof *index->holders);
+    LIST_EACH (call, &queues->holders, lock_call, in_queue) {
+        if (call->process != NULL) {
+            index->holders[index->holder_count++] =
+                (struct own_holder){queues_name(call), call->slot, call->process};
+        }
+    }
+    qsort(index->holders, index->holder_count, sizeof *index->holders, compare_holders);
 }
 
 static size_t length_of(const struct list *list) {
@@ -56,7 +81,20 @@ static void fill_index(struct index *index, const struct lock_table *table, cons
     qsort(index->entries, index->entry_count, sizeof(struct lock_entry *), compare_entries);
 }
 
-static void put_user(struct json_writer *json, const struct index *index,
+static void put_process(struct json_writer *json, const struct index *index, const char *name,
+                        unsigned slot) {
+    const struct own_holder *holder =
+        bsearch(&(struct own_holder){.name = name, .slot = slot}, index->holders,
+                index->holder_count, sizeof *index->holders, compare_holders);
+    if (holder != NULL && holder->process->pid != 0) {
+        json_put_number(json, "pid", holder->process->pid);
+    }
+    if (holder != NULL && holder->process->command[0] != '\0') {
+        json_put_text(json, "command", holder->process->command);
+    }
+}
+
+static void put_user(struct json_writer *json, const struct index *index, const char *name,
                      const struct lock_user *user) {
     const struct lock_session *key = &(struct lock_session){.id = user->session};
     const struct lock_session *const *session =
@@ -68,6 +106,9 @@ static void put_user(struct json_writer *json, const struct index *index,
     if (user->slot != LOCK_WAITER) {
         json_put_number(json, "slot", user->slot);
         json_put_time(json, "since", user->since_ms);
+        if (user->session == index->own_session) {
+            put_process(json, index, name, (unsigned)user->slot);
+        }
     }
     json_append(json, "}");
 }
@@ -81,7 +122,7 @@ static void put_entry(struct json_writer *json, const struct index *index,
         json_put(json, waiters ? "waiters" : "holders", "[");
         for (size_t i = 0; i < entry->user_count; i++) {
             if ((entry->users[i].slot == LOCK_WAITER) == waiters) {
-                put_user(json, index, &entry->users[i]);
+                put_user(json, index, entry->name, &entry->users[i]);
             }
         }
         json_append(json, "]");
@@ -96,6 +137,7 @@ static void write_table(struct json_writer *json, const struct lock_step *step,
     struct index index = {.own_session = own->id};
     size_t shown = 0;
     fill_index(&index, result->table, step->only);
+    index_holders(&index, &own->queues);
     json_append(json, "{\"locks\":[");
     for (; shown < index.entry_count && json->length < JSON_BYTES_MAX; shown++) {
         put_entry(json, &index, index.entries[shown]);
@@ -109,6 +151,7 @@ static void write_table(struct json_writer *json, const struct lock_step *step,
     json_append(json, "}");
     free(index.sessions);
     free(index.entries);
+    free(index.holders);
 }
 
 /* --- Readers ---------------------------------------------------------------------------------- */

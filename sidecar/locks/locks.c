@@ -50,6 +50,7 @@ const char *locks_explain(const struct locks *locks, const struct lock_call *cal
                                                  "gavel did not write; delete it"},
         [CALL_CAUSE_SHUTTING_DOWN] = {"shutting-down", "the sidecar is shutting down"},
         [CALL_CAUSE_EXPIRED] = {"expired", "the sidecar could not renew its locks in time"},
+        [CALL_CAUSE_BROKEN] = {"broken", "it was broken with `gavelctl locks --break`"},
         [CALL_CAUSE_FORGOTTEN] = {"forgotten", "the store has lost this sidecar's locks"},
     };
     const struct store_type *type = locks->setup.store_type;
@@ -100,6 +101,8 @@ static void update_counters(const struct locks *locks) {
     struct lock_counters *counters = &locks->setup.counters->locks;
     counters->closed =
         session->active && session->epoch != 0 && !session->open && !locks->setup.efficiency;
+    const struct lock_call *oldest = LIST_ITEM(queues->holders.first, lock_call, in_queue);
+    counters->oldest_ns = oldest != NULL ? oldest->granted_ns : 0;
     counters->held = queues->held;
     counters->waiting = queues->waiting;
     counters->granted = queues->ended[CALL_HELD];
@@ -134,6 +137,9 @@ static void run(struct locks *locks) {
         store_submit_lock_step(locks->store, &locks->step);
     }
     while ((call = session_next_news(session)) != NULL) {
+        if (call->state == CALL_HELD && !call->broken) {
+            call->granted_ns = now.boot_ns;
+        }
         call->told(call);
     }
     update_counters(locks);
@@ -217,6 +223,11 @@ bool locks_release_call(struct locks *locks, struct lock_call *call) {
     queues_release(&locks->session.queues, call);
     locks_wake(locks);
     return true;
+}
+
+size_t locks_break(struct locks *locks, const char *name) {
+    locks_wake(locks);
+    return queues_break(&locks->session.queues, name, locks->session.lease.boot_deadline_ns);
 }
 
 void locks_abandon_call(struct locks *locks, struct lock_call *call) {

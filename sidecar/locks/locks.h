@@ -37,6 +37,8 @@ void locks_abandon_call(struct locks *locks, struct lock_call *call);
 /* Ends a call like locks_end_call(), and returns whether it held its lock. If so, keep `call` valid
  * until it gets CALL_RELEASED, or until you pass it to locks_end_call(). */
 bool locks_release_call(struct locks *locks, struct lock_call *call);
+/* As queues_break(), until the end of all validity that was handed out so far. */
+size_t locks_break(struct locks *locks, const char *name);
 /* Has `told_all` called before the loop sleeps. */
 void locks_wake(struct locks *locks);
 /* For its validity, lease and counts. */

@@ -92,7 +92,7 @@ static void settle(struct lock_queues *queues, struct lock_queue *queue) {
 
 static void tell(struct lock_queues *queues, struct lock_call *call, enum call_state state,
                  enum call_cause cause) {
-    queues->ended[state] += state != CALL_WAITING;
+    queues->ended[state] += state != CALL_WAITING && !call->broken;
     call->state = state;
     call->cause = cause;
     if (!call->has_news) {
@@ -127,6 +127,9 @@ static void detach(struct lock_queues *queues, struct lock_call *call) {
         call->queue->held &= ~(UINT64_C(1) << call->slot);
         call->queue->dirty = true;
         queues->held--;
+        if (!call->orphan) {
+            list_remove(&queues->holders, &call->in_queue);
+        }
     } else {
         stop_waiting(queues, call);
     }
@@ -243,6 +246,7 @@ void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t k
     struct lock_call *orphan = memory_zeroed(1, sizeof *orphan);
     *orphan = *call;
     orphan->orphan = true;
+    list_remove(&queues->holders, &call->in_queue);
     list_remove(&queues->calls, &call->in_all);
     list_append(&queues->calls, &orphan->in_all);
     set_due(queues, orphan, keep_until_ns < call->due_ns ? keep_until_ns : call->due_ns);
@@ -258,6 +262,26 @@ void queues_release(struct lock_queues *queues, struct lock_call *call) {
     call->number = ++queues->last_number;
     list_append(&queue->releasing, &call->in_queue);
     settle(queues, queue);
+}
+
+size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_ns) {
+    const struct lock_queue *queue = find_queue(queues, name);
+    size_t count = 0;
+    LIST_EACH (call, &queues->holders, lock_call, in_queue) {
+        /* A grant that its owner has not heard of yet is not stuck. */
+        if (call->queue == queue && !call->broken && !call->has_news) {
+            call->broken = true;
+            queues->ended[CALL_LOST]++;
+            set_due(queues, call, until_ns < call->due_ns ? until_ns : call->due_ns);
+            tell(queues, call, CALL_HELD, CALL_CAUSE_BROKEN);
+        }
+        count += call->queue == queue && call->broken;
+    }
+    return count;
+}
+
+const char *queues_name(const struct lock_call *call) {
+    return call->queue->name;
 }
 
 struct lock_call *queues_next_news(struct lock_queues *queues) {
@@ -416,6 +440,7 @@ static void hand_out(struct lock_queues *queues, struct lock_queue *queue, uint6
         call->due_ns = NEVER_NS;
         queue->held |= UINT64_C(1) << call->slot;
         queues->held++;
+        list_append(&queues->holders, &call->in_queue);
         tell(queues, call, CALL_HELD, CALL_CAUSE_NONE);
     }
     queue->dirty |= granted != 0;

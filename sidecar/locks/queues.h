@@ -9,7 +9,8 @@
  * Zeroed at the start, with due_ns set to NEVER_NS. For session.c.
  */
 struct lock_queues {
-    struct list calls; /* held or waiting */
+    struct list calls;   /* held or waiting */
+    struct list holders; /* held calls that have an owner, oldest first, linked by in_queue */
     size_t held, waiting;
     uint64_t ended[CALL_LOST + 1]; /* by state; CALL_HELD counts the grants */
     int64_t due_ns;                /* no call is due earlier */
@@ -42,6 +43,11 @@ void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t k
 /* Frees the slot of a held call, which becomes CALL_RELEASED when a step has carried that to the
  * store, or the session has ended. */
 void queues_release(struct lock_queues *queues, struct lock_call *call);
+/* Notifies the holders of this name that they are `broken`, which counts as their loss. Each stays
+ * CALL_HELD and keeps its slot until it is removed, or until `until_ns`. Returns their number. */
+size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_ns);
+/* Of a call that is not over. */
+const char *queues_name(const struct lock_call *call);
 /* NULL: there is none. */
 struct lock_call *queues_next_news(struct lock_queues *queues);
 

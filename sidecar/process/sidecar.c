@@ -21,6 +21,7 @@
 #include "locks/locks.h"
 #include "members/dialogue.h"
 #include "members/members.h"
+#include "members/record.h"
 #include "process/access.h"
 #include "process/rights.h"
 #include "process/unit_status.h"
@@ -568,6 +569,8 @@ static void create_locks(struct sidecar *sidecar) {
                                 .drained = on_part_drained,
                                 .context = sidecar};
     sidecar->locks = sidecar->lock_desk.locks = locks_create(&setup);
+    sidecar->lock_desk.table =
+        31 * record_hash(sidecar->store_url) + record_hash(sidecar->config->namespace_);
     sidecar->lock_listing.locks = sidecar->locks;
     sidecar->lock_routes = (struct lock_routes){.loop = &sidecar->loop,
                                                 .locks = sidecar->locks,
@@ -621,6 +624,7 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
         {&resume_dialogue, sidecar->members},
         {&leave_dialogue, sidecar->members},
         {&lock_dialogue, &sidecar->lock_desk},
+        {&break_dialogue, &sidecar->lock_desk},
         {&locks_dialogue, &sidecar->lock_listing},
         {&rights_dialogue, &sidecar->rights}, /* the last one, since only a guest has it */
     };

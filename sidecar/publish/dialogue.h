@@ -84,6 +84,9 @@ void socket_resume(struct socket_server *server);
 /* The index of client->entry. */
 size_t client_election(const struct client *client);
 
+/* Writes the name of the peer's program, or "" if that is unknown. */
+void client_program(const struct client *client, char *text, size_t size);
+
 /* False while earlier output is unsent. Always true when a dialogue starts. */
 bool client_can_send(const struct client *client);
 /* Sends whole lines. Closes the connection unless client_can_send(). */

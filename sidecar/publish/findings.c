@@ -286,6 +286,10 @@ static void examine_locks(const struct scope *scope) {
         add(scope, LEVEL_NOTICE, "locks-closed", "",
             "the table of locks is new, so it grants nothing for up to 10 s");
     }
+    if (locks->oldest_ns != 0 && clock_now().boot_ns - locks->oldest_ns > 3600 * NS_PER_S) {
+        add(scope, LEVEL_WARNING, "lock-held-long", "",
+            "a named lock has been held for over an hour");
+    }
     scope->findings->incomplete |= board->count == 0 && !fresh;
 }
 

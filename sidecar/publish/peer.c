@@ -5,12 +5,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define NAME_MAX_BYTES 15 /* TASK_COMM_LEN, without the NUL */
-
-/* Reads the name of a process. It may contain anything. Leaves "" if it is not printable. */
-static void read_name(pid_t pid, char name[NAME_MAX_BYTES + 1]) {
+void peer_read_name(pid_t pid, char name[PEER_NAME_MAX + 1]) {
     char path[32];
-    char bytes[NAME_MAX_BYTES + 1]; /* with the newline */
+    char bytes[PEER_NAME_MAX + 1]; /* with the newline */
     ssize_t length = 0;
     (void)snprintf(path, sizeof path, "/proc/%d/comm", (int)pid);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -29,13 +26,13 @@ static void read_name(pid_t pid, char name[NAME_MAX_BYTES + 1]) {
 }
 
 const char *peer_describe(pid_t pid, char text[PEER_TEXT_MAX]) {
-    char name[NAME_MAX_BYTES + 1] = "";
+    char name[PEER_NAME_MAX + 1] = "";
     assert(pid >= 0);
     if (pid == 0) {
         (void)snprintf(text, PEER_TEXT_MAX, "a process in another container");
         return text;
     }
-    read_name(pid, name);
+    peer_read_name(pid, name);
     (void)snprintf(text, PEER_TEXT_MAX, "another process (pid %d%s%s)", (int)pid,
                    name[0] != '\0' ? ", " : "", name);
     return text;

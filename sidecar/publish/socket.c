@@ -5,6 +5,7 @@
 #include "base/parse.h"
 #include "base/text.h"
 #include "publish/dialogue.h"
+#include "publish/peer.h"
 #include "publish/socket_file.h"
 
 #include <assert.h>
@@ -129,6 +130,12 @@ static void client_write_failed(struct client *client) {
     }
     client->write_failed = true;
     client_set_timer(client, client->server->limits.stuck_ms);
+}
+
+void client_program(const struct client *client, char *text, size_t size) {
+    char name[PEER_NAME_MAX + 1] = "";
+    peer_read_name(client->pid, name); /* there is no process 0 */
+    (void)snprintf(text, size, "%s", name);
 }
 
 bool client_can_send(const struct client *client) {

@@ -5,6 +5,7 @@ scenario together."""
 import fcntl
 import os
 import select
+import signal
 import struct
 import subprocess
 import termios
@@ -92,6 +93,28 @@ def test_a_broken_connection_stays_open_until_work_stops(attached):
         client.accept(2)
         client.lease(8)
         client.program.wait_for("started", "8")
+        client.program.send("finish")
+        client.program.wait_for("returned")
+
+
+def test_a_stalled_client_reads_the_leases_that_are_waiting(attached):
+    clients = attached("run")
+    for client in clients:
+        client.lease(7, ttl_ms=1000)
+        client.program.wait_for("started", "7")
+    for client in clients:
+        client.lease(7, valid_ms=1000, ttl_ms=1000)
+    time.sleep(0.1)  # so that they read it
+    for client in clients:
+        client.program.process.send_signal(signal.SIGSTOP)
+    time.sleep(1.1)
+    for client in clients:
+        client.lease(7, valid_ms=0, ttl_ms=1000)
+        client.lease(7, ttl_ms=1000)
+        client.program.process.send_signal(signal.SIGCONT)
+    time.sleep(0.4)  # to see that nothing happens
+    assert [client.language for client in clients if client.program.lines("cancelled")] == []
+    for client in clients:
         client.program.send("finish")
         client.program.wait_for("returned")
 

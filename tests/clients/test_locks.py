@@ -6,7 +6,8 @@
     count FILE                -> counted, after 4 callers have each taken a lock 10 times and appended its token twice
 
 Under the name "fails" the work fails, under "blocks" it never yields, under "forks" a child leaves the scope, and
-under "exits" it ends its thread.
+under "exits" it ends its thread. Under "nests" it takes its own lock again, and under "spawns" it does so with only an
+inherited context.
 """
 
 import os
@@ -288,6 +289,25 @@ def test_a_lease_extends_the_lock(callers: Callers) -> None:
         assert caller.finish() == (TOKEN, "done"), caller.kind
 
 
+@pytest.mark.parametrize("last_line, result", [("news", (TOKEN, "done")), ("lost ID broken it is", ("-", "lost"))])
+def test_a_stalled_client_reads_what_is_waiting(last_line: str, result: tuple[str, str], callers: Callers) -> None:
+    everyone = callers()
+    for caller in everyone:
+        caller.hold()
+    for caller in everyone:
+        caller.reply(f"lease {validity(1600)}")
+    time.sleep(0.1)  # so that they read it
+    for caller in everyone:
+        caller.program.process.send_signal(signal.SIGSTOP)
+    time.sleep(1.7)
+    for caller in everyone:
+        caller.reply(f"lease {validity(0)}\nlease {validity(600_000)}\n{last_line}")
+        caller.program.process.send_signal(signal.SIGCONT)
+    assert_still_held(everyone)
+    for caller in everyone:
+        assert caller.finish() == result, caller.kind
+
+
 def test_require_reads_the_clock_while_the_loop_is_blocked(callers: Callers) -> None:
     everyone = callers(("node", "asyncio"))
     for caller in everyone:
@@ -339,6 +359,36 @@ def test_all_languages_exclude_each_other(pods: list[Sidecar], program: Callable
         tokens = [int(line) for line in f]
     assert len(tokens) == 2 * (40 * len(programs) + shell)
     assert tokens[::2] == tokens[1::2] == sorted(set(tokens))
+
+
+def test_a_nested_call_of_the_holder_fails(callers: Callers) -> None:
+    for caller in callers(("python", "asyncio", "java", "c")):
+        caller.call("- 1 nests")
+        caller.grant()
+        assert caller.next("lock")[0] == "already-held", caller.kind
+
+
+def test_a_call_with_an_inherited_context_says_why_it_waits(callers: Callers) -> None:
+    for caller in callers(("asyncio", "node", "go")):
+        caller.hold("spawns")
+        assert caller.request() == "- 1 spawns", caller.kind
+        assert "an enclosing call holds it" in wait_until(lambda: caller.program.notices, 60, caller.kind)[0]
+
+
+def test_a_call_below_a_lock_command_fails(pods: list[Sidecar], program: Callable[..., Program]) -> None:
+    """The programs only get the command's environment, so its lock is free, and other calls succeed."""
+    held = subprocess.check_output(in_shell(pods[0], "gavel_lock 'a b' printenv LOCKS_HELD_BY_GAVEL"),
+                                   env=clean_env(), text=True, timeout=60)
+    for one in [program(kind, pods[1].socket_path, command=COMMANDS[kind], env={"LOCKS_HELD_BY_GAVEL": held})
+                for kind in KINDS]:
+        for count in (1, 2):  # before and after it knows the sidecar's table
+            one.send("lock - 1 a b")
+            one.wait_for("lock", "already-held", count=count, timeout=20)
+        for count, call in enumerate(("9000 1 a b", "- 2 a b", "- 1 a"), 1):
+            one.send("lock " + call)
+            one.wait_for("locked", count=count, timeout=20)
+            one.send("finish")
+            one.wait_for("lock", "done", count=count)
 
 
 def test_the_shell_passes_options_and_status(pods: list[Sidecar]) -> None:

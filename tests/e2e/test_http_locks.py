@@ -75,6 +75,15 @@ def test_a_lost_lock_does_not_come_back_as_the_old_grant(a: Sidecar, redis: Redi
     assert again["new"] and again["token"] > token
 
 
+def test_a_broken_lock_is_not_extended_and_keeps_its_slot(a: Sidecar) -> None:
+    for is_deleted in (True, False):
+        token = post(a, "one").json()["token"]
+        assert a.ask("break x").strip() == "broken 1"
+        assert post(a, "one", token=token).status == 410 and post(a, "two").status == 409
+        assert delete(a, "one", token=token) == 204 if is_deleted else post(a, "one").status == 409
+    assert post(a, "two").status == 409
+
+
 def test_a_waiter_is_served_replaced_or_cancelled(a: Sidecar, closing: Closing) -> None:
     post(a, "one")
     first = begin_wait(a, "two", closing)

@@ -1,5 +1,6 @@
 """gavelctl lock. test_exec.py covers the supervision that it shares with exec."""
 
+import json
 import os
 import signal
 import socket
@@ -89,6 +90,33 @@ def test_a_release_waits_for_the_store_but_not_for_long(way: str, start: Start, 
 def test_usage(arguments: str, text: str) -> None:
     done = run(GAVELCTL, "lock", "--socket", "/none", *arguments.split(" "))
     assert done.returncode == 64 and text in done.stderr
+
+
+def test_a_stuck_command_is_found_and_broken(pod: Sidecar, start: Start, closing: Closing) -> None:
+    def locks(sidecar: Sidecar, *arguments: str) -> tuple[int, str]:
+        done = run(GAVELCTL, "locks", "--socket", sidecar.socket_path, *arguments)
+        return done.returncode, done.stdout
+
+    command, child = hold(pod, closing)
+    closing(Locker(pod.socket_path)).lock("y")
+    x, y = (entry["holders"][0] for entry in json.loads(locks(pod, "--json")[1])["locks"])
+    assert (x["pid"], x["command"], y["pid"]) == (command.process.pid, "sh", os.getpid()) and y["command"]
+    assert locks(pod)[1].splitlines()[1].split()[-2:] == [str(command.process.pid), "sh"]
+    status, text = locks(start("b", *AT_ONCE), "--break", "x")
+    assert status == 1 and text.startswith("a holds this lock.") and is_running(child)
+    assert [locks(pod, "--break", *name)[0] for name in ([], ["z"], ["x"])] == [64, 1, 0]
+    assert command.process.wait(PATIENCE_S) == 124 and not is_running(child)
+    assert lock(pod, "-w", "3", "x", "true").returncode == 0
+
+
+def test_a_nested_call_fails_only_if_it_would_wait_for_itself(pod: Sidecar, start: Start) -> None:
+    same, other = ([GAVELCTL, "lock", "--socket", start(name, *AT_ONCE, *options).socket_path]
+                   for name, options in (("b", ()), ("c", ("--namespace", "other"))))
+    done = lock(pod, "x", *same, "y", *same, "x", "true")
+    assert done.returncode == 125 and '"x": already-held: ' in done.stderr
+    assert lock(pod, "x", *same, "-n", "x", "true").returncode == 1
+    assert lock(pod, "x", *other, "x", "true").returncode == 0
+    assert lock(pod, "-o", "x", "printenv", "LOCKS_HELD_BY_GAVEL").stdout == ""
 
 
 def test_a_signal_ends_the_wait_or_goes_to_the_command(pod: Sidecar, redis: Redis, closing: Closing) -> None:

@@ -219,6 +219,25 @@ def test_a_connection_that_gavel_closes_keeps_its_locks(end: str, start: Start, 
     assert a.error is not None
 
 
+@pytest.mark.parametrize("end", ["unlock", "close", "nothing"])
+def test_a_broken_lock_keeps_its_slot(end: str, start: Start, connect: Connect) -> None:
+    pod = start("a", *AT_ONCE, *(SHORT if end == "nothing" else ()))
+    holder, waiter = connect(pod), connect(pod)
+    grant, other = holder.lock("x"), holder.lock("y")
+    assert pod.ask("break z").strip() == "broken 0" and pod.ask("break").startswith("error bad-request")
+    deadline_ns = holder.deadline_ns
+    assert pod.ask("break x").strip() == pod.ask("break x").strip() == "broken 1"
+    assert holder.told(grant.call, "lost").startswith("lost broken ")
+    assert waiter.attempt("x") == "busy"
+    call = waiter.ask("x")
+    {"unlock": lambda: holder.release(grant.call), "close": holder.close, "nothing": lambda: None}[end]()
+    granted_ns = waiter.granted(call).at_ns
+    if end == "nothing" and granted_ns < deadline_ns:
+        raise Violation("granted before the deadline of the broken lock")
+    assert granted_ns < deadline_ns + (2 * S if end == "nothing" else 0)
+    assert not holder.has(other.call, "lost") and pod.metrics()["gavel_locks_lost_total"] == 1
+
+
 def test_shutdown_waits_for_holders(start: Start, connect: Connect, redis: Redis) -> None:
     pod = start("a", *AT_ONCE, *SHORT, "--drain", "30s")
     quick, stubborn, other = connect(pod), connect(pod), connect(start("b", *AT_ONCE))
@@ -274,7 +293,7 @@ def test_a_client_that_lags_is_not_closed(start: Start) -> None:
         slow.connect(start("a", *AT_ONCE).socket_path)
         replies = slow.makefile("rb")
         slow.sendall(b"lock 1 0 0 x\n" * 40000)
-        assert replies.readline() == b"features released\n"
+        assert replies.readline().startswith(b"features released")
         for _ in range(150):
             slow.sendall(b"lock 1 0 0 x\n" * 1000)
             assert all(replies.readline().startswith(b"failed 1 ") for _ in range(1000))

@@ -162,6 +162,18 @@ def lock_lost(scene: Scene) -> Sidecar:
     return pod
 
 
+def lock_held_long(scene: Scene) -> Sidecar:
+    """An hour passes in steps that are shorter than the lease, and each call renews that."""
+    clock = ClockShim(scene.folder)
+    pod = scene.start("pod-a", "--no-election", "--mode", "efficiency", elections=(), env=clock.env)
+    locker = scene.closing(Locker(pod.socket_path))
+    locker.lock("x")
+    for seconds in range(5, 3610, 5):
+        clock.step(seconds, seconds, seconds)
+        locker.release(locker.lock("y").call)
+    return pod
+
+
 def warned(scene: Scene) -> Sidecar:
     return scene.start("pod-%i", *AT_ONCE)
 
@@ -187,6 +199,7 @@ ALERTS: dict[str, tuple[Callable[[Scene], Sidecar], str, str]] = {
     "GavelJobOverdue": (job_not_called, "job_last_success", "job-overdue"),
     "GavelJobFailed": (job_failed, "job_last_failure", "job-failed"),
     "GavelLocksLost": (lock_lost, "locks_lost", "locks-lost"),
+    "GavelLockHeldLong": (lock_held_long, "lock_oldest_age", "lock-held-long"),
     "GavelWarning": (warned, "warning", "warning"),
 }
 # These need the metrics of two sidecars, or of none.

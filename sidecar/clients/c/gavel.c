@@ -313,21 +313,16 @@ static void cancel_work(struct gavel *gavel) {
     }
 }
 
-/* Returns the time left. Once expired, a lease stays expired until there is a newer one, because
- * the wall clock may step back. */
-static int64_t lease_left_ns(struct gavel *gavel) {
-    int64_t left_ns = gavel_lease_left_ns(&gavel->lease);
-    if (left_ns <= 0) {
-        gavel->lease.token = 0;
-    }
-    return left_ns;
-}
-
-/* Cancels the work if it is time to. Returns the time left until then. */
-static int64_t work_left_ns(struct gavel *gavel) {
+/* Cancels the work if it is time to. Returns the time left until then. If `patient`, it returns 0
+ * instead while waiting lines may still extend the lease. */
+static int64_t work_left_ns(struct gavel *gavel, bool patient) {
     const struct gavel_leadership *active = gavel->active;
     bool other = active != NULL && gavel->lease.token != active->token;
-    int64_t left_ns = other ? 0 : lease_left_ns(gavel) - gavel->lease.grace_ns;
+    int64_t left_ns = other ? 0 : gavel_lease_check(&gavel->lease) - gavel->lease.grace_ns;
+    if (left_ns <= 0 && patient && active != NULL && !active->over &&
+        gavel->reported.token == active->token && gavel_lease_can_catch_up(&gavel->reported)) {
+        return 0;
+    }
     if (left_ns <= 0) {
         cancel_work(gavel);
         return NEVER_NS;
@@ -391,7 +386,7 @@ uint64_t gavel_token(struct gavel *gavel) {
     /* A child made by fork() is not notified when the lease ends, and cannot use the mutex. */
     if (is_own(gavel)) {
         (void)pthread_mutex_lock(&gavel->mutex);
-        (void)lease_left_ns(gavel);
+        (void)gavel_lease_check(&gavel->lease);
         lease = gavel->lease;
         attached = gavel->attached;
         (void)pthread_mutex_unlock(&gavel->mutex);
@@ -569,7 +564,7 @@ static void handle_lease(struct gavel *gavel, const struct gavel_line *line) {
         gavel->lease.token = 0;
     }
     gavel->reported = gavel->lease;
-    (void)work_left_ns(gavel);
+    (void)work_left_ns(gavel, true);
     (void)pthread_cond_broadcast(&gavel->changed);
 }
 
@@ -624,6 +619,7 @@ static enum gavel_result wait_to_attach(struct gavel *gavel, struct gavel_connec
 static enum gavel_result stay_attached(struct gavel *gavel, struct gavel_connection *connection) {
     struct gavel_line line;
     int64_t beat_ns = 0, beat_at_ns = 0;
+    int64_t doubted_ns = 0; /* the deadline of the lease that was too short before the last read */
     enum gavel_result result = wait_to_attach(gavel, connection, &line);
     if (result != GAVEL_OK || line.kind != GAVEL_LINE_OK) {
         return result;
@@ -632,7 +628,9 @@ static enum gavel_result stay_attached(struct gavel *gavel, struct gavel_connect
     gavel->fd = connection->fd;
     gavel_send(gavel->fd, "lease");
     while (result == GAVEL_OK || result == GAVEL_TIMEOUT) {
-        int64_t now_ns = gavel_now_ns(), left_ns = work_left_ns(gavel);
+        int64_t now_ns = gavel_now_ns(), deadline_ns = gavel->reported.deadline.boot_ns;
+        int64_t left_ns = work_left_ns(gavel, deadline_ns != doubted_ns);
+        doubted_ns = left_ns == 0 ? deadline_ns : 0;
         if (beat_ns > 0 && now_ns >= beat_at_ns) {
             beat_at_ns = now_ns + beat_ns;
             gavel_send(gavel->fd, "beat");
@@ -796,7 +794,9 @@ bool gavel_leadership_cancelled(struct gavel_leadership *leadership) {
         return true;
     }
     (void)pthread_mutex_lock(&leadership->gavel->mutex);
-    (void)work_left_ns(leadership->gavel);
+    for (int naps = 0; work_left_ns(leadership->gavel, naps < GAVEL_CATCH_UP_NAPS) == 0; naps++) {
+        gavel_nap(&leadership->gavel->mutex);
+    }
     bool over = leadership->over;
     (void)pthread_mutex_unlock(&leadership->gavel->mutex);
     return over;
@@ -822,7 +822,7 @@ void gavel_stop(struct gavel *gavel) {
 static bool wait_for_leadership(struct gavel *gavel, struct gavel_leadership *leadership) {
     (void)pthread_mutex_lock(&gavel->mutex);
     while (!gavel->stopped && gavel->runner == leadership &&
-           lease_left_ns(gavel) <= gavel->lease.grace_ns + gavel->margin_ns) {
+           gavel_lease_check(&gavel->lease) <= gavel->lease.grace_ns + gavel->margin_ns) {
         wait_cancellably(&gavel->changed, &gavel->mutex);
     }
     bool leads = !gavel->stopped && gavel->runner == leadership;

@@ -203,6 +203,7 @@ struct gavel_grant;
  *     EIO        the sidecar has refused the call, for example because it can't reach its store
  *     ENOTSUP    the sidecar is too old, or its store has no locks
  *     EINVAL     the name or the slots are not valid, or the lock is in use with other slots
+ *     EDEADLK    this thread or a `lock` command above holds it, and the wait has no limit
  *     ECANCELED  by `cancel_fd`
  *     EAGAIN     there is no thread or descriptor left
  *     ECHILD     in a child made by fork(), which neither holds nor releases its parent's locks.

@@ -14,12 +14,17 @@
 #pragma weak gavel_explain_fallback
 #pragma weak gavel_explain_problem
 #pragma weak gavel_find_socket
+#pragma weak gavel_format_held
 #pragma weak gavel_has_feature
+#pragma weak gavel_is_held_above
+#pragma weak gavel_lease_can_catch_up
+#pragma weak gavel_lease_check
 #pragma weak gavel_lease_left_ns
 #pragma weak gavel_lease_since
 #pragma weak gavel_lease_update
 #pragma weak gavel_left_ns
 #pragma weak gavel_line_problem
+#pragma weak gavel_nap
 #pragma weak gavel_now
 #pragma weak gavel_now_ns
 #pragma weak gavel_parse_holder

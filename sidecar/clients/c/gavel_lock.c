@@ -11,6 +11,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
+#include <sys/socket.h>
+#include <sys/un.h>
 #include <unistd.h>
 
 #define LOCK_RETRY_NS (100 * NS_PER_MS) /* between attempts to reach the sidecar */
@@ -28,6 +30,7 @@ struct gavel_grant {
     int (*work)(struct gavel_grant *grant, void *context);
     void *context;
     struct gavel_grant *next, **link; /* in `grants` */
+    struct gavel_grant *outer;        /* in whose work it was called, or NULL */
     struct gavel_connection connection;
     char bytes[GAVEL_LINE_BYTES];
     int64_t wait_end_ns, lease_ns;
@@ -184,9 +187,33 @@ static void set_absent(struct gavel_grant *grant) {
     set_failure(grant, ENOTCONN, code, why[0] != '\0' ? why : "the sidecar does not answer");
 }
 
+static _Thread_local struct gavel_grant *innermost; /* the latest call of this thread */
+
+static bool needs_its_holder_to_end(const struct gavel_grant *grant) {
+    return grant->wait_end_ns == NEVER_NS && grant->lock->slots <= 1;
+}
+
+static bool is_same_sidecar(const struct gavel_grant *one, const struct gavel_grant *other) {
+    struct sockaddr_un a = {0}, b = {0};
+    return getpeername(one->connection.fd, (struct sockaddr *)&a, &(socklen_t){sizeof a}) == 0 &&
+           getpeername(other->connection.fd, (struct sockaddr *)&b, &(socklen_t){sizeof b}) == 0 &&
+           memcmp(&a, &b, sizeof a) == 0;
+}
+
+static bool is_held_by_thread(const struct gavel_grant *grant) {
+    const struct gavel_grant *outer = grant->outer;
+    while (outer != NULL &&
+           (outer->token == 0 || strcmp(outer->lock->name, grant->lock->name) != 0 ||
+            !is_same_sidecar(outer, grant))) {
+        outer = outer->outer;
+    }
+    return outer != NULL;
+}
+
 /* Returns whether the line ends this attempt. */
 static bool handle_reply(struct gavel_grant *grant, const struct gavel_line *line) {
     int64_t numbers[5]; /* TOKEN SLOT VALID_MS DEADLINE_NS LEASE_MS */
+    char held[GAVEL_HELD_BYTES];
     if (parse_numbers(line, "locked 1", numbers, 5) && numbers[0] > 0 &&
         numbers[4] <= LOCK_TIME_MAX_MS) {
         grant->token = (uint64_t)numbers[0];
@@ -194,6 +221,9 @@ static bool handle_reply(struct gavel_grant *grant, const struct gavel_line *lin
         grant->lease_ns = numbers[4] * NS_PER_MS;
         set_lease(grant, numbers[2], numbers[3]);
         set_failure(grant, 0, "", "");
+    } else if (needs_its_holder_to_end(grant) && gavel_format_held(line, grant->lock->name, held) &&
+               gavel_is_held_above(held)) {
+        set_failure(grant, EDEADLK, "already-held", GAVEL_HELD_ABOVE);
     } else if (strcmp(line->raw, "busy 1") == 0) {
         set_failure(grant, EBUSY, "busy", "others hold the lock");
     } else if (after(line, "failed 1 ") != NULL) {
@@ -239,6 +269,11 @@ static void ask_once(struct gavel_grant *grant) {
         set_absent(grant);
         return;
     }
+    if (needs_its_holder_to_end(grant) && is_held_by_thread(grant)) {
+        set_failure(grant, EDEADLK, "already-held",
+                    "this thread holds it already; locks are not reentrant");
+        return;
+    }
     set_failure(grant, ENOTCONN, "no-reply", "the sidecar does not answer");
     for (bool over = false; !over;) {
         struct gavel_line line;
@@ -281,19 +316,15 @@ static void lose_grant(struct gavel_grant *grant, const char *why) {
     }
 }
 
-/* Cancels the work if it is time to. Returns the time left until then. */
-static int64_t grant_left_ns(struct gavel_grant *grant) {
-    if (!gavel_is_own(grant->gavel)) { /* a child cannot use the mutex */
-        return 0;
-    }
-    (void)pthread_mutex_lock(&grant->mutex);
+/* Call with the mutex locked. Cancels the work if it is time to, and returns the time left until
+ * then, or NEVER_NS. If `patient`, it returns 0 instead while waiting lines may still extend it. */
+static int64_t grant_left_ns(struct gavel_grant *grant, bool patient) {
     int64_t left_ns = gavel_lease_left_ns(&grant->lease) - grant->lease.grace_ns;
-    if (left_ns <= 0) {
+    if (left_ns <= 0 && !(patient && gavel_lease_can_catch_up(&grant->lease))) {
         lose_grant(grant, "its lease was not renewed in time");
     }
-    left_ns = grant->loss[0] == '\0' ? left_ns : 0;
-    (void)pthread_mutex_unlock(&grant->mutex);
-    return left_ns;
+    left_ns = left_ns > 0 ? left_ns : 0;
+    return grant->loss[0] == '\0' ? left_ns : NEVER_NS;
 }
 
 /* Call with the mutex locked. */
@@ -313,21 +344,24 @@ static void handle_news(struct gavel_grant *grant, const struct gavel_line *line
 static void *follow_lease(void *context) {
     struct gavel_grant *grant = context;
     enum gavel_result result = GAVEL_OK;
-    int64_t left_ns = grant_left_ns(grant);
+    int64_t doubted_ns = 0; /* the deadline of the lease that was too short before the last read */
+    (void)pthread_mutex_lock(&grant->mutex);
     while (result == GAVEL_OK || result == GAVEL_TIMEOUT) {
         struct gavel_line line;
-        int64_t sleep_ns = left_ns > 0 && left_ns < LOCK_SLEEP_NS ? left_ns : LOCK_SLEEP_NS;
+        int64_t left_ns = grant_left_ns(grant, grant->lease.deadline.boot_ns != doubted_ns);
+        int64_t sleep_ns = left_ns < LOCK_SLEEP_NS ? left_ns : LOCK_SLEEP_NS;
+        doubted_ns = left_ns == 0 ? grant->lease.deadline.boot_ns : 0;
+        (void)pthread_mutex_unlock(&grant->mutex);
         result = gavel_read(&grant->connection, gavel_deadline_ns(sleep_ns), &line);
-        (void)grant_left_ns(grant); /* a late line must not revive the lock */
         (void)pthread_mutex_lock(&grant->mutex);
+        (void)grant_left_ns(grant, true); /* after a pause of the machine, no line may revive it */
         if (result == GAVEL_OK) {
             handle_news(grant, &line);
         } else if (result == GAVEL_CLOSED || result == GAVEL_INVALID) {
             lose_grant(grant, "the connection to the sidecar has ended");
         }
-        (void)pthread_mutex_unlock(&grant->mutex);
-        left_ns = grant_left_ns(grant);
     }
+    (void)pthread_mutex_unlock(&grant->mutex);
     return NULL;
 }
 
@@ -344,7 +378,16 @@ uint64_t gavel_grant_require(struct gavel_grant *grant) {
 }
 
 bool gavel_grant_cancelled(struct gavel_grant *grant) {
-    return grant_left_ns(grant) <= 0;
+    if (!gavel_is_own(grant->gavel)) { /* a child cannot use the mutex */
+        return true;
+    }
+    (void)pthread_mutex_lock(&grant->mutex);
+    for (int naps = 0; grant_left_ns(grant, naps < GAVEL_CATCH_UP_NAPS) == 0; naps++) {
+        gavel_nap(&grant->mutex);
+    }
+    bool cancelled = grant->loss[0] != '\0';
+    (void)pthread_mutex_unlock(&grant->mutex);
+    return cancelled;
 }
 
 int gavel_grant_fd(const struct gavel_grant *grant) {
@@ -406,6 +449,7 @@ static void end_grant(void *context) {
         disconnect_grant(grant);
         (void)pthread_mutex_destroy(&grant->mutex);
     }
+    innermost = grant->outer;
     (void)close(grant->lost_fd);
     (void)close(grant->ended);
     (void)pthread_setcancelstate(grant->cancel_state, &state);
@@ -417,13 +461,16 @@ static void run_grant(struct gavel_grant *grant) {
     (void)pthread_mutex_init(&grant->mutex, NULL);
     grant->lost_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     grant->ended = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    grant->outer = innermost;
+    innermost = grant;
     pthread_cleanup_push(end_grant, grant);
     if (fork_error != 0 || grant->lost_fd < 0 || grant->ended < 0) {
         set_failure(grant, EAGAIN, "no-resources", "out of descriptors or memory");
     } else {
         take_and_work(grant);
     }
-    pthread_cleanup_pop(1);
+    pthread_cleanup_pop(0);
+    end_grant(grant);
 }
 
 int gavel_lock(struct gavel *gavel, struct gavel_lock *lock,

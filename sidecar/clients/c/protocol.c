@@ -321,6 +321,26 @@ bool gavel_has_feature(const struct gavel_line *line, const char *word) {
     return at != NULL;
 }
 
+bool gavel_format_held(const struct gavel_line *line, const char *name,
+                       char entry[GAVEL_HELD_BYTES]) {
+    const char *table =
+        strncmp(line->raw, "features ", 9) == 0 ? strstr(line->raw, " table=") : NULL;
+    return table != NULL &&
+           snprintf(entry, GAVEL_HELD_BYTES, "%.*s %s", (int)strcspn(table + 7, " "), table + 7,
+                    name) < GAVEL_HELD_BYTES;
+}
+
+bool gavel_is_held_above(const char *entry) {
+    for (const char *at = getenv(GAVEL_HELD_VARIABLE); at != NULL && at[0] != '\0';) {
+        size_t length = strcspn(at, "\n");
+        if (length == strlen(entry) && strncmp(at, entry, length) == 0) {
+            return true;
+        }
+        at += length + (at[length] == '\n');
+    }
+    return false;
+}
+
 void gavel_await_release(struct gavel_connection *connection) {
     int64_t deadline_ns = gavel_deadline_ns(NS_PER_S);
     struct gavel_line line;
@@ -594,6 +614,30 @@ bool gavel_lease_update(struct gavel_lease *lease, const struct gavel_line *line
     }
     *lease = lease_from(now, left_ns, line);
     return true;
+}
+
+int64_t gavel_lease_check(struct gavel_lease *lease) {
+    int64_t left_ns = gavel_lease_left_ns(lease);
+    if (left_ns <= 0) {
+        lease->token = 0;
+    }
+    return left_ns;
+}
+
+void gavel_nap(pthread_mutex_t *mutex) {
+    int state;
+    (void)pthread_setcancelstate(PTHREAD_CANCEL_DISABLE, &state);
+    (void)pthread_mutex_unlock(mutex);
+    (void)gavel_wait(-1, -1, gavel_deadline_ns(NS_PER_MS));
+    (void)pthread_mutex_lock(mutex);
+    (void)pthread_setcancelstate(state, &state);
+}
+
+bool gavel_lease_can_catch_up(const struct gavel_lease *lease) {
+    struct gavel_instant now = gavel_now();
+    int64_t gain_ns =
+        (lease->deadline.boot_ns - now.boot_ns) - (lease->deadline.real_ns - now.real_ns);
+    return lease->token != 0 && gain_ns <= 50 * NS_PER_MS;
 }
 
 int64_t gavel_lease_left_ns(const struct gavel_lease *lease) {

@@ -9,6 +9,7 @@
 
 #include "gavel.h"
 
+#include <pthread.h>
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
@@ -142,6 +143,18 @@ enum gavel_result gavel_read(struct gavel_connection *connection, int64_t deadli
 /* Whether the line is `features`, and lists this word. */
 bool gavel_has_feature(const struct gavel_line *line, const char *word);
 
+/* `gavelctl lock` lists its lock here for its descendants, one "TABLE NAME" in each line. The name
+ * doesn't start with GAVEL_, so that no sidecar takes it for a misspelled setting. */
+#define GAVEL_HELD_VARIABLE "LOCKS_HELD_BY_GAVEL"
+#define GAVEL_HELD_BYTES 256
+#define GAVEL_HELD_ABOVE "a `lock` command above this process holds it; locks are not reentrant"
+
+/* Writes the entry of a lock for that list. Returns false unless the line is `features`, with a
+ * table. */
+bool gavel_format_held(const struct gavel_line *line, const char *name,
+                       char entry[GAVEL_HELD_BYTES]);
+bool gavel_is_held_above(const char *entry);
+
 /* After `unlock 1`: waits until the store has the release, for one second at most. */
 void gavel_await_release(struct gavel_connection *connection);
 
@@ -175,6 +188,18 @@ bool gavel_lease_update(struct gavel_lease *lease, const struct gavel_line *line
 
 /* 0 or less: none is left. */
 int64_t gavel_lease_left_ns(const struct gavel_lease *lease);
+/* The same, but an expired lease is dropped, because the wall clock may step back. */
+int64_t gavel_lease_check(struct gavel_lease *lease);
+
+/* A thread that finds a lease too short may have been stalled, with lines that extend it waiting in
+ * the socket. It gives the reading thread this many naps of 1 ms to catch up. */
+#define GAVEL_CATCH_UP_NAPS 250
+/* Unlocks the mutex meanwhile. It is no cancellation point. */
+void gavel_nap(pthread_mutex_t *mutex);
+
+/* Whether those lines can be trusted. After a pause of the machine they look newer than they are,
+ * and only the wall clock shows that. */
+bool gavel_lease_can_catch_up(const struct gavel_lease *lease);
 
 /* --- in gavel.c, for gavel_lock.c ----------------------------------------------------------- */
 

@@ -47,6 +47,8 @@ const (
 	busyInterval  = time.Second            // between attempts to attach while another process is attached
 	reportTimeout = 10 * time.Second       // how long to try to report the end of a job
 	maxSleep      = 100 * time.Millisecond // while work runs: timers do not count the time a host is suspended
+	catchUpTime   = 20 * time.Millisecond  // to read the waiting lines before work is cancelled: they may extend its lease
+	maxClockGain  = 50 * time.Millisecond  // if the wall clock gains more, the machine may have been paused
 	clockBoottime = 7
 	noClock       = 1 << 62
 )
@@ -72,6 +74,7 @@ var (
 const (
 	lockReplyTimeout = 20 * time.Second // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 	releaseTimeout   = time.Second      // how long to wait until the store has a release
+	maxNaps          = 250              // of 1 ms each: how long Require waits for the reading goroutine
 	lockIdleTimeout  = time.Second      // how long the connection stays open without locks
 )
 
@@ -200,6 +203,13 @@ func (v validity) left() time.Duration {
 		return v.real - real
 	}
 	return v.boot - boot
+}
+
+// hasJumped reports a possible pause of the machine. Waiting lines then look newer than they are, and only the
+// wall clock shows that.
+func (v validity) hasJumped() bool {
+	boot, real := now()
+	return boot == noClock || (v.boot-boot)-(v.real-real) > maxClockGain
 }
 
 // parseNumbers returns the numbers of a line "VERB N N N", or nil for any other line.
@@ -999,10 +1009,20 @@ type Lock struct {
 // Require returns the token; call it before each effect. Once the lock is lost, or its lease ends soon, the
 // error matches ErrLockLost. Unlike the context, it reads the clock, so it is right after a pause, too.
 func (l *Lock) Require() (uint64, error) {
-	l.call.locks.mutex.Lock()
-	defer l.call.locks.mutex.Unlock()
-	if l.call.left() <= 0 {
-		return 0, l.call.err
+	call := l.call
+	call.locks.mutex.Lock()
+	defer call.locks.mutex.Unlock()
+	for naps := 0; call.err == nil && call.lease.left() <= call.grace; naps++ {
+		if naps == maxNaps || !call.canExtend() {
+			call.expire()
+			break
+		}
+		call.locks.mutex.Unlock() // after a stall, the reading goroutine has yet to catch up
+		time.Sleep(time.Millisecond)
+		call.locks.mutex.Lock()
+	}
+	if call.err != nil {
+		return 0, call.err
 	}
 	return l.Token, nil
 }
@@ -1034,6 +1054,13 @@ func (g *Gavel) Lock(ctx context.Context, name string, work func(ctx context.Con
 	if chosen.Wait != 0 {
 		call.waitEnd = time.Now().Add(chosen.Wait)
 	}
+	key := heldKey{socket: g.options.Socket, name: name}
+	if g.connectToFake != nil {
+		key.fake = g
+	}
+	if outer, _ := ctx.Value(key).(*lockCall); outer != nil && call.needsItsHolderToEnd() && outer.isRunning() {
+		log.Print("gavel waits for a lock: an enclosing call holds it; locks are not reentrant") // it need not be waiting for us
+	}
 	g.locks.take(g, call)
 	defer g.locks.release(call) // also if work panics
 	select {
@@ -1048,11 +1075,17 @@ func (g *Gavel) Lock(ctx context.Context, name string, work func(ctx context.Con
 		return err
 	}
 	lock.Token, lock.Slot = call.token, call.slot
-	err := work(workCtx, lock)
+	err := work(context.WithValue(workCtx, key, call), lock)
 	if _, lost := lock.Require(); lost != nil && (err == nil || errors.Is(err, context.Canceled)) {
 		return lost
 	}
 	return err
+}
+
+// heldKey finds, in a context, the call in whose work it was made.
+type heldKey struct {
+	fake         *Gavel
+	socket, name string
 }
 
 // lockCall is one call of Lock. It waits until it has a token or an error. The mutex of locks guards it.
@@ -1068,21 +1101,33 @@ type lockCall struct {
 	token   uint64
 	slot    int
 	lease   validity
+	doubted validity // the lease that was too short at the last tick
 	grace   time.Duration
 	err     error // why it has not got the lock, or has lost it
 }
 
-// left cancels the work if it is time to, and returns the time left until then.
-func (c *lockCall) left() time.Duration {
+// check is for the reading goroutine, between reads. It cancels the work if its lease is too short and the waiting
+// lines have not changed that. Otherwise it returns the time until the next check.
+func (c *lockCall) check() time.Duration {
 	if c.err != nil {
 		return 0
 	}
-	left := c.lease.left() - c.grace
-	if left <= 0 {
-		c.lose("its lease was not renewed in time")
+	if left := c.lease.left() - c.grace; left > 0 {
+		return left
 	}
-	return left
+	if c.lease != c.doubted && c.canExtend() {
+		c.doubted = c.lease
+		return catchUpTime
+	}
+	c.expire()
+	return 0
 }
+
+func (c *lockCall) canExtend() bool {
+	return c.lease.left() > c.grace || (c.lease.token != 0 && !c.lease.hasJumped())
+}
+
+func (c *lockCall) expire() { c.lose("its lease was not renewed in time") }
 
 func (c *lockCall) lose(why string) { c.fail("lost", "it is lost: "+why) }
 
@@ -1091,6 +1136,15 @@ func (c *lockCall) fail(code, text string) {
 		c.err = &LockError{c.name, code, text}
 		c.cancel()
 	}
+}
+
+func (c *lockCall) needsItsHolderToEnd() bool { return c.waitEnd.IsZero() && c.slots == 1 }
+
+func (c *lockCall) isRunning() bool {
+	c.locks.mutex.Lock()
+	defer c.locks.mutex.Unlock()
+	_, running := c.locks.calls[c]
+	return running
 }
 
 func (c *lockCall) isOverdue(by time.Duration) bool {
@@ -1104,6 +1158,7 @@ type lockLink struct {
 	releases  map[uint64]chan struct{} // each is closed when the store has it
 	output    []byte                   // what the socket has not taken yet
 	confirms  bool                     // the sidecar answers `unlock`
+	table     string                   // identifies the sidecar's store and namespace
 	hasWorked bool
 	logged    string // the code of the last wait that was logged; only for the reading goroutine
 }
@@ -1188,7 +1243,19 @@ func (s *locks) end(call *lockCall, code, text string) {
 	s.used = time.Now()
 }
 
+func (s *locks) endIfHeldAbove(call *lockCall) bool {
+	held := s.link.table != "" && call.token == 0 && call.needsItsHolderToEnd() &&
+		strings.Contains("\n"+os.Getenv("LOCKS_HELD_BY_GAVEL")+"\n", "\n"+s.link.table+" "+call.name+"\n")
+	if held {
+		s.end(call, "already-held", "a `lock` command above this process holds it; locks are not reentrant")
+	}
+	return held
+}
+
 func (s *locks) send(call *lockCall) {
+	if s.endIfHeldAbove(call) {
+		return
+	}
 	s.lastID++
 	call.id, call.link, s.link.calls[s.lastID] = s.lastID, s.link, call
 	wait := "-"
@@ -1333,7 +1400,7 @@ func (s *locks) tick() time.Duration {
 	sleep := maxSleep
 	for call := range s.calls {
 		if call.token != 0 {
-			if left := call.left(); left > 0 && left < sleep {
+			if left := call.check(); left > 0 && left < sleep {
 				sleep = left
 			}
 		} else if call.isOverdue(lockReplyTimeout) {
@@ -1363,8 +1430,10 @@ func (s *locks) handle(line string) error {
 		if n := parseNumbers("lease 1"+line[len("lease"):], "lease", 3); n != nil { // any token will do
 			lease := parsePushed(n)
 			for _, held := range s.link.calls {
-				if held.token != 0 && held.left() > 0 {
+				if held.token != 0 && held.canExtend() {
 					held.lease = lease
+				} else if held.token != 0 {
+					held.expire()
 				}
 			}
 		}
@@ -1372,6 +1441,11 @@ func (s *locks) handle(line string) error {
 		s.link.endRelease(id)
 	case "features":
 		s.link.confirms = s.link.confirms || strings.Contains(line+" ", " released ")
+		_, table, _ := strings.Cut(line, " table=")
+		s.link.table, _, _ = strings.Cut(table, " ")
+		for _, waiting := range s.link.calls {
+			s.endIfHeldAbove(waiting)
+		}
 		return nil
 	case "busy", "failed", "lost":
 		switch {
@@ -1483,7 +1557,7 @@ func (g *Gavel) Run(ctx context.Context, work func(ctx context.Context, token ui
 			return err
 		}
 		err = work(current.ctx, current.token)
-		cancelled := current.ctx.Err() != nil || g.leaseLeftOf(current.token) <= current.grace
+		cancelled := current.ctx.Err() != nil || g.workLeft(current) <= 0
 		current.cancel()
 		if !cancelled || ctx.Err() != nil {
 			return err
@@ -1516,19 +1590,28 @@ func (g *Gavel) waitToLead(ctx context.Context, thisRun *int) (*leadership, erro
 	}
 }
 
-func (g *Gavel) leaseLeftOf(token uint64) time.Duration {
-	g.mutex.Lock()
-	defer g.mutex.Unlock()
-	if g.lease.token != token {
-		return 0
+// workLeft returns the time until the work must stop. After a stall, the reading goroutine gets time to catch up.
+func (g *Gavel) workLeft(current *leadership) time.Duration {
+	var doubted validity
+	for {
+		g.mutex.Lock()
+		left, last := g.leaseLeft()-current.grace, g.lastLease
+		if g.lease.token != current.token {
+			left = 0
+		}
+		g.mutex.Unlock()
+		if left > 0 || last == doubted || last.token != current.token || last.hasJumped() {
+			return left
+		}
+		doubted = last
+		pause(current.ctx, catchUpTime)
 	}
-	return g.leaseLeft()
 }
 
 // cancelInTime cancels the work before its lease ends, even if the sidecar sends nothing.
 func (g *Gavel) cancelInTime(current *leadership) {
 	for current.ctx.Err() == nil {
-		left := g.leaseLeftOf(current.token) - current.grace
+		left := g.workLeft(current)
 		if left <= 0 {
 			current.cancel()
 			return

@@ -75,6 +75,10 @@ public class Gavel implements Closeable {
     private static final long LOCK_REPLY_NS = 20_000 * NS_PER_MS;
     // How long to wait until the store has a release.
     private static final long RELEASE_MS = 1000;
+    // Of 1 ms each: how long work waits for the reading thread after a stall.
+    private static final int CATCH_UP_NAPS = 250;
+    // If the wall clock gains more than this, the machine may have been paused.
+    private static final long JUMP_NS = 50 * NS_PER_MS;
     // How long the connection stays open without locks.
     private static final long LOCK_IDLE_NS = 1000 * NS_PER_MS;
     private static final Pattern LEADER =
@@ -89,6 +93,7 @@ public class Gavel implements Closeable {
     private static final Pattern LOCK_END =
         Pattern.compile("(?:busy|failed|lost) ([0-9]{1,18})(?: (\\S+) (.*))?");
     private static final Pattern RELEASED = Pattern.compile("released ([0-9]{1,18})");
+    private static final Pattern TABLE = Pattern.compile("^features.* table=(\\S+)");
     private static final Pattern LOCK_WAIT = Pattern.compile("wait [0-9]{1,18} (\\S+) (.*)");
     // The one reason to wait for a job that is not logged.
     private static final String LAST_RUN = "the last run may still be going on";
@@ -104,6 +109,8 @@ public class Gavel implements Closeable {
     // Whether this system has the clock of the sidecar's deadlines. If not, only the fake works.
     private static final boolean HAS_UPTIME =
         System.getProperty("os.name", "").equals("Linux") && Files.isReadable(Path.of("/proc/uptime"));
+    // The sidecar and the name of each lock in whose work this thread is.
+    private static final ThreadLocal<List<List<Object>>> HELD = ThreadLocal.withInitial(List::of);
     private static final long LOADED_NS = System.nanoTime();
 
     private final Path path; // empty: look for the socket at each connection
@@ -904,7 +911,15 @@ public class Gavel implements Closeable {
             throw new LockError(name, Reason.NEEDS_LINUX.code(), Reason.NEEDS_LINUX.text);
         }
         Lock lock = new Lock(name, options);
+        List<Object> key = List.of(fake != null ? this : path, name);
+        List<List<Object>> outer = HELD.get();
+        if (lock.needsItsHolderToEnd() && outer.contains(key)) {
+            throw new LockError(name, "already-held", "this thread holds it already; locks are not reentrant");
+        }
+        List<List<Object>> held = new ArrayList<>(outer);
+        held.add(key);
         try {
+            HELD.set(held);
             locks.take(lock);
             lock.decided.await();
             lock.startWork();
@@ -915,6 +930,7 @@ public class Gavel implements Closeable {
                 throw lock.interrupted ? lock.failure() : e;
             }
         } finally {
+            HELD.set(outer);
             awaitRelease(locks.release(lock));
         }
     }
@@ -929,7 +945,7 @@ public class Gavel implements Closeable {
     }
 
     /** What the work of lock() receives: the token, the slot, and when to stop. */
-    public final class Lock {
+    public final class Lock extends Leased {
         private final String name;
         private final int slots;
         private final boolean limited;
@@ -941,7 +957,6 @@ public class Gavel implements Closeable {
         private Link link; // the connection that knows it; null: to be sent
         private long id;
         private Validity lease;
-        private long graceNs;
         private String code; // why it has not got the lock, or has lost it
         private String why;
         private Thread worker;
@@ -967,7 +982,7 @@ public class Gavel implements Closeable {
         /** Returns true when work must stop: the lock is lost, or its lease ends soon. */
         public boolean cancelled() {
             synchronized (locks) {
-                return leftNs(Clocks.now()) <= 0;
+                return isCancelled(locks);
             }
         }
 
@@ -997,13 +1012,18 @@ public class Gavel implements Closeable {
                 : code.equals("busy") ? new LockBusy(name) : new LockError(name, code, why);
         }
 
-        /** Returns the time until work must stop, and cancels it when there is none left. */
-        private long leftNs(Clocks now) {
-            long leftNs = code != null || lease == null ? 0 : lease.leftNs(now) - graceNs;
-            if (leftNs <= 0) {
-                fail("lost", "its lease was not renewed in time");
-            }
-            return leftNs;
+        @Override
+        Validity currentLease() {
+            return code == null ? lease : null;
+        }
+
+        @Override
+        void expire() {
+            fail("lost", "its lease was not renewed in time");
+        }
+
+        private boolean needsItsHolderToEnd() {
+            return !limited && slots == 1;
         }
 
         private long waitLeftNs() {
@@ -1030,6 +1050,7 @@ public class Gavel implements Closeable {
         private final Queue<ByteBuffer> output = new ArrayDeque<>();
         private Connection connection; // null: there is no sidecar
         private boolean hasWorked;
+        private String table; // identifies the sidecar's store and namespace; or null
         private boolean confirms; // the sidecar answers `unlock`
         private String logged; // the code of the last wait that was logged
 
@@ -1121,7 +1142,21 @@ public class Gavel implements Closeable {
             usedNs = System.nanoTime();
         }
 
+        private boolean endIfHeldAbove(Lock call) {
+            String above = link.table == null ? null : System.getenv("LOCKS_HELD_BY_GAVEL");
+            boolean held = above != null && call.token == 0 && call.needsItsHolderToEnd()
+                && List.of(above.split("\n")).contains(link.table + " " + call.name);
+            if (held) {
+                end(call, "already-held",
+                    "a `lock` command above this process holds it; locks are not reentrant");
+            }
+            return held;
+        }
+
         private void send(Lock call) {
+            if (endIfHeldAbove(call)) {
+                return;
+            }
             call.id = ++lastId;
             call.link = link;
             link.calls.put(call.id, call);
@@ -1209,9 +1244,10 @@ public class Gavel implements Closeable {
         private String[] talk(Link opened) throws IOException {
             for (long sleepNs = tick(opened); sleepNs > 0; sleepNs = tick(opened)) {
                 long next = System.nanoTime() + sleepNs;
+                boolean reads = true;
                 String line;
-                while (next - System.nanoTime() > 0
-                    && (line = opened.connection.readOrNull(next - System.nanoTime())) != null) {
+                while (reads && (line = opened.connection.readOrNull(next - System.nanoTime())) != null) {
+                    reads = next - System.nanoTime() > 0 || opened.connection.hasInput();
                     if (line.startsWith("error ")) {
                         return (line + " ").split(" ", 3);
                     }
@@ -1239,7 +1275,7 @@ public class Gavel implements Closeable {
             Clocks now = Clocks.now();
             for (Lock call : List.copyOf(calls)) {
                 if (call.token != 0) {
-                    long leftNs = call.leftNs(now);
+                    long leftNs = call.check(now);
                     sleepNs = leftNs > 0 ? Math.min(sleepNs, leftNs) : sleepNs;
                 } else if (call.waitLeftNs() < -LOCK_REPLY_NS) {
                     end(call, "no-reply", "the sidecar does not answer");
@@ -1273,8 +1309,10 @@ public class Gavel implements Closeable {
                 Validity renewed = parsePushed(0, number(match, 1), number(match, 2));
                 Clocks now = Clocks.now();
                 for (Lock call : link.calls.values()) {
-                    if (call.token != 0 && call.leftNs(now) > 0) {
+                    if (call.token != 0 && call.canExtend(now)) {
                         call.lease = renewed;
+                    } else if (call.token != 0) {
+                        call.expire();
                     }
                 }
             } else if ((match = LOCK_END.matcher(line)).matches()) {
@@ -1287,6 +1325,10 @@ public class Gavel implements Closeable {
                 }
             } else {
                 link.confirms |= line.startsWith("features ") && (line + " ").contains(" released ");
+                if ((match = TABLE.matcher(line)).find()) {
+                    link.table = match.group(1);
+                    List.copyOf(link.calls.values()).forEach(this::endIfHeldAbove);
+                }
                 return false;
             }
             return true;
@@ -1461,9 +1503,8 @@ public class Gavel implements Closeable {
     }
 
     /** What work receives: the token, and when to stop. */
-    public final class Leadership {
+    public final class Leadership extends Leased {
         private final long token;
-        private final long graceNs;
         private final Thread thread = Thread.currentThread();
         private boolean over;
 
@@ -1478,7 +1519,9 @@ public class Gavel implements Closeable {
 
         /** Returns true when work must stop. */
         public boolean cancelled() {
-            return leftNs() <= 0;
+            synchronized (Gavel.this) {
+                return isCancelled(Gavel.this);
+            }
         }
 
         /**
@@ -1493,21 +1536,20 @@ public class Gavel implements Closeable {
             return token;
         }
 
-        /** Returns the time until work must stop, and cancels it when there is none left. */
-        private long leftNs() {
-            synchronized (Gavel.this) {
-                if (!over) {
-                    long left = lease != null && lease.token == token ? leaseLeftNs() - graceNs : 0;
-                    if (left > 0) {
-                        return left;
-                    }
-                    over = true;
-                    if (leadership == this) {
-                        thread.interrupt();
-                    }
-                }
-                return 0;
+        /** An expired lease may have been dropped already, and is then only in lastLease. */
+        @Override
+        Validity currentLease() {
+            boolean dropped = lease == null && lastLease != null && lastLease.leftNs() <= 0;
+            Validity current = dropped ? lastLease : lease;
+            return !over && current != null && current.token == token ? current : null;
+        }
+
+        @Override
+        void expire() {
+            if (!over && leadership == this) {
+                thread.interrupt();
             }
+            over = true;
         }
     }
 
@@ -1671,9 +1713,10 @@ public class Gavel implements Closeable {
     /** Returns how long to sleep at most. Cancels work that is due; work may start meanwhile. */
     private synchronized long untilCancelNs() {
         long leftNs =
-            leadership != null && !leadership.over ? leadership.leftNs() : Long.MAX_VALUE;
-        return lease == null || leftNs <= 0 ? Long.MAX_VALUE
-                                            : Math.min(leftNs, MAX_SLEEP_MS * NS_PER_MS);
+            leadership != null && !leadership.over ? leadership.check(Clocks.now()) : Long.MAX_VALUE;
+        boolean hasWork = leadership != null && !leadership.over;
+        return (lease == null && !hasWork) || leftNs <= 0 ? Long.MAX_VALUE
+            : Math.min(leftNs, MAX_SLEEP_MS * NS_PER_MS);
     }
 
     private synchronized void handleLine(String line, Thread me) {
@@ -1767,6 +1810,67 @@ public class Gavel implements Closeable {
             long passed = Math.max(now.monotonicNs - since.monotonicNs,
                 Math.max(now.uptimeNs - since.uptimeNs + UPTIME_NS, now.realNs - since.realNs));
             return validNs - passed;
+        }
+
+        /** After a pause of the machine, waiting lines look newer than they are. */
+        boolean hasJumped(Clocks now) {
+            return now.realNs - since.realNs - (now.uptimeNs - since.uptimeNs) > JUMP_NS;
+        }
+    }
+
+    /**
+     * Work under a lease. If this process was stalled, lines that extend the lease may be waiting in
+     * the socket. So the work is cancelled only after they were read. Callers hold its monitor.
+     */
+    private abstract static class Leased {
+        long graceNs;
+        private Validity doubted; // the lease that the reading thread has found too short
+
+        /** Returns null if the work is cancelled, or must be. */
+        abstract Validity currentLease();
+
+        abstract void expire();
+
+        boolean canExtend(Clocks now) {
+            Validity current = currentLease();
+            return current != null && (current.leftNs(now) > graceNs || !current.hasJumped(now));
+        }
+
+        /**
+         * For the reading thread, between two reads. Returns the time until the next check, or 0 if
+         * the work is cancelled.
+         */
+        long check(Clocks now) {
+            Validity current = currentLease();
+            if (current != null && current.leftNs(now) > graceNs) {
+                return current.leftNs(now) - graceNs;
+            }
+            if (current != doubted && canExtend(now)) {
+                doubted = current;
+                return 1;
+            }
+            expire();
+            return 0;
+        }
+
+        /** For other threads. */
+        boolean isCancelled(Object monitor) {
+            try {
+                for (int naps = 0; naps < CATCH_UP_NAPS; naps++) {
+                    Clocks now = Clocks.now();
+                    if (!canExtend(now)) {
+                        break;
+                    }
+                    if (currentLease().leftNs(now) > graceNs) {
+                        return false;
+                    }
+                    monitor.wait(1);
+                }
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+            }
+            expire();
+            return true;
         }
     }
 
@@ -2004,6 +2108,10 @@ public class Gavel implements Closeable {
                     waitFor(leftNs);
                 }
             }
+        }
+
+        boolean hasInput() {
+            return buffer.position() > 0;
         }
 
         private int receive() throws IOException {

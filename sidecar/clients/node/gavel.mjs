@@ -19,6 +19,7 @@
  * that leaves the least time decides: the monotonic clock, /proc/uptime (which also counts while the
  * host is suspended) or the wall clock.
  */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes } from 'node:crypto'
 import {
   accessSync, constants, existsSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync, readSync, statSync
@@ -36,6 +37,7 @@ const UPTIME_MS = 10 // resolution of /proc/uptime, which rounds down
 const LOCK_REPLY_MS = 20_000 // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 const RELEASE_MS = 1000 // how long to wait until the store has a release
 const LOCK_IDLE_MS = 1000 // how long the connection stays open without locks
+const JUMP_MS = 50 // if the wall clock gains more than this, the machine may have been paused
 const MAX_LINE = 4096
 const LOCK_NAME = /^[^\p{Cc}\p{Cs}]+$/u
 const JOB_NAME = /^(?!-)[^ \p{Cc}\p{Cs}]+$/u
@@ -239,6 +241,11 @@ function now () {
   return [performance.now(), uptime, Date.now()]
 }
 
+/** After a pause of the machine, waiting lines look newer than they are. Only the wall clock shows that. */
+function hasJumped (since, clocks) {
+  return !(clocks[2] - since[2] - (clocks[1] - since[1]) <= JUMP_MS)
+}
+
 /** A token, and a deadline on each clock until which it may be trusted. */
 class Validity {
   constructor (token, since, validMs) {
@@ -282,6 +289,23 @@ function connectTo (path) {
   return { socket: connect(sockets[0]) }
 }
 
+const beingRead = new WeakSet() // sockets whose lines are being handled
+
+/** Handles the lines that are waiting in the socket. After a stall of the event loop, they may extend a lease. */
+function catchUp (socket) {
+  const fd = socket?._handle?.fd // Node has no public way to read without the loop
+  if (!(fd >= 0) || beingRead.has(socket)) return
+  const bytes = Buffer.allocUnsafe(65536)
+  for (let length = bytes.length; length === bytes.length && !socket.isPaused() && !socket.destroyed;) {
+    try {
+      length = readSync(fd, bytes)
+    } catch {
+      return // it is empty, or the loop will see its end
+    }
+    socket.emit('data', bytes.toString('latin1', 0, length))
+  }
+}
+
 /**
  * Connects and sends a request, if any. Calls onLine for each line, onTooLong for a line that no sidecar would
  * send, onEnd when the sidecar has stopped sending, and finally onClose once, with the problem if no line has
@@ -299,7 +323,12 @@ function open (path, request, onLine, onClose, onTooLong = destroy, onEnd = dest
     const lines = (text + part).split('\n')
     text = lines.pop()
     answered ||= lines.length > 0
-    for (const line of lines) if (!socket.destroyed) onLine(line, socket)
+    beingRead.add(socket)
+    try {
+      for (const line of lines) if (!socket.destroyed) onLine(line, socket)
+    } finally {
+      beingRead.delete(socket)
+    }
     if (text.length > MAX_LINE) onTooLong(socket)
   })
   socket.on('error', (e) => { error = e.code })
@@ -346,6 +375,8 @@ function quickNow () {
   return (lastClocks = [monotonic, now()[1], wall]) // in this order, the sum above lags by UPTIME_MS at most
 }
 
+const enclosing = new AsyncLocalStorage() // { path, call } of the locks in whose work the code was started
+
 /** One call of lock(). It waits until it has a token. */
 class LockCall {
   id = 0
@@ -367,6 +398,10 @@ class LockCall {
     this.waitEnd = performance.now() + waitMs
   }
 
+  get needsItsHolderToEnd () {
+    return this.waitEnd === Infinity && this.slots === 1
+  }
+
   /** The rules are those of parsePushed(). */
   extend (clocks, validMs, deadlineNs) {
     const left = deadlineNs / 1e6 - clocks[1]
@@ -377,11 +412,23 @@ class LockCall {
   /** Cancels the work if it is time to. Returns the milliseconds left until then. */
   leftMs (clocks) {
     if (this.lost) return 0
-    const { since } = this
-    const left = this.validMs - Math.max(clocks[0] - since[0], clocks[1] - since[1], clocks[2] - since[2])
+    let left = this.#remainingMs(clocks)
+    if (!(left > 0) && this.canExtend(clocks)) {
+      catchUp(this.link?.socket)
+      left = this.lost ? 0 : this.#remainingMs(quickNow())
+    }
     if (left > 0) return left
     this.lose('its lease was not renewed in time')
     return 0
+  }
+
+  #remainingMs (clocks) {
+    const { since } = this
+    return this.validMs - Math.max(clocks[0] - since[0], clocks[1] - since[1], clocks[2] - since[2])
+  }
+
+  canExtend (clocks) {
+    return this.#remainingMs(clocks) > 0 || !hasJumped(this.since, clocks)
   }
 
   lose (why) {
@@ -493,10 +540,27 @@ class Locks {
   }
 
   #send (call) {
-    const link = call.link = this.#link ??= this.#connect()
+    const link = this.#link ??= this.#connect()
+    if (this.#failIfHeldAbove(link, call)) return
     const left = Math.max(Math.ceil(call.waitEnd - performance.now()), 0)
+    call.link = link
     link.calls.set(call.id = ++this.#lastId, call)
     this.#write(link, `lock ${call.id} ${left > 1e15 ? '-' : left} ${call.slots} ${call.name}\n`)
+  }
+
+  #failIfHeldAbove (link, call) {
+    if (call.token || !call.needsItsHolderToEnd || !link.heldAbove.includes(call.name)) return false
+    this.fail(call, new LockError(call.name, 'already-held',
+      'a `lock` command above this process holds it; locks are not reentrant'))
+    return true
+  }
+
+  #handleFeatures (link, words) {
+    const table = words.find((word) => word.startsWith('table='))?.slice('table='.length)
+    const entries = table ? process.env.LOCKS_HELD_BY_GAVEL?.split('\n') ?? [] : []
+    link.confirms ||= words.includes('released')
+    link.heldAbove = entries.filter((entry) => entry.startsWith(table + ' ')).map((entry) => entry.slice(table.length + 1))
+    for (const call of link.calls.values()) this.#failIfHeldAbove(link, call)
   }
 
   #withdraw (call) {
@@ -528,6 +592,7 @@ class Locks {
       output: '',
       answered: false,
       confirms: false, // the sidecar answers `unlock`
+      heldAbove: [], // the names that a `lock` command above this process holds
       logged: null // the code of the last wait that was logged
     }
     const broken = ({ code, error }) => {
@@ -584,7 +649,7 @@ class Locks {
     } else if ((match = LOCK_LEASE.exec(line))) {
       const clocks = quickNow()
       for (const call of link.calls.values()) {
-        if (call.token && call.leftMs(clocks) > 0) call.extend(clocks, Number(match[1]), Number(match[2]))
+        if (call.token && call.canExtend(clocks)) call.extend(clocks, Number(match[1]), Number(match[2]))
       }
     } else if ((match = LOCK_END.exec(line))) {
       const [, verb, id, code = 'no-reply', why = 'unexpected reply'] = match
@@ -597,7 +662,7 @@ class Locks {
       link.logged = match[1]
       return
     } else {
-      if (line.startsWith('features ')) link.confirms ||= line.split(' ').includes('released')
+      if (line.startsWith('features ')) this.#handleFeatures(link, line.split(' '))
       if ((match = /^error (\S+) (.*)$/.exec(line))) this.#refused(link, match[1], match[2])
       return
     }
@@ -946,13 +1011,17 @@ export class Gavel {
       return problem.code && this.#describe(problem.code, problem.error)
     })
     const call = new LockCall(name, Math.max(waitMs, 0), slots)
+    const outer = enclosing.getStore()?.filter((held) => !held.call.ended) ?? []
+    if (call.needsItsHolderToEnd && outer.some((held) => held.path === this.#path && held.call.name === name)) {
+      warnOfWait('a lock', 'an enclosing call holds it; locks are not reentrant') // it need not be waiting for us
+    }
     const cancel = signal && (() => call.token || locks.fail(call, signal.reason))
     signal?.addEventListener('abort', cancel)
     try {
       await locks.take(call)
       signal?.throwIfAborted()
       call.require() // the grant may have expired on its way
-      const result = await work(new Lock(call))
+      const result = await enclosing.run([...outer, { path: this.#path, call }], work, new Lock(call))
       call.require()
       return result
     } catch (error) {
@@ -1071,8 +1140,12 @@ export class Gavel {
   #cancelIfDue () {
     const leadership = this.#leadership
     if (!leadership || leadership.abort.signal.aborted) return 0
-    const lease = this.#currentLease()?.token === leadership.token ? this.#lease : null
-    const left = lease ? lease.leftMs() - leadership.graceMs : 0
+    const leftMs = () => this.#currentLease()?.token === leadership.token ? this.#lease.leftMs() - leadership.graceMs : 0
+    let left = leftMs()
+    if (left <= 0 && this.#lastLease && !hasJumped(this.#lastLease.deadlines, now())) {
+      catchUp(this.#socket)
+      left = leadership.abort.signal.aborted ? 0 : leftMs()
+    }
     if (left <= 0) leadership.abort.abort()
     return left
   }
@@ -1186,7 +1259,8 @@ export class Gavel {
     if (lease && Number(lease[1]) !== this.#revoked) {
       this.#lease = this.#lastLease = parsePushed(lease)
       this.#graceMs = graceMs(Number(lease[4]))
-      this.#cancelIfDue()
+      if (this.#lease?.token !== this.#leadership?.token) this.#leadership?.abort.abort()
+      Promise.resolve().then(() => this.#cancelIfDue()) // after the lines that follow this one
       this.#notify()
     } else if (revoke) {
       this.#revoked = Number(revoke[1])

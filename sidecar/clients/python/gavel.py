@@ -33,6 +33,7 @@ from __future__ import annotations
 import _thread
 import asyncio
 import contextlib
+import contextvars
 import glob
 import inspect
 import json
@@ -63,6 +64,8 @@ _REPORT_S = 10.0     # how long to try to report the end of a job
 _MAX_SLEEP_S = 0.1  # while work runs: sleeps do not count the time a host is suspended
 _LOCK_REPLY_S = 20.0  # after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 _RELEASE_S = 1.0      # how long to wait until the store has a release
+_CATCH_UP_NAPS = 250  # of 1 ms each: how long work waits for the reading thread after a stall
+_JUMP_NS = 50_000_000  # if the wall clock gains more than this, the machine may have been paused
 _LOCK_IDLE_S = 1.0    # how long the connection stays open without locks
 _LEADER = re.compile(rb"leader ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19})")
 _LEASE = re.compile(rb"lease ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19}) ([0-9]{1,10})")
@@ -85,6 +88,7 @@ _Gavel = TypeVar("_Gavel", bound="Gavel")
 _AsyncGavel = TypeVar("_AsyncGavel", bound="AsyncGavel")
 _clients: weakref.WeakSet[Gavel] = weakref.WeakSet()
 _connections: weakref.WeakSet[_Connection] = weakref.WeakSet()
+_enclosing: contextvars.ContextVar[tuple[_LockCall, ...]] = contextvars.ContextVar("gavel_locks", default=())
 _log = logging.getLogger("gavel")
 _PROBLEMS = {
     "no-socket": "there is no socket {path}; start the sidecar, or set GAVEL_SOCKET to its socket",
@@ -258,6 +262,11 @@ class _Validity:
             self._expired = True
         return left
 
+    def has_jumped(self) -> bool:
+        """After a pause of the machine, waiting lines look newer than they are. Only the wall clock shows that."""
+        boot_left, real_left = (end - now for end, now in zip(self._deadlines, _now()))
+        return boot_left - real_left > _JUMP_NS
+
 
 def _parse_pushed(token: int, valid_ms: int, deadline_ns: int) -> _Validity | None:
     """The validity in a line that the sidecar pushed. Only the deadline counts. If it is further
@@ -276,13 +285,14 @@ def _grace_for(ttl_ms: int) -> int:
 class _Connection:
     """A connection to the sidecar that sends and reads lines."""
 
+    _buffer = b""
+
     def __init__(self, path: str | None, timeout: float) -> None:
         if not _HAS_CLOCK:
             raise _NeedsLinux
         sockets = _find_sockets(path)
         if len(sockets) > 1:
             raise _SeveralSockets
-        self._buffer = b""
         self._shut_down = False      # by shut_down()
         self.answered = False
         self.closed_by_peer = False
@@ -322,10 +332,12 @@ class _Connection:
         """Returns the next line. Raises TimeoutError if none arrives in time, and another OSError if
         the connection is closed."""
         end = None if timeout is None else time.monotonic() + timeout
-        while b"\n" not in self._buffer:
-            left = None if end is None else end - time.monotonic()
-            if left is not None and left <= 0:
+        tried = False
+        while not self.has_line():
+            left = None if end is None else max(end - time.monotonic(), 0)
+            if left == 0 and tried:
                 raise TimeoutError("timed out")
+            tried = True
             self._wait(3600 if left is None else min(left, 3600))
             try:
                 received = self._socket.recv(4096)
@@ -342,6 +354,9 @@ class _Connection:
         line, self._buffer = self._buffer.split(b"\n", 1)
         self.answered = True
         return line
+
+    def has_line(self) -> bool:
+        return b"\n" in self._buffer
 
     def _wait(self, seconds: float) -> None:
         if self._readable:
@@ -619,7 +634,46 @@ def _refuse_async_callback(callback: object) -> None:
         raise TypeError("on_change cannot call an async function; pass a plain function")
 
 
-class Leadership:
+class _Leased:
+    """Work under a lease. If this process was stalled, lines that extend the lease may be waiting in the
+    socket. So the work is cancelled only after they were read."""
+
+    _grace_ns = 0
+    _doubted: _Validity | None = None  # the lease that the reading thread has found too short
+
+    def _current_lease(self) -> _Validity | None:
+        """None if the work is cancelled, or must be."""
+        raise NotImplementedError
+
+    def _expire(self) -> None:
+        raise NotImplementedError
+
+    def _check(self) -> int:
+        """For the reading thread, between two reads. Returns the nanoseconds until the next check, or 0 if
+        the work is cancelled."""
+        lease = self._current_lease()
+        if lease and (left := lease.left_ns() - self._grace_ns) > 0:
+            return left
+        if lease and lease is not self._doubted and not lease.has_jumped():
+            self._doubted = lease
+            return 1
+        self._expire()
+        return 0
+
+    def _is_cancelled(self) -> bool:
+        """For other threads."""
+        for _ in range(_CATCH_UP_NAPS):
+            lease = self._current_lease()
+            if lease and lease.left_ns() > self._grace_ns:
+                return False
+            if not lease or lease.has_jumped():
+                break
+            time.sleep(0.001)
+        self._expire()
+        return True
+
+
+class Leadership(_Leased):
     """The argument of work(leadership): the token, and when to stop."""
 
     def __init__(self, gavel: Gavel, lease: _Validity, grace_ns: int) -> None:
@@ -628,9 +682,15 @@ class Leadership:
 
     def cancelled(self) -> bool:
         """True: stop now. The lease ends a tenth to a fifth of the ttl later."""
-        if not self._cancelled.is_set() and self._gavel._left_ns(self.token) <= self._grace_ns:
+        return self._is_cancelled()
+
+    def _current_lease(self) -> _Validity | None:
+        lease = self._gavel._lease
+        return lease if lease and lease.token == self.token and not self._cancelled.is_set() else None
+
+    def _expire(self) -> None:
+        if not self._cancelled.is_set():
             self._cancelled.set()
-        return self._cancelled.is_set()
 
     def require(self) -> int:
         """Returns the token; call it before each effect. Raises NotLeader once the work is cancelled.
@@ -646,7 +706,7 @@ class Leadership:
         return self.cancelled()
 
 
-class _LockCall:
+class _LockCall(_Leased):
     """One call of lock(). It waits until it has a token or an error."""
 
     def __init__(self, gavel: Gavel, name: str, wait: timedelta | float | None, slots: int) -> None:
@@ -664,12 +724,13 @@ class _LockCall:
         self._link: _LockLink | None = None   # the connection that knows it; None: to be sent
         self._id = self._grace_ns = 0
         self._wait_end = 0.0
+        self._owners: tuple[object, ...] = ()  # the thread and the task that are in its block
         self._lease: _Validity | None = None
         self._error: LockError | None = None  # why it has not got the lock, or has lost it
 
     def cancelled(self) -> bool:
         """True: stop now. The lock is lost, or its lease ends soon."""
-        return self._left_ns() <= 0
+        return self._is_cancelled()
 
     def require(self) -> int:
         """Returns the fencing token; call it before each effect. Raises LockLost once the work is cancelled."""
@@ -684,15 +745,12 @@ class _LockCall:
     def _is_inherited(self) -> bool:
         return self._locks is not None and self._locks.pid != os.getpid()
 
-    def _left_ns(self) -> int:
-        """Cancels the work if it is time to. Returns the time left until then."""
-        if self._error or not self.token or self._is_inherited():
-            return 0
-        lease = self._lease
-        left = lease.left_ns() - self._grace_ns if lease else 0
-        if left <= 0:
+    def _current_lease(self) -> _Validity | None:
+        return None if self._error or not self.token or self._is_inherited() else self._lease
+
+    def _expire(self) -> None:
+        if self.token and not self._is_inherited():
             self._lose("its lease was not renewed in time")
-        return left
 
     def _lose(self, why: str) -> None:
         self._fail(LockLost(self._name, "lost", f"it is lost: {why}"))
@@ -706,11 +764,27 @@ class _LockCall:
         """It has got its token or its error. Any thread calls this."""
         raise NotImplementedError
 
-    def _start(self) -> None:
+    def _needs_its_holder_to_end(self) -> bool:
+        return self._wait_s == math.inf and self._slots == 1
+
+    def _check_nesting(self, owner: object) -> None:
+        """A child task inherits the context, but the holder need not be waiting for it."""
+        for outer in _enclosing.get() if self._needs_its_holder_to_end() else ():
+            if outer._owners and outer._name == self._name and outer._gavel._sidecar() == self._gavel._sidecar():
+                if owner in outer._owners and not outer._is_inherited():
+                    raise LockError(self._name, "already-held", "this caller holds it already; locks are not reentrant")
+                _warn("gavel waits for a lock: an enclosing call holds it; locks are not reentrant")
+
+    def _enter(self, *owners: object) -> None:
+        self._owners = owners
+        _enclosing.set((*(outer for outer in _enclosing.get() if outer._owners), self))
+
+    def _start(self, owner: object) -> None:
         if self._locks:
             raise RuntimeError("this lock was used before; call lock() again")
         if why := self._gavel._why_unusable():
             raise LockError(self._name, "needs-linux", why)
+        self._check_nesting(owner)
         self._wait_end = time.monotonic() + self._wait_s
         self._locks = self._gavel._shared_locks()
 
@@ -721,6 +795,7 @@ class _LockCall:
     def _end(self, released: Callable[[], object] = lambda: None) -> LockError | None:
         """Releases the lock, or withdraws the call. Returns the loss, if any. A forked child does nothing.
         Any thread calls released() when there is no more reason to wait for the store."""
+        self._owners = ()
         if not self._locks or self._is_inherited():
             released()
             return None
@@ -738,7 +813,7 @@ class Lock(_LockCall):
         self._decided, self._over = threading.Event(), threading.Event()
 
     def __enter__(self) -> Lock:
-        self._start()
+        self._start(threading.current_thread())
         try:
             self._take()
             self._decided.wait()
@@ -746,6 +821,7 @@ class Lock(_LockCall):
         except BaseException:
             self._end()
             raise
+        self._enter(threading.current_thread())
         return self
 
     def __exit__(self, kind: object, error: object = None, *_: object) -> None:
@@ -781,7 +857,7 @@ class AsyncLock(_LockCall):
     _interrupted = False                       # the task was cancelled because of a loss
 
     async def __aenter__(self) -> AsyncLock:
-        self._start()
+        self._start(asyncio.current_task())
         self._loop, self._decided = asyncio.get_running_loop(), asyncio.Event()
         try:
             self._take()
@@ -791,6 +867,7 @@ class AsyncLock(_LockCall):
             self._end()
             raise
         self._task = asyncio.current_task()
+        self._enter(threading.current_thread(), self._task)
         self._cancellations = getattr(self._task, "cancelling", int)()  # Python 3.11 counts them
         return self
 
@@ -817,6 +894,8 @@ class AsyncLock(_LockCall):
 
 class _LockLink(_Connection):
     """A connection for locks. No line may be dropped, so it keeps what the socket does not take."""
+
+    table = ""  # identifies the sidecar's store and namespace
 
     def __init__(self, path: str | None, timeout: float) -> None:
         super().__init__(path, timeout)
@@ -896,7 +975,16 @@ class _Locks:
                 else:
                     self._refuse(call, "closed", "the client was closed")
 
+    def _refuse_if_held_above(self, call: _LockCall, link: _LockLink) -> bool:
+        held = link.table != "" and not call.token and call._needs_its_holder_to_end() and \
+            f"{link.table} {call._name}" in os.environ.get("LOCKS_HELD_BY_GAVEL", "").split("\n")
+        if held:
+            self._refuse(call, "already-held", "a `lock` command above this process holds it; locks are not reentrant")
+        return held
+
     def _send(self, call: _LockCall, link: _LockLink) -> None:
+        if self._refuse_if_held_above(call, link):
+            return
         self._last_id += 1
         call._id, call._link, link.calls[self._last_id] = self._last_id, link, call
         left_ms = max(call._wait_end - time.monotonic(), 0) * 1000
@@ -970,7 +1058,7 @@ class _Locks:
         """Returns when the connection is idle, and closed."""
         next_tick, logged = 0.0, b""
         while os.getpid() == self.pid:
-            if time.monotonic() >= next_tick:
+            if time.monotonic() >= next_tick and not link.has_line():
                 with self.mutex:
                     closed = self._gavel._closed and not link.releases
                     if not self._calls and (closed or time.monotonic() > self._used + _LOCK_IDLE_S):
@@ -1000,7 +1088,7 @@ class _Locks:
         sleep_s = _MAX_SLEEP_S
         for call in list(self._calls):
             if call.token:
-                left_ns = call._left_ns()
+                left_ns = call._check()
                 sleep_s = min(sleep_s, left_ns / 1e9) if left_ns > 0 else sleep_s
             elif time.monotonic() > call._wait_end + _LOCK_REPLY_S:
                 self._refuse(call, "no-reply", "the sidecar does not answer")
@@ -1023,8 +1111,11 @@ class _Locks:
         elif match := _LOCK_LEASE.fullmatch(line):
             lease = _parse_pushed(0, int(match[1]), int(match[2]))
             for held in list(link.calls.values()):
-                if not held.cancelled():
+                old = held._current_lease()
+                if old and (old.left_ns() > held._grace_ns or not old.has_jumped()):
                     held._lease = lease
+                else:
+                    held._expire()
         elif match := _LOCK_END.fullmatch(line):
             code, why = (match[2] or b"busy").decode("latin-1"), (match[3] or b"others hold it").decode("latin-1")
             if (call := link.calls.get(int(match[1]))) and call.token:
@@ -1033,6 +1124,9 @@ class _Locks:
                 (self._postpone if code == "shutting-down" else self._refuse)(call, code, why)
         elif line.startswith(b"features "):
             link.confirms |= b"released" in line.split()
+            link.table = line.decode("latin-1").partition(" table=")[2].partition(" ")[0]
+            for waiting in list(link.calls.values()):
+                self._refuse_if_held_above(waiting, link)
         elif line.startswith(b"error "):
             code, _, why = line[6:].decode("latin-1").partition(" ")
             if why.startswith("unknown verb"):
@@ -1093,6 +1187,10 @@ class Gavel:
 
     def _connect_for_locks(self) -> _LockLink:
         return _LockLink(self._path, self._timeout)
+
+    def _sidecar(self) -> object:
+        """Equal for clients of the same sidecar."""
+        return _find_sockets(self._path)
 
     def _why_unusable(self) -> str | None:
         """Why no sidecar will ever answer on this system, or None."""
@@ -1413,10 +1511,6 @@ class Gavel:
             self._send_done()
             self._condition.notify_all()
 
-    def _left_ns(self, token: int) -> int:
-        lease = self._lease
-        return lease.left_ns() if lease and lease.token == token else 0
-
     def _cancel(self) -> None:
         if self._leadership:
             self._leadership._cancelled.set()
@@ -1494,8 +1588,8 @@ class Gavel:
             elif line:
                 self._handle_line(line, me)
             leadership = self._leadership
-            if leadership:
-                leadership.cancelled()
+            if leadership and not connection.has_line():
+                leadership._check()
             if beat_interval is not None and time.monotonic() >= next_beat:
                 next_beat = time.monotonic() + beat_interval
                 with self._condition:

@@ -155,6 +155,9 @@ class FakeGavel(Gavel):
     def _connect_for_locks(self) -> _Link:
         return _Link(self)
 
+    def _sidecar(self) -> object:
+        return self
+
     def _why_unusable(self) -> None:
         return None
 

@@ -43,7 +43,12 @@ public final class Locks {
             options.waitAtMost(Duration.ofMillis(Long.parseLong(words[1])));
         }
         try {
-            gavel.lock(name, lock -> work(name, lock), options);
+            gavel.lock(name, lock -> {
+                if (name.equals("nests")) {
+                    gavel.lock(name, inner -> { });
+                }
+                work(name, lock);
+            }, options);
             return "done";
         } catch (Gavel.LockError e) {
             boolean right = e.code().equals("busy") == e instanceof Gavel.LockBusy

@@ -24,6 +24,10 @@ static void log_wait(const char *why, void *context) {
 static int work(struct gavel_grant *grant, void *name) {
     eventfd_t count;
     (void)dprintf(1, "locked %" PRIu64 " %u\n", gavel_grant_token(grant), gavel_grant_slot(grant));
+    struct gavel_lock inner = {.name = name};
+    if (strcmp(name, "nests") == 0 && gavel_lock(client, &inner, work, name) != 0) {
+        (void)dprintf(1, "lock %s\n", errno == EDEADLK ? inner.code : "?");
+    }
     if (strcmp(name, "exits") == 0) {
         pthread_exit(NULL);
     }
@@ -48,9 +52,10 @@ static int errno_of(const char *code) {
     static const struct {
         const char *code;
         int error;
-    } errors[] = {{"busy", EBUSY},         {"lost", ENOLCK},        {"cancelled", ECANCELED},
-                  {"too-old", ENOTSUP},    {"no-socket", ENOTCONN}, {"shutting-down", ENOTCONN},
-                  {"bad-request", EINVAL}, {"other-slots", EINVAL}, {"no-reply", ENOTCONN}};
+    } errors[] = {{"busy", EBUSY},          {"lost", ENOLCK},        {"cancelled", ECANCELED},
+                  {"too-old", ENOTSUP},     {"no-socket", ENOTCONN}, {"shutting-down", ENOTCONN},
+                  {"bad-request", EINVAL},  {"other-slots", EINVAL}, {"no-reply", ENOTCONN},
+                  {"already-held", EDEADLK}};
     for (size_t i = 0; i < sizeof errors / sizeof errors[0]; i++) {
         if (strcmp(code, errors[i].code) == 0) {
             return errors[i].error;

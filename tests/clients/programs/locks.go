@@ -27,6 +27,9 @@ func hold(ctx context.Context, g *gavel.Gavel, words []string) {
 	}
 	err := g.Lock(ctx, name, func(ctx context.Context, lock *gavel.Lock) error {
 		fmt.Println("locked", lock.Token, lock.Slot)
+		if name == "spawns" {
+			return g.Lock(ctx, name, func(context.Context, *gavel.Lock) error { return nil })
+		}
 		select {
 		case <-ctx.Done():
 			fmt.Println("cancelled")

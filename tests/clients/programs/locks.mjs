@@ -11,6 +11,7 @@ async function work (name, { token, slot, signal, require }) {
   const finished = new Promise((resolve) => { finish = resolve })
   signal.addEventListener('abort', () => finish && say('cancelled'))
   say('locked', token, slot)
+  if (name === 'spawns') await gavel.lock(name, () => {})
   if (name === 'blocks') for (;;) require()
   await finished
   finish = null

@@ -49,6 +49,9 @@ def hold(gavel: Gavel, text: str, locks: list[Lock]) -> None:
         locks.append(gavel.lock(name, wait, slots))
         with locks[-1] as lock:
             say("locked", lock.token, lock.slot)
+            if name == "nests":
+                with Gavel(sys.argv[2]).lock(name):
+                    pass
             if name != "forks" or os.fork() != 0:
                 while not finish.is_set() and not lock.wait(0.01):
                     pass
@@ -94,11 +97,21 @@ async def finished() -> None:
         await asyncio.sleep(0.01)
 
 
+async def nest(gavel: AsyncGavel, name: str) -> None:
+    async with gavel.lock(name):
+        pass
+
+
 async def hold_async(gavel: AsyncGavel, text: str) -> None:
     name, wait, slots = parse(text)
     try:
         async with gavel.lock(name, wait, slots) as lock:
             say("locked", lock.token, lock.slot)
+            if name == "nests":
+                async with gavel.lock(name):
+                    pass
+            if name == "spawns":
+                await asyncio.create_task(nest(gavel, name))
             while name == "blocks":
                 lock.require()
             try:

@@ -225,7 +225,7 @@ static void start_server(void) {
         {&forget_dialogue, &fake},      {&overview_dialogue, NULL},   {&members_dialogue, NULL},
         {&read_members_dialogue, NULL}, {&history_dialogue, NULL},    {&transfer_dialogue, NULL},
         {&pause_dialogue, NULL},        {&resume_dialogue, NULL},     {&leave_dialogue, NULL},
-        {&lock_dialogue, &desk},
+        {&lock_dialogue, &desk},        {&break_dialogue, &desk},
     };
     struct socket_setup setup = {.loop = &loop,
                                  .board = &board,
