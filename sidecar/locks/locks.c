@@ -227,7 +227,7 @@ bool locks_release_call(struct locks *locks, struct lock_call *call) {
 
 size_t locks_break(struct locks *locks, const char *name) {
     locks_wake(locks);
-    return queues_break(&locks->session.queues, name, locks->session.lease.boot_deadline_ns);
+    return session_break(&locks->session, name);
 }
 
 void locks_abandon_call(struct locks *locks, struct lock_call *call) {

@@ -143,7 +143,8 @@ static void end_call(struct lock_queues *queues, struct lock_call *call, enum ca
     detach(queues, call);
     if (call->orphan) {
         free(call);
-    } else if (state == CALL_LOST && call->has_news) { /* its owner has not heard of the grant */
+    } else if (state == CALL_LOST && call->has_news && !call->broken) {
+        /* Its owner has not heard of the grant. */
         tell(queues, call, CALL_FAILED,
              cause == CALL_CAUSE_SHUTTING_DOWN ? cause : CALL_CAUSE_STORE);
     } else {
@@ -320,7 +321,8 @@ void queues_expire(struct lock_queues *queues, int64_t now_ns, enum call_cause t
         if (now_ns < call->due_ns) {
             set_due(queues, call, call->due_ns);
         } else if (call->state == CALL_HELD) {
-            end_and_settle(queues, call, CALL_LOST, CALL_CAUSE_SHUTTING_DOWN);
+            end_and_settle(queues, call, CALL_LOST,
+                           call->broken ? CALL_CAUSE_BROKEN : CALL_CAUSE_SHUTTING_DOWN);
         } else {
             end_wait(queues, call, trouble);
         }

@@ -125,6 +125,10 @@ void session_abandon_call(struct session *session, struct lock_call *call) {
     queues_remove(&session->queues, call, session->lease.boot_deadline_ns);
 }
 
+size_t session_break(struct session *session, const char *name) {
+    return queues_break(&session->queues, name, session->lease.boot_deadline_ns);
+}
+
 struct lock_call *session_next_news(struct session *session) {
     return queues_next_news(&session->queues);
 }

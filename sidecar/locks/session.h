@@ -128,6 +128,8 @@ void session_check_table(struct session *session, struct instant now);
 void session_end_call(struct session *session, struct lock_call *call);
 /* The owner can't be reached, but may still work. Its slot is kept for as long as it may trust. */
 void session_abandon_call(struct session *session, struct lock_call *call);
+/* queues_break(), with the deadline that the holders may trust now. */
+size_t session_break(struct session *session, const char *name);
 /* NULL: there is none. */
 struct lock_call *session_next_news(struct session *session);
 /* How long all held calls can be trusted; 0: not at all. */

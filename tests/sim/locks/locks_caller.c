@@ -47,7 +47,7 @@ static void let_go(struct caller *caller, int64_t after_ns) {
 static void on_end(struct world *unused, const struct message *message) {
     (void)unused;
     struct caller *caller = caller_of(message);
-    if (caller == NULL) {
+    if (caller == NULL || caller->released_in != 0) {
         return;
     }
     caller->trusts = false;
@@ -55,6 +55,14 @@ static void on_end(struct world *unused, const struct message *message) {
         return;
     }
     TRACE("call %" PRIu64 " ends", caller->serial);
+    if (caller->attached && caller->call.state == CALL_HELD && !world.crowd &&
+        caller->serial % 2 == 0) {
+        caller->released_in = caller->host->session.id;
+        queues_release(&caller->host->session.queues, &caller->call);
+        let_go(caller, 0);
+        host_wake(caller->host);
+        return;
+    }
     if (caller->attached) {
         session_end_call(&caller->host->session, &caller->call);
         let_go(caller, 0);
@@ -82,6 +90,25 @@ static void on_abandon(struct world *unused, const struct message *message) {
     }
 }
 
+/* An operator breaks its lock. The holders hang, so they work until their last deadline. */
+static void on_break(struct world *unused, const struct message *message) {
+    (void)unused;
+    const struct caller *stuck = caller_of(message);
+    if (stuck == NULL || !stuck->attached || host_puts_off(stuck->host, message)) {
+        return;
+    }
+    struct host *host = stuck->host;
+    TRACE("%s is broken on S%d", lock_names[stuck->name], host->index);
+    LIST_EACH (caller, &world.callers, caller, link) {
+        if (caller->host == host && caller->name == stuck->name && caller->attached &&
+            caller->granted && caller->call.state == CALL_HELD && caller->broken_ns == 0) {
+            caller->broken_ns = host->session.lease.boot_deadline_ns;
+        }
+    }
+    (void)session_break(&host->session, lock_names[stuck->name]);
+    host_wake(host);
+}
+
 static void extend(struct caller *caller) {
     struct instant now = host_now(caller->host);
     int64_t valid_ns = session_valid_ns(&caller->host->session, now);
@@ -91,7 +118,12 @@ static void extend(struct caller *caller) {
 
 void callers_extend(const struct host *host) {
     LIST_EACH (caller, &world.callers, caller, link) {
-        if (caller->host == host && caller->attached && caller_trusts(caller)) {
+        if (caller->host != host || !caller->attached) {
+            continue;
+        }
+        if (caller->broken_ns != 0 && host_now(host).boot_ns >= caller->broken_ns) {
+            violate("call %" PRIu64 " keeps a broken lock beyond its deadline", caller->serial);
+        } else if (!caller->call.broken && caller_trusts(caller)) {
             extend(caller);
         }
     }
@@ -107,14 +139,34 @@ static void start_work(struct caller *caller) {
     post_for(caller, world.now_ns < world.end_ns ? work_ns : work_ns / 16, on_end);
     if (lingers && chance(150)) {
         post_for(caller, rng_between(&world.rng, 0, work_ns / 2), on_abandon);
+    } else if (lingers && caller->serial % 3 == 0) {
+        post_for(caller, work_ns / 4, on_break);
     }
 }
 
+static void finish_release(struct caller *caller) {
+    if (!caller->release_stored && caller->released_in == caller->host->session.id) {
+        violate("the release of call %" PRIu64 " is confirmed too early", caller->serial);
+    }
+    forget(caller);
+}
+
 void caller_told(struct caller *caller) {
-    static const char *const states[] = {"waits", "holds", "is busy", "fails", "is lost"};
+    static const char *const states[] = {"waits",   "holds", "releases", "has released",
+                                         "is busy", "fails", "is lost"};
     const struct lock_call *call = &caller->call;
     TRACE("call %" PRIu64 " %s: cause %d, slot %u, token %" PRIu64, caller->serial,
           states[call->state], call->cause, call->slot, call->token);
+    if (call->broken && caller->broken_ns == 0) {
+        violate("call %" PRIu64 " is broken without a reason", caller->serial);
+    }
+    if (call->state == CALL_RELEASED) {
+        finish_release(caller);
+        return;
+    }
+    if (call->state == CALL_RELEASING || (call->state == CALL_HELD && call->broken)) {
+        return;
+    }
     if (call->state == CALL_HELD) {
         caller->trusts = true;
         caller->origin = caller->host->origin;
@@ -133,10 +185,10 @@ void caller_told(struct caller *caller) {
 
 void callers_detach(const struct host *host) {
     LIST_EACH (caller, &world.callers, caller, link) {
-        if (caller->host == host && caller->attached) {
+        if (caller->host == host && (caller->attached || caller->released_in != 0)) {
             session_end_call(&caller->host->session, &caller->call);
             caller->attached = false;
-            if (!caller->granted) {
+            if (!caller->granted || caller->released_in != 0) {
                 forget(caller);
             }
         }

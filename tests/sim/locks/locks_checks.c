@@ -8,6 +8,8 @@
  *   session, within two.
  * - Conflicts with other writers cost no lease, and each step ends.
  * - A sidecar that sees its own ended session removes it, once its holders have stopped.
+ * - A release is confirmed only when the store has it, or the session has ended.
+ * - A break ends only the holds of that lock, by the deadline that they had then.
  * - Callers in one sidecar are served in their order.
  * - A sidecar sends nothing before the first call, and then few requests.
  * While all faults are over:
@@ -262,6 +264,8 @@ static bool has_reason(const struct caller *caller) {
         return world.items_max > 0;
     case CALL_CAUSE_SHUTTING_DOWN:
         return host->session.draining;
+    case CALL_CAUSE_BROKEN:
+        return caller->broken_ns != 0;
     case CALL_CAUSE_NONE:
     case CALL_CAUSE_TAKEN:
     case CALL_CAUSE_TOO_MANY:
@@ -322,6 +326,9 @@ static void check_change(const struct packet *packet, const struct lock_change *
     bool fair = world.items_max == 0 && !world.mixed_slots && !may_be_outside();
     check_allow(packet->host, change->result == LOCK_HELD_BACK && !polls(packet->host));
     LIST_EACH (caller, &world.callers, caller, link) {
+        caller->release_stored |= caller->released_in == packet->step.session &&
+                                  caller->name == name &&
+                                  (change->keep >> caller->call.slot & 1) == 0;
         if (caller->name != name || !caller_waits(caller)) {
             continue;
         }

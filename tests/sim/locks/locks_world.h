@@ -99,7 +99,10 @@ struct caller {
     int name;
     bool attached; /* its sidecar knows the call */
     bool granted, trusts;
-    bool stays; /* it never lets go */
+    bool stays;           /* it never lets go */
+    bool release_stored;  /* the store has made a step that releases its slot */
+    uint64_t released_in; /* the session, while it waits for CALL_RELEASED; otherwise 0 */
+    int64_t broken_ns;    /* BOOTTIME at which its broken lock must be free; 0: it is not broken */
     int64_t made_ns, made_boot_ns;
     struct instant deadline; /* of its trust */
     struct origin origin;

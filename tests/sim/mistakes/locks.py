@@ -52,6 +52,15 @@ CHANGES: list[tuple[str, ...]] = [
      'session->in_flight = false;'),
     ('lock-outlives-session', 'queues.c', 'end_and_settle(queues, call, CALL_LOST, cause);', ''),
     ('lock-lost-before-told', 'queues.c', 'state == CALL_LOST && call->has_news', 'false'),
+    # releases and breaks
+    ('lock-released-at-once', 'queues.c', 'list_append(&queue->releasing, &call->in_queue);',
+     'list_append(&queue->releasing, &call->in_queue); confirm_releases(queues, queue, UINT64_MAX);'),
+    ('lock-released-by-earlier-step', 'queues.c', 'confirm_releases(queues, queue, queues->asked_number);',
+     'confirm_releases(queues, queue, UINT64_MAX);'),
+    ('lock-break-frees-at-once', 'session.c', 'name, session->lease.boot_deadline_ns);', 'name, 0);'),
+    ('lock-break-is-renewed', 'session.c', 'name, session->lease.boot_deadline_ns);', 'name, NEVER_NS);'),
+    ('lock-break-takes-all', 'queues.c', 'call->queue == queue && !call->broken &&', '!call->broken &&'),
+    ('lock-break-before-grant', 'queues.c', '!call->broken && !call->has_news', '!call->broken'),
     # steps
     ('lock-one-change-a-step', 'session.c', 'session->changes, size);', 'session->changes, size > 0);'),
     ('lock-renewal-creates', 'lock_table.c', 'step->confirmed == 0 && step->change_count > 0) {',
