@@ -362,7 +362,7 @@ def test_all_languages_exclude_each_other(pods: list[Sidecar], program: Callable
 
 
 def test_a_nested_call_of_the_holder_fails(callers: Callers) -> None:
-    for caller in callers(("python", "asyncio", "java", "c")):
+    for caller in callers(("python", "asyncio", "go", "java", "c")):
         caller.call("- 1 nests")
         caller.grant()
         assert caller.next("lock")[0] == "already-held", caller.kind

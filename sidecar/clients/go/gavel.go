@@ -35,6 +35,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 	"unicode"
@@ -47,9 +48,10 @@ const (
 	busyInterval  = time.Second            // between attempts to attach while another process is attached
 	reportTimeout = 10 * time.Second       // how long to try to report the end of a job
 	maxSleep      = 100 * time.Millisecond // while work runs: timers do not count the time a host is suspended
-	catchUpTime   = 20 * time.Millisecond  // to read the waiting lines before work is cancelled: they may extend its lease
+	maxNaps       = 250                    // of 1 ms each: how long to wait for unread lines, which may extend a lease
 	maxClockGain  = 50 * time.Millisecond  // if the wall clock gains more, the machine may have been paused
 	clockBoottime = 7
+	msgPeek       = 2
 	noClock       = 1 << 62
 )
 
@@ -61,6 +63,7 @@ const needsLinux = "this client needs Linux, because other systems lack the cloc
 var (
 	sysCall, _      = interface{}(syscall.Syscall).(func(trap, a, b, c uintptr) (uintptr, uintptr, syscall.Errno))
 	sysWrite, _     = interface{}(syscall.Write).(func(fd int, data []byte) (int, error))
+	sysRecvfrom, _  = interface{}(syscall.Recvfrom).(func(fd int, data []byte, flags int) (int, syscall.Sockaddr, error))
 	sysClockGettime = map[string]uintptr{
 		"386": 265, "amd64": 228, "arm": 263, "arm64": 113, "loong64": 113, "mips": 4263, "mipsle": 4263,
 		"mips64": 5222, "mips64le": 5222, "ppc64": 246, "ppc64le": 246, "riscv64": 113, "s390x": 260,
@@ -74,7 +77,6 @@ var (
 const (
 	lockReplyTimeout = 20 * time.Second // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 	releaseTimeout   = time.Second      // how long to wait until the store has a release
-	maxNaps          = 250              // of 1 ms each: how long Require waits for the reading goroutine
 	lockIdleTimeout  = time.Second      // how long the connection stays open without locks
 )
 
@@ -161,7 +163,8 @@ type Gavel struct {
 	revokeFailed   uint64 // the token for which it has not returned
 	problem        *Problem
 	locks          locks
-	connectToFake  func() net.Conn // nil: the client uses a sidecar
+	input          atomic.Pointer[watchedReader] // of the attachment, or nil
+	connectToFake  func() net.Conn               // nil: the client uses a sidecar
 }
 
 type leadership struct {
@@ -601,9 +604,9 @@ func (g *Gavel) writeLine(conn net.Conn, request string) error {
 
 // writeNow returns how many bytes the connection has taken without blocking.
 func writeNow(conn net.Conn, data []byte) (sent int) {
-	if socket, ok := conn.(*net.UnixConn); !ok {
-		sent, _ = conn.Write(data) // to a fake
-	} else if raw, err := socket.SyscallConn(); err == nil {
+	if raw := rawSocket(conn); raw == nil {
+		sent, _ = conn.Write(data)
+	} else {
 		_ = raw.Write(func(fd uintptr) bool {
 			if n, _ := sysWrite(int(fd), data); n > 0 {
 				sent = n
@@ -613,6 +616,48 @@ func writeNow(conn net.Conn, data []byte) (sent int) {
 	}
 	return sent
 }
+
+// rawSocket returns nil for the connection of a fake.
+func rawSocket(conn net.Conn) syscall.RawConn {
+	if socket, ok := conn.(*net.UnixConn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			return raw
+		}
+	}
+	return nil
+}
+
+func isReadable(fd uintptr) bool {
+	_, _, err := sysRecvfrom(int(fd), make([]byte, 1), msgPeek)
+	return err != syscall.EAGAIN
+}
+
+// hasInput reports whether a read would return at once.
+func hasInput(conn net.Conn) (readable bool) {
+	if raw := rawSocket(conn); raw != nil {
+		_ = raw.Control(func(fd uintptr) { readable = isReadable(fd) })
+	}
+	return readable
+}
+
+// watchedReader lets other goroutines see whether its reader has handled all that has arrived.
+type watchedReader struct {
+	conn   net.Conn
+	source *bufio.Reader
+	busy   atomic.Bool // from before it takes bytes out of the socket until it asks for more
+}
+
+func (w *watchedReader) Read(data []byte) (int, error) {
+	if raw := rawSocket(w.conn); raw != nil && w.source.Buffered() == 0 {
+		w.busy.Store(false)
+		_ = raw.Read(isReadable) // the read below fails in the same way
+		w.busy.Store(true)
+	}
+	return w.source.Read(data)
+}
+
+// isBehind looks at the socket first, so that it cannot miss bytes on their way to the reader.
+func (w *watchedReader) isBehind() bool { return w != nil && (hasInput(w.conn) || w.busy.Load()) }
 
 // readLine fails for lines that do not fit into the buffer.
 func readLine(reader *bufio.Reader) (string, error) {
@@ -1058,6 +1103,15 @@ func (g *Gavel) Lock(ctx context.Context, name string, work func(ctx context.Con
 	if g.connectToFake != nil {
 		key.fake = g
 	}
+	if call.slots == 1 {
+		own := ownedKey{key, goroutineID()}
+		if _, nested := owned.LoadOrStore(own, nil); !nested {
+			defer owned.Delete(own)
+		} else if call.needsItsHolderToEnd() && own.goroutine != "" {
+			cancel()
+			return &LockError{name, "already-held", "this goroutine holds it already; locks are not reentrant"}
+		}
+	}
 	if outer, _ := ctx.Value(key).(*lockCall); outer != nil && call.needsItsHolderToEnd() && outer.isRunning() {
 		log.Print("gavel waits for a lock: an enclosing call holds it; locks are not reentrant") // it need not be waiting for us
 	}
@@ -1088,6 +1142,24 @@ type heldKey struct {
 	socket, name string
 }
 
+// owned has an ownedKey for each call of Lock with one slot. It finds a nested call whatever context that has got.
+var owned sync.Map
+
+type ownedKey struct {
+	heldKey
+	goroutine string
+}
+
+// goroutineID returns "" if the stack trace does not begin with "goroutine NUMBER ".
+func goroutineID() string {
+	trace := make([]byte, 32)
+	words := strings.SplitN(string(trace[:runtime.Stack(trace, false)]), " ", 3)
+	if len(words) < 3 || words[0] != "goroutine" {
+		return ""
+	}
+	return words[1]
+}
+
 // lockCall is one call of Lock. It waits until it has a token or an error. The mutex of locks guards it.
 type lockCall struct {
 	locks   *locks
@@ -1101,23 +1173,24 @@ type lockCall struct {
 	token   uint64
 	slot    int
 	lease   validity
-	doubted validity // the lease that was too short at the last tick
+	naps    int // the ticks in a row at which its lease was too short
 	grace   time.Duration
 	err     error // why it has not got the lock, or has lost it
 }
 
-// check is for the reading goroutine, between reads. It cancels the work if its lease is too short and the waiting
-// lines have not changed that. Otherwise it returns the time until the next check.
+// check is for the reading goroutine, between reads. It cancels the work if its lease is too short and no line is
+// waiting that could change that. Otherwise it returns the time until the next check.
 func (c *lockCall) check() time.Duration {
 	if c.err != nil {
 		return 0
 	}
 	if left := c.lease.left() - c.grace; left > 0 {
+		c.naps = 0
 		return left
 	}
-	if c.lease != c.doubted && c.canExtend() {
-		c.doubted = c.lease
-		return catchUpTime
+	if c.naps < maxNaps && c.canExtend() && hasInput(c.link.conn) {
+		c.naps++
+		return time.Millisecond
 	}
 	c.expire()
 	return 0
@@ -1590,21 +1663,20 @@ func (g *Gavel) waitToLead(ctx context.Context, thisRun *int) (*leadership, erro
 	}
 }
 
-// workLeft returns the time until the work must stop. After a stall, the reading goroutine gets time to catch up.
+// workLeft returns the time until the work must stop. After a stall, the reading goroutine catches up first.
 func (g *Gavel) workLeft(current *leadership) time.Duration {
-	var doubted validity
-	for {
+	for naps := 0; ; naps++ {
+		behind := g.input.Load().isBehind()
 		g.mutex.Lock()
 		left, last := g.leaseLeft()-current.grace, g.lastLease
 		if g.lease.token != current.token {
 			left = 0
 		}
 		g.mutex.Unlock()
-		if left > 0 || last == doubted || last.token != current.token || last.hasJumped() {
+		if left > 0 || !behind || naps == maxNaps || last.token != current.token || last.hasJumped() {
 			return left
 		}
-		doubted = last
-		pause(current.ctx, catchUpTime)
+		time.Sleep(time.Millisecond)
 	}
 }
 
@@ -1728,6 +1800,10 @@ func (g *Gavel) serveAttachment(ctx context.Context, conn net.Conn, reader *bufi
 	g.mutex.Unlock()
 	beats, stop := context.WithCancel(ctx)
 	defer stop()
+	input := &watchedReader{conn: conn, source: reader}
+	g.input.Store(input)
+	defer g.input.Store(nil)
+	reader = bufio.NewReaderSize(input, reader.Size())
 	for {
 		line, err := readLine(reader)
 		if err != nil {

@@ -22,7 +22,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes } from 'node:crypto'
 import {
-  accessSync, constants, existsSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync, readSync, statSync
+  accessSync, constants, existsSync, fstatSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync, readSync,
+  statSync
 } from 'node:fs'
 import { connect, Socket } from 'node:net'
 import { userInfo } from 'node:os'
@@ -291,13 +292,19 @@ function connectTo (path) {
 
 const beingRead = new WeakSet() // sockets whose lines are being handled
 
-/** Handles the lines that are waiting in the socket. After a stall of the event loop, they may extend a lease. */
+/**
+ * Handles the lines that are waiting in the socket. After a stall of the event loop, they may extend a lease.
+ * require() cannot wait for the loop, and Node has no public way to read without it. If the private descriptor
+ * is missing, nothing is read and the lease ends. The same holds while the stream has older bytes, because a
+ * `lease` line must never overtake a `lost`.
+ */
 function catchUp (socket) {
-  const fd = socket?._handle?.fd // Node has no public way to read without the loop
-  if (!(fd >= 0) || beingRead.has(socket)) return
+  const fd = socket?._handle?.fd
+  if (!(fd >= 0) || beingRead.has(socket) || socket.readableLength !== 0) return
   const bytes = Buffer.allocUnsafe(65536)
   for (let length = bytes.length; length === bytes.length && !socket.isPaused() && !socket.destroyed;) {
     try {
+      if (!fstatSync(fd).isSocket()) return
       length = readSync(fd, bytes)
     } catch {
       return // it is empty, or the loop will see its end
@@ -650,6 +657,7 @@ class Locks {
       const clocks = quickNow()
       for (const call of link.calls.values()) {
         if (call.token && call.canExtend(clocks)) call.extend(clocks, Number(match[1]), Number(match[2]))
+        else if (call.token) call.lose('its lease was not renewed in time')
       }
     } else if ((match = LOCK_END.exec(line))) {
       const [, verb, id, code = 'no-reply', why = 'unexpected reply'] = match

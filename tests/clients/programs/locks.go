@@ -27,8 +27,12 @@ func hold(ctx context.Context, g *gavel.Gavel, words []string) {
 	}
 	err := g.Lock(ctx, name, func(ctx context.Context, lock *gavel.Lock) error {
 		fmt.Println("locked", lock.Token, lock.Slot)
+		idle := func(context.Context, *gavel.Lock) error { return nil }
+		if name == "nests" {
+			return g.Lock(context.Background(), name, idle)
+		}
 		if name == "spawns" {
-			return g.Lock(ctx, name, func(context.Context, *gavel.Lock) error { return nil })
+			go g.Lock(ctx, name, idle)
 		}
 		select {
 		case <-ctx.Done():
