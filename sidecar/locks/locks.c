@@ -240,7 +240,8 @@ const struct session *locks_session(const struct locks *locks) {
 }
 
 void locks_turn(struct locks *locks, uint64_t session, const char *name) {
-    if (locks->session.queues.waiting > 0 && (name == NULL || session == locks->session.id)) {
+    bool is_for_us = session == locks->session.id || (session == 0 && name == NULL);
+    if (locks->session.queues.waiting > 0 && is_for_us) {
         session_turn(&locks->session, session, name);
         locks_wake(locks);
     }

@@ -7,7 +7,9 @@ import os
 import pytest
 
 from e2e.crew import PATIENCE_S, Crew
+from e2e.faults import requests
 from e2e.replicas import Closing
+from kit.builds import NEW, OLD, require
 from kit.clock import S, boottime_ns, wait_until
 from kit.locker import Locker
 from kit.sidecar import LONG
@@ -91,6 +93,28 @@ def test_a_silent_store_is_named(store: str, folder: str, closing: Closing) -> N
     answer = locker.attempt("x")
     assert answer.startswith("failed store-unavailable") and f":{route.relays[0].port}" in answer
     route.relays[0].thaw()
+
+
+@pytest.mark.parametrize("version", ["new", "old"])
+def test_a_release_on_lock_files_wakes_only_the_next_waiter(version: str, folder: str, closing: Closing) -> None:
+    build = OLD if version == "old" else NEW
+    require(build)
+    if not build.is_at_least(0, 3):
+        pytest.skip(f"GAVEL_OLD_BIN names {OLD.version}, which does not have this")
+    crew = crew_of("local", folder, closing, ttl_s=10)
+    pods = [crew.add("a", *AT_ONCE), crew.add("b", *AT_ONCE, binary=build.gavel), crew.add("c", *AT_ONCE)]
+    holder, waiter, bystander = (closing(Locker(pod.socket_path)) for pod in pods)
+    holder.lock("y")
+    bystander.ask("y")
+    grant, began_ns = holder.lock("x"), boottime_ns()
+    for _ in range(20):
+        call = waiter.ask("x")
+        waiter.lock(f"other {grant.token}")  # by now it is listed
+        holder.unlock(grant.call)
+        holder, waiter, grant = waiter, holder, waiter.granted(call)
+    assert boottime_ns() - began_ns < 10 * S, "nobody has waited for a renewal"
+    assert version == "old" or requests(pods[2], "locks", "yes") < 10
+    assert not [name for name in os.listdir(folder + "/locks/default") if name.endswith(".wake")]
 
 
 def test_a_slow_writer_of_the_lock_file_gets_time_and_a_stopped_one_is_passed(folder: str, closing: Closing) -> None:

@@ -142,10 +142,11 @@ static void wake(struct slot *slot, bool clean, int64_t after_ns, unsigned count
 
 static void on_watch_event(void *context, const char *file, enum watch_event event) {
     struct local_store *store = context;
-    bool turn =
-        event == WATCH_MISSED || (event == WATCH_TOUCHED && strcmp(file, TABLE_FOLDER) == 0);
+    uint64_t session = event == WATCH_CLOSED ? table_file_woken_session(file) : 0;
+    bool turn = session != 0 || event == WATCH_MISSED ||
+                (event == WATCH_TOUCHED && strcmp(file, TABLE_FOLDER) == 0);
     if (turn && store->base.setup.on_lock_turn != NULL) {
-        store->base.setup.on_lock_turn(store->base.setup.context, 0, NULL);
+        store->base.setup.on_lock_turn(store->base.setup.context, session, NULL);
     }
     if (event == WATCH_MISSED || event == WATCH_UNAVAILABLE) {
         unsigned count = event == WATCH_MISSED ? 2 : 1;

@@ -33,6 +33,8 @@
 #define ITEMS_MAX 25000 /* of the largest size, they fit into FILE_MAX */
 #define TURN_NAME "turn"
 #define TURN_PAUSE_US 100
+#define WAKE_SUFFIX ".wake" /* after the id of a session */
+#define WAKES_MAX 16
 #define EXCHANGE 2 /* RENAME_EXCHANGE */
 
 enum attempt { ATTEMPT_DONE, ATTEMPT_SPOILED, ATTEMPT_FAILED };
@@ -42,7 +44,9 @@ struct place {
     struct table_job *job;
     int parent, folder; /* -1: missing */
     char new_name[sizeof NEW_PREFIX + LOCK_ID_DIGITS];
-    bool wakes;
+    uint64_t wakes[WAKES_MAX]; /* the sessions whose turn it is */
+    size_t wake_count;
+    bool wakes_all;
 };
 
 static enum attempt fail(const struct place *place, const char *what) {
@@ -179,10 +183,21 @@ static enum attempt commit(const struct place *place) {
     return errno == ENOENT ? ATTEMPT_SPOILED : fail(place, "cannot write");
 }
 
-static void on_turn(void *context, uint64_t session, const char *name) {
-    (void)session;
+/* A sidecar of 0.3.0, whose beat is no time, notices only a touch of the folder. */
+static void on_turn(void *context, uint64_t id, const char *name) {
     (void)name;
-    ((struct place *)context)->wakes = true;
+    struct place *place = context;
+    const struct lock_session *session = lock_table_session(&place->job->table, id);
+    for (size_t i = 0; i < place->wake_count; i++) {
+        if (place->wakes[i] == id) {
+            return;
+        }
+    }
+    if (session == NULL || session->beat < LOCK_WALL_BEAT_MIN || place->wake_count == WAKES_MAX) {
+        place->wakes_all = true;
+    } else {
+        place->wakes[place->wake_count++] = id;
+    }
 }
 
 static enum attempt step_into(struct place *place, FILE *file) {
@@ -296,6 +311,33 @@ static enum attempt execute(struct place *place) {
     return result == ATTEMPT_SPOILED ? fail(place, "cannot write") : result;
 }
 
+uint64_t table_file_woken_session(const char *file) {
+    const char *suffix = file + strcspn(file, ".");
+    uint64_t id = 0;
+    bool wakes =
+        strcmp(suffix, WAKE_SUFFIX) == 0 && lock_id_parse(file, (size_t)(suffix - file), &id);
+    return wakes ? id : 0;
+}
+
+static bool wake_session(const struct place *place, uint64_t id) {
+    char name[LOCK_ID_DIGITS + sizeof WAKE_SUFFIX];
+    (void)snprintf(name, sizeof name, "%016" PRIx64 WAKE_SUFFIX, id);
+    int fd = root_create_file(place->parent, name, O_WRONLY | O_EXCL);
+    bool woken = fd >= 0 && close(fd) == 0;
+    (void)unlinkat(place->parent, name, 0);
+    return woken;
+}
+
+static void wake_waiters(const struct place *place) {
+    bool wakes_all = place->wakes_all;
+    for (size_t i = 0; i < place->wake_count && !wakes_all; i++) {
+        wakes_all = !wake_session(place, place->wakes[i]);
+    }
+    if (wakes_all) {
+        (void)utimensat(place->parent, TABLE_FOLDER, NULL, AT_SYMLINK_NOFOLLOW);
+    }
+}
+
 void table_file_run(const struct directory *directory, struct table_job *job) {
     struct place place = {.directory = directory, .job = job, .parent = -1, .folder = -1};
     (void)snprintf(place.new_name, sizeof place.new_name, NEW_PREFIX "%016" PRIx64, job->random);
@@ -308,9 +350,7 @@ void table_file_run(const struct directory *directory, struct table_job *job) {
     if (place.folder >= 0) {
         close(place.folder);
     }
-    if (place.wakes) {
-        (void)utimensat(place.parent, TABLE_FOLDER, NULL, AT_SYMLINK_NOFOLLOW);
-    }
+    wake_waiters(&place);
     if (place.parent >= 0) {
         close(place.parent);
     }

@@ -5,7 +5,7 @@
 #include "store/lock_table.h"
 #include "store/store.h"
 
-/* The table of named locks is one file in this folder of DIR/NS. Touching the folder wakes the
+/* The table of named locks is one file in this folder of DIR/NS. Touching the folder wakes all
  * waiters. No file of an election has this suffix. */
 #define TABLE_FOLDER "named.locks"
 
@@ -21,5 +21,9 @@ struct table_job {
 
 /* Blocks, so it runs in the thread pool. Sets the step's results and the event. */
 void table_file_run(const struct directory *directory, struct table_job *job);
+
+/* To wake one session, a step creates and deletes a file in DIR/NS. Returns the session that this
+ * file name stands for, or 0. */
+uint64_t table_file_woken_session(const char *file);
 
 #endif
