@@ -203,7 +203,7 @@ static bool request_stop(void) {
 }
 
 /* For `lock`, the shutdown starts while the lock is still held, so that one request releases the
- * lock and deletes the session. With --drain none, the sidecar would not wait for that release. */
+ * lock and deletes the session. */
 static void command_ended(bool store_failed) {
     sidecar.store_failed = store_failed;
     if (sidecar.stops_early) {
@@ -268,7 +268,7 @@ static bool spawn(struct arguments *arguments, struct private_config *loaded) {
     (void)close(ends[1]);
     children_set_aside(sidecar.process);
     sidecar.link = arguments->private_link = ends[0];
-    sidecar.stops_early = arguments->private_use == PRIVATE_LOCKS && !loaded->config.drain_none;
+    sidecar.stops_early = arguments->private_use == PRIVATE_LOCKS;
     sidecar.stop_ns = loaded->config.drain_ns + EXIT_NS;
     arguments->private_has_log = loaded->has_log;
     arguments->private_ttl_ns = loaded->config.ttl_ns;

@@ -274,7 +274,12 @@ int private_config_load(struct private_config *loaded, const struct arguments *a
         return EXIT_USAGE;
     }
     if (arguments->private_use == PRIVATE_LOCKS) {
-        return load(loaded, arguments, "GAVEL_NO_ELECTION=true", name);
+        int status = load(loaded, arguments, "GAVEL_NO_ELECTION=true", name);
+        /* The lock is released during the drain, so that needs time for the store's reply. */
+        struct config *config = &loaded->config;
+        config->drain_none = false;
+        config->drain_ns = config->drain_ns > NS_PER_S ? config->drain_ns : NS_PER_S;
+        return status;
     }
     const char *none = flag_value(arguments, OPTION_NO_ELECTION);
     char *elections = none == NULL || value_is_off(none) ? find_elections(arguments) : NULL;

@@ -14,6 +14,7 @@ from e2e.test_locks_stores import AT_ONCE, STORES, crew_of
 from kit.clock import boottime_ns, wait_until
 from kit.locker import Locker
 from kit.redis_server import Redis
+from kit.relay import Relay
 from kit.sidecar import GAVEL, LONG, run
 from kit.stores import Route
 from kit.violation import Violation
@@ -64,6 +65,13 @@ def test_short_calls_get_past_a_dead_holder(store: str, folder: str, closing: Cl
                "a call gets the lock", poll=1)
     if boottime_ns() < holder.deadline_ns:
         raise Violation("it ran before the last holder's deadline")
+
+
+def test_the_release_does_not_depend_on_the_drain(redis: Redis, relay: Relay) -> None:
+    relay.delay(request_ms=50)
+    done = gavel(Route(relay.url), "lock", "--drain", "none", *AT_ONCE, "x", "--", "true")
+    assert done.returncode == 0, done
+    assert [key for key in redis.cli("HKEYS", "gavel:{default}:locks") if key[:2] in ("l:", "s:")] == []
 
 
 @pytest.mark.parametrize("store", STORES if LONG else ["local"])
