@@ -449,6 +449,7 @@ const struct store_type redlock_store_type = {
     .claims = redlock_list_claims,
     .parse = redlock_parse,
     .open = redlock_open,
-    .no_locks = "use a sidecar whose --store is one of its nodes, as redis://HOST:PORT",
+    .no_locks = "use `exec --once` to run one command at a time, or a sidecar whose --store is one "
+                "of its nodes, as redis://HOST:PORT",
     .ops = &ops,
 };
