@@ -1,16 +1,18 @@
 #include "cli/cli.h"
 #include "cli/request.h"
 
+/* clang-format off */
+static const char help[] =
+    "Prints whether this replica leads right now: \"leader TOKEN VALID_MS\", where VALID_MS is how long\n"
+    "the answer may be trusted from now, or \"follower HOLDER\" (\"-\" for an unknown holder). Exit status:\n"
+    "0 for a leader, 1 for any other state, 2 if there was no reply, 64 for a usage error.";
+/* clang-format on */
+
 int cli_check(int argc, char **argv) {
     struct arguments arguments = {
         .command = "check",
         .synopsis = "[NAME]",
-        .help =
-            "Prints whether this replica leads right now: \"leader TOKEN VALID_MS\", where "
-            "VALID_MS is how long\n"
-            "the answer may be trusted from now, or \"follower HOLDER\" (\"-\" for an unknown "
-            "holder). Exit status:\n"
-            "0 for a leader, 1 for any other state, 2 if there was no reply, 64 for a usage error.",
+        .help = help,
         .timeout_ns = 2 * NS_PER_S,
     };
     int status;

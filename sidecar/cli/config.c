@@ -7,16 +7,19 @@
 #include <string.h>
 #include <unistd.h>
 
+/* clang-format off */
+static const char usage[] =
+    "usage: gavel config [OPTIONS]\n"
+    "       gavel config --table\n"
+    "\n"
+    "Checks the options and the environment for `gavel run`, and prints every value and its source.\n"
+    "--table prints the options as a Markdown table. Exit status: 0 for a valid configuration, 64 for a\n"
+    "usage error, 78 for a wrong configuration.\n"
+    "\n";
+/* clang-format on */
+
 static void print_usage(void) {
-    (void)printf("usage: gavel config [OPTIONS]\n"
-                 "       gavel config --table\n"
-                 "\n"
-                 "Checks the options and the environment for `gavel run`, and prints every value "
-                 "and its source.\n"
-                 "--table prints the options as a Markdown table. Exit status: 0 for a valid "
-                 "configuration, 64 for a\n"
-                 "usage error, 78 for a wrong configuration.\n"
-                 "\n");
+    (void)fputs(usage, stdout);
     config_print_help(stdout);
 }
 

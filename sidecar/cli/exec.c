@@ -219,13 +219,15 @@ static int64_t step(struct supervisor *supervisor) {
     return min_i64(exec->attach_ns, exec->beat_ns);
 }
 
+/* clang-format off */
 static const char help[] =
     "Attaches to the sidecar and runs CMD only while this replica leads, with the fencing token\n"
     "in GAVEL_TOKEN. When leadership is lost, CMD gets SIGTERM, then SIGKILL with all its\n"
     "descendants, before another replica may lead. SIGTERM is sent max(1 s, ttl/10) before the\n"
     "lease's deadline (ttl/5 if the ttl is below 5 s), SIGKILL 50 ms before it. CMD is started\n"
     "again at the next election. Signals are forwarded to CMD; a standby ignores SIGHUP.\n"
-    "\n" DESCENDANTS_HELP "\n"
+    "\n"
+    DESCENDANTS_HELP "\n"
     "exec consists of two processes. If one is killed, the other kills CMD and its descendants.\n"
     "If both are killed at once, only CMD's group is killed. If both are stopped, nothing is.\n"
     "\n"
@@ -234,7 +236,10 @@ static const char help[] =
     "setting of a private sidecar. --timeout limits the wait at the start: for a sidecar, for\n"
     "another process that is attached to it, and, if you give the option, for the store.\n"
     "\n"
-    "  --once          exit when leadership is lost\n" SINGLE_CHILD_HELP "\n" ALLOW_SETUID_HELP;
+    "  --once          exit when leadership is lost\n"
+    SINGLE_CHILD_HELP "\n"
+    ALLOW_SETUID_HELP;
+/* clang-format on */
 
 int cli_exec(int argc, char **argv) {
     static const struct supervisor_ops ops = {.probe_verb = "status",

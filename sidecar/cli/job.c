@@ -242,6 +242,7 @@ static bool identify_call(struct runner *runner) {
     return true;
 }
 
+/* clang-format off */
 static const char help[] =
     "For the same schedule on every replica: each calls this when the job is due, and one of\n"
     "them runs CMD. The others end at once with status 0. It doesn't matter who leads. By\n"
@@ -252,13 +253,14 @@ static const char help[] =
     "\n"
     "  -c LINE         run LINE with sh -c, instead of CMD\n"
     "  --once-per TIME required: the shortest time between two due times, such as 5m or 1d.\n"
-    "                  Calls within half of it count as one due time\n" MAX_TIME_HELP "\n"
+    "                  Calls within half of it count as one due time\n"
+    MAX_TIME_HELP "\n"
     "  --overlap       run each due time once, even while earlier runs are still going on\n"
     "  --overdue-after TIME\n"
     "                  for the alert: the longest time without a success (default: 2 periods)\n"
     "  --now           run it whatever the last run was, unless that is still going on\n"
-    "  --election NAME whose job it is; needed with --store, or for several "
-    "elections\n" SINGLE_CHILD_HELP "\n"
+    "  --election NAME whose job it is; needed with --store, or for several elections\n"
+    SINGLE_CHILD_HELP "\n"
     "\n"
     "CMD gets a fencing token in GAVEL_TOKEN, greater with each run. Signals are forwarded.\n"
     "If a private sidecar dies, CMD is stopped, and the exit status is 125.\n"
@@ -266,6 +268,7 @@ static const char help[] =
     "Exit status: that of CMD, 0 if it isn't due here, 124 after --max-time, 125 if the sidecar\n"
     "or the store has not answered for --timeout, 126 if CMD cannot be run, 127 if it is not\n"
     "found, 64 for a usage error, 78 for a wrong setting of a private sidecar.";
+/* clang-format on */
 
 int cli_job(int argc, char **argv) {
     static const struct supervisor_ops ops = {

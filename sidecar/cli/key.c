@@ -13,14 +13,14 @@
 
 #define LOCK_KEY_MAX 64
 
+/* clang-format off */
 static const char usage[] =
     "usage: gavel key [--namespace NAME] NAME...\n"
     "\n"
-    "Prints the key of each election's advisory lock in PostgreSQL: the first 8 bytes of SHA-256 "
-    "over\n"
-    "NAMESPACE/NAME, as a signed 64-bit number. GAVEL_NAMESPACE sets the namespace too, as for "
-    "`gavel\n"
+    "Prints the key of each election's advisory lock in PostgreSQL: the first 8 bytes of SHA-256 over\n"
+    "NAMESPACE/NAME, as a signed 64-bit number. GAVEL_NAMESPACE sets the namespace too, as for `gavel\n"
     "run`. Exit status: 0, 64 for a usage error, 78 for a wrong environment.\n";
+/* clang-format on */
 
 static int usage_error(const char *key, const char *what) {
     (void)fprintf(stderr, "gavel key: %.*s%s%s\n%s", (int)strcspn(key, "=:"), key,

@@ -265,12 +265,14 @@ static int64_t step(struct supervisor *supervisor) {
     return locker->reply_by_ns;
 }
 
+/* clang-format off */
 static const char help[] =
     "Waits for the lock NAME, runs CMD, and releases the lock. All sidecars with the same store\n"
     "and namespace share it. CMD gets the fencing token in GAVEL_TOKEN, and its slot in\n"
     "GAVEL_SLOT. If the lock is lost, CMD is stopped as by `exec`, before anybody else can hold\n"
     "it. The command line is that of flock(1), without -s, -u, -F and descriptors.\n"
-    "\n" DESCENDANTS_HELP "\n"
+    "\n"
+    DESCENDANTS_HELP "\n"
     "Exit status: that of CMD, 1 if the lock is busy, 124 if it was lost or after --max-time, 125\n"
     "if gavel or the store failed, 126 if CMD cannot be run, 127 if it is not found, 64 for a\n"
     "usage error, 78 for a wrong setting of a private sidecar. --timeout limits the time without\n"
@@ -285,8 +287,11 @@ static const char help[] =
     "  --close         or -o: if CMD ends by itself, leave its background processes running\n"
     "  --exclusive     or -x, -e: the default\n"
     "  --verbose       print how long it took to get the lock, or that it is busy\n"
-    "  --slots N       allow N holders at a time, 1 to 64\n" MAX_TIME_HELP "\n" SINGLE_CHILD_HELP
-    "\n" ALLOW_SETUID_HELP;
+    "  --slots N       allow N holders at a time, 1 to 64\n"
+    MAX_TIME_HELP "\n"
+    SINGLE_CHILD_HELP "\n"
+    ALLOW_SETUID_HELP;
+/* clang-format on */
 
 int cli_lock(int argc, char **argv) {
     static const struct supervisor_ops ops = {.probe_verb = "overview",

@@ -20,20 +20,21 @@ static const char *example_url(void) {
     return "URL";
 }
 
+/* clang-format off */
+static const char usage[] =
+    "usage: gavel run --store URL --election NAME [OPTIONS]\n"
+    "\n"
+    "Example: start this beside each replica of an application, and one of them leads.\n"
+    "    gavel run --store %s --election billing\n"
+    "\n"
+    "Runs the sidecar until SIGTERM. `gavel check` tells whether this replica leads, and `gavel config`\n"
+    "checks the options without starting. Exit status: 0 after a shutdown, 1 for a failure at start or\n"
+    "later, 64 for a usage error, 78 for a wrong configuration.\n"
+    "\n";
+/* clang-format on */
+
 static void print_usage(void) {
-    (void)printf(
-        "usage: gavel run --store URL --election NAME [OPTIONS]\n"
-        "\n"
-        "Example: start this beside each replica of an application, and one of them leads.\n"
-        "    gavel run --store %s --election billing\n"
-        "\n"
-        "Runs the sidecar until SIGTERM. `gavel check` tells whether this replica leads, and "
-        "`gavel config`\n"
-        "checks the options without starting. Exit status: 0 after a shutdown, 1 for a failure at "
-        "start or\n"
-        "later, 64 for a usage error, 78 for a wrong configuration.\n"
-        "\n",
-        example_url());
+    (void)printf(usage, example_url());
     config_print_help(stdout);
 }
 

@@ -119,15 +119,18 @@ static int wait_until(struct waiting *waiting) {
     return 1;
 }
 
+/* clang-format off */
+static const char help[] =
+    "Waits until this replica leads, and prints the same as check. With --for ready, waits until a\n"
+    "sidecar replies, whatever its role. Exit status: 0 for success, 1 for a timeout, 2 if no sidecar\n"
+    "replied, 64 for a usage error.";
+/* clang-format on */
+
 int cli_wait(int argc, char **argv) {
     struct arguments arguments = {
         .command = "wait",
         .synopsis = "[--for leader|ready] [NAME]",
-        .help = "Waits until this replica leads, and prints the same as check. With --for ready, "
-                "waits until a\n"
-                "sidecar replies, whatever its role. Exit status: 0 for success, 1 for a timeout, "
-                "2 if no sidecar\n"
-                "replied, 64 for a usage error.",
+        .help = help,
         .timeout_ns = 30 * NS_PER_S,
         .takes_for = true,
     };

@@ -311,22 +311,19 @@ static int watch(struct watcher *watcher) {
     }
 }
 
+/* clang-format off */
 static const char help[] =
-    "Prints each change of this replica's role, first the current one: \"leader TOKEN\" or "
-    "\"follower\n"
+    "Prints each change of this replica's role, first the current one: \"leader TOKEN\" or \"follower\n"
     "HOLDER\". With CMD, runs it for each change instead, with GAVEL_STATE (leader or follower),\n"
     "GAVEL_TOKEN (only of a leader), GAVEL_HOLDER (empty if unknown) and GAVEL_ELECTION in its\n"
-    "environment. One CMD runs at a time. If the role changes meanwhile, CMD then runs for the "
-    "newest one\n"
+    "environment. One CMD runs at a time. If the role changes meanwhile, CMD then runs for the newest one\n"
     "only. If it fails, watch reports it and goes on.\n"
     "\n"
-    "Without a sidecar, the role is follower with an unknown holder as soon as the last answer is "
-    "no longer\n"
-    "valid. watch reconnects. SIGTERM and SIGINT end it after the running CMD; a second one is "
-    "passed on to\n"
-    "CMD. Exit status: 0 after a signal, 2 if there was no sidecar within --timeout at the start, "
-    "64 for a\n"
+    "Without a sidecar, the role is follower with an unknown holder as soon as the last answer is no longer\n"
+    "valid. watch reconnects. SIGTERM and SIGINT end it after the running CMD; a second one is passed on to\n"
+    "CMD. Exit status: 0 after a signal, 2 if there was no sidecar within --timeout at the start, 64 for a\n"
     "usage error.";
+/* clang-format on */
 
 int cli_watch(int argc, char **argv) {
     static char bytes[LINE_BYTES];

@@ -100,6 +100,17 @@ static void print_option(size_t id, FILE *out) {
     }
 }
 
+/* clang-format off */
+static const char help_footer[] =
+    "\n"
+    "Times are written as 300ms, 1.5s, 2m, 1h or 1d. You can leave out the value true, as in --spread.\n"
+    "\n"
+    "Each option can also be set in the environment: --store-user is GAVEL_STORE_USER. The command line\n"
+    "takes precedence, and an empty variable means the default. --store, users and passwords can also\n"
+    "be read from a file, with --store-file PATH or GAVEL_STORE_FILE and so on. SIGHUP reads these files\n"
+    "again. Put a URL that contains a password into GAVEL_STORE or a file.\n";
+/* clang-format on */
+
 void config_print_help(FILE *out) {
     static const char *const headings[TOPIC_END] = {
         [TOPIC_FIRST] = "Main options",
@@ -125,18 +136,7 @@ void config_print_help(FILE *out) {
         }
         print_option(id, out);
     }
-    (void)fputs("\n"
-                "Times are written as 300ms, 1.5s, 2m, 1h or 1d. You can leave out the value true, "
-                "as in --spread.\n"
-                "\n"
-                "Each option can also be set in the environment: --store-user is GAVEL_STORE_USER. "
-                "The command line\n"
-                "takes precedence, and an empty variable means the default. --store, users and "
-                "passwords can also\n"
-                "be read from a file, with --store-file PATH or GAVEL_STORE_FILE and so on. SIGHUP "
-                "reads these files\n"
-                "again. Put a URL that contains a password into GAVEL_STORE or a file.\n",
-                out);
+    (void)fputs(help_footer, out);
 }
 
 /* Escapes bars, which would end the cell. */

@@ -13,21 +13,20 @@
  * While a request waits, the sidecar is probed on a second connection. That shows whether it still
  * answers, and what it knows about the store.
  */
-#define DESCENDANTS_HELP                                                                           \
-    "If CMD ends after SIGTERM or SIGINT, its descendants get up to 30 s to finish. If it ends "   \
-    "by\n"                                                                                         \
+/* clang-format off */
+#define DESCENDANTS_HELP \
+    "If CMD ends after SIGTERM or SIGINT, its descendants get up to 30 s to finish. If it ends by\n" \
     "itself, they get SIGTERM, and SIGKILL a second later.\n"
-#define MAX_TIME_HELP                                                                              \
-    "  --max-time TIME stop a run that takes longer: SIGTERM, then SIGKILL with all its\n"         \
+#define MAX_TIME_HELP \
+    "  --max-time TIME stop a run that takes longer: SIGTERM, then SIGKILL with all its\n" \
     "                  descendants after as long again, 10 s at most"
-#define SINGLE_CHILD_HELP                                                                          \
-    "  --single-child  send signals to CMD alone until it has ended, for programs that stop "      \
-    "their\n"                                                                                      \
+#define SINGLE_CHILD_HELP \
+    "  --single-child  send signals to CMD alone until it has ended, for programs that stop their\n" \
     "                  own workers, such as Celery and gunicorn"
-#define ALLOW_SETUID_HELP                                                                          \
-    "  --allow-setuid  don't set no_new_privs, so that setuid and setgid programs such as sudo "   \
-    "and\n"                                                                                        \
+#define ALLOW_SETUID_HELP \
+    "  --allow-setuid  don't set no_new_privs, so that setuid and setgid programs such as sudo and\n" \
     "                  sendmail work. gavel cannot stop a process of another user"
+/* clang-format on */
 
 struct json_t;
 struct supervisor;
