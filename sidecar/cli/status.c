@@ -2,13 +2,13 @@
 #include "cli/cli.h"
 #include "cli/jobs_table.h"
 #include "cli/request.h"
-#include "cli/summary.h"
 #include "cli/table.h"
 #include "cli/when.h"
 #include "config/names.h"
 #include "publish/verdict.h"
 
 #include <jansson.h>
+#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -141,6 +141,41 @@ static void format_detail(const json_t *row, const json_t *value, char cell[CELL
     }
 }
 
+/* Prints the sidecar's verdict: a sentence, and a line for each further finding. `verdict` is NULL
+ * for an older sidecar, which has none. */
+static void print_verdict(const json_t *verdict) {
+    const json_t *findings = json_object_get(verdict, "findings");
+    if (verdict == NULL) {
+        print_line("This sidecar is too old to judge its state, so read the details below.");
+        return;
+    }
+    print_line("%s", text_of(verdict, "text"));
+    for (size_t i = 1; i < json_array_size(findings); i++) {
+        print_line("  - %s", text_of(json_array_get(findings, i), "text"));
+    }
+    if (json_is_true(json_object_get(verdict, "cut"))) {
+        print_line("  - and more");
+    }
+}
+
+/* Prints the verdict as a row with its level and codes. Scripts search this output for "leader", so
+ * it has no sentences and no names. */
+static void print_verdict_codes(const json_t *verdict) {
+    const json_t *findings = json_object_get(verdict, "findings");
+    char codes[1024] = "";
+    for (size_t i = 0; i < json_array_size(findings); i++) {
+        const char *code = text_of(json_array_get(findings, i), "code");
+        if (strstr(codes, code) == NULL) {
+            text_append(codes, sizeof codes, "%s%s", codes[0] == '\0' ? ": " : ", ", code);
+        }
+    }
+    if (verdict != NULL) {
+        bool unsure = codes[0] == '\0' && json_is_false(json_object_get(verdict, "complete"));
+        print_line("%-14s%s%s", "verdict", text_of(verdict, "level"),
+                   unsure ? " (incomplete)" : codes);
+    }
+}
+
 static void print_elections(const json_t *elections) {
     static const char *const common[] = {"namespace", "identity", "store_url", "mode"};
     static const struct column columns[] = {
@@ -173,7 +208,7 @@ static void print_elections(const json_t *elections) {
 }
 
 static void print_for_people(const json_t *elections, const json_t *verdict) {
-    summary_print(verdict);
+    print_verdict(verdict);
     (void)putchar('\n');
     if (json_array_size(elections) == 1) {
         print_table(json_array_get(elections, 0), true);
@@ -213,7 +248,7 @@ static bool print_without_elections(const struct arguments *arguments, bool term
         (void)putchar('\n');
     } else if (without) {
         if (terminal) {
-            summary_print(json_object_get(overview, "verdict"));
+            print_verdict(json_object_get(overview, "verdict"));
             print_locks(overview);
             (void)putchar('\n');
         }
@@ -221,7 +256,7 @@ static bool print_without_elections(const struct arguments *arguments, bool term
         (void)json_object_set(overview, "locks_waiting", json_object_get(locks, "waiting"));
         (void)json_object_set(overview, "detail", json_object_get(locks, "problem"));
         print_table(overview, terminal);
-        summary_print_codes(terminal ? NULL : json_object_get(overview, "verdict"));
+        print_verdict_codes(terminal ? NULL : json_object_get(overview, "verdict"));
     }
     json_decref(overview);
     return without;
@@ -324,7 +359,7 @@ static void print_election(const struct arguments *arguments, json_t *status, bo
         json_decref(elections);
     } else {
         print_table(status, false);
-        summary_print_codes(verdict);
+        print_verdict_codes(verdict);
     }
     if (!arguments->json) {
         print_jobs(arguments);

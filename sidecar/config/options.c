@@ -1,7 +1,6 @@
 #include "config/options.h"
 
 #include "base/log.h"
-#include "config/members.h"
 #include "config/values.h"
 #include "election/instant.h"
 
