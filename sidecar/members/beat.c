@@ -99,9 +99,9 @@ static int64_t next_beat_ns(const struct group *group) {
 static int64_t read_interval_ns(const struct group *group) {
     int64_t ttl_ns = group_ttl_ns(group);
     bool busy = beat_store_is_busy(group);
-    const struct seat *seat = &group->seats[group->transfer_election];
-    bool hands_over = group->transfer_election < group->config.election_count && seat->leads &&
-                      rank_transfer(group, seat) != NULL;
+    const struct candidacy *candidacy = &group->candidacies[group->transfer_election];
+    bool hands_over = group->transfer_election < group->config.election_count && candidacy->leads &&
+                      rank_transfer(group, candidacy) != NULL;
     if (hands_over || group->order_count > 0) {
         return busy ? ttl_ns / 2 : ttl_ns / 20;
     }
@@ -142,10 +142,11 @@ static void add_parts(struct group *group, bool usual) {
     struct member_record *self = &group->self;
     for (size_t i = 0; i < group->config.election_count && self->part_count < MEMBER_PARTS_MAX;
          i++) {
-        const struct seat *seat = &group->seats[i];
-        if (usual == (seat->state.out == self->usual.out && seat->state.app == self->usual.app)) {
+        const struct candidacy *candidacy = &group->candidacies[i];
+        if (usual ==
+            (candidacy->state.out == self->usual.out && candidacy->state.app == self->usual.app)) {
             self->parts[self->part_count++] =
-                (struct member_part){(uint32_t)seat->hash, seat->state};
+                (struct member_part){(uint32_t)candidacy->hash, candidacy->state};
         }
     }
 }

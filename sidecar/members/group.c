@@ -3,10 +3,10 @@
 #include "base/memory.h"
 #include "base/minmax.h"
 #include "members/beat.h"
+#include "members/candidacy.h"
 #include "members/history.h"
 #include "members/pause.h"
 #include "members/rank.h"
-#include "members/seat.h"
 #include "members/steady.h"
 #include "members/transfer.h"
 
@@ -39,11 +39,11 @@ void group_init(struct group *group, const struct group_config *config, enum mem
     (void)snprintf(self->address, sizeof self->address, "%s",
                    config->address != NULL ? config->address : "");
     group->pending = group_has_records(group);
-    group->seats = memory_zeroed(config->election_count, sizeof *group->seats);
+    group->candidacies = memory_zeroed(config->election_count, sizeof *group->candidacies);
     group->state_counts[SIT_OUT_NONE][MEMBER_APP_NEVER_SEEN] = config->election_count;
     for (size_t i = 0; i < config->election_count; i++) {
-        group->seats[i].hash = record_hash(config->elections[i]);
-        self->elections += group->seats[i].hash;
+        group->candidacies[i].hash = record_hash(config->elections[i]);
+        self->elections += group->candidacies[i].hash;
     }
     roster_init(&group->roster, group->hash);
     beat_init(group);
@@ -56,9 +56,9 @@ void group_finish(struct group *group) {
     history_finish(&group->history);
     roster_finish(&group->roster);
     for (size_t i = 0; i < group->config.election_count; i++) {
-        free(group->seats[i].handovers);
+        free(group->candidacies[i].handovers);
     }
-    free(group->seats);
+    free(group->candidacies);
 }
 
 /* --- Events of this sidecar ------------------------------------------------------------------- */
@@ -66,12 +66,12 @@ void group_finish(struct group *group) {
 void group_observe(struct group *group, size_t election, const struct election *state,
                    struct instant now) {
     assert(election < group->config.election_count);
-    struct seat *seat = &group->seats[election];
+    struct candidacy *candidacy = &group->candidacies[election];
     group->now = now;
-    bool changed = seat_observe(group, seat, state);
-    seat_advise(group, seat);
+    bool changed = candidacy_observe(group, candidacy, state);
+    candidacy_advise(group, candidacy);
     if (changed || group->order_count > 0) {
-        /* A step visits every seat, so let those of one burst share it. */
+        /* A step visits every candidacy, so let those of one burst share it. */
         group_wake_at(group, now.boot_ns + min_i64(group_ttl_ns(group) / 100, 10 * NS_PER_MS));
     }
 }
@@ -79,15 +79,15 @@ void group_observe(struct group *group, size_t election, const struct election *
 void group_granted(struct group *group, size_t election, const char *previous_holder,
                    const char *previous_lease) {
     assert(election < group->config.election_count);
-    group->seats[election].after_release = strcmp(previous_lease, "released") == 0;
-    history_granted(group, &group->seats[election], previous_holder, previous_lease);
+    group->candidacies[election].after_release = strcmp(previous_lease, "released") == 0;
+    history_granted(group, &group->candidacies[election], previous_holder, previous_lease);
 }
 
 void group_app_ended(struct group *group, size_t election, enum app_end end, struct instant now) {
     assert(election < group->config.election_count);
     group->now = now;
-    steady_app_ended(&group->seats[election], end);
-    history_app_ended(group, &group->seats[election], end);
+    steady_app_ended(&group->candidacies[election], end);
+    history_app_ended(group, &group->candidacies[election], end);
 }
 
 void group_lock_took(struct group *group, int64_t took_ns, struct instant now) {
@@ -101,9 +101,9 @@ void group_set_cause(struct group *group, enum member_cause cause, struct instan
         return;
     }
     for (size_t i = 0; i < group->config.election_count; i++) {
-        rank_settle(group, &group->seats[i]);
+        rank_settle(group, &group->candidacies[i]);
         /* Failed preemptions must not keep a leader that has just turned unfit. */
-        group->seats[i].next_try_ns = 0;
+        group->candidacies[i].next_try_ns = 0;
     }
     group->readies_alone |= cause == CAUSE_NONE && group->held_count == 0;
     group->self.cause = cause;
@@ -154,7 +154,7 @@ bool group_has_stopped(const struct group *group) {
 
 static void step_leave(struct group *group, struct order *order) {
     for (size_t i = 0; i < group->config.election_count; i++) {
-        if (group->seats[i].must_release) {
+        if (group->candidacies[i].must_release) {
             return;
         }
     }
@@ -182,7 +182,7 @@ static void start_leave(struct group *group, struct order *order) {
     order->phase = ORDER_WAITING;
     group_set_cause(group, CAUSE_RESIGN_LEAVING, group->now);
     for (size_t i = 0; i < group->config.election_count; i++) {
-        group->seats[i].must_release = group->seats[i].holds;
+        group->candidacies[i].must_release = group->candidacies[i].holds;
     }
 }
 
@@ -235,7 +235,7 @@ static void fail_for_store(struct group *group, struct order *order, const char 
 /* A guest's answers would otherwise say that nobody leads. */
 static bool has_read_locks(const struct group *group) {
     for (size_t i = 0; group->config.guest && i < group->config.election_count; i++) {
-        const struct election *election = group->seats[i].election;
+        const struct election *election = group->candidacies[i].election;
         if (election == NULL || election->last_reply_ns == 0) {
             return false;
         }
@@ -302,7 +302,7 @@ static void advise_all(struct group *group) {
     rank_spread(group);
     transfer_step(group);
     for (size_t i = 0; i < group->config.election_count; i++) {
-        seat_advise(group, &group->seats[i]);
+        candidacy_advise(group, &group->candidacies[i]);
     }
 }
 
@@ -351,6 +351,6 @@ void group_exchanged(struct group *group, const struct store_event *event, struc
             }
         }
     }
-    advise_all(group); /* seats point into the roster */
+    advise_all(group); /* candidacies point into the roster */
     group_wake_at(group, now.boot_ns);
 }

@@ -7,7 +7,7 @@
 /*
  * This sidecar among the other members. Pure like an election, except that it allocates: it reads
  * no clock and does no I/O. It observes the elections, exchanges records with the store, and keeps
- * the advice and the standing of each seat up to date.
+ * the advice and the standing of each candidacy up to date.
  *
  * After each call, arm a timer for group->wake_ns, and call group_step() then.
  *
@@ -16,7 +16,7 @@
  *
  *     rank.c, spread.c    the rule: graces, steps down, shares
  *     steady.c            how long each member has worked, and how often it has failed
- *     seat.c              follows one election, and sets its advice and its part of the board
+ *     candidacy.c         follows one election, and sets its advice and its part of the board
  *     roster.c, record.c  this sidecar's copy of the records, and their formats
  *     beat.c              our own record, and when the store is asked
  *     order.c, transfer.c, pause.c, history.c  the commands, and what they store

@@ -16,7 +16,7 @@
 
 struct news {
     struct leader_record record; /* its token is 0 until the grant leads */
-    const struct seat *seat;
+    const struct candidacy *candidacy;
     bool from_member;   /* the previous holder had a record */
     int64_t explain_ns; /* a read that begins after this settles `why`; NEVER_NS: it is settled */
     bool stored;        /* at some time, so if it is missing now, newer ones have replaced it */
@@ -72,12 +72,13 @@ const char *history_why(const struct group *group, const struct leader_record *c
     return reported[0] != '\0' ? reported : change->why;
 }
 
-unsigned history_count(const struct group *group, const struct seat *seat, int64_t span_ms) {
+unsigned history_count(const struct group *group, const struct candidacy *candidacy,
+                       int64_t span_ms) {
     unsigned count = 0;
     for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         count += cell != NULL && cell->leader.at_ms > group->now.real_ns / NS_PER_MS - span_ms &&
-                 strcmp(cell->leader.election, seat_name(group, seat)) == 0;
+                 strcmp(cell->leader.election, candidacy_name(group, candidacy)) == 0;
     }
     return count;
 }
@@ -99,10 +100,10 @@ void history_finish(struct history *history) {
 }
 
 /* With the token 0, it finds a grant that does not lead yet. */
-static struct news *find_news(const struct history *history, const struct seat *seat,
+static struct news *find_news(const struct history *history, const struct candidacy *candidacy,
                               uint64_t token) {
     for (size_t i = 0; i < history->count; i++) {
-        if (history->news[i].seat == seat && history->news[i].record.token == token) {
+        if (history->news[i].candidacy == candidacy && history->news[i].record.token == token) {
             return &history->news[i];
         }
     }
@@ -117,26 +118,27 @@ static void copy_word(char *to, size_t size, const char *text) {
     (void)snprintf(to, size, "%s", fits ? text : "");
 }
 
-static struct news *add_news(struct group *group, const struct seat *seat) {
+static struct news *add_news(struct group *group, const struct candidacy *candidacy) {
     struct history *history = &group->history;
     if (history->count == HISTORY_MAX) {
         memmove(history->news, history->news + 1, --history->count * sizeof *history->news);
     }
     history->news = memory_grow(history->news, history->count + 1, sizeof *history->news);
     struct news *news = &history->news[history->count++];
-    *news = (struct news){.seat = seat, .explain_ns = NEVER_NS};
-    copy_word(news->record.election, sizeof news->record.election, seat_name(group, seat));
+    *news = (struct news){.candidacy = candidacy, .explain_ns = NEVER_NS};
+    copy_word(news->record.election, sizeof news->record.election,
+              candidacy_name(group, candidacy));
     copy_word(news->record.holder, sizeof news->record.holder, group->self.identity);
     return news;
 }
 
-void history_granted(struct group *group, const struct seat *seat, const char *previous_holder,
-                     const char *previous_lease) {
+void history_granted(struct group *group, const struct candidacy *candidacy,
+                     const char *previous_holder, const char *previous_lease) {
     if (!group_has_records(group)) {
         return;
     }
-    struct news *news = find_news(&group->history, seat, 0);
-    news = news != NULL ? news : add_news(group, seat);
+    struct news *news = find_news(&group->history, candidacy, 0);
+    news = news != NULL ? news : add_news(group, candidacy);
     news->from_member = roster_find(&group->roster, record_hash(previous_holder)) != NULL;
     struct leader_record *record = &news->record;
     copy_word(record->previous_holder, sizeof record->previous_holder, previous_holder);
@@ -177,17 +179,17 @@ static void plan_write(struct group *group) {
     group_wake_at(group, history->write_ns);
 }
 
-void history_leads(struct group *group, struct seat *seat) {
+void history_leads(struct group *group, struct candidacy *candidacy) {
     struct history *history = &group->history;
-    struct news *news = find_news(history, seat, 0);
-    seat->led_token = seat->token;
+    struct news *news = find_news(history, candidacy, 0);
+    candidacy->led_token = candidacy->token;
     if (news == NULL) {
         return;
     }
     plan_write(group);
-    news->record.token = seat->token;
+    news->record.token = candidacy->token;
     news->record.at_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
-    if (seat->pinned) {
+    if (candidacy->pinned) {
         history->write_ns = group->now.boot_ns; /* with the report that ends the command */
         copy_word(news->record.why, sizeof news->record.why,
                   election_reason_name(REASON_TRANSFERRED));
@@ -202,30 +204,31 @@ void history_leads(struct group *group, struct seat *seat) {
 
 /* The news about our last grant, to add to it. NULL: the store has replaced that change with newer
  * ones, which only a `failure` undoes. */
-static struct news *reopen(struct group *group, const struct seat *seat, bool failure) {
-    struct news *news = find_news(&group->history, seat, seat->led_token);
-    size_t cell = find_cell(&group->roster, seat_name(group, seat), seat->led_token);
+static struct news *reopen(struct group *group, const struct candidacy *candidacy, bool failure) {
+    struct news *news = find_news(&group->history, candidacy, candidacy->led_token);
+    size_t cell = find_cell(&group->roster, candidacy_name(group, candidacy), candidacy->led_token);
     if (news != NULL || (cell == CELL_NONE && !failure)) {
         return news;
     }
-    news = add_news(group, seat);
+    news = add_news(group, candidacy);
     news->stored = true;
-    news->record.token = seat->led_token;
-    news->record.at_ms =
-        max_i64(0, (group->now.real_ns - (group->now.boot_ns - seat->leads_since_ns)) / NS_PER_MS);
+    news->record.token = candidacy->led_token;
+    news->record.at_ms = max_i64(
+        0, (group->now.real_ns - (group->now.boot_ns - candidacy->leads_since_ns)) / NS_PER_MS);
     if (cell != CELL_NONE) {
         news->record = group->roster.cells[cell]->leader;
     }
     return news;
 }
 
-static void set_ended(struct group *group, const struct seat *seat, const char *word, bool failure,
-                      bool replaces) {
-    if (!group_has_records(group) || seat->led_token == 0 || seat->led_token != seat->token) {
+static void set_ended(struct group *group, const struct candidacy *candidacy, const char *word,
+                      bool failure, bool replaces) {
+    if (!group_has_records(group) || candidacy->led_token == 0 ||
+        candidacy->led_token != candidacy->token) {
         return;
     }
     plan_write(group);
-    struct news *news = reopen(group, seat, failure);
+    struct news *news = reopen(group, candidacy, failure);
     if (news != NULL && (replaces || news->record.ended[0] == '\0')) {
         copy_word(news->record.ended, sizeof news->record.ended, word);
         news->failure = failure;
@@ -233,18 +236,19 @@ static void set_ended(struct group *group, const struct seat *seat, const char *
     }
 }
 
-void history_steps_down(struct group *group, const struct seat *seat, enum election_reason reason) {
+void history_steps_down(struct group *group, const struct candidacy *candidacy,
+                        enum election_reason reason) {
     bool failure =
         reason == REASON_APP_GONE || reason == REASON_APP_HUNG || reason == REASON_APP_UNHEALTHY;
     if (reason == REASON_DRAINING) {
-        set_ended(group, seat, app_end_name(APP_END_SHUTDOWN), false, false);
+        set_ended(group, candidacy, app_end_name(APP_END_SHUTDOWN), false, false);
     } else if (failure || reason == REASON_RESIGNED) {
-        set_ended(group, seat, election_reason_name(reason), failure, false);
+        set_ended(group, candidacy, election_reason_name(reason), failure, false);
     }
 }
 
-void history_app_ended(struct group *group, const struct seat *seat, enum app_end end) {
-    set_ended(group, seat, app_end_name(end), app_end_is_failure(end), true);
+void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end) {
+    set_ended(group, candidacy, app_end_name(end), app_end_is_failure(end), true);
 }
 
 /* --- Exchanges -------------------------------------------------------------------------------- */
@@ -271,12 +275,12 @@ void history_step(struct group *group) {
 static const char *explain(const struct group *group, const struct news *news) {
     const struct leader_record *change = &news->record;
     if (strcmp(change->previous_holder, group->self.identity) == 0) {
-        return news->seat->why_left != NULL ? news->seat->why_left : "shutdown";
+        return news->candidacy->why_left != NULL ? news->candidacy->why_left : "shutdown";
     }
     const struct member *member = roster_find(&group->roster, record_hash(change->previous_holder));
     struct member_state state;
     if (member == NULL || member->replaced ||
-        !rank_state(group, news->seat, &member->record, &state)) {
+        !rank_state(group, news->candidacy, &member->record, &state)) {
         /* Its record may have gone before we got the lock, but only members write changes. */
         bool was_member = news->from_member || (change->previous_holder[0] != '\0' &&
                                                 find_previous(&group->roster, change) != NULL);
@@ -289,7 +293,7 @@ static const char *explain(const struct group *group, const struct news *news) {
     if (state.out != SIT_OUT_NONE) {
         return state.out == SIT_OUT_DRAINING ? "shutdown" : sit_out_name(state.out);
     }
-    if (record->spread && news->seat->assigned == group->hash) {
+    if (record->spread && news->candidacy->assigned == group->hash) {
         return election_reason_name(REASON_REBALANCED);
     }
     bool preempted = record->preempt && record->priority < group->self.priority;
@@ -358,11 +362,11 @@ static void settle_why(const struct group *group, struct news *news) {
     }
 }
 
-static void report_changes(const struct group *group, struct seat *seat) {
-    for (size_t i = CELL_HISTORY; seat->handover_count > 0 && i < CELL_TRANSFER; i++) {
+static void report_changes(const struct group *group, struct candidacy *candidacy) {
+    for (size_t i = CELL_HISTORY; candidacy->handover_count > 0 && i < CELL_TRANSFER; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
-        if (cell != NULL && strcmp(cell->leader.election, seat_name(group, seat)) == 0) {
-            steady_see_change(seat, &cell->leader, history_why(group, &cell->leader));
+        if (cell != NULL && strcmp(cell->leader.election, candidacy_name(group, candidacy)) == 0) {
+            steady_see_change(candidacy, &cell->leader, history_why(group, &cell->leader));
         }
     }
 }
@@ -370,7 +374,7 @@ static void report_changes(const struct group *group, struct seat *seat) {
 void history_exchanged(struct group *group) {
     struct history *history = &group->history;
     for (size_t i = 0; i < group->config.election_count; i++) {
-        report_changes(group, &group->seats[i]);
+        report_changes(group, &group->candidacies[i]);
     }
     for (size_t i = history->count; i-- > 0;) {
         struct news *news = &history->news[i];

@@ -7,14 +7,15 @@
  * has left. A leader that gives the lock up adds why, if the members' records won't show that. */
 
 /* We have taken the lock. Empty texts: not known. */
-void history_granted(struct group *group, const struct seat *seat, const char *previous_holder,
-                     const char *previous_lease);
+void history_granted(struct group *group, const struct candidacy *candidacy,
+                     const char *previous_holder, const char *previous_lease);
 /* That grant has begun to lead. */
-void history_leads(struct group *group, struct seat *seat);
+void history_leads(struct group *group, struct candidacy *candidacy);
 /* It steps down for this reason. */
-void history_steps_down(struct group *group, const struct seat *seat, enum election_reason reason);
+void history_steps_down(struct group *group, const struct candidacy *candidacy,
+                        enum election_reason reason);
 /* The application has ended under our last grant. This replaces the reason for stepping down. */
-void history_app_ended(struct group *group, const struct seat *seat, enum app_end end);
+void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end);
 
 /* Asks for the exchanges that it needs. */
 void history_step(struct group *group);
@@ -29,7 +30,8 @@ bool history_is_unsaved(const struct group *group);
 /* Why the leader changed; empty: not known. */
 const char *history_why(const struct group *group, const struct leader_record *change);
 /* How many changes of this election the store has from the last `span_ms`. */
-unsigned history_count(const struct group *group, const struct seat *seat, int64_t span_ms);
+unsigned history_count(const struct group *group, const struct candidacy *candidacy,
+                       int64_t span_ms);
 
 /* Lists the changes that the store has, newest first. Returns their number. */
 size_t history_list(const struct group *group, const struct leader_record *list[HISTORY_MAX]);

@@ -41,7 +41,7 @@ static bool find_out(const struct group *group, size_t election, const struct me
     for (size_t i = 0; i < group->config.election_count; i++) {
         struct member_state state;
         if ((election == ALL_ELECTIONS || election == i) &&
-            rank_state(group, &group->seats[i], record, &state)) {
+            rank_state(group, &group->candidacies[i], record, &state)) {
             *out = !found || state.out == SIT_OUT_NONE ? (enum sit_out)state.out : *out;
             found = true;
             if (*out == SIT_OUT_NONE) {
@@ -57,9 +57,9 @@ static void put_leads(const struct group *group, size_t election, const struct r
     bool any = false;
     json_put(json, "leads", "[");
     for (size_t i = 0; i < group->config.election_count; i++) {
-        const struct seat *seat = &group->seats[i];
-        if ((election == ALL_ELECTIONS || election == i) && seat->held &&
-            seat->holder == row->hash) {
+        const struct candidacy *candidacy = &group->candidacies[i];
+        if ((election == ALL_ELECTIONS || election == i) && candidacy->held &&
+            candidacy->holder == row->hash) {
             json_put_text(json, NULL, group->config.elections[i]);
             any = true;
         }
@@ -70,22 +70,23 @@ static void put_leads(const struct group *group, size_t election, const struct r
 }
 
 /* How often the holder's delay is doubled for this member; 0 if it would not step down anyway. */
-static unsigned find_doublings(const struct group *group, const struct seat *seat,
+static unsigned find_doublings(const struct group *group, const struct candidacy *candidacy,
                                const struct row *row) {
-    const struct member *other = roster_find(&group->roster, seat->holder);
-    if (!seat->held || seat->holder == row->hash || (!seat->holds && other == NULL)) {
+    const struct member *other = roster_find(&group->roster, candidacy->holder);
+    if (!candidacy->held || candidacy->holder == row->hash ||
+        (!candidacy->holds && other == NULL)) {
         return 0;
     }
-    const struct member_record *holder = seat->holds ? &group->self : &other->record;
+    const struct member_record *holder = candidacy->holds ? &group->self : &other->record;
     bool shares = holder->spread && row->record->spread &&
-                  (group->config.spread ? seat->assigned == row->hash
+                  (group->config.spread ? candidacy->assigned == row->hash
                                         : row->record->priority >= holder->priority);
     if (!shares && !(holder->preempt && row->record->priority > holder->priority)) {
         return 0;
     }
     const struct member *member = roster_find(&group->roster, row->hash);
-    return member != NULL ? steady_doublings(seat, member)
-                          : steady_reported(seat, row->record).losses;
+    return member != NULL ? steady_doublings(candidacy, member)
+                          : steady_reported(candidacy, row->record).losses;
 }
 
 static void put_doublings(const struct group *group, size_t election, const struct row *row,
@@ -94,8 +95,9 @@ static void put_doublings(const struct group *group, size_t election, const stru
     for (size_t i = 0; i < group->config.election_count; i++) {
         struct member_state state;
         if ((election == ALL_ELECTIONS || election == i) &&
-            rank_state(group, &group->seats[i], row->record, &state) && state.out == SIT_OUT_NONE) {
-            max = max_i64(max, find_doublings(group, &group->seats[i], row));
+            rank_state(group, &group->candidacies[i], row->record, &state) &&
+            state.out == SIT_OUT_NONE) {
+            max = max_i64(max, find_doublings(group, &group->candidacies[i], row));
         }
     }
     json_put_number(json, "doublings", max);
@@ -230,17 +232,18 @@ static bool works_elsewhere(const struct member_record *record, struct member_st
 
 void listing_survey(const struct group *group, size_t election, struct board_survey *survey) {
     _Static_assert(BOARD_SURVEY_MAX > MEMBERS_MAX + PAUSES_MAX, "all fit, and this replica");
-    const struct seat *seat = &group->seats[election];
+    const struct candidacy *candidacy = &group->candidacies[election];
     const struct cell *transfer =
         group->transfer_election == election ? transfer_in_progress(group) : NULL;
     survey->count = 0;
     survey->transfer_to = transfer != NULL ? transfer->transfer.target : NULL;
-    survey->leaders = history_count(group, seat, BOARD_FLAPPING_MINUTES * INT64_C(60000));
+    survey->leaders = history_count(group, candidacy, BOARD_FLAPPING_MINUTES * INT64_C(60000));
     for (size_t i = CELL_MEMBERS; group->current && i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         const struct member *member = cell != NULL ? &cell->member : NULL;
         struct member_state state;
-        if (member != NULL && !member->hidden && rank_state(group, seat, &member->record, &state) &&
+        if (member != NULL && !member->hidden &&
+            rank_state(group, candidacy, &member->record, &state) &&
             !works_elsewhere(&member->record, state)) {
             survey->members[survey->count++] =
                 (struct board_member){.identity = member->record.identity,

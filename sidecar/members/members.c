@@ -78,7 +78,7 @@ static void show_trouble(struct members *members) {
 static void show_standings(struct members *members) {
     struct board *board = members->setup.board;
     for (size_t i = 0; i < board->count; i++) {
-        board->entries[i].standing = members->group.seats[i].standing;
+        board->entries[i].standing = members->group.candidacies[i].standing;
     }
 }
 
@@ -94,12 +94,14 @@ static void log_condition(const struct members *members, enum member_cause befor
 /* group_config.advised */
 static void on_advised(void *context, size_t election) {
     struct members *members = context;
-    const struct seat *seat = &members->group.seats[election];
-    uint64_t token = seat->advice.step_down_token;
-    const struct member *successor = roster_find(&members->group.roster, seat->successor);
-    if (seat->leads && token == seat->token && token != seat->election->advice.step_down_token) {
-        log_event(LOG_INFO, "stepping-down", LOG_TEXT("election", seat_name(&members->group, seat)),
-                  LOG_TEXT("reason", election_reason_name(seat->advice.reason)),
+    const struct candidacy *candidacy = &members->group.candidacies[election];
+    uint64_t token = candidacy->advice.step_down_token;
+    const struct member *successor = roster_find(&members->group.roster, candidacy->successor);
+    if (candidacy->leads && token == candidacy->token &&
+        token != candidacy->election->advice.step_down_token) {
+        log_event(LOG_INFO, "stepping-down",
+                  LOG_TEXT("election", candidacy_name(&members->group, candidacy)),
+                  LOG_TEXT("reason", election_reason_name(candidacy->advice.reason)),
                   LOG_TEXT("for", successor != NULL ? successor->record.identity : ""));
     }
     members->setup.advised(members->setup.context, election);
@@ -155,17 +157,17 @@ static void on_exchanged(struct store_batch *batch, const struct store_event *ev
 /* --- Events ----------------------------------------------------------------------------------- */
 
 struct election_advice members_advice(const struct members *members, size_t election) {
-    return members->group.seats[election].advice;
+    return members->group.candidacies[election].advice;
 }
 
 void members_observe(struct members *members, size_t election, const struct election *state) {
-    const struct seat *seat = &members->group.seats[election];
-    bool held = seat->holds;
+    const struct candidacy *candidacy = &members->group.candidacies[election];
+    bool held = candidacy->holds;
     group_observe(&members->group, election, state, clock_now());
-    if (held && !seat->holds) {
+    if (held && !candidacy->holds) {
         members->released_ns = members->group.now.boot_ns;
     }
-    members->setup.board->entries[election].standing = seat->standing;
+    members->setup.board->entries[election].standing = candidacy->standing;
     arm(members);
 }
 
@@ -255,7 +257,7 @@ void members_start(struct members *members, struct store *store) {
 /* Whether a drained election has found that the store does not reply. */
 static bool store_is_silent(const struct group *group) {
     for (size_t i = 0; i < group->config.election_count; i++) {
-        const struct election *election = group->seats[i].election;
+        const struct election *election = group->candidacies[i].election;
         if (election != NULL && (election->failures > 0 || election->grant != GRANT_NONE)) {
             return true;
         }

@@ -89,12 +89,13 @@ bool order_check_home(struct group *group, struct order *order) {
     }
     uint64_t hash = record_hash(order->request.identity);
     for (size_t i = 0; i < group->config.election_count; i++) {
-        const struct seat *seat = &group->seats[i];
-        if (seat->held && (seat->holder == hash || group->roster.other_count == 0)) {
+        const struct candidacy *candidacy = &group->candidacies[i];
+        if (candidacy->held && (candidacy->holder == hash || group->roster.other_count == 0)) {
             order_fail(
                 group, order, "unknown-member",
                 "%s holds %s but has no member record here, so this would have no effect. %s",
-                seat->election->view.holder, seat_name(group, seat), MEMBERS_ELSEWHERE_TEXT);
+                candidacy->election->view.holder, candidacy_name(group, candidacy),
+                MEMBERS_ELSEWHERE_TEXT);
             return false;
         }
     }

@@ -20,7 +20,8 @@ static bool confirms(const struct group *group, const struct order *order, bool 
     const struct member_record *record = order_member(group, order);
     for (size_t i = 0; record != NULL && i < group->config.election_count; i++) {
         struct member_state state;
-        if (is_meant(order, i) && rank_reported_state(group, &group->seats[i], record, &state) &&
+        if (is_meant(order, i) &&
+            rank_reported_state(group, &group->candidacies[i], record, &state) &&
             (state.out == SIT_OUT_PAUSED) != paused) {
             return false;
         }
@@ -35,27 +36,30 @@ static void begin_waiting(struct group *group, struct order *order) {
 
 /* --- Pause ------------------------------------------------------------------------------------ */
 
-static bool can_lead(const struct group *group, const struct seat *seat,
+static bool can_lead(const struct group *group, const struct candidacy *candidacy,
                      const struct member_record *record) {
     struct member_state state;
-    return rank_state(group, seat, record, &state) && state.out == SIT_OUT_NONE;
+    return rank_state(group, candidacy, record, &state) && state.out == SIT_OUT_NONE;
 }
 
 enum cover { COVERED, UNCOVERED, COVER_UNKNOWN };
 
 /* Whether the election can do without the target. */
-static enum cover find_cover(const struct group *group, const struct seat *seat,
+static enum cover find_cover(const struct group *group, const struct candidacy *candidacy,
                              const struct member_record *target) {
     enum cover cover = UNCOVERED;
     /* A holder without a record is of an older version. */
-    if (!can_lead(group, seat, target) ||
-        (seat->held && !seat->holds && roster_find(&group->roster, seat->holder) == NULL) ||
-        (!group->config.guest && target != &group->self && can_lead(group, seat, &group->self))) {
+    if (!can_lead(group, candidacy, target) ||
+        (candidacy->held && !candidacy->holds &&
+         roster_find(&group->roster, candidacy->holder) == NULL) ||
+        (!group->config.guest && target != &group->self &&
+         can_lead(group, candidacy, &group->self))) {
         return COVERED;
     }
     for (size_t i = 0; i < group->roster.other_count; i++) {
         const struct member *member = group->roster.others[i];
-        if (&member->record != target && !member->late && can_lead(group, seat, &member->record)) {
+        if (&member->record != target && !member->late &&
+            can_lead(group, candidacy, &member->record)) {
             if (!group_doubts(group, member)) {
                 return COVERED;
             }
@@ -74,7 +78,7 @@ static bool check_pause(struct group *group, struct order *order) {
     }
     for (size_t i = 0; i < group->config.election_count; i++) {
         enum cover cover =
-            is_meant(order, i) ? find_cover(group, &group->seats[i], target) : COVERED;
+            is_meant(order, i) ? find_cover(group, &group->candidacies[i], target) : COVERED;
         if (cover == COVER_UNKNOWN) {
             /* From now on, the deadline only limits the wait for the store. */
             order->deadline_ns = group->roster.read_ns + 2 * beat_timeout_ns(group);

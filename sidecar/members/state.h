@@ -27,7 +27,7 @@ struct group_config {
      * listed, and its identity may be that of a member. */
     bool guest;
 
-    /* The seat's advice has changed, so its election needs a step. */
+    /* The candidacy's advice has changed, so its election needs a step. */
     void (*advised)(void *context, size_t election);
     /* A line for the caller of an order, without the newline. */
     void (*reply)(void *context, uint64_t caller, const char *line, bool last);
@@ -35,7 +35,7 @@ struct group_config {
 };
 
 /* This replica's place in one election. Identities are hashes. */
-struct seat {
+struct candidacy {
     const struct election *election; /* NULL: not observed yet */
     uint64_t hash;                   /* of its name */
     struct election_advice advice;
@@ -126,7 +126,7 @@ struct group {
     uint64_t hash; /* of our identity; 0 for a guest */
     int64_t cause_since_ns;
     bool readies_alone; /* our pod has once turned ready while we held no lock */
-    struct seat *seats;
+    struct candidacy *candidacies;
     size_t held_count, paused_count;
     size_t state_counts[SIT_OUT_COUNT][MEMBER_APP_COUNT];
 
@@ -187,15 +187,16 @@ static inline bool group_doubts(const struct group *group, const struct member *
 
 /* Makes a follower read the lock again, once for each `since_ns`. */
 static inline void group_look(struct group *group, size_t election, int64_t since_ns) {
-    struct election_advice *advice = &group->seats[election].advice;
+    struct election_advice *advice = &group->candidacies[election].advice;
     if (since_ns > advice->look_ns) {
         advice->look_ns = since_ns;
         group->config.advised(group->config.context, election);
     }
 }
 
-static inline const char *seat_name(const struct group *group, const struct seat *seat) {
-    return group->config.elections[seat - group->seats];
+static inline const char *candidacy_name(const struct group *group,
+                                         const struct candidacy *candidacy) {
+    return group->config.elections[candidacy - group->candidacies];
 }
 
 #endif

@@ -24,36 +24,38 @@ static bool is_fault(enum election_reason reason) {
            reason == REASON_APP_UNHEALTHY;
 }
 
-void steady_observe(struct group *group, struct seat *seat) {
-    const struct view *view = &seat->election->view;
+void steady_observe(struct group *group, struct candidacy *candidacy) {
+    const struct view *view = &candidacy->election->view;
     bool works = view->state != STATE_UNKNOWN &&
                  (view->sit_out == SIT_OUT_NONE || view->sit_out == SIT_OUT_APP_STOPPING);
-    bool first_app = seat->election->app_attached && seat->state.app != MEMBER_APP_SEEN;
-    if (!works || !seat->works || first_app) {
-        seat->works_since_ns = group->now.boot_ns;
+    bool first_app = candidacy->election->app_attached && candidacy->state.app != MEMBER_APP_SEEN;
+    if (!works || !candidacy->works || first_app) {
+        candidacy->works_since_ns = group->now.boot_ns;
     }
-    seat->works = works;
-    if (seat->leads && view->state != STATE_LEADER) {
-        seat->failed = seat->failed || is_fault(view->reason);
-        if (group->now.boot_ns - seat->leads_since_ns >= FORGIVEN_NS) {
-            seat->losses = 0;
+    candidacy->works = works;
+    if (candidacy->leads && view->state != STATE_LEADER) {
+        candidacy->failed = candidacy->failed || is_fault(view->reason);
+        if (group->now.boot_ns - candidacy->leads_since_ns >= FORGIVEN_NS) {
+            candidacy->losses = 0;
         }
     }
 }
 
 /* gavel exec resigns however its command ends, so the reason for stepping down doesn't show it. */
-void steady_app_ended(struct seat *seat, enum app_end end) {
-    if (end != APP_END_SHUTDOWN && seat->led_token != 0 && seat->led_token == seat->token) {
-        seat->failed = true;
+void steady_app_ended(struct candidacy *candidacy, enum app_end end) {
+    if (end != APP_END_SHUTDOWN && candidacy->led_token != 0 &&
+        candidacy->led_token == candidacy->token) {
+        candidacy->failed = true;
     }
 }
 
-static struct steadiness own_steadiness(const struct group *group, const struct seat *seat) {
-    int64_t since_ns = max_i64(seat->works_since_ns, group->cause_since_ns);
-    int64_t ms = seat->works ? (group->now.boot_ns - since_ns) / NS_PER_MS : 0;
+static struct steadiness own_steadiness(const struct group *group,
+                                        const struct candidacy *candidacy) {
+    int64_t since_ns = max_i64(candidacy->works_since_ns, group->cause_since_ns);
+    int64_t ms = candidacy->works ? (group->now.boot_ns - since_ns) / NS_PER_MS : 0;
     return (struct steadiness){.ms = min_i64(ms, STEADY_MAX_MS),
-                               .losses = seat->losses,
-                               .led_unready = seat->left_unready_ns != 0};
+                               .losses = candidacy->losses,
+                               .led_unready = candidacy->left_unready_ns != 0};
 }
 
 /* Lower is worse. */
@@ -72,14 +74,14 @@ void steady_report(struct group *group) {
     struct steadiness rest = {.ms = STEADY_MAX_MS};
     size_t count = 0;
     for (size_t i = 0; i < group->config.election_count; i++) {
-        const struct seat *seat = &group->seats[i];
-        if (seat->state.out != SIT_OUT_NONE) {
+        const struct candidacy *candidacy = &group->candidacies[i];
+        if (candidacy->state.out != SIT_OUT_NONE) {
             continue;
         }
         if (count > STEADY_PARTS_MAX) {
             steadiness_merge(&rest, worst[--count].steadiness);
         }
-        struct steady_part part = {(uint32_t)seat->hash, own_steadiness(group, seat)};
+        struct steady_part part = {(uint32_t)candidacy->hash, own_steadiness(group, candidacy)};
         size_t at = count++;
         for (; at > 0 && merit(part.steadiness) < merit(worst[at - 1].steadiness); at--) {
             worst[at] = worst[at - 1];
@@ -102,26 +104,27 @@ void steady_report(struct group *group) {
 
 /* --- Other members ---------------------------------------------------------------------------- */
 
-struct steadiness steady_reported(const struct seat *seat, const struct member_record *record) {
+struct steadiness steady_reported(const struct candidacy *candidacy,
+                                  const struct member_record *record) {
     for (size_t i = 0; i < record->steady_count; i++) {
-        if (record->steady_parts[i].election == (uint32_t)seat->hash) {
+        if (record->steady_parts[i].election == (uint32_t)candidacy->hash) {
             return record->steady_parts[i].steadiness;
         }
     }
     return record->steadiness;
 }
 
-static struct handover *find_handover(const struct seat *seat, uint64_t member) {
-    for (size_t i = 0; i < seat->handover_count; i++) {
-        if (seat->handovers[i].member == member) {
-            return &seat->handovers[i];
+static struct handover *find_handover(const struct candidacy *candidacy, uint64_t member) {
+    for (size_t i = 0; i < candidacy->handover_count; i++) {
+        if (candidacy->handovers[i].member == member) {
+            return &candidacy->handovers[i];
         }
     }
     return NULL;
 }
 
-static void remove_handover(struct seat *seat, struct handover *handover) {
-    size_t behind = --seat->handover_count - (size_t)(handover - seat->handovers);
+static void remove_handover(struct candidacy *candidacy, struct handover *handover) {
+    size_t behind = --candidacy->handover_count - (size_t)(handover - candidacy->handovers);
     memmove(handover, handover + 1, behind * sizeof *handover);
 }
 
@@ -139,8 +142,9 @@ static bool is_planned(const char *why) {
     return false;
 }
 
-void steady_see_change(struct seat *seat, const struct leader_record *change, const char *why) {
-    struct handover *handover = find_handover(seat, record_hash(change->previous_holder));
+void steady_see_change(struct candidacy *candidacy, const struct leader_record *change,
+                       const char *why) {
+    struct handover *handover = find_handover(candidacy, record_hash(change->previous_holder));
     if (handover != NULL && change->token >= handover->token) {
         handover->token = change->token;
         handover->left_on_purpose = is_planned(why);
@@ -148,8 +152,8 @@ void steady_see_change(struct seat *seat, const struct leader_record *change, co
 }
 
 /* A sidecar of 0.3.0 doesn't count its losses, so each of them is taken for a restart. */
-static unsigned count_restarts(const struct seat *seat, const struct member *member) {
-    const struct handover *handover = find_handover(seat, member->hash);
+static unsigned count_restarts(const struct candidacy *candidacy, const struct member *member) {
+    const struct handover *handover = find_handover(candidacy, member->hash);
     if (handover == NULL) {
         return 0;
     }
@@ -159,17 +163,17 @@ static unsigned count_restarts(const struct seat *seat, const struct member *mem
 }
 
 /* One restart is not a crash loop, so it costs nothing. */
-unsigned steady_doublings(const struct seat *seat, const struct member *member) {
-    unsigned restarts = count_restarts(seat, member);
-    return steady_reported(seat, &member->record).losses + restarts - (restarts > 0);
+unsigned steady_doublings(const struct candidacy *candidacy, const struct member *member) {
+    unsigned restarts = count_restarts(candidacy, member);
+    return steady_reported(candidacy, &member->record).losses + restarts - (restarts > 0);
 }
 
 /* The time since the member's last beat doesn't count, because it may have failed in it. */
-bool steady_has_lasted(const struct group *group, const struct seat *seat,
+bool steady_has_lasted(const struct group *group, const struct candidacy *candidacy,
                        const struct member *member, int64_t delay_ns) {
-    unsigned doublings = steady_doublings(seat, member);
+    unsigned doublings = steady_doublings(candidacy, member);
     int64_t lasted_ns = member->record.has_steadiness
-                            ? steady_reported(seat, &member->record).ms * NS_PER_MS
+                            ? steady_reported(candidacy, &member->record).ms * NS_PER_MS
                             : group->now.boot_ns - member->same_since_ns;
     if (doublings > 0) {
         delay_ns = max_i64(delay_ns, group_ttl_ns(group));
@@ -177,26 +181,27 @@ bool steady_has_lasted(const struct group *group, const struct seat *seat,
     return lasted_ns >> doublings >= delay_ns;
 }
 
-void steady_hand_over(struct seat *seat, const struct member *member) {
-    struct handover next = {member->hash, member->record.id, seat->token + 1,
-                            count_restarts(seat, member), false};
-    struct handover *last = find_handover(seat, member->hash);
-    if (last != NULL || seat->handover_count == MEMBERS_MAX) {
-        remove_handover(seat, last != NULL ? last : seat->handovers);
+void steady_hand_over(struct candidacy *candidacy, const struct member *member) {
+    struct handover next = {member->hash, member->record.id, candidacy->token + 1,
+                            count_restarts(candidacy, member), false};
+    struct handover *last = find_handover(candidacy, member->hash);
+    if (last != NULL || candidacy->handover_count == MEMBERS_MAX) {
+        remove_handover(candidacy, last != NULL ? last : candidacy->handovers);
     }
-    seat->handovers = memory_grow(seat->handovers, seat->handover_count + 1, sizeof next);
-    seat->handovers[seat->handover_count++] = next;
+    candidacy->handovers =
+        memory_grow(candidacy->handovers, candidacy->handover_count + 1, sizeof next);
+    candidacy->handovers[candidacy->handover_count++] = next;
 }
 
-bool steady_new_holder(const struct group *group, struct seat *seat, uint64_t holder) {
-    struct handover *handover = find_handover(seat, seat->holder);
-    if (handover != NULL && group->now.boot_ns - seat->seen_ns >= FORGIVEN_NS) {
-        remove_handover(seat, handover);
+bool steady_new_holder(const struct group *group, struct candidacy *candidacy, uint64_t holder) {
+    struct handover *handover = find_handover(candidacy, candidacy->holder);
+    if (handover != NULL && group->now.boot_ns - candidacy->seen_ns >= FORGIVEN_NS) {
+        remove_handover(candidacy, handover);
     }
-    bool lost = seat->failed && holder != group->hash && seat->losses < LOSSES_MAX;
+    bool lost = candidacy->failed && holder != group->hash && candidacy->losses < LOSSES_MAX;
     if (lost) {
-        seat->losses++;
+        candidacy->losses++;
     }
-    seat->failed = false;
+    candidacy->failed = false;
     return lost;
 }

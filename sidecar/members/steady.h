@@ -9,25 +9,27 @@
  * A process can't count its own restarts, so the leader that steps down for it does that.
  */
 
-/* Call it with each step of the election, before the seat is updated. */
-void steady_observe(struct group *group, struct seat *seat);
-/* Call it for a new grant, before the seat is updated. True: our record has changed. */
-bool steady_new_holder(const struct group *group, struct seat *seat, uint64_t holder);
+/* Call it with each step of the election, before the candidacy is updated. */
+void steady_observe(struct group *group, struct candidacy *candidacy);
+/* Call it for a new grant, before the candidacy is updated. True: our record has changed. */
+bool steady_new_holder(const struct group *group, struct candidacy *candidacy, uint64_t holder);
 /* The application has ended under our last grant. */
-void steady_app_ended(struct seat *seat, enum app_end end);
+void steady_app_ended(struct candidacy *candidacy, enum app_end end);
 /* Sets the steadiness in our own record. */
 void steady_report(struct group *group);
 
 /* A member's steadiness in one election. All zero if its record has none. */
-struct steadiness steady_reported(const struct seat *seat, const struct member_record *record);
+struct steadiness steady_reported(const struct candidacy *candidacy,
+                                  const struct member_record *record);
 /* How often the delay of --preempt and --spread is doubled for this member. */
-unsigned steady_doublings(const struct seat *seat, const struct member *member);
+unsigned steady_doublings(const struct candidacy *candidacy, const struct member *member);
 /* Whether the member has worked for the delay, with its doublings. */
-bool steady_has_lasted(const struct group *group, const struct seat *seat,
+bool steady_has_lasted(const struct group *group, const struct candidacy *candidacy,
                        const struct member *member, int64_t delay_ns);
 /* We step down for this member by --preempt or --spread. */
-void steady_hand_over(struct seat *seat, const struct member *member);
+void steady_hand_over(struct candidacy *candidacy, const struct member *member);
 /* The history has this change of leader, and `why` the previous holder has left. */
-void steady_see_change(struct seat *seat, const struct leader_record *change, const char *why);
+void steady_see_change(struct candidacy *candidacy, const struct leader_record *change,
+                       const char *why);
 
 #endif

@@ -9,38 +9,38 @@
 
 /* --- Every member ----------------------------------------------------------------------------- */
 
-static struct seat *requested_seat(const struct group *group) {
+static struct candidacy *requested_candidacy(const struct group *group) {
     bool ours = group->transfer_election < group->config.election_count;
-    return ours ? &group->seats[group->transfer_election] : NULL;
+    return ours ? &group->candidacies[group->transfer_election] : NULL;
 }
 
 static bool owes_report(const struct group *group) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
-    const struct seat *seat = requested_seat(group);
-    return cell != NULL && seat != NULL && seat->leads && seat->pinned && !cell->transfer.done &&
-           strcmp(cell->transfer.target, group->self.identity) == 0;
+    const struct candidacy *candidacy = requested_candidacy(group);
+    return cell != NULL && candidacy != NULL && candidacy->leads && candidacy->pinned &&
+           !cell->transfer.done && strcmp(cell->transfer.target, group->self.identity) == 0;
 }
 
 /* Whether the request asks for what is already so. We may have won the lock before we read it. */
-static bool is_fulfilled(const struct group *group, const struct seat *seat) {
+static bool is_fulfilled(const struct group *group, const struct candidacy *candidacy) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
-    return cell != NULL && seat->holds && !cell->transfer.done &&
-           seat->predecessor_token <= cell->transfer.token &&
+    return cell != NULL && candidacy->holds && !cell->transfer.done &&
+           candidacy->predecessor_token <= cell->transfer.token &&
            group->now.boot_ns < cell->changed_ns + cell->transfer.end_ms * NS_PER_MS &&
            strcmp(cell->transfer.target, group->self.identity) == 0;
 }
 
 void transfer_step(struct group *group) {
-    struct seat *seat = requested_seat(group);
-    const struct cell *cell = seat != NULL ? rank_transfer(group, seat) : NULL;
+    struct candidacy *candidacy = requested_candidacy(group);
+    const struct cell *cell = candidacy != NULL ? rank_transfer(group, candidacy) : NULL;
     if (cell != NULL && group->self.transfer != cell->transfer.id) {
         group->self.transfer = cell->transfer.id;
-        if (!seat->holds) {
+        if (!candidacy->holds) {
             beat_soon(group, true);
         }
     }
-    if (seat != NULL && is_fulfilled(group, seat)) {
-        seat->pinned = true;
+    if (candidacy != NULL && is_fulfilled(group, candidacy)) {
+        candidacy->pinned = true;
     }
     if (owes_report(group)) {
         beat_read_by(group, group->roster.read_ns + group_ttl_ns(group) / 50, false);
@@ -59,36 +59,37 @@ void transfer_write(struct group *group) {
 
 /* --- The order -------------------------------------------------------------------------------- */
 
-static const char *holder_name(const struct group *group, const struct seat *seat) {
-    return seat->holds ? group->self.identity : seat->election->view.holder;
+static const char *holder_name(const struct group *group, const struct candidacy *candidacy) {
+    return candidacy->holds ? group->self.identity : candidacy->election->view.holder;
 }
 
-static bool holder_has_app(const struct group *group, const struct seat *seat) {
-    const struct member *holder = roster_find(&group->roster, seat->holder);
-    struct member_state state = seat->state;
-    bool known =
-        seat->holds || (holder != NULL && rank_state(group, seat, &holder->record, &state));
+static bool holder_has_app(const struct group *group, const struct candidacy *candidacy) {
+    const struct member *holder = roster_find(&group->roster, candidacy->holder);
+    struct member_state state = candidacy->state;
+    bool known = candidacy->holds ||
+                 (holder != NULL && rank_state(group, candidacy, &holder->record, &state));
     return known && state.app == MEMBER_APP_SEEN;
 }
 
 /* These return false after they have ended the order. */
 
-static bool check_target(struct group *group, struct order *order, const struct seat *seat) {
+static bool check_target(struct group *group, struct order *order,
+                         const struct candidacy *candidacy) {
     const struct member_record *target = order_member(group, order);
     const char *identity = order->request.identity;
     struct member_state state;
     if (target == NULL) {
         order_fail_absent(group, order, "");
-    } else if (!rank_state(group, seat, target, &state)) {
+    } else if (!rank_state(group, candidacy, target, &state)) {
         order_fail(group, order, "member-unavailable", "%s does not take part in %s", identity,
-                   seat_name(group, seat));
+                   candidacy_name(group, candidacy));
     } else if (state.out != SIT_OUT_NONE) {
         order_fail(group, order, "member-unavailable", "%s does not compete (%s)", identity,
                    sit_out_name(state.out));
     } else if (member_cause_condition(target->cause) == CONDITION_LEAVING) {
         order_fail(group, order, "member-unavailable", "%s is leaving (%s)", identity,
                    member_cause_name(target->cause));
-    } else if (state.app == MEMBER_APP_NEVER_SEEN && holder_has_app(group, seat)) {
+    } else if (state.app == MEMBER_APP_NEVER_SEEN && holder_has_app(group, candidacy)) {
         order_fail(group, order, "member-unavailable",
                    "%s has no application attached, so the work would stop; start one there",
                    identity);
@@ -99,49 +100,52 @@ static bool check_target(struct group *group, struct order *order, const struct 
     return order->phase != ORDER_OVER;
 }
 
-static bool check_holder(struct group *group, struct order *order, const struct seat *seat) {
-    if (!seat->held) {
+static bool check_holder(struct group *group, struct order *order,
+                         const struct candidacy *candidacy) {
+    if (!candidacy->held) {
         order_fail(group, order, "no-leader", "nobody leads %s; gavelctl status says why",
-                   seat_name(group, seat));
-    } else if (seat->leads && record_hash(order->request.identity) == group->hash) {
-        group->seats[order->request.election].pinned = true;
+                   candidacy_name(group, candidacy));
+    } else if (candidacy->leads && record_hash(order->request.identity) == group->hash) {
+        group->candidacies[order->request.election].pinned = true;
         order_succeed(group, order);
-    } else if (!seat->holds && roster_find(&group->roster, seat->holder) == NULL &&
+    } else if (!candidacy->holds && roster_find(&group->roster, candidacy->holder) == NULL &&
                group->roster.other_count + 1 < MEMBERS_MAX) {
         order_fail(group, order, "member-unavailable",
                    "%s leads but is not a member, so it would not see the request; it may be "
                    "version 0.2 or have --members off. Run gavelctl resign there",
-                   holder_name(group, seat));
+                   holder_name(group, candidacy));
     }
     return order->phase != ORDER_OVER;
 }
 
-static void prepare(struct group *group, struct order *order, const struct seat *seat) {
+static void prepare(struct group *group, struct order *order, const struct candidacy *candidacy) {
     struct transfer_record *record = &order->transfer;
     int64_t begin_ns = order_round_ns(group);
-    int64_t end_ns = begin_ns + order_drain_ns(group) + election_wait_ns(seat->election);
+    int64_t end_ns = begin_ns + order_drain_ns(group) + election_wait_ns(candidacy->election);
     *record =
         (struct transfer_record){.id = group_random(group) | 1,
-                                 .token = seat->token,
+                                 .token = candidacy->token,
                                  .begin_ms = min_i64(begin_ns / NS_PER_MS, RECORD_SPAN_MAX_MS),
                                  .end_ms = min_i64(end_ns / NS_PER_MS, RECORD_SPAN_MAX_MS)};
-    (void)snprintf(record->election, sizeof record->election, "%s", seat_name(group, seat));
+    (void)snprintf(record->election, sizeof record->election, "%s",
+                   candidacy_name(group, candidacy));
     (void)snprintf(record->target, sizeof record->target, "%s", order->request.identity);
     order->phase = ORDER_WRITING;
 }
 
 const struct cell *transfer_in_progress(const struct group *group) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
-    const struct seat *seat = requested_seat(group);
+    const struct candidacy *candidacy = requested_candidacy(group);
     if (cell == NULL || cell->transfer.done) {
         return NULL;
     }
-    if (seat != NULL && !(seat->held && seat->holder == record_hash(cell->transfer.target)) &&
-        rank_transfer(group, seat) == NULL) {
+    if (candidacy != NULL &&
+        !(candidacy->held && candidacy->holder == record_hash(cell->transfer.target)) &&
+        rank_transfer(group, candidacy) == NULL) {
         return NULL;
     }
     /* Past its first part, it only lasts for a handover that has begun. */
-    bool begun = seat != NULL && (!seat->held || seat->token > cell->transfer.token);
+    bool begun = candidacy != NULL && (!candidacy->held || candidacy->token > cell->transfer.token);
     int64_t span_ms = begun ? cell->transfer.end_ms : cell->transfer.begin_ms;
     return group->now.boot_ns < cell->changed_ns + span_ms * NS_PER_MS ? cell : NULL;
 }
@@ -169,25 +173,27 @@ static void step_writing(struct group *group, struct order *order) {
     }
 }
 
-static void report_progress(struct group *group, struct order *order, const struct seat *seat) {
+static void report_progress(struct group *group, struct order *order,
+                            const struct candidacy *candidacy) {
     const struct member *awaited = NULL;
     for (size_t i = 0; i < group->roster.other_count; i++) {
         const struct member *member = group->roster.others[i];
-        if (rank_awaits(group, seat, member, &order->transfer) &&
+        if (rank_awaits(group, candidacy, member, &order->transfer) &&
             (awaited == NULL || strcmp(member->record.identity, order->transfer.target) == 0)) {
             awaited = member;
         }
     }
-    if (!seat->held) {
-        order_report(group, order, seat->failing ? "waiting for the store" : "the lock is free");
-    } else if (seat->holder == record_hash(order->transfer.target)) {
+    if (!candidacy->held) {
+        order_report(group, order,
+                     candidacy->failing ? "waiting for the store" : "the lock is free");
+    } else if (candidacy->holder == record_hash(order->transfer.target)) {
         order_report(group, order, "%s has the lock, and will confirm that it leads",
                      order->transfer.target);
     } else if (awaited == NULL && order_member(group, order) != NULL) {
-        order_report(group, order, "%s is handing over", holder_name(group, seat));
+        order_report(group, order, "%s is handing over", holder_name(group, candidacy));
     } else {
         order_report(group, order, "%s works on until %s has seen the request",
-                     holder_name(group, seat),
+                     holder_name(group, candidacy),
                      awaited != NULL ? awaited->record.identity : order->transfer.target);
     }
 }
@@ -201,11 +207,12 @@ static bool target_is_silent(struct group *group, const struct order *order) {
            group->roster.read_ns >= begin_ns;
 }
 
-static void step_waiting(struct group *group, struct order *order, const struct seat *seat) {
+static void step_waiting(struct group *group, struct order *order,
+                         const struct candidacy *candidacy) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
     const char *target = order->transfer.target;
     bool ours = cell != NULL && cell->transfer.id == order->transfer.id;
-    bool target_holds = seat->held && seat->holder == record_hash(target);
+    bool target_holds = candidacy->held && candidacy->holder == record_hash(target);
     if (ours ? cell->transfer.done : target_holds) {
         /* Our own answers should name the new leader before the caller asks for them. */
         if (target_holds || group_reached(group, cell->changed_ns + group_ttl_ns(group) / 2)) {
@@ -213,10 +220,10 @@ static void step_waiting(struct group *group, struct order *order, const struct 
         } else {
             group_look(group, order->request.election, cell->changed_ns);
         }
-    } else if (seat->held && !target_holds && seat->token > order->transfer.token) {
+    } else if (candidacy->held && !target_holds && candidacy->token > order->transfer.token) {
         order_fail(group, order, "transfer-failed",
                    "%s did not take over; %s has the lock with a new token. Try again", target,
-                   holder_name(group, seat));
+                   holder_name(group, candidacy));
     } else if (!ours) {
         order_fail(group, order, "transfer-failed",
                    "the request is no longer in the store; see gavelctl status");
@@ -228,27 +235,27 @@ static void step_waiting(struct group *group, struct order *order, const struct 
                    "the request has expired, and %s does not lead yet; see gavelctl status",
                    target);
     } else {
-        report_progress(group, order, seat);
+        report_progress(group, order, candidacy);
     }
 }
 
 static void step_order(struct group *group, struct order *order) {
-    const struct seat *seat = &group->seats[order->request.election];
+    const struct candidacy *candidacy = &group->candidacies[order->request.election];
     if (order->phase == ORDER_READING) {
         /* The request names the holder's token, so that must be fresh too. */
-        if (!seat->holds && seat->election->last_reply_ns < order->started_ns) {
+        if (!candidacy->holds && candidacy->election->last_reply_ns < order->started_ns) {
             return;
         }
-        if (!check_target(group, order, seat) || !check_holder(group, order, seat)) {
+        if (!check_target(group, order, candidacy) || !check_holder(group, order, candidacy)) {
             return;
         }
-        prepare(group, order, seat);
+        prepare(group, order, candidacy);
     }
     if (order->phase == ORDER_WRITING) {
         step_writing(group, order);
     }
     if (order->phase == ORDER_WAITING) {
-        step_waiting(group, order, seat);
+        step_waiting(group, order, candidacy);
     }
 }
 

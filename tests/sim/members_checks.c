@@ -183,7 +183,7 @@ static void note_grant(struct sim_member *member) {
         world_violation(world, "members: the handovers do not stop");
     }
     if (book->gave_way) {
-        book->declined = member->group.seats[0].successor;
+        book->declined = member->group.candidacies[0].successor;
         book->declined_beat = beat_of(member, book->declined);
     }
     book->retaken += book->gave_way;
@@ -243,7 +243,7 @@ static void check_patience(const struct sim_member *member, int64_t wait_ns) {
     const struct world *world = member->world;
     for (int i = 0; is_steered(member) && i < world->plan.hosts; i++) {
         const struct sim_member *other = &world->members->members[i];
-        if (record_hash(other->host->identity) == member->group.seats[0].successor &&
+        if (record_hash(other->host->identity) == member->group.candidacies[0].successor &&
             member_competes(other) &&
             other->book.fit_since_ns > world->now_ns - wait_ns * 99 / 100) {
             blame(member, "steps down too early for a member that has just become fit");
@@ -281,7 +281,7 @@ static void check_giving_way(struct sim_member *member, enum election_reason rea
         blame(member, "steps down again too soon after nobody took over");
     }
     note_beats(member);
-    if (book->declined_beat != 0 && book->declined == member->group.seats[0].successor) {
+    if (book->declined_beat != 0 && book->declined == member->group.candidacies[0].successor) {
         blame(member, "steps down again for a member that has not beaten since");
     }
     if ((reason == REASON_PREEMPTED || reason == REASON_REBALANCED) &&
@@ -313,17 +313,17 @@ static void check_giving_way(struct sim_member *member, enum election_reason rea
 }
 
 void member_check_advice(struct sim_member *member) {
-    const struct seat *seat = &member->group.seats[0];
-    if (seat->advice.step_down_token == member->book.ended_token) {
+    const struct candidacy *candidacy = &member->group.candidacies[0];
+    if (candidacy->advice.step_down_token == member->book.ended_token) {
         return;
     }
-    member->book.ended_token = seat->advice.step_down_token;
+    member->book.ended_token = candidacy->advice.step_down_token;
     member->world->members->holder_gave_way = true;
     world_count(member->world, STAT_STEPS_DOWN);
-    if (seat->advice.reason == REASON_TRANSFERRED) {
+    if (candidacy->advice.reason == REASON_TRANSFERRED) {
         check_transfer(member);
-    } else if (seat->successor != 0) {
-        check_giving_way(member, seat->advice.reason);
+    } else if (candidacy->successor != 0) {
+        check_giving_way(member, candidacy->advice.reason);
     }
 }
 
@@ -400,12 +400,12 @@ void member_check_pace(struct sim_member *member, bool exchanges) {
     } else if (book->exchanges_in_window > EXCHANGES_IN_TTL) {
         blame(member, "floods the store with batches");
     }
-    if (member->cause != CAUSE_NONE && member->group.seats[0].advice.graces == 0 &&
+    if (member->cause != CAUSE_NONE && member->group.candidacies[0].advice.graces == 0 &&
         roster_valid(&member->group.roster, CELL_TRANSFER) == NULL) {
         blame(member, "would race for the lock although it is not ready");
     }
     int64_t due_ns = book->started_ns + grace_ns(member);
-    if (member->group.seats[0].advice.pending &&
+    if (member->group.candidacies[0].advice.pending &&
         max_i64(member->group.wake_ns, boot_of(member) + 1) > due_ns) {
         blame(member, "waits for the records for more than a grace");
     }

@@ -107,7 +107,7 @@ static void deliver(struct cluster *cluster, struct replica *replica, size_t ele
     struct place *place = &replica->places[election];
     bool held = place->election.grant == GRANT_HELD;
     event.now = cluster->now;
-    event.advice = replica->group.seats[election].advice;
+    event.advice = replica->group.candidacies[election].advice;
     for (size_t i = 0; i < RANDOM_BYTES; i += sizeof(uint64_t)) {
         uint64_t number = rng_next(&cluster->rng);
         memcpy(event.random + i, &number, sizeof number);

@@ -108,7 +108,7 @@ static void step_election(struct world *world, const struct message *message) {
 
 static void on_advised(void *context, size_t election) {
     struct sim_member *member = context;
-    const struct election_advice *advice = &member->group.seats[election].advice;
+    const struct election_advice *advice = &member->group.candidacies[election].advice;
     world_trace(member->world, "host %d is advised: %d graces%s%s", member->host->index,
                 advice->graces, advice->pending ? ", pending" : "",
                 advice->paused ? ", paused" : "");
@@ -207,7 +207,7 @@ struct election_advice members_advice_for(const struct world *world, const struc
     if (world->members == NULL || !member_of(world, host)->alive) {
         return (struct election_advice){.graces = 0};
     }
-    return member_of(world, host)->group.seats[0].advice;
+    return member_of(world, host)->group.candidacies[0].advice;
 }
 
 void members_stepped(struct world *world, struct host *host, const struct election_event *event,

@@ -169,7 +169,7 @@ static void count_losses(struct scene *scene, int index) {
 
 static void check_replica(struct scene *scene, int index) {
     struct cluster *cluster = &scene->cluster;
-    const struct seat *healthy = &cluster->replicas[0].group.seats[0];
+    const struct candidacy *healthy = &cluster->replicas[0].group.candidacies[0];
     const struct replica *replica = &cluster->replicas[index];
     struct loop *loop = &scene->loops[index];
     count_losses(scene, index);
@@ -368,7 +368,7 @@ static struct replica *check_proven(struct cluster *cluster) {
     set_ready(cluster, leader, false);
     cluster_run_for(cluster, UNREADY_MAX_NS);
     /* It may have won the lock back, and stepped down once more. */
-    cluster_require(cluster, leader->group.seats[0].advice.step_down_token >= token,
+    cluster_require(cluster, leader->group.candidacies[0].advice.step_down_token >= token,
                     "a leader that has warmed up long ago leads on when it fails");
     return leader;
 }

@@ -115,7 +115,7 @@ static bool is_pinned(const struct sim_member *leader) {
     const struct sim_members *all = leader->world->members;
     /* Otherwise only the leader knows which request it has seen. */
     return all->mode == MODE_STEERED ? all->pinned_token == leader->host->election.view.token
-                                     : leader->group.seats[0].pinned;
+                                     : leader->group.candidacies[0].pinned;
 }
 
 static bool yields_to_equal(const struct sim_member *leader, const struct sim_member *other) {

@@ -53,7 +53,7 @@ static void serve(struct store_batch *batch) {
 
 static void on_advised(void *context, size_t election) {
     const struct group *group = context;
-    require(group->seats[election].advice.graces <= GRACES_MAX);
+    require(group->candidacies[election].advice.graces <= GRACES_MAX);
 }
 
 static void on_reply(void *context, uint64_t caller, const char *line, bool last) {

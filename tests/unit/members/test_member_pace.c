@@ -229,7 +229,7 @@ static unsigned transfer_beside(enum bystander pod_c) {
     unsigned second = 0;
     (void)count_requests(rig, 21 * S);
     put(rig, "transfer", "gavel1 00000000000000c3 open e0 pod-b 1 40000 60000");
-    for (; second < 60 && rig->group.seats[0].advice.step_down_token == 0; second++) {
+    for (; second < 60 && rig->group.candidacies[0].advice.step_down_token == 0; second++) {
         put_member(rig, "member.1", "pod-b", 0xc3);
         if (second == 0 || pod_c == NEVER_CONFIRMS) {
             put_member(rig, "member.2", "pod-c", 0);
@@ -261,13 +261,14 @@ static void ranks_count_again_once_the_target_has_had_the_lock(void **state) {
     struct rig *rig = start(1, "pod-c", NULL);
     put(rig, "transfer", "gavel1 00000000000000c3 open e0 pod-c 2 40000 60000");
     (void)count_requests(rig, S);
-    assert_int_equal(rig->group.seats[0].advice.graces, GRACES_MAX); /* that was an older grant */
+    assert_int_equal(rig->group.candidacies[0].advice.graces,
+                     GRACES_MAX); /* that was an older grant */
     see(rig, 0, "pod-b", 2);
     see(rig, 0, "", 2);
-    assert_int_equal(rig->group.seats[0].advice.graces, GRACES_MAX);
+    assert_int_equal(rig->group.candidacies[0].advice.graces, GRACES_MAX);
     see(rig, 0, "pod-c", 2);
     see(rig, 0, "", 3);
-    assert_int_equal(rig->group.seats[0].advice.graces, 0);
+    assert_int_equal(rig->group.candidacies[0].advice.graces, 0);
     finish(rig);
 }
 
@@ -331,30 +332,30 @@ static void earlier_refusals_do_not_keep_a_leader_that_turns_unready(void **stat
         "gavel1 00000000000000b1 1 1 3600000 pod-b 1 0 ready - 0000000000000000 0000000000000000 - "
         "cn");
     (void)count_requests(rig, 21 * S);
-    rig->group.seats[0].next_try_ns = rig->now.boot_ns + 3600 * S;
+    rig->group.candidacies[0].next_try_ns = rig->now.boot_ns + 3600 * S;
     group_set_cause(&rig->group, CAUSE_POD_NOT_READY, rig->now);
     (void)count_requests(rig, 4 * S);
-    assert_int_equal(rig->group.seats[0].advice.step_down_token, 1);
+    assert_int_equal(rig->group.candidacies[0].advice.step_down_token, 1);
     finish(rig);
 }
 
 /* The record of a preferred sidecar of 0.3.0, which competes only in e0. Returns the seconds until
  * we step down for it. It is out for one second, `fault_s` after the start. */
 static unsigned preempt_for_old_member(struct rig *rig, unsigned fault_s) {
-    const struct seat *seat = rig->group.seats;
+    const struct candidacy *candidacy = rig->group.candidacies;
     unsigned second = 0;
-    for (; second < 600 && seat->advice.step_down_token != seat->token; second++) {
+    for (; second < 600 && candidacy->advice.step_down_token != candidacy->token; second++) {
         (void)snprintf(stored_text(rig, "member.1"), RECORD_TEXT_SIZE,
                        "gavel1 00000000000000b1 %lld 1 10000 pod-b 0.3.0 1 ready - "
                        "0000000000000000 0000000000000000 - nn,%08x%ca",
-                       (long long)(rig->now.boot_ns / S), (unsigned)(uint32_t)seat->hash,
+                       (long long)(rig->now.boot_ns / S), (unsigned)(uint32_t)candidacy->hash,
                        second == fault_s ? 'n' : 'c');
         beat_read_by(&rig->group, rig->now.boot_ns, false);
         group_wake_at(&rig->group, rig->now.boot_ns);
         (void)count_requests(rig, S);
     }
-    see(rig, 0, "pod-b", seat->token + 1);
-    see(rig, 0, "pod-a", seat->token + 1);
+    see(rig, 0, "pod-b", candidacy->token + 1);
+    see(rig, 0, "pod-a", candidacy->token + 1);
     return second;
 }
 
@@ -384,7 +385,7 @@ static void record_shows_short_faults_in_a_few_of_many_elections(void **state) {
         (void)count_requests(rig, S);
         assert_true(member_record_parse(stored_text(rig, "member.0"), &record));
         for (size_t i = 0; i < count; i++) {
-            assert_int_equal(steady_reported(&rig->group.seats[i], &record).ms / 1000,
+            assert_int_equal(steady_reported(&rig->group.candidacies[i], &record).ms / 1000,
                              i == 7 ? 0 : 100);
         }
         finish(rig);

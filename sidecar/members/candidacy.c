@@ -1,0 +1,223 @@
+#include "members/candidacy.h"
+
+#include "base/minmax.h"
+#include "members/beat.h"
+#include "members/history.h"
+#include "members/rank.h"
+#include "members/steady.h"
+
+#include <string.h>
+
+#define READ_APART_NS (5 * NS_PER_MS) /* for each member, when all read a new holder's address */
+
+/* --- Our own state ---------------------------------------------------------------------------- */
+
+static void update_usual_state(struct group *group) {
+    struct member_state *usual = &group->self.usual;
+    for (unsigned out = 0; out < SIT_OUT_COUNT; out++) {
+        for (unsigned app = 0; app < MEMBER_APP_COUNT; app++) {
+            if (group->state_counts[out][app] > group->state_counts[usual->out][usual->app]) {
+                *usual = (struct member_state){(unsigned char)out, (unsigned char)app};
+            }
+        }
+    }
+    /* This state wins a tie. Otherwise --spread may assign us only elections without an
+     * application. */
+    if (group->state_counts[SIT_OUT_NO_APP][MEMBER_APP_NEVER_SEEN] ==
+        group->state_counts[usual->out][usual->app]) {
+        *usual = (struct member_state){SIT_OUT_NO_APP, MEMBER_APP_NEVER_SEEN};
+    }
+}
+
+/* A holder is never out, so its record confirms a pause only after the release. Nor is a replica
+ * whose application is just finishing its last work. */
+static bool observe_state(struct group *group, struct candidacy *candidacy) {
+    const struct election *election = candidacy->election;
+    struct member_state state = candidacy->state;
+    bool out = !candidacy->holds && election->view.sit_out != SIT_OUT_APP_STOPPING;
+    state.out = (unsigned char)(out ? election->view.sit_out : SIT_OUT_NONE);
+    if (election->app_attached) {
+        state.app = MEMBER_APP_SEEN;
+    } else if (election->config->require_app == APP_RULE_NEVER) {
+        state.app = MEMBER_APP_OPTIONAL;
+    }
+    if (state.out == candidacy->state.out && state.app == candidacy->state.app) {
+        return false;
+    }
+    group->state_counts[candidacy->state.out][candidacy->state.app]--;
+    group->state_counts[state.out][state.app]++;
+    candidacy->state = state;
+    update_usual_state(group);
+    beat_soon(group, false);
+    return true;
+}
+
+/* --- Grants ----------------------------------------------------------------------------------- */
+
+static bool any_address(const struct group *group) {
+    for (size_t i = 0; i < group->roster.other_count; i++) {
+        if (group->roster.others[i]->record.address[0] != '\0') {
+            return true;
+        }
+    }
+    return group->config.address != NULL;
+}
+
+/* The holder may have come back with another address. Many grants in a row share their reads. */
+static void read_address_soon(struct group *group) {
+    struct beat *beat = &group->beat;
+    int64_t range_ns =
+        beat->full ? group_ttl_ns(group) : (int64_t)(group->roster.other_count + 1) * READ_APART_NS;
+    int64_t delay_ns = group_jitter_ns(group, range_ns);
+    delay_ns += beat_store_is_busy(group) ? group_ttl_ns(group) : 0;
+    if (beat->address_ns <= group->now.boot_ns) {
+        beat->address_ns =
+            max_i64(group->now.boot_ns + delay_ns, beat->address_ns + group_ttl_ns(group) / 20);
+    }
+    beat_read_by(group, beat->address_ns, false);
+}
+
+static void see_grant(struct group *group, struct candidacy *candidacy, uint64_t holder,
+                      uint64_t token) {
+    bool own = holder == group->hash;
+    if (own && !candidacy->holds) {
+        const struct cell *cell = rank_transfer(group, candidacy);
+        candidacy->pinned = cell != NULL && record_hash(cell->transfer.target) == holder;
+        candidacy->predecessor = candidacy->holder;
+        candidacy->predecessor_token = candidacy->token;
+        candidacy->was_ready = false;
+    } else if (!own && any_address(group)) {
+        read_address_soon(group);
+    }
+    if (steady_new_holder(group, candidacy, holder)) {
+        beat_soon(group, false);
+    }
+    candidacy->holder = holder;
+    candidacy->token = token;
+    candidacy->seen_ns = group->now.boot_ns;
+    rank_new_holder(group, candidacy);
+}
+
+static bool observe_grant(struct group *group, struct candidacy *candidacy) {
+    const struct election *election = candidacy->election;
+    const struct view *view = &election->view;
+    bool holds =
+        election->grant == GRANT_HELD || (election->grant == GRANT_RELEASING && candidacy->holds);
+    bool leads = view->state == STATE_LEADER;
+    bool held = holds || view->holder[0] != '\0';
+    uint64_t holder = holds ? group->hash : record_hash(view->holder);
+    uint64_t token = holds ? view->token : election->seen_token;
+    bool changed = held && (holder != candidacy->holder || token != candidacy->token);
+    if (changed) {
+        see_grant(group, candidacy, holder, token);
+    }
+    if (view->state == STATE_RESIGNING) {
+        candidacy->why_left = view->reason == REASON_MAINTENANCE
+                                  ? sit_out_name(SIT_OUT_PAUSED)
+                                  : election_reason_name(view->reason);
+    }
+    if (candidacy->leads && view->state == STATE_RESIGNING) {
+        history_steps_down(group, candidacy, view->reason);
+    }
+    if (candidacy->leads && !leads) {
+        rank_settle(group, candidacy);
+    }
+    changed = changed || holds != candidacy->holds || leads != candidacy->leads ||
+              held != candidacy->held;
+    if (changed) {
+        group->beat.handover_ns = group->now.boot_ns;
+    }
+    group->held_count = group->held_count - candidacy->holds + holds;
+    candidacy->held = held;
+    candidacy->holds = holds;
+    candidacy->must_release = candidacy->must_release && holds;
+    candidacy->pinned = candidacy->pinned && holds;
+    if (leads && !candidacy->leads) {
+        candidacy->leads_since_ns = group->now.boot_ns;
+        history_leads(group, candidacy);
+    }
+    candidacy->leads = leads;
+    return changed;
+}
+
+bool candidacy_observe(struct group *group, struct candidacy *candidacy,
+                       const struct election *election) {
+    candidacy->election = election;
+    if (candidacy->failing && election->failures == 0 &&
+        candidacy == &group->candidacies[group->config.home]) {
+        beat_lock_recovered(group);
+    }
+    candidacy->failing = election->failures > 0;
+    steady_observe(group, candidacy);
+    bool changed = observe_grant(group, candidacy);
+    return observe_state(group, candidacy) || changed;
+}
+
+/* --- Results ---------------------------------------------------------------------------------- */
+
+static const char *holder_address(const struct group *group, const struct candidacy *candidacy) {
+    if (candidacy->holds) {
+        return group->config.address;
+    }
+    const struct member *member =
+        candidacy->held ? roster_find(&group->roster, candidacy->holder) : NULL;
+    if (member == NULL || member->twin || group->roster.read_ns < candidacy->seen_ns) {
+        return NULL;
+    }
+    /* Our own address would make a follower forward to itself. */
+    const char *address = member->record.address;
+    return address[0] != '\0' && strcmp(address, group->self.address) != 0 ? address : NULL;
+}
+
+static bool stands_by(const struct group *group, const struct candidacy *candidacy,
+                      const struct member_record *record, uint64_t hash) {
+    struct member_state state;
+    return !(candidacy->held && candidacy->holder == hash) && record->cause == CAUSE_NONE &&
+           rank_state(group, candidacy, record, &state) && state.out == SIT_OUT_NONE;
+}
+
+/* A guest has not seen the holder renew, and a lock may stay in the store after its lease. */
+static enum holder_doubt doubt_holder(const struct group *group,
+                                      const struct candidacy *candidacy) {
+    if (!group->config.guest || !candidacy->held) {
+        return HOLDER_NO_DOUBT;
+    }
+    const struct member *member = roster_find(&group->roster, candidacy->holder);
+    if (member == NULL) {
+        return HOLDER_UNLISTED;
+    }
+    return group_doubts(group, member) ? HOLDER_SILENT : HOLDER_NO_DOUBT;
+}
+
+static void update_standing(const struct group *group, struct candidacy *candidacy) {
+    unsigned standbys =
+        !group->config.guest && stands_by(group, candidacy, &group->self, group->hash);
+    for (size_t i = 0; i < group->known; i++) {
+        const struct member *member = group->roster.others[i];
+        standbys += !group_doubts(group, member) &&
+                    stands_by(group, candidacy, &member->record, member->hash);
+    }
+    enum holder_doubt doubt = doubt_holder(group, candidacy);
+    bool elsewhere = doubt == HOLDER_UNLISTED && group->known == 0; /* the records may be */
+    candidacy->standing =
+        (struct board_standing){.holder_address = holder_address(group, candidacy),
+                                .holder_doubt = doubt,
+                                .condition = member_cause_condition(group->self.cause),
+                                .counted = group->current && !elsewhere,
+                                .standbys = (uint8_t)standbys};
+}
+
+void candidacy_advise(struct group *group, struct candidacy *candidacy) {
+    struct election_advice before = candidacy->advice, *advice = &candidacy->advice;
+    advice->pending = group->pending;
+    advice->paused = !group->config.guest &&
+                     roster_is_paused(&group->roster, group->self.identity,
+                                      candidacy_name(group, candidacy), group->now.real_ns);
+    group->paused_count = group->paused_count - before.paused + advice->paused;
+    rank_advise(group, candidacy, advice);
+    update_standing(group, candidacy);
+    if (advice->pending != before.pending || advice->paused != before.paused ||
+        advice->graces != before.graces || advice->step_down_token != before.step_down_token) {
+        group->config.advised(group->config.context, (size_t)(candidacy - group->candidacies));
+    }
+}
