@@ -10,6 +10,7 @@ import traceback
 from typing import Any
 
 from chaos.availability import Period
+from chaos.busy_checker import Attempt
 from chaos.checker import Checker, Run, Writes
 from chaos.lock_checker import Hold
 from kit.clock import boottime_ns
@@ -66,6 +67,12 @@ class History:
     def _app_contradiction(self, replica, generation, at, text):
         self.checker.contradiction(replica, at, text)
 
+    def _app_calling(self, replica: str, _: int, *fields: Any) -> None:
+        self.checker.locks.busy.calling(Attempt(replica, *fields))
+
+    def _app_called(self, replica: str, _: int, *fields: Any) -> None:
+        self.checker.locks.busy.called(replica, *fields)
+
     def _app_held(self, *fields: Any) -> None:
         self.checker.locks.held(Hold(*fields))
 
@@ -86,6 +93,9 @@ class History:
 
     def _counted(self, *fields: Any) -> None:
         self.checker.locks.counted(*fields)
+
+    def _locks_calm(self, start: int, end: int) -> None:
+        self.checker.locks.busy.calm(start, end)
 
     def _locks_rest(self) -> None:
         self.checker.locks.judge()

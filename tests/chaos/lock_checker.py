@@ -10,6 +10,7 @@ import dataclasses
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from chaos.availability import Span
+from chaos.busy_checker import BusyChecker
 from kit.history import REPORTED_MAX, Finding
 
 # No fault explains these failures of a call.
@@ -86,6 +87,7 @@ class LockChecker:
         self.holds: list[Hold] = []  # only those that have ended; the end of another one may be on its way
         self.outcomes: collections.Counter[str] = collections.Counter()  # of calls without a grant
         self.counter = self.refusals = 0
+        self.busy = BusyChecker()
         self._open: dict[tuple[str, int, str], Hold] = {}
         self._judged = 0             # how many of the holds
         self._slots: dict[tuple[str, int], Slot] = {}
@@ -93,6 +95,7 @@ class LockChecker:
 
     def held(self, hold: Hold) -> None:
         self._open[hold.replica, hold.generation, hold.worker] = hold
+        self.busy.granted(hold.replica, hold.worker, hold.begin)
 
     def extended(self, replica: str, generation: int, worker: str, until: int) -> None:
         self._open[replica, generation, worker].until = until
@@ -127,6 +130,7 @@ class LockChecker:
     def judge(self) -> None:
         """Call this when no worker has a call. It saves looking at the holds again and again."""
         self._suspicions += _judge(self.holds[self._judged:], self._slots)
+        self._suspicions += [(finding, None) for finding in self.busy.judge()]
         self._judged = len(self.holds)
 
     def violations(self, is_excused: Callable[[int, int], bool]) -> list[Finding]:
@@ -152,7 +156,7 @@ class LockChecker:
         return {"grants": len(self.holds), "names": len({hold.name for hold in self.holds}),
                 "grants_by_way": dict(collections.Counter(hold.worker.split()[0] for hold in self.holds)),
                 "not_granted": dict(self.outcomes), "counter": self.counter, "counter_refused": self.refusals,
-                "faults_while_held": self.held_at(faults)}
+                "busy_judged": self.busy.judged, "faults_while_held": self.held_at(faults)}
 
     def around(self, at: int, reach: int) -> list[tuple[int, str]]:
         """The holds around a time, as (time, text). There are many, so it shows only those near it."""

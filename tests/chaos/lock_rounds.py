@@ -1,5 +1,6 @@
 """Rounds with named locks. After the faults of each, every waiter must be served. Then the workers rest, and the
-table must become empty: a lock without an owner would not outlast the next fault of its sidecar.
+table must become empty: a lock without an owner would not outlast the next fault of its sidecar. From
+then until the next fault, each "busy" is judged too.
 
 Each of these may take 8 x ttl + 48 s, and a late host excuses as in healing.py. The table of locks is deleted too.
 Every other round spares the servers, since a new table grants nothing for 10 s. A run proves nothing with fewer
@@ -26,13 +27,18 @@ class LockRounds:
         self.served_s: list[float] = []
         self.emptied = 0  # rounds
         self.undecided = 0
+        self._is_empty = True  # the table, between two rounds
 
     def run_round(self, number: int, length: float) -> bool:
         """Returns False if the whole run must end."""
+        began = boottime_ns()
         self._set_lease(self.rounds.testbed.ttl_ms / 1000)
         if not self._serve_all() or not self.rounds.run_round(number, length):
             return False
         at = boottime_ns()
+        if self._is_empty:
+            faults = [start for _, _, start, _ in self.history.faults if start >= began]
+            self.history.record("locks_calm", began, min([at, *faults]))
         if not self._serve_all():
             return False
         self.served_s.append((boottime_ns() - at) / S)
@@ -43,7 +49,8 @@ class LockRounds:
         self.history.record("locks_rest")
         undecided = self.undecided
         goes_on = self._expect("lock without an owner", self._listed)
-        self.emptied += goes_on and undecided == self.undecided
+        self._is_empty = goes_on and undecided == self.undecided
+        self.emptied += self._is_empty
         return goes_on
 
     def _set_lease(self, lease_s: float) -> None:

@@ -18,6 +18,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
+from chaos import busy_checker
 from clients.languages import CLIENTS
 from kit.clock import S, boottime_ns
 from kit.locker import Locker
@@ -34,6 +35,7 @@ LONG_LEASES = 2
 LATE_SHARE = 0.1   # of the writes to the counter
 LOOK_S = 0.02      # how often a holder looks at its lease
 RETRY_S = 0.05
+CONFIRMED_S = 0.9  # a release that took longer may have timed out
 
 
 @dataclasses.dataclass(frozen=True)
@@ -92,14 +94,20 @@ class Worker:
         self.name, self.choose, self.shift, self.spec = name, choose, shift, spec
         self.rng = random.Random(f"{spec['seed']}/{name}")
         self.resource = Resp(path=spec["resource"], timeout=60)
-        self.asked = 0
+        self.asked = self.worked = 0
+        self._refused = False
         self._late: tuple[int, int] | None = None  # a write that is held back until after the release
 
     def __call__(self) -> None:
         with self.shift.call():
             call = self.choose(self.rng)
             self.asked = boottime_ns()
-            self.take(call)
+            self.shift.emit("calling", self.name, call.name, call.slots, call.wait_s != 0, self.asked)
+            outcome = self.take(call)
+            self.shift.emit("called", self.name, boottime_ns(), outcome)
+            if self._refused:
+                time.sleep(RETRY_S)
+                self._refused = False
             if self._late:
                 time.sleep(self.rng.uniform(0, LOOK_S))
                 self._write(*self._late)
@@ -107,12 +115,18 @@ class Worker:
         if call.wait_s is not None:
             time.sleep(self.rng.uniform(0, 2 * self.pause_s))
 
-    def take(self, call: Call) -> None:
+    def take(self, call: Call) -> str:
+        """Returns an outcome of busy_checker.py."""
         raise NotImplementedError
 
-    def not_granted(self, code: str, text: str) -> None:
+    def not_granted(self, code: str, text: str) -> str:
         self.shift.emit("not_granted", code, boottime_ns(), text)
-        time.sleep(RETRY_S)
+        self._refused = True
+        return busy_checker.BUSY if code == "busy" else busy_checker.TROUBLE
+
+    def released(self) -> str:
+        """For those that wait until the store has their release."""
+        return busy_checker.RELEASED if boottime_ns() - self.worked < CONFIRMED_S * S else busy_checker.LEFT
 
     def held(self, call: Call, slot: int, token: int, begin: int, until: int) -> None:
         self.shift.emit("held", self.name, call.name, call.slots, slot, token, self.asked, begin, until)
@@ -129,6 +143,7 @@ class Worker:
         elif value is not None:
             self._write(token, int(value) + 1)
         still_held()
+        self.worked = boottime_ns()
 
     def _write(self, token: int, value: int) -> None:
         self._guarded("write_counter", token, f"{value} {self.spec['replica']}")
@@ -150,14 +165,15 @@ class ClientWorker(Worker):
     pause_s = 0.1
     client: gavel.Gavel  # the workers share it, and so its connection
 
-    def take(self, call: Call) -> None:
+    def take(self, call: Call) -> str:
         try:
             with self.client.lock(call.name, call.wait_s, call.slots) as lock:
                 self._hold(call, lock)
         except gavel.LockLost:
-            pass
+            return busy_checker.TROUBLE
         except gavel.LockError as e:
-            self.not_granted(e.code, str(e))
+            return self.not_granted(e.code, str(e))
+        return self.released()
 
     def _hold(self, call: Call, lock: gavel.Lock) -> None:
         begin = until = boottime_ns()
@@ -180,35 +196,38 @@ class BareWorker(Worker):
     pause_s = 0.05
     locker: Locker | None = None
 
-    def take(self, call: Call) -> None:
+    def take(self, call: Call) -> str:
+        outcome = busy_checker.LEFT
         try:
             self.locker = self.locker or Locker(self.spec["socket"])
             number = self.locker.ask(call.name, call.wait_s, call.slots)
             if call.wait_s is not None and self.rng.random() < 0.3:
                 time.sleep(self.rng.choice((0, 0.0005, 0.002, 0.02)))
             else:
-                self._await(call, self.locker, number)
+                outcome = self._await(call, self.locker, number)
+            if self.locker.has(number, "lost"):
+                outcome = busy_checker.TROUBLE
             if self.rng.random() < 0.1:
                 self._hang_up()
             else:
                 self.locker.unlock(number)
         except OSError as e:
             self._hang_up()
-            self.not_granted("no-sidecar", str(e))
+            return self.not_granted("no-sidecar", str(e))
+        return outcome
 
     def _hang_up(self) -> None:
         if self.locker:
             self.locker.close()
         self.locker = None
 
-    def _await(self, call: Call, locker: Locker, number: int) -> None:
+    def _await(self, call: Call, locker: Locker, number: int) -> str:
         try:
             verb, *words = locker.told(number, timeout=threading.TIMEOUT_MAX).split()
         except AssertionError as e:
             raise ConnectionError(locker.error) from e
         if verb != "locked":
-            self.not_granted(words[0] if words else verb, " ".join(words))
-            return
+            return self.not_granted(words[0] if words else verb, " ".join(words))
         token, slot, _, deadline = map(int, words[:4])
 
         def still_held() -> bool:
@@ -224,6 +243,7 @@ class BareWorker(Worker):
             time.sleep(LOOK_S)
         self.work(call, token, still_held)
         self.shift.emit("released", self.name, min(deadline, boottime_ns()))
+        return busy_checker.LEFT if boottime_ns() < deadline else busy_checker.TROUBLE
 
 
 class CommandWorker(Worker):
@@ -231,7 +251,7 @@ class CommandWorker(Worker):
     pause_s = 0.4
     BUSY, LOST, FAILED = 75, 124, 125
 
-    def take(self, call: Call) -> None:
+    def take(self, call: Call) -> str:
         wait = ["-w", f"{round(call.wait_s * 1000)}ms"] if call.wait_s else ["-n"]
         with subprocess.Popen(
                 [self.spec["gavelctl"], "lock", "--socket", self.spec["socket"], "--timeout", "2s", *wait,
@@ -243,10 +263,10 @@ class CommandWorker(Worker):
             until = self._hold(call, process, *map(int, grant), begin) if grant else begin
             errors = process.communicate()[1].decode()
         assert process.returncode in (0, self.BUSY, self.LOST, self.FAILED), f"{process.returncode}: {errors}"
-        if grant:
-            self.shift.emit("released", self.name, until if process.returncode == 0 else begin)
-        else:
-            self.not_granted("busy" if process.returncode == self.BUSY else "gavelctl-failed", errors)
+        if not grant:
+            return self.not_granted("busy" if process.returncode == self.BUSY else "gavelctl-failed", errors)
+        self.shift.emit("released", self.name, until if process.returncode == 0 else begin)
+        return self.released() if process.returncode == 0 else busy_checker.TROUBLE
 
     def _hold(self, call: Call, process: Any, token: int, slot: int, begin: int) -> int:
         until = begin

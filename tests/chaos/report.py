@@ -86,7 +86,8 @@ def _lock_lines(locks: dict[str, Any]) -> list[str]:
     late = f"  {locks['not_judged']} times locks took too long, but the host was too slow for the leases"
     return [f"  {locks['grants']:,} grants of {locks['names']:,} named locks ({listed(locks['grants_by_way'])}); "
             f"{locks['faults_while_held']} faults met a held lock",
-            f"  calls without a grant: {listed(locks['not_granted'])}",
+            f"  calls without a grant: {listed(locks['not_granted'])}; "
+            f"{locks['busy_judged']} times busy was judged, before a round's first fault",
             f"  the guarded counter rose to {locks['counter']:,}, and refused {locks['counter_refused']} late writes",
             f"  waiters were served within {locks['served_within_s']} s after a round, and the table became empty "
             f"{locks['rounds']} times",

@@ -23,6 +23,7 @@
 #
 # --locks adds workers that take named locks, and leaves out the slow store. No lock may have too many
 # holders or a falling token. After each round, all waiters must be served, and no lock may be left.
+# Before a round's first fault, "busy" needs others that hold the lock or stand ahead.
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh

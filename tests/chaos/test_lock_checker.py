@@ -82,6 +82,40 @@ def test_history(name: str) -> None:
     assert kinds(events) == kinds(events + REST) == expected
 
 
+def call(pod: str, asked: int, ended: int, outcome: str, name: str = "x", slots: int = 1,
+         waits: bool = False) -> Events:
+    """It is granted at once unless it is busy."""
+    worker = f"client {asked}"
+    hold = held(pod, asked + 1, asked, asked, name, slots=slots, worker=worker) if outcome != "busy" else []
+    return [("app", pod, 0, "calling", worker, name, slots, waits, asked * MS), *hold,
+            ("app", pod, 0, "called", worker, ended * MS, outcome)]
+
+
+BUSY = call("b", 50, 60, "busy")
+BUSY_CASES: dict[str, tuple[Events, bool]] = {
+    "nobody else": (BUSY, False),
+    "a holder": (call("a", 0, 51, "released") + BUSY, True),
+    "one that comes during the call": (call("a", 59, 70, "released") + BUSY, True),
+    "one that comes after it": (call("a", 61, 70, "released") + BUSY, False),
+    "a holder of another lock": (call("a", 0, 70, "released", "y") + BUSY, False),
+    "a holder of one slot of two": (call("a", 0, 70, "released", slots=2) + call("b", 50, 60, "busy", slots=2), False),
+    "a confirmed release": (call("a", 0, 49, "released") + BUSY, False),
+    "an unconfirmed one": (call("a", 0, 10, "left") + call("a", 20, 21, "left", "y") + BUSY, True),
+    "one that later grants confirm":
+        (call("a", 0, 10, "left") + call("a", 20, 21, "left", "y") + call("a", 30, 31, "left", "y") + BUSY, False),
+    "a waiter ahead": (call("a", 0, 10, "released") + call("c", 5, 55, "busy", waits=True) + BUSY, True),
+    "a call that did not wait": (call("a", 0, 10, "released") + call("c", 5, 55, "busy") + BUSY, False),
+    "a lost lock before it": (call("a", 0, 10, "trouble", "y") + BUSY, True),
+    "a fault before it": (call("b", 150, 160, "busy"), True),
+}
+
+
+@pytest.mark.parametrize("name", BUSY_CASES)
+def test_busy(name: str) -> None:
+    events, is_right = BUSY_CASES[name]
+    assert kinds([*events, ("locks_calm", 0, 100 * MS), *REST]) == ([] if is_right else ["busy without a reason"])
+
+
 def test_two_masters_excuse_only_what_they_excuse_for_leaders() -> None:
     events = refused(held("a", 6, 0, 30), 21, 22) + held("b", 5, 20, 40) + held("c", 6, 50, 60) + counted(1, 1) + REST
     never = ["lost update", "shared lock token"]
