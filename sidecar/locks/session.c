@@ -12,7 +12,8 @@
 #define PROBE_NS (250 * NS_PER_MS) /* between surveys, while a call waits for a sign of life */
 #define RETRY_NS (5 * NS_PER_MS)
 #define REPEATS_AT_ONCE 3
-#define REPEATS_MAX 12 /* then something is wrong with the store */
+#define REPEATS_MAX 12  /* then something is wrong with the store */
+#define REFUSALS_MAX 10 /* of connections, before callers are notified: about 3 s */
 #define STEP_LEASES_MAX 8
 
 /* SplitMix64: it repeats no number. */
@@ -231,6 +232,7 @@ static void add_session_work(struct session *session, struct lock_step *step, st
         session->changes_size = size;
     }
     step->changes = session->changes;
+    step->polls = list_is_empty(&session->queues.urgent);
     step->change_count = queues_ask(&session->queues, session->changes, size);
     if (session->id == 0 && step->change_count > 0) {
         begin_session(session, now);
@@ -312,16 +314,21 @@ static void back_off(struct session *session, unsigned count, int64_t now_ns) {
     session->not_before_ns = now_ns + pause_ns - (int64_t)jitter_ns;
 }
 
-/* One quick failure is no news: the connection may just have been old. */
+/* One quick failure is no news: the connection may just have been old. A server that has no
+ * connection to spare gets longer, because a crowd soon closes most of them.  */
 static void step_failed(struct session *session, const struct lock_step *step,
                         const struct store_event *event, struct instant now) {
     bool slow = now.boot_ns - session->sent_ns >= step->patience_ns;
+    bool is_full = event->reply.overloaded && step->result.unsent;
+    if (step->result.unsent && step->may_look) {
+        session->unsure = false;
+    }
     session->failures += slow ? 2 : 1;
     back_off(session, session->failures, now.boot_ns);
     error_set(&session->problem, "%s", event->text);
     if (event->reply.denied) {
         queues_fail(&session->queues, CALL_CAUSE_REFUSED);
-    } else if (session->failures > 1) {
+    } else if (session->failures > (is_full ? REFUSALS_MAX : 1)) {
         queues_trouble(&session->queues);
     }
 }

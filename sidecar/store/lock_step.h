@@ -21,6 +21,10 @@
 /* A beat is the wall clock in microseconds. One below this is a counter of 0.3.0. */
 #define LOCK_WALL_BEAT_MIN UINT64_C(1000000000000000)
 
+/* On PostgreSQL, etcd and Kubernetes, writers conflict or slow each other down. So a lock lists
+ * only so many waiters there. Further sidecars wait outside, and only read. */
+#define LOCK_WAITERS_MAX 8
+
 enum lock_result {
     LOCK_SERVED,      /* it has all that it can get now */
     LOCK_HELD_BACK,   /* it is our turn, but the table is closed, or this tick's token is used */
@@ -61,7 +65,7 @@ enum lock_verdict {
     LOCK_STEP_STALE, /* its beat is not below `attempt` */
     LOCK_STEP_FULL,  /* there is no room for a new session */
     /* Only with `may_look`. The changes have their results, but would have altered no lock. So
-     * nothing was written, and the session has no new beat, or does not exist. */
+     * the session has no new beat, or does not exist. */
     LOCK_STEP_LOOKED,
 };
 
@@ -105,6 +109,7 @@ struct lock_step {
     int64_t lease_ms;
     bool holds;          /* callers depend on its lease, so renewing it is urgent */
     bool may_look;       /* no earlier attempt can still be made, so this one needs no beat */
+    bool polls;          /* the changes only ask again, so they will probably alter no lock */
     bool leave;          /* delete it; the changes release all that it has */
     bool even_if_closed; /* --mode efficiency */
     uint64_t seen_token; /* a new token must be larger */
@@ -120,9 +125,11 @@ struct lock_step {
         /* Of all slots that this step has granted. It is at least the clock, and larger than
          * seen_token and each earlier token of these slots. Without a grant: the counter, or 0. */
         uint64_t token;
-        bool wakes; /* the store reports our turn through on_lock_turn; false: poll often */
+        bool wakes;  /* the store reports our turn through on_lock_turn; false: poll often */
+        bool unsent; /* with OUTCOME_UNSURE: no write was sent, so the step will never be made */
         /* Valid only during `done`. A survey has all sessions, perhaps without identities, unless
-         * the verdict is LOCK_STEP_EPOCH. A listing has sessions and locks. Otherwise NULL. */
+         * the verdict is LOCK_STEP_EPOCH. A listing has sessions and locks. Otherwise NULL, but a
+         * step without a confirmed session may get a survey that it has not asked for. */
         const struct lock_table *table;
     } result;
 };

@@ -52,6 +52,7 @@ struct contract_subject {
     bool wakes;          /* a clean release sends a WAKE to the others */
     bool expires;        /* a lock that is not renewed expires after its ttl */
     bool frees_on_close; /* closing the store frees its locks */
+    bool limits_waiters; /* a named lock lists LOCK_WAITERS_MAX, and polls only read */
     bool reports_since;  /* replies have the time of the grant */
 };
 

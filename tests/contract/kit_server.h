@@ -20,7 +20,7 @@ void kit_skip_time(int64_t time_ns);
         .name = (name_), .type = (type_), .start = kit_server_start, .stop = kit_server_stop,      \
         .freeze = kit_server_freeze, .thaw = kit_server_thaw, .disconnect = kit_server_disconnect, \
         .damage = kit_server_damage, .skip_time = kit_skip_time, .wakes = true, .expires = true,   \
-        .reports_since = true                                                                      \
+        .limits_waiters = true, .reports_since = true                                              \
     }
 
 #endif

@@ -55,5 +55,6 @@ const struct contract_subject contract_subject = {
     .damage = damage,
     .wakes = true,
     .frees_on_close = true,
+    .limits_waiters = true,
     .reports_since = true,
 };

@@ -166,6 +166,7 @@ static void run_model(struct party *party, struct lock_step *step) {
     struct lock_site site = {.server = "model",
                              .identity = party->client->identity,
                              .now_us = bench->model_us += 1000,
+                             .waiters_max = contract_subject.limits_waiters ? LOCK_WAITERS_MAX : 0,
                              .new_epoch = party->step.result.epoch};
     lock_table_step(&bench->model, step, &site);
     bench->granted = bench->model.token != before;
@@ -483,6 +484,65 @@ static void a_release_wakes_the_next_waiter(void **state) {
     assert_true(harness_run(one->bench->harness, 2 * HARNESS_TIMEOUT_NS, &two->turn));
 }
 
+/* Makes the party a new session, whose beat is so far from the clock. */
+static struct party *as_newcomer(struct party *party, int64_t offset_ms) {
+    party->id += 0x101;
+    party->confirmed = 0;
+    party->attempt = (uint64_t)((clock_now().real_ns + offset_ms * NS_PER_MS) / NS_PER_US);
+    return party;
+}
+
+/* The model makes no step, so the listing shows any write. */
+static void check_look(struct party *party, bool polls, bool returns, enum lock_result expected) {
+    struct lock_change again = {
+        .name = "a b", .slots = 1, .take = 1, .wait = 1, .returns = returns};
+    struct lock_step step = next_step(party, &again, 1);
+    step.may_look = true;
+    step.polls = polls;
+    send_step(party, step);
+    assert_int_equal(await_step(party)->verdict, LOCK_STEP_LOOKED);
+    assert_int_equal(again.result, expected);
+    assert_int_equal(again.held, 0);
+    check_listing(party);
+}
+
+static void a_crowd_waits_outside_and_polls_only_read(void **state) {
+    struct party *holder = with_open_table(state);
+    struct party *first = holder + 1;
+    struct party *other = holder + 2;
+    struct lock_change one = {.name = "a b", .slots = 1, .take = 1, .wait = 1};
+    bool limits = contract_subject.limits_waiters;
+    change(holder, take);
+    change(as_newcomer(first, 0), take);
+    /* These don't count: a sidecar of 0.3.0, and two that are stale. */
+    change(other, take);
+    change(as_newcomer(other, INT64_C(-2) * LEASE_MS), take);
+    change(as_newcomer(other, INT64_C(2) * LEASE_MS), take);
+    for (int i = 1; i <= LOCK_WAITERS_MAX; i++) {
+        check_step(other, next_step(as_newcomer(other, 0), &one, 1));
+        assert_int_equal(one.result, limits && i == LOCK_WAITERS_MAX ? LOCK_CROWDED : LOCK_SERVED);
+    }
+    if (!limits) {
+        return;
+    }
+    check_look(as_newcomer(other, 0), false, false, LOCK_CROWDED);
+    one.returns = true;
+    struct lock_step step = next_step(as_newcomer(other, 0), &one, 1);
+    step.may_look = step.polls = true;
+    check_step(other, step);
+    assert_int_equal(one.result, LOCK_SERVED);
+    check_look(as_newcomer(other, 0), true, true, LOCK_CROWDED);
+    check_look(first, true, false, LOCK_SERVED);
+
+    change(holder, release);
+    one = (struct lock_change){.name = "a b", .slots = 1, .take = 2, .wait = 2};
+    step = next_step(first, &one, 1);
+    step.may_look = step.polls = true;
+    check_step(first, step);
+    assert_true(one.held == 1 && one.result == LOCK_CROWDED); /* it has no advantage */
+    check_listing(first);
+}
+
 static void a_step_times_out_and_may_be_closed_in_flight(void **state) {
     struct party *one = with_open_table(state);
     struct harness *harness = one->bench->harness;
@@ -517,6 +577,7 @@ int contract_named_locks(void) {
         NAMED_TEST(random_steps_follow_the_rules),
         NAMED_TEST(racers_never_get_more_than_the_slots),
         NAMED_TEST(a_release_wakes_the_next_waiter),
+        NAMED_TEST(a_crowd_waits_outside_and_polls_only_read),
         NAMED_TEST(a_step_times_out_and_may_be_closed_in_flight),
     };
     return contract_subject.type->no_locks != NULL

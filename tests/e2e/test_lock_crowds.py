@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import statistics
+import time
 
 import pytest
 
@@ -11,7 +12,9 @@ from e2e.test_locks_stores import AT_ONCE, crew_of
 from kit.clock import boottime_ns, wait_until
 from kit.crowd import PRINT_TIME, Crowd
 from kit.locker import Locker
+from kit.postgres_server import Postgres
 from kit.sidecar import GAVEL, Sidecar
+from kit.stores import PostgresStore
 
 CALLERS = 100
 SIDECARS = 50
@@ -34,11 +37,43 @@ def check_renewed(held: dict[Locker, int]) -> None:
     assert [locker.told(call, "lost") for locker, call in held.items() if locker.has(call, "lost")] == []
 
 
-def run_callers_of_one_name(crew: Crew, closing: Closing) -> None:
+def start_callers(crew: Crew, closing: Closing) -> Crowd:
     command = [GAVEL, "lock", "--store", crew.route.url, *AT_ONCE, "migrate", "--", *PRINT_TIME]
     crowd = closing(Crowd([command] * CALLERS, crew.route.env))
     crowd.start()
-    waits_s = crowd.waits_s(PATIENCE_S)
+    return crowd
+
+
+def check_connections_of_waiters(crew: Crew, postgres: Postgres, holder: Locker, closing: Closing) -> None:
+    grant = holder.lock("migrate")
+    monitor = closing(postgres.session())
+
+    def count(rows: str) -> int:
+        return int(monitor.ask(f"SELECT count(*) FROM {rows}")[0])
+
+    def connections() -> int:
+        return count("pg_stat_activity WHERE usename = 'app'") - 1  # without the holder's
+
+    def logins() -> int:
+        return int(monitor.ask("SELECT sum(sessions) FROM pg_stat_database")[0])
+
+    before = logins()
+    crowd = start_callers(crew, closing)
+    wait_until(lambda: logins() > before + 4 * CALLERS, PATIENCE_S, "those outside come and go", poll=0.2)
+    samples = []
+    before = logins()
+    while logins() < before + 2 * CALLERS:
+        samples.append(connections())
+        time.sleep(0.1)
+    print(f"{CALLERS} waiters had {min(samples)} to {max(samples)} connections")
+    assert max(samples) <= 20
+    assert count("gavel_lock, jsonb_object_keys(items) WHERE part BETWEEN 1 AND 32") <= 20
+    holder.release(grant.call)
+    crowd.waits_s(PATIENCE_S)
+
+
+def run_callers_of_one_name(crew: Crew, closing: Closing) -> None:
+    waits_s = start_callers(crew, closing).waits_s(PATIENCE_S)
     median_s = statistics.median(waits_s)
     print(f"{CALLERS} callers waited {waits_s[0]:.1f} to {waits_s[-1]:.1f} s, median {median_s:.1f} s")
     assert waits_s[-1] <= 3 * median_s
@@ -67,5 +102,7 @@ def test_a_crowd_is_served_and_costs_no_lock(store: str, folder: str, closing: C
     bystander = add_locker(crew, folder, "bystander", closing)
     held = {bystander: bystander.lock("backup").call}
     run_callers_of_one_name(crew, closing)
+    if isinstance(crew.store, PostgresStore):
+        check_connections_of_waiters(crew, crew.store.server, bystander, closing)
     run_sidecars_with_different_names(crew, folder, closing)
     check_renewed(held)

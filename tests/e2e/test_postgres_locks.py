@@ -1,5 +1,6 @@
 """What PostgreSQL adds to the contract of named locks: poolers, rights, failovers and lost rows."""
 
+import json
 import time
 from pathlib import Path
 
@@ -210,6 +211,25 @@ def test_a_damaged_lock_and_a_full_table_are_refused(locker, postgres) -> None:
     postgres.sql("UPDATE gavel_lock SET items = items || (SELECT jsonb_object_agg(lpad(to_hex(i), 16, '0'),"
                  " '1 10000 other') FROM generate_series(1, 999) i) WHERE part = 1")
     assert locker("b", postgres.url, *EAGER).attempt("w").startswith("failed too-many")
+
+
+def test_a_sidecar_that_waits_outside_keeps_no_connection(start, locker, postgres, closing) -> None:
+    locker("a", postgres.url, *EAGER).lock("x")
+    ids = [f"{32 * i:016x}" for i in range(1, 10)]
+    sessions = json.dumps(dict.fromkeys(ids, f"{time.time_ns() // 1000 + 5_000_000} 10000 waiter"))
+    postgres.sql(f"UPDATE gavel_lock SET items = items || '{sessions}' WHERE part = 1; UPDATE gavel_lock SET items ="
+                 f" jsonb_build_object('78', concat(items ->> '78', ' {' '.join(ids)}')) WHERE items ? '78'")
+    postgres.sql("ALTER ROLE app CONNECTION LIMIT 1")
+    pod = start("outsider", "--no-election", *EAGER, store=postgres.url, elections=())
+    outsider = closing(Locker(pod.socket_path))
+    call = outsider.ask("x")
+    wait_until(lambda: "too many connections" in pod.log(), 30, "it is refused")
+    postgres.sql("ALTER ROLE app CONNECTION LIMIT -1")
+    wait_until(lambda: "locks work again" in pod.log(), 30, "it has connected")
+    wait_until(lambda: postgres.sql(BACKENDS) == "1", 5, "it has disconnected")
+    assert not postgres.sql("SELECT 1 FROM gavel_lock WHERE items::text LIKE '%outsider%'")
+    postgres.sql("UPDATE gavel_lock SET items = '{}' WHERE items ? '78'")
+    outsider.granted(call)
 
 
 def test_a_silent_connection_is_replaced(locker, postgres, closing) -> None:

@@ -64,7 +64,7 @@ static const struct kv_ops ops = {
     .transact = transact,
     .watch = start_watch,
     .cancel = kv_rest_cancel,
-    .layout = {.names_max = ETCD_LOCK_NAMES_MAX, .waiters_max = KV_WAITERS_MAX},
+    .layout = {.names_max = ETCD_LOCK_NAMES_MAX, .waiters_max = LOCK_WAITERS_MAX},
     .damaged = "the keys under _locks/head/ in this namespace have values that gavel did not "
                "write; delete all of _locks/, or use another ?prefix=",
 };

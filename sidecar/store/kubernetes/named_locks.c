@@ -109,7 +109,7 @@ static const struct kv_ops ops = {
     .transact = transact,
     .watch = start_watch,
     .cancel = kv_rest_cancel,
-    .layout = {.whole = true, .items_max = KUBE_LOCK_ITEMS_MAX, .waiters_max = KV_WAITERS_MAX},
+    .layout = {.whole = true, .items_max = KUBE_LOCK_ITEMS_MAX, .waiters_max = LOCK_WAITERS_MAX},
     .damaged = "the Lease " KUBE_LOCKS_LEASE " has annotations that gavel did not write; delete "
                "the Lease",
 };

@@ -23,10 +23,6 @@
  * round trip, which is slower than the clock.
  */
 
-/* All writers of a lock conflict, and on Kubernetes all writers of the table slow each other down.
- * So further sidecars wait outside, and only read. */
-#define KV_WAITERS_MAX 8
-
 /* How a backend keeps the table. */
 struct kv_layout {
     /* Each reply has all items, and the counter is the largest of HEAD_TOKEN and the bids. A write

@@ -34,12 +34,22 @@ static struct pg_named_request *first_request(struct pg_named_locks *steps) {
 
 /* --- Ending a request. The callback may submit or close. -------------------------------------- */
 
+/* Sidecars that wait outside may be many more than the server has connections. */
+static bool keeps_connection(const struct lock_step *step, const struct store_event *event) {
+    enum lock_verdict verdict = step->result.verdict;
+    if (event->reply.outcome != OUTCOME_YES || verdict == LOCK_STEP_EPOCH) {
+        return !step->leave; /* the next step comes soon */
+    }
+    return !step->leave && step->session != 0 &&
+           (step->confirmed > 0 || verdict != LOCK_STEP_LOOKED);
+}
+
 static void finish(struct pg_named_locks *steps, struct pg_named_request *request,
                    struct store_event *event) {
     struct lock_step *step = request->step;
     int64_t now_ns = clock_now().boot_ns;
     if (!step->listing) {
-        steps->idle_until_ns = step->leave ? now_ns : now_ns + IDLE_NS;
+        steps->idle_until_ns = keeps_connection(step, event) ? now_ns + IDLE_NS : now_ns;
     }
     event->type = STORE_REPLY;
     event->op = OP_LOCKS;
@@ -53,8 +63,10 @@ static void fail(struct pg_named_locks *steps, struct pg_named_request *request,
                  enum pg_failure failure, const char *text) {
     struct store_event event = {.reply = {.outcome = OUTCOME_UNSURE,
                                           .reason = pg_failure_reason(failure),
+                                          .overloaded = failure == PG_FAILURE_TEMPORARY,
                                           .denied = failure == PG_FAILURE_CONFIG}};
     (void)snprintf(event.text, sizeof event.text, "%s", text);
+    request->step->result.unsent = request->sent.boot_ns == 0;
     finish(steps, request, &event);
 }
 
@@ -93,9 +105,25 @@ static bool must_listen(const struct pg_named_locks *steps, const struct lock_st
            step->session != peer->listening;
 }
 
+/* A session that exists writes for a survey, which is its renewal, and to listen again. */
+static bool looks_first(const struct pg_named_locks *steps,
+                        const struct pg_named_request *request) {
+    const struct lock_step *step = request->step;
+    if (step->listing || request->needs_epoch || request->looked || request->sent.boot_ns != 0 ||
+        step->open || step->removal_count > 0 || step->leave) {
+        return false;
+    }
+    return step->session == 0 ||
+           (step->may_look && step->polls &&
+            (step->confirmed == 0 || (!step->survey && !must_listen(steps, step))));
+}
+
 static enum pg_named_purpose next_message(const struct pg_named_locks *steps,
                                           const struct pg_named_request *request) {
     const struct pg_named_peer *peer = &steps->connection.peer;
+    if (looks_first(steps, request)) { /* it grants nothing, so the table needs no check */
+        return PG_NAMED_LOOK;
+    }
     if (steps->table != PG_NAMED_GOOD || request->step == &steps->trial) {
         return steps->table == PG_NAMED_MISSING && !request->step->listing ? PG_NAMED_CREATE
                                                                            : PG_NAMED_CHECK;
@@ -126,6 +154,9 @@ static void format_message(struct pg_named_locks *steps, struct pg_named_request
         random_bytes(&random, sizeof random);
         (void)snprintf(steps->prefix, sizeof steps->prefix, "gavel_%016" PRIx64, random);
         pg_sql_step_prepare(sql, &message, steps->prefix);
+        return;
+    case PG_NAMED_LOOK:
+        pg_sql_step_look(sql, &message);
         return;
     case PG_NAMED_WORK:
         pg_sql_step(sql, &message, must_listen(steps, request->step));
@@ -236,6 +267,20 @@ static void after_trial(struct pg_named_locks *steps, struct pg_named_request *r
     }
 }
 
+/* Without a session it has read all sessions, so the sidecar need not connect for a survey. */
+static void after_look(struct pg_named_locks *steps, struct pg_named_request *request,
+                       const struct pg_reply *reply) {
+    const char *server = steps->connection.peer.server;
+    if (!pg_named_read_look(request->step, pg_find_result(reply, "item"),
+                            clock_now().real_ns / NS_PER_US)) {
+        request->looked = true;
+    } else if (request->step->confirmed == 0) {
+        succeed_with_items(steps, request, server, reply);
+    } else {
+        succeed(steps, request, server);
+    }
+}
+
 static void after_work(struct pg_named_locks *steps, struct pg_named_request *request,
                        const struct pg_reply *reply) {
     const PGresult *verdict = pg_find_result(reply, "verdict");
@@ -271,6 +316,8 @@ static void after_commit(struct pg_named_locks *steps, struct pg_named_request *
         after_check(steps, request, reply);
     } else if (steps->message == PG_NAMED_PREPARE) {
         memcpy(peer->prepared, steps->prefix, sizeof peer->prepared);
+    } else if (steps->message == PG_NAMED_LOOK) {
+        after_look(steps, request, reply);
     } else if (steps->message == PG_NAMED_WORK) {
         after_work(steps, request, reply);
     } else if (steps->message == PG_NAMED_LISTING) {
@@ -302,7 +349,7 @@ static void after_error(struct pg_named_locks *steps, struct pg_named_request *r
         peer->dedicated = false;
         peer->prepared[0] = '\0';
     } else if (reply->failure == PG_FAILURE_CONFIG && checked && !request->refused) {
-        request->refused = true; /* the check finds the cure */
+        request->refused = request->looked = true; /* the check finds the cure */
     } else {
         fail(steps, request, reply->failure, reply->text);
     }

@@ -7,12 +7,16 @@
 /*
  * Steps and listings of named locks, in the table gavel_lock. A step is one message. The table is
  * checked on a new connection and after an error, and is created for the first step. The connection
- * opens for a request, and closes when the session has left or no more requests come.
+ * opens for a request, and closes when the sidecar has no session or no more requests come.
+ *
+ * Every write locks the header, so a step that will probably change nothing begins with a look: it
+ * reads its items, and runs lock_table.c on them. It is written only if that changes a lock.
  */
 enum pg_named_purpose {
     PG_NAMED_CHECK,
     PG_NAMED_CREATE,
     PG_NAMED_PREPARE,
+    PG_NAMED_LOOK,
     PG_NAMED_WORK,
     PG_NAMED_EPOCH,
     PG_NAMED_LISTING,
@@ -21,11 +25,12 @@ enum pg_named_purpose {
 struct pg_named_request {
     struct lock_step *step; /* NULL: none */
     struct instant called;
-    bool needs_epoch;   /* its epoch is unknown or over */
-    unsigned creations; /* of the table */
-    bool refused;       /* once, so the table is checked again */
-    bool overdue;       /* it has had its one new connection */
-    struct instant sent;
+    bool needs_epoch;    /* its epoch is unknown or over */
+    bool looked;         /* but has to write */
+    unsigned creations;  /* of the table */
+    bool refused;        /* once, so the table is checked again */
+    bool overdue;        /* it has had its one new connection */
+    struct instant sent; /* of its first write or listing; 0: none yet */
 };
 
 struct pg_named_locks {

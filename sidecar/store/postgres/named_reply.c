@@ -42,7 +42,7 @@ static bool cut_change(const char **rest, struct lock_change *change) {
     uint64_t result = 0;
     uint64_t slots = 0;
     uint64_t ahead = 0;
-    bool valid = cut_number(rest, LOCK_DAMAGED, &result) &&
+    bool valid = cut_number(rest, LOCK_CROWDED, &result) &&
                  cut_number(rest, UINT64_MAX, &change->held) &&
                  cut_number(rest, LOCK_SLOTS_MAX, &slots) && slots > 0 &&
                  change->held >> (slots - 1) <= 1 && cut_number(rest, UINT_MAX, &ahead);
@@ -55,12 +55,14 @@ static bool cut_change(const char **rest, struct lock_change *change) {
 bool pg_named_read_verdict(struct lock_step *step, const PGresult *verdict) {
     const char *rest = pg_value(verdict, 0, "changes");
     uint64_t number = 0;
-    if (!read_number(verdict, 0, "verdict", LOCK_STEP_FULL, &number)) {
+    if (!read_number(verdict, 0, "verdict", step->may_look ? LOCK_STEP_LOOKED : LOCK_STEP_FULL,
+                     &number)) {
         return false;
     }
+    bool has_changes = number == LOCK_STEP_DONE || number == LOCK_STEP_LOOKED;
     step->result =
         (struct lock_step_result){.verdict = (enum lock_verdict)number, .epoch = step->epoch};
-    for (size_t i = 0; number == LOCK_STEP_DONE && i < step->change_count; i++) {
+    for (size_t i = 0; has_changes && i < step->change_count; i++) {
         if (!cut_change(&rest, &step->changes[i])) {
             return false;
         }
@@ -109,4 +111,25 @@ bool pg_named_read_items(struct lock_table *table, const PGresult *items) {
         }
     }
     return true;
+}
+
+bool pg_named_read_look(struct lock_step *step, const PGresult *items, int64_t now_us) {
+    struct lock_table table = {.epoch = 0};
+    const struct lock_site site = {.server = "", /* the statement has compared it */
+                                   .identity = "",
+                                   .now_us = now_us,
+                                   .new_epoch = 1,
+                                   .waiters_max = LOCK_WAITERS_MAX};
+    bool suffices = pg_named_read_items(&table, items);
+    if (suffices) {
+        lock_table_step(&table, step, &site);
+        suffices = step->result.verdict == LOCK_STEP_DONE;
+    }
+    LIST_EACH (entry, &table.entries, lock_entry, link) {
+        suffices &= !entry->changed;
+    }
+    lock_table_finish(&table);
+    step->result.table = NULL;
+    step->result.verdict = step->session != 0 ? LOCK_STEP_LOOKED : LOCK_STEP_DONE;
+    return suffices;
 }

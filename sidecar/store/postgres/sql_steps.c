@@ -1,6 +1,7 @@
 /* The rules of lock_table.c in SQL. The contract tests compare the two. */
 #include "store/postgres/sql_steps.h"
 
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/parse.h"
@@ -20,6 +21,7 @@
 #define NUMBER(macro) TEXT(macro)
 #define SESSION_PARTS_SQL NUMBER(PG_SESSION_PARTS)
 #define SESSIONS_MAX_SQL NUMBER(LOCK_SESSIONS_MAX)
+#define WAITERS_MAX_SQL NUMBER(LOCK_WAITERS_MAX)
 #define TICK_US_SQL NUMBER(LOCK_TICK_US)
 #define LIST_MAX_SQL NUMBER(LOCK_LIST_MAX)
 #define LEASE_MAX_MS_SQL NUMBER(LOCK_LEASE_MAX_MS)
@@ -113,14 +115,17 @@ static const struct statement remove_sessions = {
 #define HELD_BACK "1"
 #define OTHER_SLOTS "2"
 #define DAMAGED "4"
-static_assert(LOCK_SERVED == 0 && LOCK_HELD_BACK == 1 && LOCK_OTHER_SLOTS == 2 && LOCK_DAMAGED == 4,
+#define CROWDED "5"
+static_assert(LOCK_SERVED == 0 && LOCK_HELD_BACK == 1 && LOCK_OTHER_SLOTS == 2 &&
+                  LOCK_DAMAGED == 4 && LOCK_CROWDED == 5,
               "the results in SQL");
 #define DONE "0"
 #define GONE "2"
 #define STALE "3"
 #define FULL "4"
+#define LOOKED "5"
 static_assert(LOCK_STEP_DONE == 0 && LOCK_STEP_GONE == 2 && LOCK_STEP_STALE == 3 &&
-                  LOCK_STEP_FULL == 4,
+                  LOCK_STEP_FULL == 4 && LOCK_STEP_LOOKED == 5,
               "the verdicts in SQL");
 
 static const char *const work_pieces[] = {
@@ -156,8 +161,8 @@ static const char *const work_pieces[] = {
     "  old_text IS NOT NULL AND (words IS NULL OR has_bad_slot) AS damaged,"
     "  CASE WHEN cardinality(holders) + cardinality(waiters) = 0 THEN asked_slots"
     "   ELSE words[1]::int4 END AS slots"
-    "  FROM checked, unnest($lock_parts, $keys, $slots, $keeps, $takes, $waits) WITH ORDINALITY"
-    "   change (part, key, asked_slots, keep, take, wait, number),"
+    "  FROM checked, unnest($lock_parts, $keys, $slots, $keeps, $takes, $waits, $returns)"
+    "   WITH ORDINALITY change (part, key, asked_slots, keep, take, wait, is_back, number),"
     "  LATERAL (SELECT (SELECT items ->> key FROM " ROWS " AND part = change.part) AS old_text"
     "   OFFSET 0) item,"
     "  LATERAL (SELECT CASE WHEN old_text" IS_LOCK " THEN string_to_array(old_text, ' ') END"
@@ -185,36 +190,56 @@ static const char *const work_pieces[] = {
     "   coalesce(array_position(waiters, $session) - 1, cardinality(waiters))"
     "   < slots - cardinality(holders) AS our_turn) queue OFFSET 0),",
 
+    /* Whether we would join a queue that is full, as in is_crowded(). Only waiters with a fresh
+     * beat count. A session's row follows from the last byte of its ID, as in session_part(). */
+    " queued AS (SELECT served.*, CASE WHEN result = " SERVED " AND granted < wait"
+    "   AND (granted > 0 OR $session <> ALL (waiters))"
+    "   AND cardinality(waiters) >= " WAITERS_MAX_SQL " THEN " WAITERS_MAX_SQL " + is_back <="
+    "   (SELECT count(*) FROM unnest(array_remove(waiters, $session)) id,"
+    "    LATERAL (SELECT items ->> id AS value FROM " ROWS " AND part ="
+    "     1 + ('x' || right(id, 2))::bit(8)::int4 % " SESSION_PARTS_SQL " OFFSET 0) item,"
+    "    string_to_array(" SESSION ", ' ') words"
+    "    WHERE abs($beat_now - words[1]::numeric) < words[2]::numeric * 1000)"
+    "  ELSE false END AS crowded FROM served OFFSET 0),",
+
     /* Each lock after its change. We get the lowest free slots. We leave the queue if we are
      * refused or have enough, keep our place if we got nothing, and otherwise go to its end. */
-    " changed AS MATERIALIZED (SELECT number, part, key, old_text, damaged, result, slots, granted,"
+    " changed AS MATERIALIZED (SELECT number, part, key, old_text, damaged, slots, granted,"
+    "  CASE WHEN crowded THEN " CROWDED " ELSE result END AS result,"
     "  CASE WHEN damaged THEN 0 ELSE own | coalesce(new_slots, 0) END AS held,"
     "  holders || new_holders ||"
-    "   CASE WHEN result > " HELD_BACK " OR granted >= wait THEN array_remove(waiters, $session)"
+    "   CASE WHEN result > " HELD_BACK " OR crowded OR granted >= wait"
+    "    THEN array_remove(waiters, $session)"
     "   WHEN granted = 0 AND $session = ANY (waiters) THEN waiters"
     "   ELSE array_remove(waiters, $session) || $session END AS users,"
     "  cardinality(holders) + granted AS holder_count"
-    "  FROM served, LATERAL (SELECT bit_or(1::int8 << slot) AS new_slots,"
+    "  FROM queued, LATERAL (SELECT bit_or(1::int8 << slot) AS new_slots,"
     "   array_agg(concat(slot, ':', $session, ':', now_us / 1000)) AS new_holders"
     "   FROM (SELECT slot FROM generate_series(0, slots - 1) slot WHERE (taken >> slot) & 1 = 0"
     "    LIMIT granted) free) grants),",
 
-    /* The items to write: each lock whose text has changed, with the other waiters for which it
-     * has a free slot, and our session with its new beat. */
-    " writes (part, key, text, woken) AS (SELECT part, key, text,"
+    /* Each lock whose text has changed, with the other waiters for which it has a free slot. */
+    " lock_writes AS (SELECT part, key, text,"
     "  array_remove(users[holder_count + 1 : slots], $session)"
     "  FROM changed, LATERAL (SELECT CASE WHEN cardinality(users) > 0"
     "   THEN concat(slots, ' ', array_to_string(users, ' ')) END AS text) formatted"
-    "  WHERE NOT damaged AND text IS DISTINCT FROM old_text"
+    "  WHERE NOT damaged AND text IS DISTINCT FROM old_text),",
+
+    /* A sidecar that only has to wait outside gets no session. Any other session gets its beat. */
+    " decided AS (SELECT CASE WHEN $may_look AND value IS NULL AND NOT EXISTS (TABLE lock_writes)"
+    "   AND EXISTS (SELECT FROM changed WHERE result = " CROWDED ") THEN " LOOKED
+    "   ELSE verdict END AS verdict, session, open, was_open, token, next_token, tick, now_us"
+    "  FROM checked),"
+    " writes (part, key, text, woken) AS (TABLE lock_writes"
     "  UNION ALL SELECT $session_part, $session,"
     "  CASE WHEN NOT $leave THEN concat($attempt, substr(session, strpos(session, ' '))) END, NULL"
-    "  FROM checked WHERE verdict = " DONE " AND $session IS NOT NULL)," APPLY_WRITES ",",
+    "  FROM decided WHERE verdict = " DONE " AND $session IS NOT NULL)," APPLY_WRITES ",",
 
     /* The header is written only if the step has made a token or opened the table. */
     " outcome AS (SELECT verdict, open, minted OR open <> was_open AS is_new,"
     "  CASE WHEN minted THEN next_token ELSE token END AS token,"
     "  CASE WHEN minted THEN now_us / " TICK_US_SQL " ELSE tick END AS tick"
-    "  FROM checked,"
+    "  FROM decided,"
     "  (SELECT EXISTS (SELECT FROM changed WHERE granted > 0) AS minted OFFSET 0) grants),"
     " header_written AS (UPDATE $table SET (open, token, tick) ="
     "  (SELECT open, token, tick FROM outcome) WHERE " HEADER " AND (SELECT is_new FROM outcome))",
@@ -239,6 +264,8 @@ static const struct statement work = {
         {"attempt", "int8"},
         {"confirmed", "int8"},
         {"new_session", "text"}, /* its text, if the step may create it */
+        {"may_look", "bool"},
+        {"beat_now", "int8"}, /* the sidecar's clock in microseconds */
         {"leave", "bool"},
         {"even_if_closed", "bool"},
         {"seen_token", "int8"},
@@ -250,6 +277,7 @@ static const struct statement work = {
         {"keeps", "int8[]"},
         {"takes", "int4[]"},
         {"waits", "int4[]"},
+        {"returns", "int4[]"}, /* 0 or 1 */
     },
     work_pieces};
 
@@ -277,20 +305,34 @@ static const char *const epoch_pieces[] = {
 /* `closed` is the epoch to end, or 0. */
 static const struct statement renew_epoch = {NULL, {{"closed", "int8"}}, epoch_pieces};
 
-#define READ_SESSIONS                                                                              \
-    "(SELECT key AS item, part, left(" SESSION ", 400) AS text"                                    \
+#define SESSION_ITEMS                                                                              \
+    "SELECT key AS item, part, left(" SESSION ", 400) AS text"                                     \
     " FROM $table, jsonb_each_text(items) WHERE namespace = $namespace"                            \
-    " AND part BETWEEN 1 AND " SESSION_PARTS_SQL " LIMIT " SESSIONS_MAX_SQL ")"
+    " AND part BETWEEN 1 AND " SESSION_PARTS_SQL
+#define HEADER_ITEM "SELECT epoch::text, 0, left(open::text, 1) FROM $table WHERE " HEADER
+#define READ_SESSIONS "(" SESSION_ITEMS " LIMIT " SESSIONS_MAX_SQL ")"
 
 static const struct statement survey = {.pieces = (const char *const[]){READ_SESSIONS, NULL}};
+
+/* One statement, so that it sees the table as it was at one moment. It need not look for missing
+ * rows: without its lock or its session, a step goes on to write, and `work` notices them. */
+static const struct statement look = {
+    NULL,
+    {{"from_part", "int4"}, {"to_part", "int4"}, {"lock_parts", "int4[]"}, {"keys", "text[]"}},
+    (const char *const[]){
+        "(" SESSION_ITEMS " AND part BETWEEN $from_part AND $to_part LIMIT " SESSIONS_MAX_SQL ")",
+        " UNION ALL " HEADER_ITEM " AND " AT_HOME,
+        " UNION ALL SELECT key, part, left(value, " ITEM_MAX_SQL ")"
+        "  FROM unnest($lock_parts, $keys) change (part, key), LATERAL (SELECT items ->> key AS"
+        "  value FROM " ROWS " AND part = change.part OFFSET 0) item WHERE value IS NOT NULL",
+        NULL}};
 
 /* `only` is the key of the one lock to list, or NULL. */
 static const struct statement listing = {
     NULL,
     {{"from_part", "int4"}, {"to_part", "int4"}, {"only", "text"}},
     (const char *const[]){
-        READ_SESSIONS,
-        " UNION ALL SELECT epoch::text, 0, left(open::text, 1) FROM $table WHERE " HEADER,
+        READ_SESSIONS, " UNION ALL " HEADER_ITEM,
         " UNION ALL (SELECT left(key, 500), part, left(value, " ITEM_MAX_SQL ")"
         "  FROM $table, jsonb_each_text(items) WHERE namespace = $namespace"
         "  AND part BETWEEN $from_part AND $to_part AND key = coalesce($only, key)"
@@ -482,14 +524,19 @@ static void set_parts(struct arguments *arguments, const struct lock_step *step)
     }
 }
 
-static void add_change(struct arguments *arguments, const struct lock_change *change) {
+static void add_key(struct arguments *arguments, const struct lock_change *change) {
     char key[2 * LOCK_NAME_MAX + 1];
     pg_sql_add(next_element(arguments, "lock_parts"), "%u", lock_part(change->name));
     pg_sql_add(next_element(arguments, "keys"), "%s", format_key(change->name, key));
+}
+
+static void add_change(struct arguments *arguments, const struct lock_change *change) {
+    add_key(arguments, change);
     pg_sql_add(next_element(arguments, "slots"), "%u", change->slots);
     pg_sql_add(next_element(arguments, "keeps"), "%" PRId64, (int64_t)change->keep);
     pg_sql_add(next_element(arguments, "takes"), "%u", change->take);
     pg_sql_add(next_element(arguments, "waits"), "%u", change->wait);
+    pg_sql_add(next_element(arguments, "returns"), "%d", change->returns);
 }
 
 static void set_suspects(struct arguments *arguments, const struct lock_step *step) {
@@ -518,6 +565,8 @@ static void add_work(struct pg_sql *sql, const struct pg_named_message *message)
     set_number(&arguments, "attempt", step->attempt);
     set_number(&arguments, "confirmed", step->confirmed);
     set_text(&arguments, "new_session", text);
+    set_bool(&arguments, "may_look", step->may_look);
+    set_number(&arguments, "beat_now", (uint64_t)(clock_now().real_ns / NS_PER_US));
     set_bool(&arguments, "leave", step->leave);
     set_bool(&arguments, "even_if_closed", step->even_if_closed);
     set_number(&arguments, "seen_token", step->seen_token);
@@ -589,6 +638,23 @@ void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, boo
         add_statement(sql, message, &(struct arguments){.statement = &survey});
         pg_sql_add(sql, "COMMIT");
     }
+}
+
+void pg_sql_step_look(struct pg_sql *sql, const struct pg_named_message *message) {
+    const struct lock_step *step = message->step;
+    struct arguments arguments = {.statement = &look};
+    bool all_sessions = step->confirmed == 0;
+    for (size_t i = 0; i < step->change_count; i++) {
+        add_key(&arguments, &step->changes[i]);
+        all_sessions |= step->changes[i].returns;
+    }
+    set_number(&arguments, "from_part", all_sessions ? 1 : session_part(step->session));
+    set_number(&arguments, "to_part",
+               all_sessions ? PG_SESSION_PARTS : session_part(step->session));
+    end_arrays(&arguments);
+    begin(sql, message);
+    add_statement(sql, message, &arguments);
+    pg_sql_add(sql, "COMMIT");
 }
 
 void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_named_message *message) {

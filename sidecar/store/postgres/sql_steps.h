@@ -33,6 +33,10 @@ void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *mess
  * "RESULT HELD SLOTS AHEAD " for each. There is no row if the step needs pg_sql_step_epoch()
  * instead. */
 void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, bool listen);
+/* Only reads, and locks nothing. Returns item(part, text) with the header, the locks of the
+ * changes, and the step's session. It has all sessions if that one is not confirmed, or a change
+ * `returns`. There is no header if the table is from another server. */
+void pg_sql_step_look(struct pg_sql *sql, const struct pg_named_message *message);
 /* Begins a new epoch if one is due. Returns epoch(open, token, server). */
 void pg_sql_step_epoch(struct pg_sql *sql, const struct pg_named_message *message);
 /* Returns item(part, text). The header's item is the epoch, and its text whether it is open. */

@@ -34,14 +34,24 @@ static PGresult *read_result(const uint8_t *data, size_t size) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     PGresult *result = read_result(data, size);
     struct lock_change changes[2] = {{.slots = 1}, {.slots = 1}};
-    struct lock_step step = {.changes = changes, .change_count = 2};
+    struct lock_step step = {.changes = changes, .change_count = 2, .may_look = true};
     struct lock_table table = {.epoch = 0};
     if (pg_named_read_epoch(&step, result)) {
         require(step.result.epoch != 0 && step.result.token <= TOKEN_MAX);
     }
     if (pg_named_read_verdict(&step, result)) {
-        require(step.result.verdict <= LOCK_STEP_FULL && step.result.token <= TOKEN_MAX);
-        require(changes[1].result <= LOCK_DAMAGED && changes[1].other_slots <= LOCK_SLOTS_MAX);
+        require(step.result.verdict <= LOCK_STEP_LOOKED && step.result.token <= TOKEN_MAX);
+        require(changes[1].result <= LOCK_CROWDED && changes[1].other_slots <= LOCK_SLOTS_MAX);
+    }
+    struct lock_change poll = {.name = "a b", .slots = 2, .take = 1, .wait = 1};
+    struct lock_step look = {.epoch = 77,
+                             .session = 0xa2,
+                             .attempt = 9,
+                             .lease_ms = 1,
+                             .changes = &poll,
+                             .change_count = 1};
+    if (pg_named_read_look(&look, result, 1)) {
+        require(poll.held == 0 && look.result.epoch == 77);
     }
     (void)pg_named_read_items(&table, result);
     LIST_EACH (session, &table.sessions, lock_session, link) {

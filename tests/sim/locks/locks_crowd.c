@@ -137,7 +137,7 @@ static void check_rush(void) {
     }
     if (abandoned) {
         violate("a claim is left behind");
-    } else if (entry != NULL && entry->user_count > entry->slots + KV_WAITERS_MAX + 1) {
+    } else if (entry != NULL && entry->user_count > entry->slots + LOCK_WAITERS_MAX + 1) {
         violate("a lock lists too many waiters");
     }
 }

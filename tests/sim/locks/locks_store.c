@@ -26,7 +26,7 @@ static void plan_server(void) {
         (struct kv_layout){.whole = whole,
                            .items_max = whole ? world.items_max : 0,
                            .names_max = chance(500) ? 5 : 36,
-                           .waiters_max = world.crowd || chance(600) ? KV_WAITERS_MAX : 1};
+                           .waiters_max = world.crowd || chance(600) ? LOCK_WAITERS_MAX : 1};
     world.items_max = world.layout.items_max;
     world.own_clocks = true;
     world.one_server = false;

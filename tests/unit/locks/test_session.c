@@ -142,6 +142,38 @@ static void test_no_look_follows_an_unanswered_step(void **state) {
     assert_true(rig->step.may_look);
 }
 
+static void test_a_refused_connection_is_tried_again_after_growing_pauses(void **state) {
+    struct rig *rig = *state;
+    const struct store_event refusal = {.reply = {.outcome = OUTCOME_UNSURE, .overloaded = true},
+                                        .text = "too many connections"};
+    const struct lock_call *impatient = call(rig, 0, "x", 0);
+    int64_t start_ns = rig->now.boot_ns;
+    int tries = 0;
+    for (; impatient->state == CALL_WAITING; tries++) {
+        await_step(rig);
+        assert_true(rig->step.may_look); /* or it would get a session even outside */
+        rig->step.result.unsent = true;
+        session_stepped(&rig->session, &rig->step, &refusal, rig->now);
+    }
+    assert_int_equal(impatient->cause, CALL_CAUSE_STORE);
+    assert_in_range(tries, 8, 12);
+    assert_in_range(rig->now.boot_ns - start_ns, 2 * NS_PER_S, 6 * NS_PER_S);
+}
+
+static void test_only_a_step_without_news_is_a_poll(void **state) {
+    struct rig *rig = *state;
+    add_holder(rig, "x", 7, 0);
+    call(rig, 0, "x", NEVER_NS);
+    run_for(rig, NS_PER_S);
+    await_step(rig);
+    assert_true(rig->step.polls);
+    answer_step(rig);
+    call(rig, 1, "y", NEVER_NS);
+    await_step(rig);
+    assert_false(rig->step.polls);
+    answer_step(rig);
+}
+
 /* Plans the step on a server that has the view's items, and makes its changes. */
 static enum kv_next run_on_kv(struct kv_view *view, struct lock_step *step, bool has_written) {
     const struct kv_plan plan = {
@@ -278,6 +310,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(test_attempts_rise_after_the_clock_went_back),
         TEST(test_no_look_follows_an_unanswered_step),
+        TEST(test_a_refused_connection_is_tried_again_after_growing_pauses),
+        TEST(test_only_a_step_without_news_is_a_poll),
         cmocka_unit_test(test_a_step_writes_if_an_earlier_write_may_arrive),
         TEST(test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt),
         TEST(test_a_session_that_is_marked_as_dead_is_not_renewed),
