@@ -213,6 +213,19 @@ def test_a_damaged_lock_and_a_full_table_are_refused(locker, postgres) -> None:
     assert locker("b", postgres.url, *EAGER).attempt("w").startswith("failed too-many")
 
 
+def test_a_dead_holder_that_is_removed_right_after_a_step_explains_no_busy(locker, postgres) -> None:
+    locker("a", postgres.url, *EAGER).lock("y")
+    postgres.sql("""
+        UPDATE gavel_lock SET items = items || '{"0000000000000020": "1700000000000000 10000 dead"}' WHERE part = 1;
+        UPDATE gavel_lock SET items = items || '{"78": "1 0:0000000000000020:5"}' WHERE part > 32;
+        CREATE FUNCTION remove() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN
+            UPDATE public.gavel_lock SET items = items - ''0000000000000020'' - ''78''
+            WHERE items::text LIKE ''%0000000000000020%''; RETURN NULL; END';
+        CREATE CONSTRAINT TRIGGER at_commit AFTER UPDATE ON gavel_lock INITIALLY DEFERRED FOR EACH ROW
+            WHEN (NEW.items::text LIKE '%newcomer%' AND pg_trigger_depth() = 0) EXECUTE FUNCTION remove()""")
+    assert locker("newcomer", postgres.url, *EAGER).attempt("x").startswith("locked")
+
+
 def test_a_sidecar_that_waits_outside_keeps_no_connection(start, locker, postgres, closing) -> None:
     locker("a", postgres.url, *EAGER).lock("x")
     ids = [f"{32 * i:016x}" for i in range(1, 10)]

@@ -312,7 +312,19 @@ static const struct statement renew_epoch = {NULL, {{"closed", "int8"}}, epoch_p
 #define HEADER_ITEM "SELECT epoch::text, 0, left(open::text, 1) FROM $table WHERE " HEADER
 #define READ_SESSIONS "(" SESSION_ITEMS " LIMIT " SESSIONS_MAX_SQL ")"
 
-static const struct statement survey = {.pieces = (const char *const[]){READ_SESSIONS, NULL}};
+/* A survey must be taken while the header is locked. Otherwise another sidecar could remove a dead
+ * holder that was in the step's way, and we would take that holder for a live one. But a long reply
+ * may block the server until we read it, so it is sent after the commit, and waits in a setting
+ * until then. Both happen in one message, which no pooler splits. */
+static const struct statement save_survey = {
+    .pieces = (const char *const[]){
+        "SELECT set_config('gavel.survey', coalesce(json_object_agg(item, text), '{}')::text,"
+        " false) IS NULL AS unsaved FROM " READ_SESSIONS " sessions",
+        NULL}};
+#define SEND_SURVEY                                                                                \
+    "SELECT key AS item, 1 AS part, value AS text"                                                 \
+    " FROM json_each_text(current_setting('gavel.survey')::json);"                                 \
+    "SELECT set_config('gavel.survey', '', false);"
 
 /* One statement, so that it sees the table as it was at one moment. It need not look for missing
  * rows: without its lock or its session, a step goes on to write, and `work` notices them. */
@@ -631,12 +643,13 @@ void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, boo
         add_removals(sql, message);
     }
     add_work(sql, message);
-    commit(sql, message);
-    /* A long reply may block the server until we read it, so the header must be free by then. */
     if (step->survey) {
-        begin(sql, message);
-        add_statement(sql, message, &(struct arguments){.statement = &survey});
-        pg_sql_add(sql, "COMMIT");
+        add_statement(sql, message, &(struct arguments){.statement = &save_survey});
+    }
+    commit(sql, message);
+    if (step->survey) {
+        pg_sql_begin(sql, message->params);
+        pg_sql_add(sql, SEND_SURVEY "COMMIT");
     }
 }
 
