@@ -24,7 +24,7 @@
 /* The state of one connection. */
 struct caller {
     struct client *client;
-    struct lock_desk *desk;
+    struct lock_server *server;
     struct lock_process process;
     struct list_link link, in_unflushed;
     bool unflushed;
@@ -48,21 +48,21 @@ struct numbered_call {
 static void flush_soon(struct caller *caller) {
     if (!caller->unflushed) {
         caller->unflushed = true;
-        list_append(&caller->desk->unflushed, &caller->in_unflushed);
+        list_append(&caller->server->unflushed, &caller->in_unflushed);
     }
 }
 
 static void drop_output(struct caller *caller) {
-    caller->desk->buffered -= caller->size;
+    caller->server->buffered -= caller->size;
     free(caller->output);
     caller->output = NULL;
     caller->sent = caller->length = caller->size = 0;
 }
 
 /* All connections share one limit, and the one that has the most output waiting pays for it. */
-static void make_room(struct lock_desk *desk) {
-    struct caller *worst = LIST_ITEM(desk->callers.first, caller, link);
-    LIST_EACH (caller, &desk->callers, caller, link) {
+static void make_room(struct lock_server *server) {
+    struct caller *worst = LIST_ITEM(server->callers.first, caller, link);
+    LIST_EACH (caller, &server->callers, caller, link) {
         worst = caller->size > worst->size ? caller : worst;
     }
     drop_output(worst);
@@ -72,7 +72,7 @@ static void make_room(struct lock_desk *desk) {
 
 __attribute__((format(printf, 2, 3))) static void say(struct caller *caller, const char *format,
                                                       ...) {
-    struct lock_desk *desk = caller->desk;
+    struct lock_server *server = caller->server;
     if (caller->overflowed) {
         return;
     }
@@ -80,7 +80,7 @@ __attribute__((format(printf, 2, 3))) static void say(struct caller *caller, con
         size_t more = caller->size / 2 + LINE_MAX_BYTES;
         caller->output = memory_grow(caller->output, caller->size + more, 1);
         caller->size += more;
-        desk->buffered += more;
+        server->buffered += more;
     }
     va_list arguments;
     va_start(arguments, format);
@@ -89,8 +89,8 @@ __attribute__((format(printf, 2, 3))) static void say(struct caller *caller, con
     assert(length > 0 && length < LINE_MAX_BYTES);
     caller->length += (size_t)length;
     flush_soon(caller);
-    while (desk->buffered > BUFFERED_MAX) {
-        make_room(desk);
+    while (server->buffered > BUFFERED_MAX) {
+        make_room(server);
     }
 }
 
@@ -122,34 +122,34 @@ struct validity {
     int64_t ms, deadline_ns;
 };
 
-static struct validity validity_now(const struct lock_desk *desk) {
+static struct validity validity_now(const struct lock_server *server) {
     struct instant now = clock_now();
-    int64_t ms = session_valid_ns(locks_session(desk->locks), now) / NS_PER_MS;
+    int64_t ms = session_valid_ns(locks_session(server->locks), now) / NS_PER_MS;
     return (struct validity){ms, now.boot_ns + ms * NS_PER_MS};
 }
 
 /* Each step extends the lease, and there may be thousands in a second. */
-static void tell_lease(struct lock_desk *desk) {
-    const struct session *session = locks_session(desk->locks);
+static void tell_lease(struct lock_server *server) {
+    const struct session *session = locks_session(server->locks);
     int64_t deadline_ns = session->lease.boot_deadline_ns;
     if (session->draining ||
-        deadline_ns < desk->told_deadline_ns + session->lease_ns / LEASE_LINES) {
+        deadline_ns < server->told_deadline_ns + session->lease_ns / LEASE_LINES) {
         return;
     }
-    desk->told_deadline_ns = deadline_ns;
-    struct validity validity = validity_now(desk);
-    LIST_EACH (caller, &desk->callers, caller, link) {
+    server->told_deadline_ns = deadline_ns;
+    struct validity validity = validity_now(server);
+    LIST_EACH (caller, &server->callers, caller, link) {
         if (caller->held > 0) {
             say(caller, "lease %" PRId64 " %" PRId64 "\n", validity.ms, validity.deadline_ns);
         }
     }
 }
 
-void lock_desk_flush(struct lock_desk *desk) {
-    tell_lease(desk);
-    while (!list_is_empty(&desk->unflushed)) {
-        struct caller *caller = LIST_ITEM(desk->unflushed.first, caller, in_unflushed);
-        list_remove(&desk->unflushed, &caller->in_unflushed);
+void lock_server_flush(struct lock_server *server) {
+    tell_lease(server);
+    while (!list_is_empty(&server->unflushed)) {
+        struct caller *caller = LIST_ITEM(server->unflushed.first, caller, in_unflushed);
+        list_remove(&server->unflushed, &caller->in_unflushed);
         caller->unflushed = false;
         send_output(caller->client);
     }
@@ -182,9 +182,9 @@ static void on_told(struct lock_call *told) {
                                         [CALL_LOST] = "lost"};
     struct numbered_call *call = (struct numbered_call *)told;
     struct caller *caller = call->caller;
-    const struct locks *locks = caller->desk->locks;
+    const struct locks *locks = caller->server->locks;
     if (told->state == CALL_HELD && !told->broken) {
-        struct validity validity = validity_now(caller->desk);
+        struct validity validity = validity_now(caller->server);
         say(caller, "locked %" PRIu64 " %" PRIu64 " %u %" PRId64 " %" PRId64 " %" PRId64 "\n",
             call->id, told->token, told->slot, validity.ms, validity.deadline_ns,
             locks_session(locks)->lease_ns / NS_PER_MS);
@@ -239,7 +239,7 @@ static bool free_id(struct caller *caller, uint64_t id) {
     if (call == NULL || !is_unlocked(call)) {
         return call == NULL;
     }
-    locks_end_call(caller->desk->locks, &call->call);
+    locks_end_call(caller->server->locks, &call->call);
     free_call(caller, call);
     return true;
 }
@@ -255,7 +255,7 @@ static bool handle_lock(struct caller *caller, uint64_t id, struct span rest) {
     const char *problem = check_call(slots, rest);
     if (problem != NULL) {
         say(caller, "failed %" PRIu64 " " ERROR_BAD_REQUEST " %s\n", id, problem);
-        locks_wake(caller->desk->locks);
+        locks_wake(caller->server->locks);
         return true;
     }
     char name[LOCK_NAME_MAX + 1];
@@ -270,7 +270,7 @@ static bool handle_lock(struct caller *caller, uint64_t id, struct span rest) {
     call->id = id;
     memory_check(tsearch(call, &caller->by_id, compare_ids));
     client_count_ok(caller->client);
-    locks_call(caller->desk->locks, &call->call, name);
+    locks_call(caller->server->locks, &call->call, name);
     return true;
 }
 
@@ -278,7 +278,7 @@ static bool handle_lock(struct caller *caller, uint64_t id, struct span rest) {
 static void handle_unlock(struct caller *caller, uint64_t id) {
     struct numbered_call *call = find_call(caller, id);
     if (call != NULL &&
-        (is_unlocked(call) || locks_release_call(caller->desk->locks, &call->call))) {
+        (is_unlocked(call) || locks_release_call(caller->server->locks, &call->call))) {
         caller->held -= call->counted;
         call->counted = false;
         return;
@@ -287,7 +287,7 @@ static void handle_unlock(struct caller *caller, uint64_t id) {
         free_call(caller, call);
     }
     say(caller, "released %" PRIu64 "\n", id);
-    locks_wake(caller->desk->locks);
+    locks_wake(caller->server->locks);
 }
 
 /* The sidecar can't see into another container, or which command `gavelctl lock` runs. */
@@ -321,38 +321,38 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
     }
     struct caller *caller = client_begin(client, NULL);
     caller->client = client;
-    caller->desk = client->context;
-    list_append(&caller->desk->callers, &caller->link);
+    caller->server = client->context;
+    list_append(&caller->server->callers, &caller->link);
     caller->process.pid = client->pid;
     client_program(client, caller->process.command, sizeof caller->process.command);
-    say(caller, "features released process table=%016" PRIx64 "\n", caller->desk->table);
+    say(caller, "features released process table=%016" PRIx64 "\n", caller->server->table);
     handle_line(client, client->request);
 }
 
 /* Only its own end proves that the owner has stopped. */
 static void on_gone(struct client *client) {
     struct caller *caller = client->state;
-    struct lock_desk *desk = caller->desk;
+    struct lock_server *server = caller->server;
     while (caller->by_id != NULL) {
         struct numbered_call *call = *(struct numbered_call **)caller->by_id;
         if (client->closed_by_peer || !call->counted) {
-            locks_end_call(desk->locks, &call->call);
+            locks_end_call(server->locks, &call->call);
         } else {
-            locks_abandon_call(desk->locks, &call->call);
+            locks_abandon_call(server->locks, &call->call);
         }
         free_call(caller, call);
     }
     drop_output(caller);
-    list_remove(&desk->callers, &caller->link);
+    list_remove(&server->callers, &caller->link);
     if (caller->unflushed) {
-        list_remove(&desk->unflushed, &caller->in_unflushed);
+        list_remove(&server->unflushed, &caller->in_unflushed);
     }
 }
 
 static void start_break(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     (void)words; /* a name may contain spaces */
     (void)count;
-    const struct lock_desk *desk = client->context;
+    const struct lock_server *server = client->context;
     struct span rest = client->request;
     char name[LOCK_NAME_MAX + 1] = "";
     char reply[32];
@@ -363,7 +363,7 @@ static void start_break(struct client *client, const struct span words[WORDS_MAX
         return;
     }
     memcpy(name, rest.text, rest.length);
-    int length = snprintf(reply, sizeof reply, "broken %zu\n", locks_break(desk->locks, name));
+    int length = snprintf(reply, sizeof reply, "broken %zu\n", locks_break(server->locks, name));
     client_count_ok(client);
     client_send(client, reply, (size_t)length);
 }

@@ -6,7 +6,7 @@
 
 /* What all connections with locks share. It is the context of lock_dialogue's row, and zeroed apart
  * from the first two members. */
-struct lock_desk {
+struct lock_server {
     struct locks *locks;
     uint64_t table; /* a hash of the store's URL and the namespace */
     struct list callers;
@@ -15,10 +15,10 @@ struct lock_desk {
     int64_t told_deadline_ns; /* of the session's lease, when the holders last heard of it */
 };
 
-/* Both have the desk as their context. */
+/* Both have the server as their context. */
 extern const struct dialogue lock_dialogue, break_dialogue;
 
 /* For locks_setup.told_all: sends each connection what has gathered, in one write. */
-void lock_desk_flush(struct lock_desk *desk);
+void lock_server_flush(struct lock_server *server);
 
 #endif

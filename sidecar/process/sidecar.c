@@ -76,7 +76,7 @@ struct sidecar {
     struct application *application;
     struct jobs *jobs; /* NULL: the store has no records for them */
     struct locks *locks;
-    struct lock_desk lock_desk;
+    struct lock_server lock_server;
     struct lock_listing lock_listing;
     struct rights rights;
     struct lock_routes lock_routes;
@@ -551,7 +551,7 @@ static void create_members(struct sidecar *sidecar) {
 
 static void on_locks_told(void *context) {
     struct sidecar *sidecar = context;
-    lock_desk_flush(&sidecar->lock_desk);
+    lock_server_flush(&sidecar->lock_server);
     lock_routes_flush(&sidecar->lock_routes);
 }
 
@@ -568,8 +568,8 @@ static void create_locks(struct sidecar *sidecar) {
                                 .told_all = on_locks_told,
                                 .drained = on_part_drained,
                                 .context = sidecar};
-    sidecar->locks = sidecar->lock_desk.locks = locks_create(&setup);
-    sidecar->lock_desk.table =
+    sidecar->locks = sidecar->lock_server.locks = locks_create(&setup);
+    sidecar->lock_server.table =
         31 * record_hash(sidecar->store_url) + record_hash(sidecar->config->namespace_);
     sidecar->lock_listing.locks = sidecar->locks;
     sidecar->lock_routes = (struct lock_routes){.loop = &sidecar->loop,
@@ -623,8 +623,8 @@ static bool start_socket(struct sidecar *sidecar, struct error *error) {
         {&pause_dialogue, sidecar->members},
         {&resume_dialogue, sidecar->members},
         {&leave_dialogue, sidecar->members},
-        {&lock_dialogue, &sidecar->lock_desk},
-        {&break_dialogue, &sidecar->lock_desk},
+        {&lock_dialogue, &sidecar->lock_server},
+        {&break_dialogue, &sidecar->lock_server},
         {&locks_dialogue, &sidecar->lock_listing},
         {&rights_dialogue, &sidecar->rights}, /* the last one, since only a guest has it */
     };

@@ -114,7 +114,7 @@ void members_history_json(struct members *members, const struct board_entry *ent
 }
 
 /* Named locks are real, on a table in memory. Each input has new ones. */
-static struct lock_desk desk;
+static struct lock_server lock_server;
 static struct lock_table table;
 static struct store store;
 static struct store_call *pending;
@@ -145,7 +145,7 @@ static void answer_lock_step(void) {
 }
 
 static void on_locks_told(void *context) {
-    lock_desk_flush(context);
+    lock_server_flush(context);
 }
 
 static void ignore_store(struct store *unused) {
@@ -168,19 +168,20 @@ static void start_locks(void) {
                                 .ttl_ns = 10 * NS_PER_S,
                                 .efficiency = true,
                                 .told_all = on_locks_told,
-                                .context = &desk};
-    desk = (struct lock_desk){.locks = locks_create(&setup)};
-    locks_start(desk.locks, &store);
+                                .context = &lock_server};
+    lock_server = (struct lock_server){.locks = locks_create(&setup)};
+    locks_start(lock_server.locks, &store);
 }
 
 static void stop_locks(void) {
-    require(list_is_empty(&desk.callers) && list_is_empty(&desk.unflushed) && desk.buffered == 0);
-    require(locks_session(desk.locks)->queues.waiting == 0);
+    require(list_is_empty(&lock_server.callers) && list_is_empty(&lock_server.unflushed) &&
+            lock_server.buffered == 0);
+    require(locks_session(lock_server.locks)->queues.waiting == 0);
     pending = NULL;
-    locks_close(desk.locks);
+    locks_close(lock_server.locks);
     store_close(&store, on_store_closed, NULL);
     (void)uv_run(&loop, UV_RUN_NOWAIT);
-    locks_free(desk.locks);
+    locks_free(lock_server.locks);
     lock_table_finish(&table);
 }
 
@@ -219,13 +220,13 @@ static void start_server(void) {
                            .count = 2,
                            .doubted = on_doubt};
     const struct socket_dialogue dialogues[] = {
-        {&check_dialogue, NULL},        {&status_dialogue, NULL},     {&watch_dialogue, NULL},
-        {&attach_dialogue, NULL},       {&resign_dialogue, NULL},     {&job_dialogue, &fake},
-        {&jobs_dialogue, &fake},        {&read_jobs_dialogue, &fake}, {&runs_dialogue, &fake},
-        {&forget_dialogue, &fake},      {&overview_dialogue, NULL},   {&members_dialogue, NULL},
-        {&read_members_dialogue, NULL}, {&history_dialogue, NULL},    {&transfer_dialogue, NULL},
-        {&pause_dialogue, NULL},        {&resume_dialogue, NULL},     {&leave_dialogue, NULL},
-        {&lock_dialogue, &desk},        {&break_dialogue, &desk},
+        {&check_dialogue, NULL},        {&status_dialogue, NULL},        {&watch_dialogue, NULL},
+        {&attach_dialogue, NULL},       {&resign_dialogue, NULL},        {&job_dialogue, &fake},
+        {&jobs_dialogue, &fake},        {&read_jobs_dialogue, &fake},    {&runs_dialogue, &fake},
+        {&forget_dialogue, &fake},      {&overview_dialogue, NULL},      {&members_dialogue, NULL},
+        {&read_members_dialogue, NULL}, {&history_dialogue, NULL},       {&transfer_dialogue, NULL},
+        {&pause_dialogue, NULL},        {&resume_dialogue, NULL},        {&leave_dialogue, NULL},
+        {&lock_dialogue, &lock_server}, {&break_dialogue, &lock_server},
     };
     struct socket_setup setup = {.loop = &loop,
                                  .board = &board,
