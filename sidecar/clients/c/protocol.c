@@ -261,7 +261,7 @@ void gavel_explain_problem(enum gavel_problem problem, const char *path, const c
         [GAVEL_PROBLEM_NAME_NEEDED] = {"the sidecar at ", " has several elections; name one that "
                                                           "`gavelctl status` lists"},
         [GAVEL_PROBLEM_BUSY] = {"another process is attached at ",
-                                "; end it, or ask without attaching"},
+                                "; this process stands by until that one ends"},
         [GAVEL_PROBLEM_SHUTTING_DOWN] = {"the sidecar at ", " is shutting down; start it again"},
         [GAVEL_PROBLEM_NOT_READY] = {"the sidecar at ",
                                      " knows no leader yet; `gavelctl status` says why"},

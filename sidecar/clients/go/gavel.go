@@ -458,7 +458,7 @@ func (g *Gavel) describe(reason Reason, cause error) string {
 	case NameNeeded:
 		return fmt.Sprintf("%s has several elections: %v", path, cause)
 	case Busy:
-		return fmt.Sprintf("cannot attach at %s: %v; end that process, or ask without attaching", path, cause)
+		return fmt.Sprintf("cannot attach at %s: %v; this process stands by until that one ends", path, cause)
 	case ShuttingDown:
 		return fmt.Sprintf("cannot attach at %s: %v; start it again", path, cause)
 	case NotReady:

@@ -207,7 +207,7 @@ public class Gavel implements Closeable {
         /** The sidecar has several elections. */
         NAME_NEEDED("%1$s has several elections: %3$s"),
         /** Another process is attached. */
-        BUSY("cannot attach at %1$s: %3$s; end that process, or ask without attaching"),
+        BUSY("cannot attach at %1$s: %3$s; this process stands by until that one ends"),
         SHUTTING_DOWN("cannot attach at %1$s: %3$s; start it again"),
         /** The sidecar knows no leader yet. */
         NOT_READY("the sidecar at %1$s knows no leader yet; `gavelctl status` says why"),

@@ -97,7 +97,7 @@ _PROBLEMS = {
     "no-reply": "no answer at {path} ({error}); check that the sidecar runs",
     "unknown-election": "asked {path} for election {election}: {error}",
     "name-needed": "{path} has several elections: {error}",
-    "busy": "cannot attach at {path}: {error}; end that process, or ask without attaching",
+    "busy": "cannot attach at {path}: {error}; this process stands by until that one ends",
     "shutting-down": "cannot attach at {path}: {error}; start it again",
     "not-ready": "the sidecar at {path} knows no leader yet; `gavelctl status` says why",
     "needs-linux": "this client needs Linux, because other systems lack the clock CLOCK_BOOTTIME; "
