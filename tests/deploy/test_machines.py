@@ -21,6 +21,7 @@ from kit.sampler import Sampler
 RELEASED = "2ae616d"  # version 0.1.0
 INSTALL = "apt-get -qq --no-install-recommends install "
 PACKAGE = "/srv/gavel.deb"
+STATIC = "sh deploy/static.sh"
 STORES = {"local": "local:/var/lib/gavel", "redis": "redis://127.0.0.1:6379"}
 REASON = skip_reason()
 pytestmark = [pytest.mark.long, pytest.mark.skipif(REASON is not None, reason=str(REASON))]
@@ -59,31 +60,38 @@ def install_from_git(machine: Machine, package: Path, revision: str, build: str)
 def run_the_readme(machine: Machine) -> None:
     """The start of its sidecar, as an ordinary user with a runtime directory, as after a login."""
     start = next(text for kind, text in commands("README.md") if kind == "run").splitlines()[0]
-    printed = machine.sh(f"""export XDG_RUNTIME_DIR=$(mktemp -d); mkdir -p build; trap 'kill $!; wait' EXIT
+    printed = machine.sh(f"""export XDG_RUNTIME_DIR=$(mktemp -d); trap 'kill $!; wait' EXIT
         {start}
         gavelctl exec -- sh -c 'echo "working with token $GAVEL_TOKEN"'""", "app")
     assert re.search(r"^working with token [1-9]\d*$", printed, re.M), printed
 
 
-def test_an_ordinary_user_follows_the_readme(tmp_path: Path) -> None:
-    """Every block but the test command. The user has a clone, and may use sudo only for apt-get."""
-    blocks = [block for block in blocks_in(text_of("README.md")) if block.kind != "self"]
+@pytest.mark.parametrize("script", [STATIC, "sh deploy/debian/package.sh"])
+def test_an_ordinary_user_follows_the_readme(script: str, tmp_path: Path) -> None:
+    """One of the ways to install, and every other block but the test command. The user has a clone, and may use sudo
+    only to install. The static build needs the network, so it runs on this host."""
+    blocks = [block._replace(text=block.text.replace(STATIC, "")) for block in blocks_in(text_of("README.md"))
+              if block.kind != "self" and (block.kind != "install" or script in block.text)]
     to_build = output("sh", "-c", '. deploy/packages.sh; PATH=; need_to_build; echo "$missing"', cwd=ROOT).split()
     with exclusive(), closing(Machine("bookworm", tmp_path / "machine")) as machine:
         output("git", "clone", "-q", "--depth=1", f"file://{ROOT}", machine.root / "srv/gavel")
+        if script == STATIC:
+            output(*STATIC.split(), cwd=ROOT)
+            shutil.copytree(f"{ROOT}/build/static", machine.root / "srv/gavel/build/static")
         machine.download("git", "sudo", *to_build, "libc6-dev", "dpkg-dev", "procps", "curl", "python3")
         machine.boot()
-        machine.sh(f"""{INSTALL} git sudo
+        machine.sh(f"""{INSTALL} git sudo curl python3
             useradd --create-home app && mv /srv/gavel ~app && chown -R app: ~app
             echo 'app ALL=NOPASSWD: /usr/bin/apt-get, /usr/bin/env DEBIAN_FRONTEND=noninteractive apt-get *' \\
-                >/etc/sudoers.d/app""")
+                >/etc/sudoers.d/app
+            echo 'app ALL=NOPASSWD: /usr/bin/install' >>/etc/sudoers.d/app""")
         assert_each_prints(blocks, machine.sh(f"cd gavel; bash -c {shlex.quote(as_one_script(blocks))}", "app"))
         assert machine.sh("git -C gavel status --porcelain", "app") == ""
 
 
 def from_the_manual(words: str) -> str:
     """The indented block of commands that contains these words."""
-    pages = text_of("deploy/install.md") + text_of("deploy/operations.md")
+    pages = text_of("deploy/install.md") + text_of("deploy/upgrading.md")
     (block,) = [b for b in re.findall(r"(?:^    .*\n)+", pages, re.M) if words in b]
     return textwrap.dedent(block).replace("sudo ", "")
 

@@ -4,8 +4,8 @@ A comment before a block of commands marks it. `run` is run by a shell, in one f
 other blocks, in their order. `once` is the demonstration. `self` is what is running now. `build` is run
 in a copy of the source, without the test tools. `long` takes hours as printed, so the test shortens it. The tests
 of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `kubernetes`
-(deploy/test_kubernetes.py) and `cluster` (deploy/test_lease.py). test_recipes.py runs `recipe`. `install` needs
-a machine of its own (deploy/test_machines.py).
+(deploy/test_kubernetes.py) and `cluster` (deploy/test_lease.py). test_recipes.py runs `recipe`. test_frameworks.py
+and test_shutdown.py run `framework`. `install` needs a machine of its own (deploy/test_machines.py).
 """
 
 import os
@@ -20,13 +20,14 @@ import pytest
 
 from kit.netns import can_mount_privately
 from kit.ports import free_port
-from kit.readme import PAGES, README, ROOT, as_one_script, assert_each_prints, blocks_in, commands, text_of
+from kit.readme import PAGES, README, ROOT, as_one_script, assert_each_prints, blocks_in, commands, sections_of, text_of
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
-KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe"}
+KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework"}
 # What the README has started by the time a reader opens another page.
-STARTED = """build/release/gavel run --store "local:$PWD/state" --election billing --mode efficiency &
-build/release/gavelctl wait --for leader --timeout 10s
+STARTED = """gavel run --store "local:$HOME/gavel-demo" --election billing --mode efficiency \\
+    --http localhost:4040 --health :4041 &
+gavelctl wait --for leader --timeout 10s
 """
 
 
@@ -35,7 +36,8 @@ def test_every_block_is_marked():
 
 
 def test_every_link_leads_somewhere():
-    for page in (*PAGES, "sidecar/README.md", "sidecar/clients/README.md", "deploy/migrate-leader-elector.md"):
+    for page in (*PAGES, "sidecar/README.md", "sidecar/clients/README.md", "deploy/migrate-leader-elector.md",
+                 "deploy/helm/README.md"):
         for target, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", text_of(page)):
             path = os.path.normpath(os.path.join(os.path.dirname(page), target)) if target else page
             assert os.path.exists(os.path.join(ROOT, path)), f"{page}: {target}"
@@ -43,6 +45,29 @@ def test_every_link_leads_somewhere():
                 headings = re.findall(r"^#+ (.*)$", text_of(path), re.MULTILINE)
                 anchors = {re.sub(r"[^\w -]", "", h.lower()).replace(" ", "-") for h in headings}
                 assert anchor in anchors, f"{page}: {target}#{anchor}"
+
+
+@pytest.mark.parametrize("page", ["deploy/recipes.md", "deploy/frameworks.md", "deploy/troubleshooting.md"])
+def test_a_page_lists_its_sections(page: str) -> None:
+    assert re.findall(r"^- \[(.*)\]\(#", text_of(page), re.MULTILINE) == list(sections_of(page))
+
+
+def test_the_front_page_links_to_every_guide() -> None:
+    guides = {str(path.relative_to(f"{ROOT}/deploy")) for path in Path(ROOT, "deploy").rglob("*.md")}
+    assert guides - set(re.findall(r"\]\(([^)#]*)", text_of("deploy/README.md"))) == {"README.md"}
+
+
+def test_no_guide_calls_a_program_in_the_build_folder() -> None:
+    for page in PAGES:
+        assert "build/release/gavel" not in text_of(page), page
+
+
+def test_troubleshooting_quotes_real_messages() -> None:
+    source = "".join(path.read_text() for path in Path(ROOT, "sidecar").rglob("*.c"))
+    source = re.sub(r'"\s+"', "", source)
+    rows = [line for line in text_of("deploy/troubleshooting.md").splitlines() if line.startswith("| ")]
+    quoted = re.findall(r'"(.*?)"', "\n".join(rows))
+    assert len(quoted) > 10 and [text for text in quoted if text not in source] == []
 
 
 def test_the_source_guide_names_what_exists():
@@ -148,7 +173,7 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
         command = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs -o mode=755 tmpfs /run && exec "$@"', "sh", *command]
     http = free_port()
     env = {"HOME": folder, "TMPDIR": folder, "PATH": f"{programs}:/usr/bin:/bin:{os.environ['PATH']}",
-           "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": "localhost:0",
+           "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": "localhost:0", "CLIENTS": f"{checkout}/sidecar/clients",
            **({} if LONG else {"GAVEL_MODE": "efficiency"})}
 
     def shell(script: str) -> str:
@@ -165,7 +190,7 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
 
 def test_the_install_lines_are_those_of_the_clients() -> None:
     """clients/test_packages.py runs them."""
-    lines = re.findall(r"^- \w+: (`.*?`)(?:.*(`.*`))?$", text_of("README.md"), re.MULTILINE)
+    lines = re.findall(r"^- \w[\w ,]*: (`.*?`)(?:.*(`.*`))?$", text_of("README.md"), re.MULTILINE)
     assert len(lines) == 5
     for quoted in (part for line in lines for part in line):
         assert quoted in text_of("sidecar/clients/README.md")
@@ -216,6 +241,5 @@ def test_commands_one_after_the_other(folder, redis, page):
         ["bash", "-c", script], cwd=folder, text=True, timeout=120, stdin=subprocess.DEVNULL,
         capture_output=True, env=clean_env({
             "HOME": folder, "PATH": f"{folder}/bin:{BIN}:" + os.environ["PATH"],
-            "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": f":{health}",
             "XDG_RUNTIME_DIR": folder, "RUNTIME_DIRECTORY": folder + "/run"}))
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]

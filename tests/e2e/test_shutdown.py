@@ -16,6 +16,7 @@ from e2e.crew import PATIENCE_S, ctl
 from e2e.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
 from kit.gavel_exec import Exec, is_running
+from kit.readme import framework
 from kit.redis_server import Redis
 from kit.sidecar import GAVELCTL, Sidecar, clean_env
 from kit.violation import Violation
@@ -50,31 +51,39 @@ process.on('SIGTERM', () => setTimeout(() => { log('finished'); process.exit(0) 
 setInterval(() => {}, 1000)
 log('working')
 """,
-    "work.py": """
+    "app.py": """
 import time
 def work():
     print("working", file=open("log", "a"), flush=True)
     time.sleep(3)
     print("finished", file=open("log", "a"), flush=True)
-def application(environ, start_response):
+def app(environ, start_response):
     work()
     start_response("204 No Content", [])
     return []
 """,
     "tasks.py": """
-import os, celery.signals, work
+import os, celery.signals
+from app import work
 app = celery.Celery(broker=os.environ["BROKER"])
-task = app.task(work.work)
+task = app.task(work)
 @celery.signals.worker_ready.connect
 def begin(**_):
     task.delay()
 """}
 PYTHON = f"{sys.executable} -S worker.py"
-PROGRAMS = {
-    "sh": ([], ["sh", "-c", f"{PYTHON} 3; exit"]),
-    "npm": ([], ["npm", "start", "--cache", "cache", "--no-update-notifier"]),
-    "celery": (["--single-child"], [sys.executable, "-m", "celery", "-q", "-A", "tasks", "worker", "-c", "1"]),
-    "gunicorn": (["--single-child"], [sys.executable, "-m", "gunicorn", "--bind", "unix:http", "work"])}
+# Words by which each program's command is found in frameworks.md.
+PROGRAMS = {"sh": "", "npm": "-- npm start", "celery": "-- celery -A tasks worker", "gunicorn": "-- gunicorn"}
+SETTINGS = ("C_FORCE_ROOT=1", "GUNICORN_CMD_ARGS=--bind=unix:http", "npm_config_cache=cache",
+            "npm_config_update_notifier=false")
+
+
+def options_and_command(program: str) -> tuple[list[str], list[str]]:
+    if program == "sh":
+        return [], ["sh", "-c", f"{PYTHON} 3; exit"]
+    options, command = framework(PROGRAMS[program]).split(" -- ")
+    python = [] if program == "npm" else [sys.executable, "-m"]
+    return [word for word in options.split() if word == "--single-child"], [*python, *command.split()]
 
 
 class Host:
@@ -119,10 +128,10 @@ def send_request(path: str, closing: Closing) -> None:
     for program in PROGRAMS for verb, stop in (("exec", "sigterm"), ("lock", "sigterm"), ("exec", "handover"))])
 def test_work_is_finished_before_the_next_one_starts(program: str, verb: str, stop: str, host: Host, redis: Redis,
                                                      new_host: Callable[..., Host], closing: Closing) -> None:
-    options, command = PROGRAMS[program]
+    options, command = options_and_command(program)
     host.pod.wait_leader()
     other = new_host("b", "--require-app")
-    first = host.run(verb, "env", f"BROKER={redis.url}/1", "C_FORCE_ROOT=1", *command, options=options)
+    first = host.run(verb, "env", f"BROKER={redis.url}/1", *SETTINGS, *command, options=options)
     if program == "gunicorn":
         send_request(host.folder + "/http", closing)
     host.wait_logged("working")

@@ -11,7 +11,8 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)
 README = os.path.join(ROOT, "README.md")
 PAGES = ("README.md", "deploy/install.md", "deploy/stores.md", "deploy/jobs.md", "deploy/operations.md",
          "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/members.md",
-         "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md")
+         "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md", "deploy/README.md",
+         "deploy/frameworks.md", "deploy/troubleshooting.md", "deploy/upgrading.md")
 
 
 def text_of(page: str) -> str:
@@ -42,6 +43,17 @@ def blocks_in(text: str) -> list[Block]:
     return [Block(*found) for found in re.findall(pattern, text, re.DOTALL)]
 
 
+def sections_of(page: str) -> dict[str, str]:
+    """The text under each heading of the second level."""
+    return dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", text_of(page), re.DOTALL | re.MULTILINE))
+
+
+def framework(words: str) -> str:
+    """The block of commands in frameworks.md that contains these words."""
+    (text,) = [text for _, text in commands("deploy/frameworks.md") if words in text]
+    return text
+
+
 def assert_prints(shown: str, printed: str) -> None:
     """Compares all but tokens, times and the widths of columns. A first line `...` stands for any lines."""
     def lines(text: str) -> list[str]:
@@ -56,16 +68,15 @@ def assert_prints(shown: str, printed: str) -> None:
 
 
 END_OF_BLOCK = "-- end of block --\n"
-# interrupt LINES COMMAND: stands in for a reader who presses Ctrl-C after so many lines.
+# interrupt LINES COMMAND: stands in for a reader who presses Ctrl-C after so many lines. The command must exit with 0.
 INTERRUPT = """interrupt() {
     output=$(mktemp)
-    sh -c "exec $2" >"$output" 2>&1 &
+    (eval "exec env --default-signal=INT $2") >"$output" 2>&1 &
     for _ in $(seq 600); do
         [ "$(wc -l <"$output")" -lt "$1" ] && kill -0 $! || break
         sleep 0.1
     done
-    kill $! || { cat "$output"; return 1; }
-    wait $! || :
+    kill -INT $! && wait $! || { cat "$output"; return 1; }
     head -n "$1" "$output"
 }
 """

@@ -71,13 +71,21 @@ need_long() {
     fi
     need_command qemu-aarch64 qemu-user
     need_command /usr/sbin/pgpool pgpool2
-    need_module celery python3-celery
-    need_module redis python3-redis
     need_command chromium chromium
     need_command chromedriver chromium-driver
     [ "$(id -u)" = 0 ] || return 0
     need_command containerd containerd
     need_command nft nftables
+}
+
+# For the examples in deploy/frameworks.md.
+need_frameworks() {
+    need_command alembic alembic
+    need_command ruby ruby
+    need_command php php-cli
+    need_module celery python3-celery
+    need_module redis python3-redis
+    need_module psycopg2 python3-psycopg2
 }
 
 need_quick() {
@@ -93,7 +101,7 @@ need_full() {
     need_fuzzer
     need_languages
     need_containers
-    [ -z "${GAVEL_LONG:-}" ] || need_long
+    [ -z "${GAVEL_LONG:-}" ] || { need_long; need_frameworks; }
     need_command ccache ccache
     need_command /usr/sbin/pgbouncer pgbouncer
     need_command ip iproute2
@@ -129,6 +137,7 @@ fetch_conda actionlint actionlint
     fetch_conda kubernetes-server=1.34 kube-controller-manager kube-apiserver kube-proxy kube-scheduler kubelet
 [ -n "${GAVEL_LONG:-}" ] || exit 0
 fetch_program cron cron sbin
+fetch_npm pm2 7.0.4
 [ "$(uname -m)" != x86_64 ] || fetch_conda qemu-execve-aarch64 qemu-execve-aarch64
 for package in redis-server valkey-server postgresql; do
     fetch_newest $package

@@ -91,6 +91,16 @@ fetch_conda() {
     fi
 }
 
+# fetch_npm PROGRAM VERSION: a program from the npm package of the same name.
+fetch_npm() {
+    command -v "$1" >/dev/null 2>&1 && return 0
+    if npm install --prefix "$tools/npm" --ignore-scripts --no-audit --no-fund --loglevel=error "$1@$2"; then
+        ln -sf "$tools/npm/node_modules/.bin/$1" "$tools"
+    else
+        echo "Some tests need $1 in PATH"
+    fi
+}
+
 # fetch_newest PACKAGE: a server in conda-forge's newest version, beside Debian's. It is not put in PATH. PostgreSQL's
 # user needs access, so it cannot be in the working copy.
 fetch_newest() {

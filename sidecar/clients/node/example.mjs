@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Gavel } from './gavel.mjs'
+import { Gavel } from 'gavel-sidecar-client'
 
 async function job (token) {
   console.log('write with', token)

@@ -1,4 +1,4 @@
-import { Gavel } from './gavel.mjs'
+import { Gavel } from 'gavel-sidecar-client'
 
 const gavel = new Gavel()
 const token = await gavel.token()

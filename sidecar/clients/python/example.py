@@ -11,4 +11,7 @@ def work(leadership):
         except Exception:
             logging.exception("job failed; trying again")
 
-Gavel().run(work)
+try:
+    Gavel().run(work)
+except KeyboardInterrupt:                # Ctrl-C; run() has released leadership
+    pass

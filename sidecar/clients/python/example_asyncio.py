@@ -13,4 +13,7 @@ async def main() -> None:
         await gavel.run(work)
 
 
-asyncio.run(main())
+try:
+    asyncio.run(main())
+except KeyboardInterrupt:
+    pass
