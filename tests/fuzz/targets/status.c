@@ -35,7 +35,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         require(stdout != NULL);
         print_table(json, false);
         print_for_people(json_object_get(json, "elections"), json);
-        summary_print_codes(json);
+        print_verdict_codes(json);
         print_locks(json);
         jobs_print(json);
         jobs_print_runs(json);
