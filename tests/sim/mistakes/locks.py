@@ -60,6 +60,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-break-frees-at-once', 'session.c', 'name, session->lease.boot_deadline_ns);', 'name, 0);'),
     ('lock-break-is-renewed', 'session.c', 'name, session->lease.boot_deadline_ns);', 'name, NEVER_NS);'),
     ('lock-break-takes-all', 'queues.c', 'call->queue == queue && !call->broken &&', '!call->broken &&'),
+    ('lock-break-becomes-failure', 'queues.c', 'call->has_news && !call->broken', 'call->has_news'),
     ('lock-break-before-grant', 'queues.c', '!call->broken && !call->has_news', '!call->broken'),
     # steps
     ('lock-one-change-a-step', 'session.c', 'session->changes, size);', 'session->changes, size > 0);'),
