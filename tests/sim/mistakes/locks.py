@@ -192,6 +192,7 @@ BY_UNIT: list[tuple[str, ...]] = [
      'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
     ('lock-doubt-wait-ends', 'queues.c', 'cause == CALL_CAUSE_TAKEN && !stays;', 'cause == CALL_CAUSE_TAKEN;'),
     ('lock-looks-when-unsure', 'session.c', 'step->may_look = !session->unsure;', 'step->may_look = true;'),
+    ('lock-sure-after-unsent', 'session.c', 'step->result.unsent && step->may_look', 'step->result.unsent'),
     ('kv-looks-when-unsure', 'kv-plan.c', '!step->may_look || ', ''),
     ('kv-looks-after-write', 'kv-plan.c', ' && !plan->has_written', ''),
     ('lock-lease-from-any-attempt', 'session.c', 'step->holds = session',

@@ -137,6 +137,10 @@ static void test_no_look_follows_an_unanswered_step(void **state) {
     fail_step(rig);
     await_step(rig);
     assert_false(rig->step.may_look);
+    rig->step.result.unsent = true; /* which says nothing about the step before */
+    fail_step(rig);
+    await_step(rig);
+    assert_false(rig->step.may_look);
     answer_step(rig);
     await_step(rig);
     assert_true(rig->step.may_look);
