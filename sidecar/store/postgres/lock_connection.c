@@ -12,10 +12,6 @@
 #define CONFIG_PAUSE_NS NS_PER_S
 #define OVERDUE_MIN_NS (500 * NS_PER_MS)
 
-static bool is_connecting(const struct pg_lock_connection *connection) {
-    return connection->gate.step != PG_GATE_IDLE;
-}
-
 static void schedule(struct pg_lock_connection *connection, int64_t connect_at_ns,
                      int64_t give_up_at_ns) {
     connection->connect_at_ns = connect_at_ns;
@@ -44,17 +40,8 @@ static void set_down(struct pg_lock_connection *connection, enum pg_failure fail
 }
 
 static void measure_round_trip(struct pg_lock_connection *connection) {
-    int64_t took_ns = clock_now().boot_ns - connection->link->sent.boot_ns;
+    int64_t took_ns = clock_now().boot_ns - connection->base.link->sent.boot_ns;
     connection->round_trip_ns = max_i64(took_ns, (connection->round_trip_ns + took_ns) / 2);
-}
-
-static void start_gate(struct pg_lock_connection *connection) {
-    size_t current = (size_t)(connection->link - connection->links);
-    size_t i = connection->up ? 1 - current : current;
-    connection->routes[i].preferred = connection->route->preferred;
-    connection->gate.link = &connection->links[i];
-    connection->gate.route = &connection->routes[i];
-    pg_gate_start(&connection->gate);
 }
 
 void pg_lock_disconnect(struct pg_lock_connection *connection, enum pg_failure failure,
@@ -65,7 +52,7 @@ void pg_lock_disconnect(struct pg_lock_connection *connection, enum pg_failure f
     schedule(connection, clock_now().boot_ns + pause_ns, NEVER_NS);
     store_status_connection_lost(connection->params->setup->status, connection->text);
     connection->events->lost(connection->context, failure, connection->text);
-    pg_link_close(connection->link);
+    pg_link_close(connection->base.link);
 }
 
 /* A pooler may end long transactions. gavel can neither read nor change its settings. */
@@ -88,7 +75,7 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
 
 static void on_reply(void *context, const struct pg_reply *reply) {
     struct pg_lock_connection *connection = context;
-    pg_gate_cancel(&connection->gate);
+    pg_connection_cancel(&connection->base);
     schedule(connection, NEVER_NS, NEVER_NS);
     measure_round_trip(connection);
     if (!reply->failed) {
@@ -102,20 +89,19 @@ static void on_notified(void *context, const char *payload) {
     connection->events->notified(connection->context, payload);
 }
 
-static const struct pg_link_events link_events = {NULL, on_down, on_reply, on_notified};
-
-static void log_connected(const struct pg_lock_connection *connection, const struct pg_peer *peer) {
+static void log_connected(const struct pg_lock_connection *connection) {
+    const struct pg_peer *peer = &connection->check.peer;
     const struct log_field fields[] = {LOG_TEXT("server", peer->identity),
                                        LOG_NUMBER("backend", peer->pid)};
     char version[32];
-    int number = PQserverVersion(connection->link->conn);
+    int number = PQserverVersion(connection->base.link->conn);
     (void)snprintf(version, sizeof version, "postgres %d.%d", number / 10000, number % 10000);
     store_status_connected(connection->params->setup->status, version, fields,
                            sizeof fields / sizeof fields[0]);
-    if (connection->gate.refused[0] != '\0') {
+    if (connection->check.refused[0] != '\0') {
         bool unique = pg_identity_is_unique(peer->refused);
         log_event(
-            LOG_WARN, "store-limited", LOG_TEXT("refused", connection->gate.refused),
+            LOG_WARN, "store-limited", LOG_TEXT("refused", connection->check.refused),
             LOG_TEXT("effect",
                      unique ? "none on who leads"
                             : "cannot verify the server's identity, so each new leader waits for "
@@ -123,30 +109,26 @@ static void log_connected(const struct pg_lock_connection *connection, const str
     }
 }
 
-static void on_gate_opened(void *context, const struct pg_peer *peer) {
+static void on_checked(void *context) {
     struct pg_lock_connection *connection = context;
     if (connection->up) {
         char text[PG_TEXT_MAX];
         pg_route_blame(
-            connection->route,
+            connection->base.route,
             "the server did not reply in time on this connection, but answers on a new one", text);
         store_status_connection_lost(connection->params->setup->status, text);
-        pg_link_close(connection->link);
     }
+    pg_connection_accept(&connection->base);
     connection->up = true;
     connection->refused = false;
     connection->text[0] = '\0';
-    connection->route = connection->gate.route;
-    connection->link = connection->gate.link;
-    connection->link->events = &link_events;
-    connection->link->context = connection;
     schedule(connection, NEVER_NS, NEVER_NS);
     measure_round_trip(connection);
-    log_connected(connection, peer);
-    connection->events->opened(connection->context, peer);
+    log_connected(connection);
+    connection->events->opened(connection->context, &connection->check.peer);
 }
 
-static void on_gate_failed(void *context, enum pg_failure failure, const char *text) {
+static void on_failed(void *context, enum pg_failure failure, const char *text) {
     struct pg_lock_connection *connection = context;
     const struct store_setup *setup = connection->params->setup;
     schedule(connection, clock_now().boot_ns + backoff_ns(connection, failure),
@@ -160,7 +142,7 @@ static void on_gate_failed(void *context, enum pg_failure failure, const char *t
     }
     set_down(connection, failure, text);
     /* After a timeout, requests keep waiting until their own deadline. */
-    if (!connection->gate.timed_out) {
+    if (!connection->base.timed_out) {
         connection->events->failed(connection->context, failure, connection->text);
     }
 }
@@ -169,7 +151,7 @@ static void on_timer(struct timer *timer) {
     struct pg_lock_connection *connection = timer->context;
     if (connection->give_up_at_ns <= clock_now().boot_ns) {
         char text[PG_TEXT_MAX];
-        pg_route_blame(connection->route,
+        pg_route_blame(connection->base.route,
                        connection->give_up_at_ns == 0
                            ? "the connection was lost while sending"
                            : "the server did not reply in time; closed the connection",
@@ -179,48 +161,40 @@ static void on_timer(struct timer *timer) {
     }
     schedule(connection, NEVER_NS, connection->give_up_at_ns);
     if (connection->up) {
-        start_gate(connection);
+        pg_connection_open(&connection->base);
     } else {
         connection->events->may_connect(connection->context);
     }
 }
 
 void pg_lock_init(struct pg_lock_connection *connection, struct open_handles *handles) {
-    const struct store_setup *setup = connection->params->setup;
-    for (size_t i = 0; i < 2; i++) {
-        pg_route_init(&connection->routes[i], setup->loop, handles, setup->access.url,
-                      setup->identity);
-        pg_route_set_access(&connection->routes[i], &setup->access);
-        pg_link_init(&connection->links[i], setup->loop, handles, &link_events, connection);
-    }
-    connection->link = &connection->links[0];
-    connection->route = &connection->routes[0];
-    connection->gate = (struct pg_gate){.params = connection->params,
-                                        .route = connection->route,
-                                        .link = connection->link,
-                                        .loop = setup->loop,
-                                        .handles = handles,
-                                        .opened = on_gate_opened,
-                                        .failed = on_gate_failed,
-                                        .context = connection};
-    pg_gate_init(&connection->gate);
-    timer_init(&connection->timer, setup->loop, handles, on_timer, connection);
+    static const struct pg_link_events events = {NULL, on_down, on_reply, on_notified};
+    const struct pg_params *params = connection->params;
+    connection->base = (struct pg_connection){
+        .params = params, .events = &events, .failed = on_failed, .context = connection};
+    connection->check = (struct pg_lock_check){.params = params,
+                                               .connection = &connection->base,
+                                               .passed = on_checked,
+                                               .context = connection};
+    pg_connection_init(&connection->base, handles);
+    pg_lock_check_init(&connection->check, handles);
+    timer_init(&connection->timer, params->setup->loop, handles, on_timer, connection);
     connection->timer.input_first = true;
     schedule(connection, NEVER_NS, NEVER_NS);
 }
 
-bool pg_lock_ask_turn(struct pg_lock_connection *connection) {
-    if (!connection->up && !is_connecting(connection) && connection->connect_at_ns == NEVER_NS) {
-        start_gate(connection);
+bool pg_lock_acquire(struct pg_lock_connection *connection) {
+    if (!connection->up && connection->connect_at_ns == NEVER_NS) {
+        pg_connection_open(&connection->base);
     }
-    return connection->up && connection->link->state == PG_LINK_READY;
+    return connection->up && connection->base.link->state == PG_LINK_READY;
 }
 
 void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, bool holds) {
     const struct pg_params *params = connection->params;
-    assert(connection->up && connection->link->state == PG_LINK_READY);
-    bool sent = pg_link_send(connection->link, sql->text);
-    int64_t sent_ns = connection->link->sent.boot_ns;
+    assert(connection->up && connection->base.link->state == PG_LINK_READY);
+    bool sent = pg_link_send(connection->base.link, sql->text);
+    int64_t sent_ns = connection->base.link->sent.boot_ns;
     /* New backends burden a slow server, so its usual slowness opens none. */
     int64_t overdue_ns = max_i64(
         2 * max_i64(params->attempt_ms * NS_PER_MS, connection->round_trip_ns), OVERDUE_MIN_NS);
@@ -230,11 +204,8 @@ void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, boo
 }
 
 void pg_lock_reload(struct pg_lock_connection *connection) {
-    for (size_t i = 0; i < 2; i++) {
-        pg_route_set_access(&connection->routes[i], &connection->params->setup->access);
-    }
-    if (!connection->up || is_connecting(connection)) {
-        pg_gate_cancel(&connection->gate); /* or the old server would get the new login */
+    bool was_opening = pg_connection_reload(&connection->base);
+    if (was_opening || !connection->up) {
         schedule(connection, clock_now().boot_ns, connection->give_up_at_ns);
     }
 }
@@ -245,14 +216,13 @@ void pg_lock_why_down(const struct pg_lock_connection *connection, char text[PG_
     } else {
         char what[PG_TEXT_MAX];
         (void)snprintf(what, sizeof what, "still connecting: waiting for the reply to %s",
-                       pg_gate_awaited(&connection->gate));
-        pg_route_blame(connection->gate.route, what, text);
+                       pg_connection_awaited(&connection->base));
+        pg_route_blame(connection->base.new_route, what, text);
     }
 }
 
 void pg_lock_close(struct pg_lock_connection *connection) {
     connection->up = false;
-    pg_gate_close(&connection->gate);
-    pg_link_close(connection->link);
+    pg_connection_close(&connection->base);
     timer_close(&connection->timer);
 }

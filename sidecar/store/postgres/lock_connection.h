@@ -2,15 +2,18 @@
 #define GAVEL_STORE_POSTGRES_LOCK_CONNECTION_H
 
 #include "net/backoff.h"
-#include "store/postgres/gate.h"
+#include "store/postgres/lock_check.h"
 
 /*
- * Keeps a lock connection: opens it through the gate, backs off after failures, and gives it up
- * when it is silent. Connecting goes on however long a request waits.
+ * The lock connection, whose session holds the elections' advisory locks. This file decides when to
+ * open and when to close it. connection.c finds the server, and lock_check.c checks the session.
  *
- * Closing a connection releases its locks, so a reply may take until no lease can still run. If the
- * connection holds none and a reply is overdue, a new one opens beside it. The reply or the new
- * connection, whichever comes first, decides which stays.
+ * - After a failure it backs off. A round of connecting goes on after the request that caused it
+ *   has timed out, or a distant server could never be reached.
+ * - Closing the connection releases its locks. So a silent connection is closed only after one ttl,
+ *   when no lease on it can still run.
+ * - If the connection holds no lock and a reply is overdue, a new one is opened beside it. If the
+ *   reply arrives first, the old one stays. Otherwise the new one replaces it.
  *
  * Events come from the loop or from pg_lock_disconnect(). Their handlers may close the connection.
  */
@@ -30,16 +33,13 @@ struct pg_lock_connection {
     const struct pg_lock_events *events;
     void *context;
 
-    bool up; /* connected and checked by the gate */
-    struct pg_link *link;
-    struct pg_route *route;
+    struct pg_connection base;
+    bool up;                /* connected and checked */
     int64_t round_trip_ns;  /* of recent messages; rises at once and falls slowly */
     bool refused;           /* it is not up although a server answers */
     char text[PG_TEXT_MAX]; /* why it is not up */
 
-    struct pg_gate gate;
-    struct pg_link links[2]; /* the gate uses the other link and route while one is up */
-    struct pg_route routes[2];
+    struct pg_lock_check check;
     struct timer timer;
     struct backoff backoff;
     int64_t connect_at_ns; /* BOOTTIME of the next attempt to connect; NEVER_NS: none scheduled */
@@ -49,7 +49,7 @@ struct pg_lock_connection {
 /* Set the first three members before. */
 void pg_lock_init(struct pg_lock_connection *connection, struct open_handles *handles);
 /* Whether a message can be sent now. Starts connecting if that is needed and allowed. */
-bool pg_lock_ask_turn(struct pg_lock_connection *connection);
+bool pg_lock_acquire(struct pg_lock_connection *connection);
 /* Frees the text. `holds`: the connection holds a lock. */
 void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, bool holds);
 void pg_lock_disconnect(struct pg_lock_connection *connection, enum pg_failure failure,

@@ -74,7 +74,7 @@ static void succeed(struct pg_named_locks *steps, struct pg_named_request *reque
                     const char *server) {
     struct store_event event = {.reply = {.outcome = OUTCOME_YES}};
     pg_copy_line(event.reply.server, sizeof event.reply.server, server);
-    request->step->result.wakes = steps->connection.peer.listening != 0;
+    request->step->result.wakes = steps->peer.listening != 0;
     finish(steps, request, &event);
 }
 
@@ -100,7 +100,7 @@ static void succeed_with_items(struct pg_named_locks *steps, struct pg_named_req
 /* --- Sending. Nothing here calls back. -------------------------------------------------------- */
 
 static bool must_listen(const struct pg_named_locks *steps, const struct lock_step *step) {
-    const struct pg_named_peer *peer = &steps->connection.peer;
+    const struct pg_named_peer *peer = &steps->peer;
     return peer->dedicated && step->session != 0 && !step->leave &&
            step->session != peer->listening;
 }
@@ -120,7 +120,7 @@ static bool looks_first(const struct pg_named_locks *steps,
 
 static enum pg_named_purpose next_message(const struct pg_named_locks *steps,
                                           const struct pg_named_request *request) {
-    const struct pg_named_peer *peer = &steps->connection.peer;
+    const struct pg_named_peer *peer = &steps->peer;
     if (looks_first(steps, request)) { /* it grants nothing, so the table needs no check */
         return PG_NAMED_LOOK;
     }
@@ -140,7 +140,7 @@ static enum pg_named_purpose next_message(const struct pg_named_locks *steps,
 static void format_message(struct pg_named_locks *steps, struct pg_named_request *request,
                            struct pg_sql *sql) {
     struct instant now = clock_now();
-    struct pg_named_message message = {steps->params, &steps->connection.peer, request->step,
+    struct pg_named_message message = {steps->params, &steps->peer, request->step,
                                        (deadline_ns(request) - now.boot_ns) / NS_PER_MS + 1};
     uint64_t random;
     switch (steps->message) {
@@ -171,6 +171,14 @@ static void format_message(struct pg_named_locks *steps, struct pg_named_request
     if (request->sent.boot_ns == 0) { /* else it is sent again, and the first copy may count */
         request->sent = now;
     }
+}
+
+static void disconnect(struct pg_named_locks *steps) {
+    struct pg_link *link = steps->connection.link;
+    if (link->state == PG_LINK_BUSY && steps->params->options->synchronous) {
+        pg_link_cancel(link); /* it may wait for a standby, with the header locked */
+    }
+    pg_link_close(link);
 }
 
 static void send_text(struct pg_named_locks *steps, const char *text) {
@@ -212,7 +220,7 @@ static void proceed(struct pg_named_locks *steps) {
         free(sql.text);
     }
     if (request != NULL && link->state == PG_LINK_DOWN) {
-        pg_named_connection_open(&steps->connection);
+        pg_connection_open(&steps->connection);
     }
     int64_t due_ns = NEVER_NS;
     for (size_t i = 0; i < REQUESTS; i++) {
@@ -236,7 +244,7 @@ static void after_check(struct pg_named_locks *steps, struct pg_named_request *r
     const char *role = pg_value(pg_find_result(reply, "role"), 0, "role");
     char text[PG_TEXT_MAX];
     enum pg_table_state state = pg_table_check(&pg_lock_table, steps->params, role, reply, text);
-    if (steps->params->setup->election_count == 0) { /* else the gate does it */
+    if (steps->params->setup->election_count == 0) { /* else lock_check.c does it */
         (void)pg_table_report_exposed(reply, &steps->exposed_limit);
     }
     steps->table = state == PG_TABLE_GOOD ? PG_NAMED_GOOD : PG_NAMED_UNCHECKED;
@@ -244,7 +252,7 @@ static void after_check(struct pg_named_locks *steps, struct pg_named_request *r
         return;
     }
     if (request->step->listing && state != PG_TABLE_UNUSABLE) {
-        succeed_with_items(steps, request, steps->connection.peer.server, NULL);
+        succeed_with_items(steps, request, steps->peer.server, NULL);
     } else if (state != PG_TABLE_MISSING) {
         fail(steps, request, PG_FAILURE_CONFIG, text);
     } else if (request->creations == PG_CREATIONS_MAX) {
@@ -260,7 +268,7 @@ static void after_trial(struct pg_named_locks *steps, struct pg_named_request *r
     const char *role = pg_value(pg_find_result(reply, "role"), 0, "role");
     struct store_event event = {.reply = {.outcome = OUTCOME_YES}};
     if (pg_table_try(&pg_lock_table, steps->params, role, reply, event.text)) {
-        memcpy(event.reply.server, steps->connection.peer.server, sizeof event.reply.server);
+        memcpy(event.reply.server, steps->peer.server, sizeof event.reply.server);
         finish(steps, request, &event);
     } else {
         fail(steps, request, PG_FAILURE_CONFIG, event.text);
@@ -270,7 +278,7 @@ static void after_trial(struct pg_named_locks *steps, struct pg_named_request *r
 /* Without a session it has read all sessions, so the sidecar need not connect for a survey. */
 static void after_look(struct pg_named_locks *steps, struct pg_named_request *request,
                        const struct pg_reply *reply) {
-    const char *server = steps->connection.peer.server;
+    const char *server = steps->peer.server;
     if (!pg_named_read_look(request->step, pg_find_result(reply, "item"),
                             clock_now().real_ns / NS_PER_US)) {
         request->looked = true;
@@ -286,7 +294,7 @@ static void after_work(struct pg_named_locks *steps, struct pg_named_request *re
     const PGresult *verdict = pg_find_result(reply, "verdict");
     struct lock_step *step = request->step;
     if (must_listen(steps, step)) {
-        steps->connection.peer.listening = step->session;
+        steps->peer.listening = step->session;
         if (step->confirmed > 0) { /* it may have missed a turn */
             report_turn(steps, 0, NULL);
         }
@@ -304,7 +312,7 @@ static void after_work(struct pg_named_locks *steps, struct pg_named_request *re
 
 static void after_commit(struct pg_named_locks *steps, struct pg_named_request *request,
                          const struct pg_reply *reply) {
-    struct pg_named_peer *peer = &steps->connection.peer;
+    struct pg_named_peer *peer = &steps->peer;
     const PGresult *standbys = pg_find_result(reply, "standbys");
     const PGresult *epoch = pg_find_result(reply, "epoch");
     if (standbys != NULL && !pg_is_synchronous(standbys)) {
@@ -331,19 +339,19 @@ static void after_commit(struct pg_named_locks *steps, struct pg_named_request *
 
 /* Whether the session refuses PREPARE or LISTEN, or is shared after all. */
 static bool is_limited(const struct pg_named_locks *steps, const struct pg_reply *reply) {
-    return steps->connection.peer.dedicated &&
+    return steps->peer.dedicated &&
            (strcmp(reply->sqlstate, "0A000") == 0 || strcmp(reply->sqlstate, "26000") == 0 ||
             (steps->message == PG_NAMED_PREPARE && reply->failure == PG_FAILURE_OTHER));
 }
 
 static void after_error(struct pg_named_locks *steps, struct pg_named_request *request,
                         const struct pg_reply *reply) {
-    struct pg_named_peer *peer = &steps->connection.peer;
+    struct pg_named_peer *peer = &steps->peer;
     bool checked = steps->message != PG_NAMED_CHECK && steps->message != PG_NAMED_CREATE;
     steps->table = PG_NAMED_UNCHECKED;
     peer->listening = 0; /* unknown */
     if (reply->failure == PG_FAILURE_WRONG_SERVER || reply->failure == PG_FAILURE_LOST) {
-        pg_named_connection_drop(&steps->connection);
+        disconnect(steps);
     }
     if (is_limited(steps, reply)) {
         peer->dedicated = false;
@@ -360,22 +368,22 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     struct pg_named_request *request = steps->running;
     const struct pg_link *link = steps->connection.link;
     steps->running = NULL;
-    pg_named_connection_cancel_opening(&steps->connection);
+    pg_connection_cancel(&steps->connection);
     int64_t sent_ns =
         request != NULL && request->sent.boot_ns != 0 ? request->sent.boot_ns : link->sent.boot_ns;
     steps->round_trip_ns = max_i64(clock_now().boot_ns - sent_ns, steps->round_trip_ns / 2);
     if (PQtransactionStatus(link->conn) != PQTRANS_IDLE) { /* the error has freed the header */
         send_text(steps, "ROLLBACK");
     }
-    if (request == NULL) {                    /* to ROLLBACK, or for a request that has expired */
-        steps->connection.peer.listening = 0; /* unknown */
+    if (request == NULL) {         /* to ROLLBACK, or for a request that has expired */
+        steps->peer.listening = 0; /* unknown */
     } else if (steps->message == PG_NAMED_CREATE && pg_table_was_created(reply)) {
         steps->table = PG_NAMED_UNCHECKED;
         request->creations++;
     } else if (reply->failed) {
         after_error(steps, request, reply);
     } else if (!pg_is_committed(reply)) {
-        steps->connection.peer.listening = 0; /* unknown */
+        steps->peer.listening = 0; /* unknown */
         fail(steps, request, PG_FAILURE_OTHER, pg_why_not_committed(reply));
     } else {
         after_commit(steps, request, reply);
@@ -390,15 +398,68 @@ static void on_notified(void *context, const char *payload) {
     const struct pg_named_locks *steps = context;
     char name[LOCK_NAME_MAX + 1];
     if (pg_named_read_name(payload, name)) {
-        report_turn(steps, steps->connection.peer.listening, name);
+        report_turn(steps, steps->peer.listening, name);
     }
 }
 
-static void on_opened(void *context) {
+static void ask_facts(struct pg_named_locks *steps, bool with_server) {
+    struct pg_sql sql = {0};
+    steps->asks_server = with_server;
+    pg_sql_step_facts(&sql, with_server);
+    pg_connection_query(&steps->connection, steps->connection.new_link, &sql);
+}
+
+static void on_logged_in(void *context) {
+    ask_facts(context, true);
+}
+
+static void reject_address(void *context, enum pg_failure failure, const char *why) {
     struct pg_named_locks *steps = context;
+    pg_connection_reject(&steps->connection, failure, why);
+}
+
+/* A message in flight on the old connection gets no reply, and is sent again. */
+static void use_new_connection(struct pg_named_locks *steps, const PGresult *facts) {
+    disconnect(steps);
+    pg_connection_accept(&steps->connection);
+    bool direct =
+        PQbackendPID(steps->connection.link->conn) == strtol(pg_value(facts, 0, "pid"), NULL, 10);
+    steps->peer =
+        (struct pg_named_peer){.dedicated = direct || steps->params->options->session_pooler};
+    pg_copy_line(steps->peer.server, sizeof steps->peer.server, pg_value(facts, 0, "server"));
+    steps->connected_before = true;
     steps->running = NULL;
     steps->table = PG_NAMED_UNCHECKED;
     proceed(steps);
+}
+
+/* This session holds no lock, so any primary will do, even behind a pooler. */
+static void on_facts(void *context, const struct pg_reply *reply) {
+    struct pg_named_locks *steps = context;
+    const PGresult *facts = pg_find_result(reply, "pid");
+    bool refused = reply->failed && (reply->failure == PG_FAILURE_CONFIG ||
+                                     strcmp(reply->sqlstate, "0A000") == 0); /* not supported */
+    if (refused && steps->asks_server) {
+        ask_facts(steps, false);
+    } else if (reply->failed) {
+        reject_address(steps, reply->failure, reply->text);
+    } else if (pg_is_true(pg_value(facts, 0, "recovery"))) {
+        reject_address(steps, PG_FAILURE_WRONG_SERVER,
+                       "not-primary: the server is a standby in recovery and cannot hold locks");
+    } else if (strcmp(pg_value(facts, 0, "read_only"), "off") != 0) {
+        reject_address(steps, PG_FAILURE_WRONG_SERVER,
+                       "read-only: the server accepts no writes (default_transaction_read_only)");
+    } else if (PQserverVersion(steps->connection.new_link->conn) < PG_VERSION_MIN) {
+        reject_address(steps, PG_FAILURE_CONFIG, "gavel requires PostgreSQL 14 or later");
+    } else {
+        use_new_connection(steps, facts);
+    }
+}
+
+static void explain_timeout(void *context, int64_t timeout_ns, char text[PG_TEXT_MAX]) {
+    const struct pg_named_locks *steps = context;
+    (void)timeout_ns;
+    pg_route_blame_address(steps->connection.new_route, "connecting timed out", text);
 }
 
 static void on_down(void *context, enum pg_failure failure, const char *text) {
@@ -407,7 +468,7 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
     steps->running = NULL;
     if (request != NULL) {
         fail(steps, request, failure, text);
-    } else if (steps->connection.peer.listening != 0) {
+    } else if (steps->peer.listening != 0) {
         report_turn(steps, 0, NULL); /* waiters make a step, which listens again */
     }
     proceed(steps);
@@ -431,21 +492,19 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     proceed(steps);
 }
 
-static const struct pg_named_events events = {
-    on_opened, on_failed, {NULL, on_down, on_reply, on_notified}};
-
 static void expire(struct pg_named_locks *steps, struct pg_named_request *request) {
     const struct pg_link *link = steps->connection.link;
     char text[PG_TEXT_MAX];
-    pg_route_blame(&steps->connection.route,
-                   link->state == PG_LINK_DOWN ? "still connecting to the server"
-                                               : "the server did not reply in time",
-                   text);
+    if (link->state == PG_LINK_DOWN) {
+        pg_route_blame(steps->connection.new_route, "still connecting to the server", text);
+    } else {
+        pg_route_blame(steps->connection.route, "the server did not reply in time", text);
+    }
     if (steps->running == request || steps->running == NULL) {
         steps->running = NULL;
         /* Setting up a connection to a distant server takes longer than one request may. */
         if (clock_now().boot_ns >= silent_from_ns(steps, request->step)) {
-            pg_named_connection_drop(&steps->connection);
+            disconnect(steps);
         }
     }
     fail(steps, request, PG_FAILURE_LOST, text);
@@ -460,25 +519,33 @@ static void on_timer(struct timer *timer) {
         }
     }
     if (first_request(steps) == NULL && steps->idle_until_ns <= now_ns) {
-        pg_named_connection_cancel_opening(&steps->connection);
-        pg_named_connection_drop(&steps->connection);
+        pg_connection_cancel(&steps->connection);
+        disconnect(steps);
         return;
     }
     if (overdue_at_ns(steps) <= now_ns) {
         first_request(steps)->overdue = true;
-        pg_named_connection_open(&steps->connection);
+        pg_connection_open(&steps->connection);
     }
     proceed(steps);
 }
 
 void pg_named_locks_init(struct pg_named_locks *steps, const struct pg_params *params,
                          struct open_handles *handles) {
+    static const struct pg_check_events check = {
+        {on_logged_in, reject_address, on_facts, NULL}, explain_timeout, NULL};
+    static const struct pg_link_events events = {NULL, on_down, on_reply, on_notified};
     *steps = (struct pg_named_locks){
         .params = params,
         .handles = handles,
-        .connection = {.params = params, .events = &events, .context = steps},
+        .connection = {.params = params,
+                       .check = &check,
+                       .check_context = steps,
+                       .events = &events,
+                       .failed = on_failed,
+                       .context = steps},
     };
-    pg_named_connection_init(&steps->connection, handles);
+    pg_connection_init(&steps->connection, handles);
     timer_init(&steps->timer, params->setup->loop, handles, on_timer, steps);
     steps->timer.input_first = true;
 }
@@ -505,11 +572,17 @@ void pg_named_locks_submit_trial(struct pg_named_locks *steps, struct store_batc
     proceed(steps);
 }
 
+void pg_named_locks_reload(struct pg_named_locks *steps) {
+    if (pg_connection_reload(&steps->connection)) {
+        pg_connection_open(&steps->connection);
+    }
+}
+
 void pg_named_locks_close(struct pg_named_locks *steps) {
     for (size_t i = 0; i < REQUESTS; i++) {
         steps->requests[i].step = NULL;
     }
     steps->running = NULL;
-    pg_named_connection_close(&steps->connection);
+    pg_connection_close(&steps->connection);
     timer_close(&steps->timer);
 }

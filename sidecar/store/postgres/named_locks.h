@@ -2,7 +2,8 @@
 #define GAVEL_STORE_POSTGRES_NAMED_LOCKS_H
 
 #include "base/log.h"
-#include "store/postgres/named_connection.h"
+#include "store/postgres/connection.h"
+#include "store/postgres/sql_steps.h"
 
 /*
  * Steps and listings of named locks, in the table gavel_lock. A step is one message. The table is
@@ -36,7 +37,10 @@ struct pg_named_request {
 struct pg_named_locks {
     const struct pg_params *params;
     struct open_handles *handles;
-    struct pg_named_connection connection;
+    struct pg_connection connection;
+    struct pg_named_peer peer;
+    bool asks_server; /* the check of the new session asks for the server's identity */
+    bool connected_before;
     struct pg_named_request requests[3]; /* step, listing and trial, served in this order */
     struct lock_step trial;              /* stands for the batch in its `context` */
     struct pg_named_request *running;    /* of the message in flight; NULL: none */
@@ -55,6 +59,8 @@ void pg_named_locks_init(struct pg_named_locks *steps, const struct pg_params *p
 void pg_named_locks_submit(struct pg_named_locks *steps, struct lock_step *step);
 /* For a batch with TRIAL_LOCKS. */
 void pg_named_locks_submit_trial(struct pg_named_locks *steps, struct store_batch *batch);
+/* Uses the setup's URL and login from now on. */
+void pg_named_locks_reload(struct pg_named_locks *steps);
 void pg_named_locks_close(struct pg_named_locks *steps);
 
 #endif

@@ -180,11 +180,11 @@ static void send_batch(struct pg_store *store) {
     }
     struct pg_session *session = session_for_batch(store);
     if (session != NULL) {
-        (void)pg_lock_ask_turn(&session->connection); /* connects */
+        (void)pg_lock_acquire(&session->connection); /* connects */
     }
     bool ready = session != NULL && session->connection.up;
     if (pg_pool_acquire(&store->pool, PG_CLIENT_RECORDS,
-                        ready ? session->connection.route : NULL)) {
+                        ready ? session->connection.base.route : NULL)) {
         assert(ready);
         pg_batches_send(&store->batches, &session->peer, session->connection.round_trip_ns);
     }
@@ -226,7 +226,8 @@ static void fail_requests(struct pg_session *session, enum pg_failure failure, c
     }
 }
 
-/* The second connection may have shared the fate of the first, and the gate needs its slot. */
+/* The second connection may have shared the fate of the first, and the check of a new session needs
+ * its place on the server. */
 static void close_pool(struct pg_store *store) {
     if (store->session_count == 1) {
         pg_pool_close_unused(&store->pool);
@@ -336,7 +337,7 @@ static void send_locks(struct pg_session *session) {
     const struct pg_lock_message *message = &session->message;
     int64_t due_ns = send_due_ns(session);
     session->send_at_ns = 0;
-    if (due_ns == NEVER_NS || !pg_lock_ask_turn(&session->connection)) {
+    if (due_ns == NEVER_NS || !pg_lock_acquire(&session->connection)) {
         return;
     }
     struct instant now = clock_now();
@@ -364,7 +365,8 @@ static void send_row(struct pg_store *store) {
     size_t i = 0;
     bool queued = !store->handles.closing && next_row_request(store, &i);
     const struct pg_session *session = session_for(store, i);
-    if (!pg_pool_acquire(&store->pool, PG_CLIENT_ROWS, queued ? session->connection.route : NULL)) {
+    if (!pg_pool_acquire(&store->pool, PG_CLIENT_ROWS,
+                         queued ? session->connection.base.route : NULL)) {
         return;
     }
     struct pg_election *election = &store->elections[i];
@@ -490,7 +492,7 @@ static void handle_error(struct pg_session *session, const struct pg_reply *repl
         apply_decision(session->store, jobs[i].election,
                        pg_request_lock_failed(election, &jobs[i], returned, reply));
     }
-    /* Reconnecting lets the gate find a way around a feature that is refused now. */
+    /* Reconnecting lets lock_check.c find a way around a feature that is refused now. */
     bool refused = reply->failure != PG_FAILURE_TEMPORARY && !holds_any(session);
     if (session->connection.up && (refused || session->store->params.options->transaction)) {
         pg_lock_disconnect(&session->connection, reply->failure, reply->text);
@@ -561,7 +563,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     if (!reply->failed && session->message.depth >= PG_DEPTH_SERVER) {
         problem = check_session(session, pg_find_result(reply, "fact"));
     }
-    session->in_transaction = PQtransactionStatus(connection->link->conn) == PQTRANS_INTRANS;
+    session->in_transaction = PQtransactionStatus(connection->base.link->conn) == PQTRANS_INTRANS;
     if (problem != NULL) {
         pg_lock_disconnect(connection, PG_FAILURE_WRONG_SERVER, problem);
     } else if (session->message.depth != PG_DEPTH_FULL) {
@@ -590,7 +592,7 @@ static void on_notified(void *context, const char *payload) {
             struct pg_sql plan = {0};
             struct pg_row_job job = {.name = &store->elections[i].name, .peer = &session->peer};
             pg_sql_plan_mint(&plan, &store->params, &job);
-            pg_pool_warm_up(&store->pool, session->connection.route, &plan);
+            pg_pool_warm_up(&store->pool, session->connection.base.route, &plan);
         } else if (strcmp(what, " clean") == 0 || what[0] == '\0') {
             struct store_event event = {
                 .type = STORE_WAKE, .election = i, .clean = what[0] != '\0'};
@@ -644,7 +646,7 @@ static void explain_timeout(const struct pg_session *session, bool waits_for_poo
     if (!session->connection.up) {
         pg_lock_why_down(&session->connection, text);
     } else {
-        pg_route_blame(session->connection.route,
+        pg_route_blame(session->connection.base.route,
                        waits_for_pool ? pg_pool_why_waiting(&session->store->pool)
                                       : "the server did not reply in time",
                        text);
@@ -713,7 +715,7 @@ static void postgres_submit(struct store *base, const struct store_request *requ
 static void postgres_submit_batch(struct store *base, struct store_batch *batch) {
     struct pg_store *store = postgres_store(base);
     assert(batch->election < store->setup.election_count);
-    if (batch->trial == TRIAL_LOCKS) { /* they also work where the gate refuses elections */
+    if (batch->trial == TRIAL_LOCKS) { /* they also work where lock_check.c refuses elections */
         pg_named_locks_submit_trial(&store->named_locks, batch);
         return;
     }
@@ -863,14 +865,14 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
         return false;
     }
     /* It may lead to another cluster, with other locks, while this replica still leads. */
-    bool connected = store->connected_before || store->named_locks.connection.connected_before;
+    bool connected = store->connected_before || store->named_locks.connected_before;
     if (connected && !pg_url_same_host(store->setup.access.url, access->url)) {
         error_set(error, "names another host or port, which may have other locks; restart gavel to "
                          "use it");
         return false;
     }
     store->setup.access = *access;
-    pg_named_connection_reload(&store->named_locks.connection);
+    pg_named_locks_reload(&store->named_locks);
     for (size_t i = 0; i < store->session_count && store->setup.election_count > 0; i++) {
         pg_lock_reload(&store->sessions[i].connection);
     }

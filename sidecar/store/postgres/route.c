@@ -498,6 +498,10 @@ enum pg_route_next pg_route_next(struct pg_route *route) {
     return PG_ROUTE_RESOLVING;
 }
 
+bool pg_route_is_last(const struct pg_route *route) {
+    return route->hosts_tried == route->target.count && route->next_address == route->address_count;
+}
+
 bool pg_route_open(const struct pg_route *route, struct pg_link *link, enum pg_failure *failure,
                    char text[PG_TEXT_MAX]) {
     assert(route->host < route->target.count);
@@ -548,14 +552,18 @@ bool pg_route_open(const struct pg_route *route, struct pg_link *link, enum pg_f
     return open;
 }
 
-void pg_route_describe(const struct pg_route *route, char *text, size_t size) {
+void pg_route_blame_address(const struct pg_route *route, const char *what,
+                            char text[PG_TEXT_MAX]) {
     const char *host = printable_host(route);
+    char whole[2 * PG_TEXT_MAX];
     if (route->target.ambiguous) {
-        (void)snprintf(text, size, "%s", host);
-        return;
+        (void)snprintf(whole, sizeof whole, "%.80s: %.200s", host, what);
+    } else {
+        (void)snprintf(whole, sizeof whole, "%.60s:%.7s: %.200s",
+                       route->address[0] != '\0' ? route->address : host,
+                       route->target.hosts[route->host].port, what);
     }
-    (void)snprintf(text, size, "%.60s:%.7s", route->address[0] != '\0' ? route->address : host,
-                   route->target.hosts[route->host].port);
+    pg_copy_line(text, PG_TEXT_MAX, whole);
 }
 
 void pg_route_blame(const struct pg_route *route, const char *what, char text[PG_TEXT_MAX]) {

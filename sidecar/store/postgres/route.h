@@ -70,12 +70,14 @@ void pg_route_set_access(struct pg_route *route, const struct store_access *acce
 bool pg_route_begin(struct pg_route *route, char text[PG_TEXT_MAX]);
 /* Moves to the next address. After PG_ROUTE_RESOLVING, call it again from `resolved`. */
 enum pg_route_next pg_route_next(struct pg_route *route);
+/* Whether this round has no further address or host. */
+bool pg_route_is_last(const struct pg_route *route);
 /* Opens a connection to the current address. */
 bool pg_route_open(const struct pg_route *route, struct pg_link *link, enum pg_failure *failure,
                    char text[PG_TEXT_MAX]);
-/* Formats the current address for messages, as "db.example:5432". */
-void pg_route_describe(const struct pg_route *route, char *text, size_t size);
-/* Says of a timeout which server it was, by the name in the URL: "db.example:5432: WHAT". */
+/* Formats a message about the current address: "10.0.0.7:5432: WHAT". */
+void pg_route_blame_address(const struct pg_route *route, const char *what, char text[PG_TEXT_MAX]);
+/* The same for a timeout, with the name in the URL: "db.example:5432: WHAT". */
 void pg_route_blame(const struct pg_route *route, const char *what, char text[PG_TEXT_MAX]);
 /* Cancels a lookup: `resolved` is not called any more. */
 void pg_route_cancel(struct pg_route *route);

@@ -200,7 +200,7 @@ static void add_standbys(struct pg_sql *sql, unsigned refused) {
                     " w.replay_lsn IS NOT NULL END)");
 }
 
-/* Facts that every message reads. The gate finds out which of them are refused. */
+/* Facts that every message reads. lock_check.c finds out which of them are refused. */
 static void add_common_facts(struct pg_sql *sql, unsigned refused) {
     pg_sql_add(sql, "%s AS backend, ",
                feature_or(refused, PG_FEATURE_ACTIVITY,

@@ -98,9 +98,9 @@ struct pg_name {
     const char *name;
 };
 
-/* For the gate, before anything is set or locked. pg_sql_facts() returns pid, backend, recovery,
- * read_only, version, identity, database, held, role and mark. gate.c checks the result of
- * pg_sql_sequence(), and table.c that of pg_sql_table(). */
+/* For lock_check.c, before anything is set or locked. pg_sql_facts() returns pid, backend,
+ * recovery, read_only, version, identity, database, held, role and mark. lock_check.c checks the
+ * result of pg_sql_sequence(), and table.c that of pg_sql_table(). */
 void pg_sql_facts(struct pg_sql *sql, unsigned refused);
 void pg_sql_table(struct pg_sql *sql, const struct pg_params *params, const struct pg_table *table);
 void pg_sql_sequence(struct pg_sql *sql, const struct pg_params *params);
@@ -207,7 +207,7 @@ void pg_sql_batch(struct pg_sql *sql, const struct pg_params *params, const stru
 #define PG_VERSION_MIN 140000 /* PostgreSQL 14, the first with idle_session_timeout */
 #define PG_MESSAGES "warning" /* required value of `messages`, see pg_reply.warned */
 #define PG_CHANNEL "gavel_released"
-#define PG_MARK "gavel.connection" /* a setting, see pg_gate.marked */
+#define PG_MARK "gavel.connection" /* a setting, see lock_check.h */
 /* Prefix of application_name for our sessions, unless the URL sets it. */
 #define PG_APPLICATION "gavel/"
 

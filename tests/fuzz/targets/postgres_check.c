@@ -1,7 +1,7 @@
 /* Input: a byte that selects the sidecar's options, then the cells of the server's replies to the
- * gate, one per line. There is no server, so the gate must fail exactly once per reply, with one
- * printable line. It may open the second connection only with a complete identity. */
-#include "store/postgres/gate.h"
+ * check, one per line. There is no server, so the check must fail exactly once per reply, with one
+ * printable line. It may open the helper connection only with a complete identity. */
+#include "store/postgres/lock_check.h"
 
 #include <stdint.h>
 #include <stdlib.h>
@@ -48,20 +48,19 @@ static PGresult *read_result(struct input *input, const char *const *columns, in
 #define NO_SERVER "No such file"
 
 struct observed {
-    const struct pg_gate *gate;
+    const struct pg_lock_check *check;
     unsigned failures;
     bool imitates; /* the input has NO_SERVER, and a message may quote it */
 };
 
-static void on_opened(void *context, const struct pg_peer *peer) {
+static void on_passed(void *context) {
     (void)context;
-    (void)peer;
     abort();
 }
 
 static void on_failed(void *context, enum pg_failure failure, const char *text) {
     struct observed *observed = context;
-    const struct pg_peer *peer = &observed->gate->peer;
+    const struct pg_peer *peer = &observed->check->peer;
     (void)failure;
     observed->failures++;
     require(strlen(text) < PG_TEXT_MAX);
@@ -69,15 +68,15 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     for (const char *at = text; *at != '\0'; at++) {
         require(*at >= ' ' && *at <= '~');
     }
-    /* From opening the second connection. The test asks for marked ones whatever came before. */
-    if (strstr(text, NO_SERVER) != NULL && !observed->imitates && !observed->gate->marked) {
+    /* From opening the helper connection. The test asks for marked ones whatever came before. */
+    if (strstr(text, NO_SERVER) != NULL && !observed->imitates && !observed->check->marked) {
         require(peer->identity[0] != '\0' && peer->database[0] != '\0');
         require(peer->backend[0] != '\0' && peer->pid > 0);
         require(memchr(peer->identity, '\0', sizeof peer->identity) != NULL);
     }
 }
 
-static void play(struct pg_gate *gate, struct observed *observed, struct input *input,
+static void play(struct pg_lock_check *check, struct observed *observed, struct input *input,
                  unsigned rows) {
     static const char *const facts[] = {"pid",      "backend",  "recovery", "read_only", "version",
                                         "identity", "database", "held",     "role",      NULL};
@@ -87,8 +86,8 @@ static void play(struct pg_gate *gate, struct observed *observed, struct input *
                                            "cycle",    "granted",     NULL};
     static const char *const settings[] = {"settings", "setting", NULL};
     static const char *const lock[] = {"random", NULL};
-    static const enum pg_gate_step steps[] = {PG_GATE_FACTS, PG_GATE_SECOND_BEGIN, PG_GATE_RECHECK,
-                                              PG_GATE_SETUP};
+    static const enum pg_check_step steps[] = {PG_CHECK_FACTS, PG_CHECK_HELPER_BEGIN,
+                                               PG_CHECK_RECHECK, PG_CHECK_SETUP};
     char given[] = "t";
     struct pg_reply reply = {.failed = false};
     reply.results[reply.count++] = read_result(input, facts, (int)(rows % 3));
@@ -97,9 +96,10 @@ static void play(struct pg_gate *gate, struct observed *observed, struct input *
     reply.results[reply.count++] = read_result(input, settings, 7);
     reply.results[reply.count++] = read_result(&(struct input){.rest = given}, lock, 1);
     for (unsigned i = 0; i < sizeof steps / sizeof steps[0]; i++) {
-        gate->step = steps[i];
-        gate->text[0] = '\0';
-        gate->second.events->replied(gate, &reply); /* both links share these events */
+        check->step = steps[i];
+        check->connection->opening = PG_OPENING_ADDRESS;
+        check->connection->failure = PG_FAILURE_LOST;
+        check->helper.events->replied(check, &reply); /* both links share these events */
         require(observed->failures == i + 1);
     }
     for (size_t i = 0; i < reply.count; i++) {
@@ -119,38 +119,36 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct pg_options options = {.sequence = {(flags & 1) != 0 ? 't' : '\0'},
                                  .transaction = (flags & 2) != 0,
                                  .session_pooler = (flags & 4) != 0};
-    struct store_setup setup = {
-        .ttl_ns = 10 * NS_PER_S, .margin_ns = 2 * NS_PER_S, .settings = &options};
-    struct pg_params params;
-    struct pg_link link;
-    struct pg_route route;
     uv_loop_t loop;
+    struct store_setup setup = {.loop = &loop,
+                                .access.url = "postgres://u:p@/db?host=/nowhere",
+                                .identity = "pod-a",
+                                .ttl_ns = 10 * NS_PER_S,
+                                .margin_ns = 2 * NS_PER_S,
+                                .settings = &options};
+    struct pg_params params;
     struct open_handles handles = {.empty = on_empty};
     struct observed observed = {.imitates =
                                     memmem(data, size, NO_SERVER, strlen(NO_SERVER)) != NULL};
-    struct pg_gate gate = {.params = &params,
-                           .route = &route,
-                           .link = &link,
-                           .loop = &loop,
-                           .handles = &handles,
-                           .opened = on_opened,
-                           .failed = on_failed,
-                           .context = &observed};
+    struct pg_connection connection = {
+        .params = &params, .failed = on_failed, .context = &observed};
+    struct pg_lock_check check = {
+        .params = &params, .connection = &connection, .passed = on_passed};
     char error[PG_TEXT_MAX];
     char *text = malloc(size);
     require(text != NULL);
     memcpy(text, data + 1, size - 1);
     text[size - 1] = '\0';
-    observed.gate = &gate;
+    observed.check = &check;
     require(uv_loop_init(&loop) == 0);
     pg_params_init(&params, &setup);
-    pg_link_init(&link, &loop, &handles, NULL, NULL);
-    pg_route_init(&route, &loop, &handles, "postgres://u:p@/db?host=/nowhere", "pod-a");
-    require(pg_route_begin(&route, error) && pg_route_next(&route) == PG_ROUTE_READY);
-    pg_gate_init(&gate);
-    play(&gate, &observed, &(struct input){.rest = text}, flags >> 3);
+    pg_connection_init(&connection, &handles);
+    pg_lock_check_init(&check, &handles);
+    require(pg_route_begin(connection.new_route, error));
+    require(pg_route_next(connection.new_route) == PG_ROUTE_READY);
+    play(&check, &observed, &(struct input){.rest = text}, flags >> 3);
     handles.closing = true;
-    pg_gate_close(&gate);
+    pg_connection_close(&connection);
     (void)uv_run(&loop, UV_RUN_DEFAULT);
     require(uv_loop_close(&loop) == 0);
     pg_params_finish(&params);
