@@ -9,43 +9,40 @@
 #include <stdlib.h>
 #include <string.h>
 
-static void finish(struct pg_batches *batches, struct store_batch *batch,
-                   struct store_event *event) {
-    if (batch == batch_queue_first(&batches->queue)) {
+static void finish(struct pg_batches *batches, struct store_call *call, struct store_event *event) {
+    if (call == store_call_first(&batches->queue)) {
         batches->running = NULL;
         batches->creations = 0;
     }
     event->reply.expires_in_ns = -1;
-    if (event->reply.reason != REASON_STORE_REFUSED) { /* a refused login does not mean it is up */
-        store_status_batch(batches->params->setup->status, batch, event);
-    }
-    batch_queue_finish(&batches->queue, batch, event);
+    (void)store_finish(call, event);
 }
 
-void pg_batches_fail(struct pg_batches *batches, struct store_batch *batch, enum pg_failure failure,
+void pg_batches_fail(struct pg_batches *batches, struct store_call *call, enum pg_failure failure,
                      const char *text) {
     struct store_event event = {.reply = {.outcome = OUTCOME_UNSURE,
                                           .reason = pg_failure_reason(failure),
-                                          .sent = batch->called}};
-    if (store_batch_is_advice(batch) && failure == PG_FAILURE_TEMPORARY) {
+                                          .sent = call->called}};
+    if (call->lane == LANE_ADVICE && failure == PG_FAILURE_TEMPORARY) {
         event.reply.reason = REASON_STORE_UNREACHABLE; /* after a refusal it would pause for long */
     }
     (void)snprintf(event.text, sizeof event.text, "%s", text);
-    finish(batches, batch, &event);
+    finish(batches, call, &event);
 }
 
 void pg_batches_fail_all(struct pg_batches *batches, enum pg_failure failure, const char *text) {
     /* A callback may add batches, which get their own attempt. */
-    const struct list_link *last = batches->queue.batches.last;
-    struct store_batch *batch;
-    while (last != NULL && (batch = batch_queue_first(&batches->queue)) != NULL) {
-        last = &batch->link == last ? NULL : last;
-        pg_batches_fail(batches, batch, failure, text);
+    const struct list_link *last = batches->queue.last;
+    struct store_call *call;
+    while (last != NULL && (call = store_call_first(&batches->queue)) != NULL) {
+        last = &call->link == last ? NULL : last;
+        pg_batches_fail(batches, call, failure, text);
     }
 }
 
-static void succeed(struct pg_batches *batches, struct store_batch *batch,
+static void succeed(struct pg_batches *batches, struct store_call *call,
                     const struct pg_reply *reply) {
+    const struct store_batch *batch = call->batch;
     struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = batches->sent}};
     event.reply.server_now_us =
         strtoll(pg_value(pg_find_result(reply, "row"), 0, "now_us"), NULL, 10);
@@ -58,7 +55,7 @@ static void succeed(struct pg_batches *batches, struct store_batch *batch,
                 pg_schema(batches->params));
         }
     }
-    finish(batches, batch, &event);
+    finish(batches, call, &event);
 }
 
 /* Sets the result of a record that no statement has changed. Returns false if it must be tried
@@ -87,21 +84,21 @@ static bool set_all_missing(struct store_batch *batch) {
     return complete;
 }
 
-static void after_check(struct pg_batches *batches, struct store_batch *batch,
+static void after_check(struct pg_batches *batches, struct store_call *call,
                         const struct pg_reply *reply) {
     const char *role = pg_value(pg_find_result(reply, "row"), 0, "role");
     char text[PG_TEXT_MAX];
     enum pg_table_state state = pg_table_check(&pg_job_table, batches->params, role, reply, text);
     bool may_be_empty =
-        state == PG_TABLE_MISSING || (state == PG_TABLE_DENIED && !store_batch_is_advice(batch));
+        state == PG_TABLE_MISSING || (state == PG_TABLE_DENIED && call->lane != LANE_ADVICE);
     if (state == PG_TABLE_GOOD) {
         batches->step = PG_BATCH_RECORDS;
-    } else if (may_be_empty && set_all_missing(batch)) {
-        succeed(batches, batch, reply);
+    } else if (may_be_empty && set_all_missing(call->batch)) {
+        succeed(batches, call, reply);
     } else if (state != PG_TABLE_MISSING) {
-        pg_batches_fail(batches, batch, PG_FAILURE_CONFIG, text);
+        pg_batches_fail(batches, call, PG_FAILURE_CONFIG, text);
     } else if (batches->creations == PG_CREATIONS_MAX) {
-        pg_batches_fail(batches, batch, PG_FAILURE_OTHER,
+        pg_batches_fail(batches, call, PG_FAILURE_OTHER,
                         "created the table gavel_job, but cannot find it");
     } else {
         batches->step = PG_BATCH_CREATE;
@@ -113,14 +110,14 @@ static const struct pg_table *table_of(const struct store_batch *batch) {
     return batch->trial == TRIAL_ELECTION ? &pg_election_table : &pg_job_table;
 }
 
-static void after_trial(struct pg_batches *batches, struct store_batch *batch,
+static void after_trial(struct pg_batches *batches, struct store_call *call,
                         const struct pg_reply *reply) {
     const char *role = pg_value(pg_find_result(reply, "row"), 0, "role");
     struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = batches->sent}};
-    if (pg_table_try(table_of(batch), batches->params, role, reply, event.text)) {
-        finish(batches, batch, &event);
+    if (pg_table_try(table_of(call->batch), batches->params, role, reply, event.text)) {
+        finish(batches, call, &event);
     } else {
-        pg_batches_fail(batches, batch, PG_FAILURE_CONFIG, event.text);
+        pg_batches_fail(batches, call, PG_FAILURE_CONFIG, event.text);
     }
 }
 
@@ -133,16 +130,17 @@ static void set_written(struct store_batch *batch, const PGresult *written) {
     }
 }
 
-static void after_records(struct pg_batches *batches, struct store_batch *batch,
+static void after_records(struct pg_batches *batches, struct store_call *call,
                           const struct pg_reply *reply) {
+    struct store_batch *batch = call->batch;
     const PGresult *standbys = pg_find_result(reply, "standbys");
     const PGresult *found = pg_find_result(reply, "found");
     if (standbys != NULL && !pg_is_synchronous(standbys)) {
-        pg_batches_fail(batches, batch, PG_FAILURE_CONFIG, pg_no_standby);
+        pg_batches_fail(batches, call, PG_FAILURE_CONFIG, pg_no_standby);
         return;
     }
     if ((size_t)PQntuples(found) != batch->count) {
-        pg_batches_fail(batches, batch, PG_FAILURE_OTHER,
+        pg_batches_fail(batches, call, PG_FAILURE_OTHER,
                         "unexpected reply: not one row per record");
         return;
     }
@@ -158,7 +156,7 @@ static void after_records(struct pg_batches *batches, struct store_batch *batch,
         }
     }
     if (complete) {
-        succeed(batches, batch, reply);
+        succeed(batches, call, reply);
     }
 }
 
@@ -182,32 +180,32 @@ static void keep_if_room(struct pg_batches *batches, const struct store_batch *b
 /* A batch that does not end here stays the oldest, and gets the next message. */
 static void on_reply(void *context, const struct pg_reply *reply) {
     struct pg_batches *batches = context;
-    struct store_batch *batch = batches->running;
+    struct store_call *call = batches->running;
     enum pg_batch_step step = batches->step;
     batches->running = NULL;
     if (step == PG_BATCH_CREATE || (reply->failed && reply->failure != PG_FAILURE_TEMPORARY)) {
         batches->step = PG_BATCH_CHECK;
     }
-    if (batch == NULL) {
+    if (call == NULL) {
         return;
     }
-    if (store_batch_is_advice(batch)) {
-        keep_if_room(batches, batch, reply);
+    if (call->lane == LANE_ADVICE) {
+        keep_if_room(batches, call->batch, reply);
     }
     if (step == PG_BATCH_CREATE && pg_table_was_created(reply)) {
         batches->creations++;
     } else if (!pg_is_committed(reply)) {
-        pg_batches_fail(batches, batch, reply->failed ? reply->failure : PG_FAILURE_OTHER,
+        pg_batches_fail(batches, call, reply->failed ? reply->failure : PG_FAILURE_OTHER,
                         pg_why_not_committed(reply));
     } else if (!pg_is_true(pg_value(pg_find_result(reply, "row"), 0, "here"))) {
-        pg_batches_fail(batches, batch, PG_FAILURE_WRONG_SERVER,
+        pg_batches_fail(batches, call, PG_FAILURE_WRONG_SERVER,
                         "the connections for locks and for records reach different servers");
-    } else if (batch->trial != TRIAL_NONE) {
-        after_trial(batches, batch, reply);
+    } else if (call->batch->trial != TRIAL_NONE) {
+        after_trial(batches, call, reply);
     } else if (step == PG_BATCH_CHECK) {
-        after_check(batches, batch, reply);
+        after_check(batches, call, reply);
     } else {
-        after_records(batches, batch, reply);
+        after_records(batches, call, reply);
     }
 }
 
@@ -230,19 +228,19 @@ void pg_batches_init(struct pg_batches *batches, struct pg_pool *pool) {
 /* Batches are sent in order. So if a job's batch is in the queue, advice ahead of it must not be
  * held back. */
 static bool has_only_advice(const struct pg_batches *batches) {
-    LIST_EACH (batch, &batches->queue.batches, store_batch, link) {
-        if (!store_batch_is_advice(batch)) {
+    LIST_EACH (call, &batches->queue, store_call, link) {
+        if (call->lane != LANE_ADVICE) {
             return false;
         }
     }
-    return batch_queue_first(&batches->queue) != NULL;
+    return !list_is_empty(&batches->queue);
 }
 
 void pg_batches_prepare(struct pg_batches *batches) {
-    struct store_batch *batch = batch_queue_first(&batches->queue);
-    if (store_batch_is_advice(batch) && batch != batches->running &&
+    struct store_call *call = store_call_first(&batches->queue);
+    if (call != NULL && call->lane == LANE_ADVICE && call != batches->running &&
         pg_pool_is_reserved(batches->pool)) {
-        pg_batches_fail(batches, batch, PG_FAILURE_TEMPORARY,
+        pg_batches_fail(batches, call, PG_FAILURE_TEMPORARY,
                         "the server is so slow that renewals need the second connection");
     }
     batches->pool->clients[PG_CLIENT_RECORDS].advice = has_only_advice(batches);
@@ -250,14 +248,15 @@ void pg_batches_prepare(struct pg_batches *batches) {
 
 void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer,
                      int64_t round_trip_ns) {
-    struct store_batch *batch = batch_queue_first(&batches->queue);
+    struct store_call *call = store_call_first(&batches->queue);
     struct pg_sql sql = {0};
-    assert(batch != NULL);
+    assert(call != NULL);
+    struct store_batch *batch = call->batch;
     if (strcmp(batches->server, peer->identity) != 0) {
         /* What we know about the table, and any results so far, came from another server. */
         memcpy(batches->server, peer->identity, sizeof batches->server);
         batches->step = PG_BATCH_CHECK;
-        store_batch_start(batch, batch->called);
+        store_batch_start(batch, call->called);
     }
     if (batch->trial != TRIAL_NONE) {
         batches->step = PG_BATCH_CHECK;
@@ -276,8 +275,8 @@ void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer,
     if (batches->running == NULL) { /* else it is sent again, and the first copy may count */
         batches->sent = clock_now();
     }
-    batches->running = batch;
-    int64_t patience_ns = store_batch_is_advice(batch)
+    batches->running = call;
+    int64_t patience_ns = call->lane == LANE_ADVICE
                               ? batches->pool->clients[PG_CLIENT_RECORDS].patience_ns
                               : batch->patience_ns;
     pg_pool_send(batches->pool, PG_CLIENT_RECORDS, &sql,

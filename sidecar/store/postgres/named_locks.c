@@ -19,10 +19,6 @@
 
 static const char unexpected[] = "unexpected reply about gavel_lock; was it changed by hand?";
 
-static int64_t deadline_ns(const struct pg_named_request *request) {
-    return request->step != NULL ? request->called.boot_ns + request->step->timeout_ns : NEVER_NS;
-}
-
 static struct pg_named_request *first_request(struct pg_named_locks *steps) {
     for (size_t i = 0; i < REQUESTS; i++) {
         if (steps->requests[i].step != NULL) {
@@ -51,12 +47,10 @@ static void finish(struct pg_named_locks *steps, struct pg_named_request *reques
     if (!step->listing) {
         steps->idle_until_ns = keeps_connection(step, event) ? now_ns + IDLE_NS : now_ns;
     }
-    event->type = STORE_REPLY;
-    event->op = OP_LOCKS;
-    event->reply.sent = request->sent.boot_ns != 0 ? request->sent : request->called;
+    event->reply.sent = request->sent.boot_ns != 0 ? request->sent : request->call->called;
     event->reply.expires_in_ns = -1;
     request->step = NULL;
-    step->done(step, event);
+    (void)store_finish(request->call, event);
 }
 
 static void fail(struct pg_named_locks *steps, struct pg_named_request *request,
@@ -141,7 +135,7 @@ static void format_message(struct pg_named_locks *steps, struct pg_named_request
                            struct pg_sql *sql) {
     struct instant now = clock_now();
     struct pg_named_message message = {steps->params, &steps->peer, request->step,
-                                       (deadline_ns(request) - now.boot_ns) / NS_PER_MS + 1};
+                                       (request->call->deadline_ns - now.boot_ns) / NS_PER_MS + 1};
     uint64_t random;
     switch (steps->message) {
     case PG_NAMED_CHECK:
@@ -222,12 +216,7 @@ static void proceed(struct pg_named_locks *steps) {
     if (request != NULL && link->state == PG_LINK_DOWN) {
         pg_connection_open(&steps->connection);
     }
-    int64_t due_ns = NEVER_NS;
-    for (size_t i = 0; i < REQUESTS; i++) {
-        due_ns = min_i64(due_ns, deadline_ns(&steps->requests[i]));
-    }
-    timer_start(&steps->timer,
-                request != NULL ? min_i64(due_ns, overdue_at_ns(steps)) : steps->idle_until_ns);
+    timer_start(&steps->timer, request != NULL ? overdue_at_ns(steps) : steps->idle_until_ns);
 }
 
 /* --- Replies ---------------------------------------------------------------------------------- */
@@ -492,7 +481,14 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     proceed(steps);
 }
 
-static void expire(struct pg_named_locks *steps, struct pg_named_request *request) {
+static struct pg_named_request *request_of(struct pg_named_locks *steps,
+                                           const struct store_call *call) {
+    return &steps->requests[call->kind == CALL_LOCKS ? call->step->listing : TRIAL];
+}
+
+static void expire(struct store_call *call) {
+    struct pg_named_locks *steps = call->context;
+    struct pg_named_request *request = request_of(steps, call);
     const struct pg_link *link = steps->connection.link;
     char text[PG_TEXT_MAX];
     if (link->state == PG_LINK_DOWN) {
@@ -508,16 +504,12 @@ static void expire(struct pg_named_locks *steps, struct pg_named_request *reques
         }
     }
     fail(steps, request, PG_FAILURE_LOST, text);
+    proceed(steps);
 }
 
 static void on_timer(struct timer *timer) {
     struct pg_named_locks *steps = timer->context;
     int64_t now_ns = clock_now().boot_ns;
-    for (size_t i = 0; i < REQUESTS; i++) {
-        if (deadline_ns(&steps->requests[i]) <= now_ns) {
-            expire(steps, &steps->requests[i]);
-        }
-    }
     if (first_request(steps) == NULL && steps->idle_until_ns <= now_ns) {
         pg_connection_cancel(&steps->connection);
         disconnect(steps);
@@ -550,25 +542,19 @@ void pg_named_locks_init(struct pg_named_locks *steps, const struct pg_params *p
     steps->timer.input_first = true;
 }
 
-void pg_named_locks_submit(struct pg_named_locks *steps, struct lock_step *step) {
-    struct pg_named_request *request = &steps->requests[step->listing];
+void pg_named_locks_start(struct pg_named_locks *steps, struct store_call *call) {
+    struct pg_named_request *request = request_of(steps, call);
+    struct lock_step *step = call->step;
     assert(request->step == NULL);
-    *request = (struct pg_named_request){
-        .step = step, .called = clock_now(), .needs_epoch = step->epoch == 0 || step->close};
-    proceed(steps);
-}
-
-static void on_tried(struct lock_step *trial, const struct store_event *event) {
-    struct store_batch *batch = trial->context;
-    batch->done(batch, event);
-}
-
-void pg_named_locks_submit_trial(struct pg_named_locks *steps, struct store_batch *batch) {
-    assert(steps->requests[TRIAL].step == NULL);
-    steps->trial = (struct lock_step){
-        .timeout_ns = batch->timeout_ns, .done = on_tried, .context = batch, .listing = true};
-    steps->requests[TRIAL] =
-        (struct pg_named_request){.step = &steps->trial, .called = clock_now()};
+    if (step == NULL) {
+        steps->trial = (struct lock_step){.listing = true};
+        *request = (struct pg_named_request){.call = call, .step = &steps->trial};
+    } else {
+        *request = (struct pg_named_request){
+            .call = call, .step = step, .needs_epoch = step->epoch == 0 || step->close};
+    }
+    call->expire = expire;
+    call->context = steps;
     proceed(steps);
 }
 

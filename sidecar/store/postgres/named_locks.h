@@ -2,6 +2,7 @@
 #define GAVEL_STORE_POSTGRES_NAMED_LOCKS_H
 
 #include "base/log.h"
+#include "store/call.h"
 #include "store/postgres/connection.h"
 #include "store/postgres/sql_steps.h"
 
@@ -24,14 +25,14 @@ enum pg_named_purpose {
 };
 
 struct pg_named_request {
-    struct lock_step *step; /* NULL: none */
-    struct instant called;
-    bool needs_epoch;    /* its epoch is unknown or over */
-    bool looked;         /* but has to write */
-    unsigned creations;  /* of the table */
-    bool refused;        /* once, so the table is checked again */
-    bool overdue;        /* it has had its one new connection */
-    struct instant sent; /* of its first write or listing; 0: none yet */
+    struct store_call *call;
+    struct lock_step *step; /* NULL: there is no request */
+    bool needs_epoch;       /* its epoch is unknown or over */
+    bool looked;            /* but has to write */
+    unsigned creations;     /* of the table */
+    bool refused;           /* once, so the table is checked again */
+    bool overdue;           /* it has had its one new connection */
+    struct instant sent;    /* of its first write or listing; 0: none yet */
 };
 
 struct pg_named_locks {
@@ -42,7 +43,7 @@ struct pg_named_locks {
     bool asks_server; /* the check of the new session asks for the server's identity */
     bool connected_before;
     struct pg_named_request requests[3]; /* step, listing and trial, served in this order */
-    struct lock_step trial;              /* stands for the batch in its `context` */
+    struct lock_step trial;              /* stands in for the batch of a trial */
     struct pg_named_request *running;    /* of the message in flight; NULL: none */
     enum pg_named_purpose message;
     enum { PG_NAMED_UNCHECKED, PG_NAMED_MISSING, PG_NAMED_GOOD } table;
@@ -56,9 +57,8 @@ struct pg_named_locks {
 
 void pg_named_locks_init(struct pg_named_locks *steps, const struct pg_params *params,
                          struct open_handles *handles);
-void pg_named_locks_submit(struct pg_named_locks *steps, struct lock_step *step);
-/* For a batch with TRIAL_LOCKS. */
-void pg_named_locks_submit_trial(struct pg_named_locks *steps, struct store_batch *batch);
+/* Starts a step, a listing, or a batch with TRIAL_LOCKS. */
+void pg_named_locks_start(struct pg_named_locks *steps, struct store_call *call);
 /* Uses the setup's URL and login from now on. */
 void pg_named_locks_reload(struct pg_named_locks *steps);
 void pg_named_locks_close(struct pg_named_locks *steps);

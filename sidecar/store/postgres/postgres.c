@@ -38,18 +38,15 @@ struct pg_session {
     struct pg_lock_message message; /* the last one */
     size_t requests;                /* its first jobs; the others are extra probes */
     struct instant sent;            /* not after it was sent */
-    int64_t send_at_ns;  /* BOOTTIME until which queued requests wait for others; 0: they don't */
-    bool in_transaction; /* --pg-lock transaction: a transaction is open */
-    bool has_standbys;   /* replication is active */
+    bool in_transaction;            /* --pg-lock transaction: a transaction is open */
+    bool has_standbys;              /* replication is active */
     enum { POLL_UNPREPARED, POLL_READY, POLL_REFUSED } poll;
     char statement[32]; /* the name of the prepared poll */
 };
 
 struct pg_store {
     struct store base;
-    struct store_setup setup;
     struct pg_params params;
-    struct open_handles handles;
     struct pg_election *elections;
     struct pg_session *sessions;
     size_t session_count;
@@ -58,11 +55,8 @@ struct pg_store {
     enum pg_row_action row_action;
     struct pg_batches batches;
     struct pg_named_locks named_locks;
-    struct timer timer;
-    bool submitted; /* a request was submitted in this loop iteration */
+    struct timer timer; /* for sending; call.c watches the deadlines */
     bool connected_before;
-    void (*closed)(void *context);
-    void *closed_context;
 };
 
 static struct pg_store *postgres_store(struct store *store) {
@@ -70,7 +64,7 @@ static struct pg_store *postgres_store(struct store *store) {
 }
 
 static struct pg_session *session_for(struct pg_store *store, size_t election) {
-    assert(election < store->setup.election_count);
+    assert(election < store->base.setup.election_count);
     return &store->sessions[store->session_count > 1 ? election : 0];
 }
 
@@ -89,38 +83,28 @@ static void set_failover_safety(const struct pg_store *store, const struct pg_se
     }
 }
 
+static void finish(struct pg_op *op, struct store_event *event) {
+    assert(op->stage != PG_STAGE_IDLE);
+    op->stage = PG_STAGE_IDLE;
+    (void)store_finish(op->call, event);
+}
+
 static void send_reply(struct pg_store *store, size_t election, struct store_event event) {
     const struct pg_session *session = session_for(store, election);
-    assert(store->elections[election].op.stage != PG_STAGE_IDLE);
-    event.election = election;
     pg_copy_line(event.reply.server, sizeof event.reply.server, session->peer.identity);
     set_failover_safety(store, session, &store->elections[election].grant, &event.reply);
     event.reply.warnings |= session->peer.exposed ? (uint32_t)WARNING_TABLE_EXPOSED : 0;
-    store->elections[election].op.stage = PG_STAGE_IDLE;
-    if (event.text[0] != '\0' && event.reply.reason == REASON_FOREIGN_VALUE) {
-        store_status_problem(store->setup.status, election, true, event.text);
-    } else {
-        store_status_ok(store->setup.status, election);
-    }
-    const struct store_request *request = &store->elections[election].op.request;
-    request->done(request->context, &event);
+    finish(&store->elections[election].op, &event);
 }
 
 static void send_unsure(struct pg_store *store, size_t election, enum election_reason reason,
                         const char *text) {
     struct pg_op *op = &store->elections[election].op;
-    struct store_event event = {.type = STORE_REPLY, .op = op->request.op, .election = election};
-    assert(op->stage != PG_STAGE_IDLE);
-    event.reply.outcome = OUTCOME_UNSURE;
-    event.reply.reason = reason;
-    event.reply.sent = op->sent;
-    event.reply.expires_in_ns = -1;
+    struct store_event event = {
+        .reply = {
+            .outcome = OUTCOME_UNSURE, .reason = reason, .sent = op->sent, .expires_in_ns = -1}};
     (void)snprintf(event.text, sizeof event.text, "%s", text);
-    op->stage = PG_STAGE_IDLE;
-    /* The server replied, so the problem is with one election, not with the store. */
-    bool up = reason == REASON_STORE_REFUSED && session_for(store, election)->connection.up;
-    store_status_problem(store->setup.status, election, up, text);
-    op->request.done(op->request.context, &event);
+    finish(op, &event);
 }
 
 static bool holds_any(const struct pg_session *session) {
@@ -134,7 +118,7 @@ static bool holds_any(const struct pg_session *session) {
 
 /* The next request that needs the pool, in turn after the last one served. */
 static bool next_row_request(const struct pg_store *store, size_t *election) {
-    size_t count = store->setup.election_count;
+    size_t count = store->base.setup.election_count;
     for (size_t n = 1; n <= count; n++) {
         *election = (store->row_election + n) % count;
         if (store->elections[*election].op.stage == PG_STAGE_ROW_QUEUED) {
@@ -144,38 +128,22 @@ static bool next_row_request(const struct pg_store *store, size_t *election) {
     return false;
 }
 
-static int64_t next_due_ns(const struct pg_store *store) {
-    int64_t at_ns = NEVER_NS;
-    for (size_t i = 0; i < store->session_count; i++) {
-        int64_t due_ns = store->sessions[i].send_at_ns;
-        at_ns = due_ns != 0 && due_ns < at_ns ? due_ns : at_ns;
-    }
-    for (size_t i = 0; i < store->setup.election_count; i++) {
-        const struct pg_op *op = &store->elections[i].op;
-        if (op->stage != PG_STAGE_IDLE && op->deadline_ns < at_ns) {
-            at_ns = op->deadline_ns;
-        }
-    }
-    return at_ns;
-}
-
-static void arm(struct pg_store *store) {
-    int64_t due_ns = next_due_ns(store);
-    int64_t now_ns = clock_now().boot_ns;
-    timer_start(&store->timer, store->submitted && due_ns > now_ns ? now_ns : due_ns);
+/* Sends from the loop, so that the requests of one iteration share a message. */
+static void send_soon(struct pg_store *store) {
+    timer_start_after(&store->timer, 0);
 }
 
 /* Small records. */
 
 /* The lock connection to whose server the next batch goes. NULL: there is no batch. */
 static struct pg_session *session_for_batch(struct pg_store *store) {
-    const struct store_batch *batch = batch_queue_first(&store->batches.queue);
-    return batch != NULL ? session_for(store, batch->election) : NULL;
+    const struct store_call *call = store_call_first(&store->batches.queue);
+    return call != NULL ? session_for(store, call->request.election) : NULL;
 }
 
 static void send_batch(struct pg_store *store) {
     pg_batches_prepare(&store->batches);
-    if (store->handles.closing) {
+    if (store->base.handles.closing) {
         return;
     }
     struct pg_session *session = session_for_batch(store);
@@ -197,7 +165,7 @@ static void publish_lost(struct pg_session *session, const char *text) {
     struct pg_store *store = session->store;
     for (size_t i = session->first; i < session->first + session->count; i++) {
         struct store_event event = {.type = STORE_LOST, .election = i};
-        if (!store->elections[i].grant.held || store->handles.closing) {
+        if (!store->elections[i].grant.held || store->base.handles.closing) {
             continue;
         }
         store->elections[i].grant.held = false;
@@ -206,7 +174,7 @@ static void publish_lost(struct pg_session *session, const char *text) {
         event.reply.sent = clock_now();
         event.reply.expires_in_ns = -1;
         (void)snprintf(event.text, sizeof event.text, "%s", text);
-        store->setup.on_event(store->setup.context, &event);
+        store->base.setup.on_event(store->base.setup.context, &event);
     }
 }
 
@@ -217,7 +185,7 @@ static void fail_requests(struct pg_session *session, enum pg_failure failure, c
     for (size_t i = session->first; i < session->first + session->count; i++) {
         enum pg_stage stage = store->elections[i].op.stage;
         if (stage != PG_STAGE_IDLE && (queued || stage != PG_STAGE_LOCK_QUEUED) &&
-            !store->handles.closing) {
+            !store->base.handles.closing) {
             send_unsure(store, i, reason, text);
         }
     }
@@ -328,22 +296,21 @@ static int64_t send_due_ns(const struct pg_session *session) {
     }
     bool waits = renewal_follows && !releases &&
                  pg_is_slow(&store->params, session->connection.round_trip_ns);
-    return waits ? oldest_ns + store->setup.ttl_ns / 3 : 0;
+    return waits ? oldest_ns + store->base.setup.ttl_ns / 3 : 0;
 }
 
-/* Sends the queued requests, or starts connecting. */
-static void send_locks(struct pg_session *session) {
+/* Sends the queued requests, or starts connecting. Returns the time until which it holds them back,
+ * or NEVER_NS. */
+static int64_t send_locks(struct pg_session *session) {
     const struct pg_params *params = &session->store->params;
     const struct pg_lock_message *message = &session->message;
     int64_t due_ns = send_due_ns(session);
-    session->send_at_ns = 0;
     if (due_ns == NEVER_NS || !pg_lock_acquire(&session->connection)) {
-        return;
+        return NEVER_NS;
     }
     struct instant now = clock_now();
     if (now.boot_ns < due_ns) {
-        session->send_at_ns = due_ns;
-        return;
+        return due_ns;
     }
     struct pg_sql sql = {0};
     collect_jobs(session, now);
@@ -359,11 +326,12 @@ static void send_locks(struct pg_session *session) {
         pg_sql_poll(&sql, params, &session->peer, message, session->statement);
     }
     pg_lock_send(&session->connection, &sql, holds_any(session));
+    return NEVER_NS;
 }
 
 static void send_row(struct pg_store *store) {
     size_t i = 0;
-    bool queued = !store->handles.closing && next_row_request(store, &i);
+    bool queued = !store->base.handles.closing && next_row_request(store, &i);
     const struct pg_session *session = session_for(store, i);
     if (!pg_pool_acquire(&store->pool, PG_CLIENT_ROWS,
                          queued ? session->connection.base.route : NULL)) {
@@ -373,6 +341,7 @@ static void send_row(struct pg_store *store) {
     struct pg_sql sql = {0};
     struct pg_row_job job =
         pg_request_send_row(election, clock_now(), session->connection.round_trip_ns);
+    store_call_set_deadline(election->op.call, election->op.deadline_ns);
     job.peer = &session->peer;
     store->row_election = i;
     store->row_action = election->op.row_action;
@@ -382,15 +351,18 @@ static void send_row(struct pg_store *store) {
 
 /* After a reply: sends what it has queued. */
 static void continue_work(struct pg_store *store) {
-    if (store->handles.closing) {
+    if (store->base.handles.closing) {
         return;
     }
     send_row(store);
     send_batch(store);
-    for (size_t i = 0; i < store->session_count && !store->handles.closing; i++) {
-        send_locks(&store->sessions[i]);
+    int64_t due_ns = NEVER_NS;
+    for (size_t i = 0; i < store->session_count && !store->base.handles.closing; i++) {
+        due_ns = min_i64(due_ns, send_locks(&store->sessions[i]));
     }
-    arm(store);
+    if (due_ns < store->timer.due_ns) {
+        timer_start(&store->timer, due_ns);
+    }
 }
 
 /* Events of the pool. */
@@ -415,7 +387,7 @@ static void fail_row(struct pg_store *store, size_t i, const struct pg_reply *re
 
 static void on_rows_unreachable(void *context, const struct pg_reply *reply) {
     struct pg_store *store = context;
-    for (size_t i = 0; i < store->setup.election_count && !store->handles.closing; i++) {
+    for (size_t i = 0; i < store->base.setup.election_count && !store->base.handles.closing; i++) {
         if (store->elections[i].op.stage == PG_STAGE_ROW_QUEUED) {
             fail_row(store, i, reply);
         }
@@ -486,7 +458,7 @@ static const char *check_session(struct pg_session *session, const PGresult *fac
 
 static void handle_error(struct pg_session *session, const struct pg_reply *reply) {
     const struct pg_lock_job *jobs = session->message.jobs;
-    for (size_t i = 0; i < session->requests && !session->store->handles.closing; i++) {
+    for (size_t i = 0; i < session->requests && !session->store->base.handles.closing; i++) {
         struct pg_election *election = &session->store->elections[jobs[i].election];
         const char *returned = returned_by(reply, jobs[i].action, i);
         apply_decision(session->store, jobs[i].election,
@@ -546,12 +518,13 @@ static void adapt_pool(const struct pg_session *session) {
     struct pg_store *store = session->store;
     int64_t round_trip_ns = session->connection.round_trip_ns;
     store->pool.round_trip_ns = round_trip_ns;
-    if (CONNECT_ROUND_TRIPS * round_trip_ns <= store->setup.ttl_ns / 4 || !holds_any(session)) {
+    if (CONNECT_ROUND_TRIPS * round_trip_ns <= store->base.setup.ttl_ns / 4 ||
+        !holds_any(session)) {
         return;
     }
-    pg_pool_keep(&store->pool, store->setup.ttl_ns);
+    pg_pool_keep(&store->pool, store->base.setup.ttl_ns);
     if (pg_renewals_need_row(&store->params) && pg_is_slow(&store->params, round_trip_ns)) {
-        pg_pool_reserve(&store->pool, store->setup.ttl_ns);
+        pg_pool_reserve(&store->pool, store->base.setup.ttl_ns);
     }
 }
 
@@ -597,7 +570,7 @@ static void on_notified(void *context, const char *payload) {
             struct store_event event = {
                 .type = STORE_WAKE, .election = i, .clean = what[0] != '\0'};
             pg_poll_forget(&store->elections[i].cache);
-            store->setup.on_event(store->setup.context, &event);
+            store->base.setup.on_event(store->base.setup.context, &event);
         }
         return;
     }
@@ -638,7 +611,7 @@ static void on_may_connect(void *context) {
 static const struct pg_lock_events lock_events = {on_opened, on_failed,   on_lost,
                                                   on_reply,  on_notified, on_may_connect};
 
-/* The timer. */
+/* Timeouts. */
 
 /* The most specific reason for a timeout. */
 static void explain_timeout(const struct pg_session *session, bool waits_for_pool,
@@ -653,79 +626,80 @@ static void explain_timeout(const struct pg_session *session, bool waits_for_poo
     }
 }
 
-static void expire_ops(struct pg_store *store, int64_t now_ns) {
-    for (size_t i = 0; i < store->setup.election_count && !store->handles.closing; i++) {
-        struct pg_op *op = &store->elections[i].op;
-        const struct pg_session *session = session_for(store, i);
-        if (op->stage == PG_STAGE_IDLE || op->deadline_ns > now_ns) {
-            continue;
-        }
-        bool refused = session->connection.refused;
-        bool in_row = op->stage == PG_STAGE_ROW_QUEUED || op->stage == PG_STAGE_ROW_SENT;
-        bool notifying = in_row && op->row_action == PG_ROW_NOTIFY;
-        char text[PG_TEXT_MAX];
-        explain_timeout(session, op->stage == PG_STAGE_ROW_QUEUED, text);
-        if (in_row && op->row_action == PG_ROW_MARK) {
-            pg_request_mark_failed(&store->elections[i], text);
-        }
-        if (notifying) {
-            /* The lock is already released, so report success. */
-            fail_row(store, i, &(struct pg_reply){.failed = true});
-        } else if (op->failing) {
-            send_unsure(store, i, REASON_STORE_REFUSED, op->text);
-        } else {
-            send_unsure(store, i, refused ? REASON_STORE_REFUSED : REASON_STORE_UNREACHABLE, text);
-        }
+static void expire_request(struct store_call *call) {
+    struct pg_store *store = postgres_store(call->store);
+    size_t i = call->request.election;
+    const struct pg_op *op = &store->elections[i].op;
+    const struct pg_session *session = session_for(store, i);
+    bool in_row = op->stage == PG_STAGE_ROW_QUEUED || op->stage == PG_STAGE_ROW_SENT;
+    char text[PG_TEXT_MAX];
+    explain_timeout(session, op->stage == PG_STAGE_ROW_QUEUED, text);
+    if (in_row && op->row_action == PG_ROW_MARK) {
+        pg_request_mark_failed(&store->elections[i], text);
     }
+    if (in_row && op->row_action == PG_ROW_NOTIFY) {
+        /* The lock is already released, so report success. */
+        fail_row(store, i, &(struct pg_reply){.failed = true});
+    } else if (op->failing) {
+        send_unsure(store, i, REASON_STORE_REFUSED, op->text);
+    } else {
+        send_unsure(store, i,
+                    session->connection.refused ? REASON_STORE_REFUSED : REASON_STORE_UNREACHABLE,
+                    text);
+    }
+    send_soon(store);
 }
 
-static void on_batch_expired(void *context, struct store_batch *batch) {
-    struct pg_store *store = context;
-    const struct pg_session *session = session_for(store, batch->election);
+static void expire_batch(struct store_call *call) {
+    struct pg_store *store = postgres_store(call->store);
+    const struct pg_session *session = session_for(store, call->request.election);
     char text[PG_TEXT_MAX];
-    explain_timeout(session, batch != store->batches.running, text);
-    pg_batches_fail(&store->batches, batch,
+    explain_timeout(session, call != store->batches.running, text);
+    pg_batches_fail(&store->batches, call,
                     session->connection.refused ? PG_FAILURE_OTHER : PG_FAILURE_LOST, text);
-    continue_work(store);
+    send_soon(store);
 }
 
 static void on_timer(struct timer *timer) {
-    struct pg_store *store = timer->context;
-    int64_t now_ns = clock_now().boot_ns;
-    store->submitted = false;
-    expire_ops(store, now_ns);
-    continue_work(store);
+    continue_work(timer->context);
 }
 
 /* The store interface. */
 
-static void postgres_submit(struct store *base, const struct store_request *request) {
-    struct pg_store *store = postgres_store(base);
-    store->submitted = true;
-    struct pg_op *op = &store->elections[request->election].op;
-    assert(op->stage == PG_STAGE_IDLE); /* one request at a time, see store.h */
-    memset(op, 0, sizeof *op);
-    op->request = *request;
-    op->called = clock_now();
-    op->deadline_ns = op->called.boot_ns + request->timeout_ns;
-    pg_request_begin(&store->elections[request->election]);
-    arm(store); /* sends from the loop, in one message with other requests of this iteration */
+static void start_request(struct pg_election *election, struct store_call *call) {
+    assert(election->op.stage == PG_STAGE_IDLE); /* one request at a time, see store.h */
+    election->op = (struct pg_op){.call = call,
+                                  .request = call->request,
+                                  .called = call->called,
+                                  .deadline_ns = call->deadline_ns};
+    call->expire = expire_request;
+    pg_request_begin(election);
 }
 
-static void postgres_submit_batch(struct store *base, struct store_batch *batch) {
+static void postgres_start(struct store *base, struct store_call *call) {
     struct pg_store *store = postgres_store(base);
-    assert(batch->election < store->setup.election_count);
-    if (batch->trial == TRIAL_LOCKS) { /* they also work where lock_check.c refuses elections */
-        pg_named_locks_submit_trial(&store->named_locks, batch);
-        return;
+    if (call->kind == CALL_LEASE) {
+        start_request(&store->elections[call->request.election], call);
+        send_soon(store);
+    } else if (call->kind == CALL_RECORDS && call->batch->trial != TRIAL_LOCKS) {
+        call->expire = expire_batch;
+        store_call_enqueue(call, &store->batches.queue);
+        send_soon(store);
+    } else { /* named locks, and so their trial, also work where lock_check.c refuses elections */
+        pg_named_locks_start(&store->named_locks, call);
     }
-    store->submitted = true;
-    batch_queue_add(&store->batches.queue, batch);
-    arm(store);
 }
 
-static void postgres_submit_lock_step(struct store *base, struct lock_step *step) {
-    pg_named_locks_submit(&postgres_store(base)->named_locks, step);
+/* A refusal may be that of the login, so it does not show that the store is up. */
+static void postgres_report(struct store_call *call, struct store_event *event) {
+    struct pg_store *store = postgres_store(call->store);
+    size_t election = call->request.election;
+    if (event->reply.outcome != OUTCOME_UNSURE || event->reply.reason != REASON_STORE_REFUSED) {
+        store_status_reply(store->base.setup.status, store_call_about(call), event);
+    } else if (call->kind == CALL_LEASE) {
+        store_status_problem(store->base.setup.status, election,
+                             session_for(store, election)->connection.up, event->text);
+    }
 }
 
 static void postgres_lock_space(const struct store *base, size_t election, char *text,
@@ -744,10 +718,8 @@ static void postgres_lock_space(const struct store *base, size_t election, char 
     }
 }
 
-static void on_empty(void *context) {
-    struct pg_store *store = context;
-    void (*closed)(void *) = store->closed;
-    void *closed_context = store->closed_context;
+static void postgres_free(struct store *base) {
+    struct pg_store *store = postgres_store(base);
     for (size_t i = 0; i < store->session_count; i++) {
         free(store->sessions[i].message.jobs);
     }
@@ -755,20 +727,15 @@ static void on_empty(void *context) {
     free(store->sessions);
     free(store->elections);
     free(store);
-    closed(closed_context);
 }
 
-static void postgres_close(struct store *base, void (*closed)(void *context), void *context) {
+static void postgres_close(struct store *base) {
     struct pg_store *store = postgres_store(base);
-    store->closed = closed;
-    store->closed_context = context;
-    store->handles.closing = true;
     for (size_t i = 0; i < store->session_count; i++) {
         pg_lock_close(&store->sessions[i].connection);
     }
     pg_pool_close(&store->pool);
     pg_named_locks_close(&store->named_locks);
-    batch_queue_close(&store->batches.queue);
     timer_close(&store->timer);
 }
 
@@ -781,7 +748,7 @@ static void session_init(struct pg_session *session, struct pg_store *store, siz
     session->connection.params = &store->params;
     session->connection.events = &lock_events;
     session->connection.context = session;
-    pg_lock_init(&session->connection, &store->handles);
+    pg_lock_init(&session->connection, &store->base.handles);
 }
 
 static void pool_init(struct pg_store *store) {
@@ -792,12 +759,10 @@ static void pool_init(struct pg_store *store) {
         .unreachable = on_rows_unreachable,
         .context = store,
         .patience_ns = ROW_PATIENCE_NS,
-        .keep_ns = pg_renewals_need_row(&store->params) ? store->setup.ttl_ns : 0,
+        .keep_ns = pg_renewals_need_row(&store->params) ? store->base.setup.ttl_ns : 0,
     };
-    pg_pool_init(&store->pool, &store->handles);
+    pg_pool_init(&store->pool, &store->base.handles);
     pg_batches_init(&store->batches, &store->pool);
-    batch_queue_init(&store->batches.queue, store->setup.loop, &store->handles, on_batch_expired,
-                     store);
 }
 
 static struct store *postgres_open(const struct store_setup *setup, struct error *error) {
@@ -806,11 +771,8 @@ static struct store *postgres_open(const struct store_setup *setup, struct error
         return NULL;
     }
     struct pg_store *store = memory_zeroed(1, sizeof *store);
-    store->base.type = &postgres_store_type;
-    store->setup = *setup;
-    store->handles.empty = on_empty;
-    store->handles.context = store;
-    pg_params_init(&store->params, &store->setup);
+    store_init(&store->base, &postgres_store_type, setup);
+    pg_params_init(&store->params, &store->base.setup);
     store->elections = memory_zeroed(setup->election_count, sizeof *store->elections);
     for (size_t i = 0; i < setup->election_count; i++) {
         store->elections[i].params = &store->params;
@@ -826,13 +788,13 @@ static struct store *postgres_open(const struct store_setup *setup, struct error
         session_init(&store->sessions[i], store, each ? i : 0, each ? 1 : setup->election_count);
     }
     pool_init(store);
-    pg_named_locks_init(&store->named_locks, &store->params, &store->handles);
+    pg_named_locks_init(&store->named_locks, &store->params, &store->base.handles);
     char names[256];
     pg_url_environment(names, sizeof names);
     if (names[0] != '\0') {
         log_event(LOG_INFO, "store-environment", LOG_TEXT("variables", names));
     }
-    timer_init(&store->timer, setup->loop, &store->handles, on_timer, store);
+    timer_init(&store->timer, setup->loop, &store->base.handles, on_timer, store);
     store->timer.input_first = true;
     return &store->base;
 }
@@ -860,32 +822,32 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
     if (!pg_url_parse(access->url, &parsed, error)) {
         return false;
     }
-    if (!pg_url_same_database(store->setup.access.url, access->url)) {
+    if (!pg_url_same_database(store->base.setup.access.url, access->url)) {
         error_set(error, "names another database, which has other locks; restart gavel to use it");
         return false;
     }
     /* It may lead to another cluster, with other locks, while this replica still leads. */
     bool connected = store->connected_before || store->named_locks.connected_before;
-    if (connected && !pg_url_same_host(store->setup.access.url, access->url)) {
+    if (connected && !pg_url_same_host(store->base.setup.access.url, access->url)) {
         error_set(error, "names another host or port, which may have other locks; restart gavel to "
                          "use it");
         return false;
     }
-    store->setup.access = *access;
+    store->base.setup.access = *access;
     pg_named_locks_reload(&store->named_locks);
-    for (size_t i = 0; i < store->session_count && store->setup.election_count > 0; i++) {
+    for (size_t i = 0; i < store->session_count && store->base.setup.election_count > 0; i++) {
         pg_lock_reload(&store->sessions[i].connection);
     }
     return true;
 }
 
 static const struct store_ops ops = {
-    .submit = postgres_submit,
-    .submit_batch = postgres_submit_batch,
-    .submit_lock_step = postgres_submit_lock_step,
+    .start = postgres_start,
+    .report = postgres_report,
     .reload = postgres_reload,
     .lock_space = postgres_lock_space,
-    .close_alone = postgres_close,
+    .close = postgres_close,
+    .free = postgres_free,
 };
 
 const struct store_type postgres_store_type = {

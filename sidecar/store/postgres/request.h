@@ -29,10 +29,11 @@ enum pg_stage {
 struct pg_op {
     enum pg_stage stage;
     enum { PG_PROBE_NONE, PG_PROBE_QUEUED, PG_PROBE_SENT } probe; /* beside a message for the row */
-    struct store_request request;
+    struct store_call *call;      /* valid unless the stage is PG_STAGE_IDLE */
+    struct store_request request; /* a copy, because a reply may arrive after the call has ended */
     struct instant called;
     struct instant sent; /* not after any message that its lease relies on was sent */
-    int64_t deadline_ns;
+    int64_t deadline_ns; /* of the call; pg_request_send_row() may move it */
     enum pg_lock_action lock_action;
     enum pg_row_action row_action;
     bool failing; /* unlock first, then report `text` */
