@@ -12,8 +12,10 @@
 #define RECHECKS 2
 #define HELPER_IDLE_STEPS (RECHECKS + PG_FEATURE_COUNT + 4) /* while its transaction is open */
 
-static void reject_address(struct pg_lock_check *check, enum pg_failure failure, const char *why) {
+/* Leaves this address. Returns false, so that a check can end with it. */
+static bool reject(struct pg_lock_check *check, enum pg_failure failure, const char *why) {
     pg_connection_reject(check->connection, failure, why);
+    return false;
 }
 
 static void begin_step(struct pg_lock_check *check, enum pg_check_step step) {
@@ -123,8 +125,8 @@ static void after_facts(struct pg_lock_check *check) {
     } else if (check->table_missing && check->creations < PG_CREATIONS_MAX) {
         create_table(check);
     } else if (check->table_missing) {
-        reject_address(check, PG_FAILURE_OTHER,
-                       "created the table gavel_election, but cannot find it");
+        (void)reject(check, PG_FAILURE_OTHER,
+                     "created the table gavel_election, but cannot find it");
     } else {
         set_up_session(check);
     }
@@ -170,24 +172,11 @@ static void stop(void *context) {
     pg_link_close(&check->helper);
 }
 
-/* Why an address was rejected. The checks below fill it in and return false. */
-struct rejection {
-    enum pg_failure failure;
-    char text[PG_TEXT_MAX];
-};
-
-static bool reject(struct rejection *rejection, enum pg_failure failure, const char *text) {
-    rejection->failure = failure;
-    pg_copy_line(rejection->text, sizeof rejection->text, text);
-    return false;
+static bool reject_format(struct pg_lock_check *check) {
+    return reject(check, PG_FAILURE_OTHER, "unexpected reply; is this a PostgreSQL server?");
 }
 
-static bool reject_format(struct rejection *rejection) {
-    return reject(rejection, PG_FAILURE_OTHER, "unexpected reply; is this a PostgreSQL server?");
-}
-
-static bool check_table(struct pg_lock_check *check, const struct pg_reply *reply,
-                        struct rejection *rejection) {
+static bool check_table(struct pg_lock_check *check, const struct pg_reply *reply) {
     char text[PG_TEXT_MAX];
     enum pg_table_state state =
         pg_table_check(&pg_election_table, check->params, check->role, reply, text);
@@ -196,11 +185,10 @@ static bool check_table(struct pg_lock_check *check, const struct pg_reply *repl
     check->creation = pg_table_creation(reply);
     check->peer.exposed = pg_table_report_exposed(reply, &check->exposed_limit);
     return state == PG_TABLE_GOOD || state == PG_TABLE_MISSING ||
-           reject(rejection, PG_FAILURE_CONFIG, text);
+           reject(check, PG_FAILURE_CONFIG, text);
 }
 
-static bool check_sequence(struct pg_lock_check *check, const struct pg_reply *reply,
-                           struct rejection *rejection) {
+static bool check_sequence(struct pg_lock_check *check, const struct pg_reply *reply) {
     const PGresult *sequence = pg_find_result(reply, "sequence");
     char text[2 * PG_TEXT_MAX];
     if (check->params->sequence == NULL) {
@@ -210,7 +198,7 @@ static bool check_sequence(struct pg_lock_check *check, const struct pg_reply *r
         (void)snprintf(text, sizeof text,
                        "sequence %.60s does not exist: create it, or change --pg-token",
                        check->params->options->sequence);
-        return reject(rejection, PG_FAILURE_CONFIG, text);
+        return reject(check, PG_FAILURE_CONFIG, text);
     }
     if (strcmp(pg_value(sequence, 0, "cache"), "1") != 0 ||
         strtol(pg_value(sequence, 0, "step"), NULL, 10) <= 0 ||
@@ -220,30 +208,28 @@ static bool check_sequence(struct pg_lock_check *check, const struct pg_reply *r
                        "sequence %.40s does not guarantee increasing tokens: it must be logged, "
                        "with CACHE 1 INCREMENT 1 NO CYCLE (ALTER SEQUENCE)",
                        check->params->options->sequence);
-        return reject(rejection, PG_FAILURE_CONFIG, text);
+        return reject(check, PG_FAILURE_CONFIG, text);
     }
     (void)snprintf(text, sizeof text, "role %.30s needs USAGE on sequence %.60s: use GRANT",
                    check->role, check->params->options->sequence);
-    return pg_is_true(pg_value(sequence, 0, "granted")) ||
-           reject(rejection, PG_FAILURE_CONFIG, text);
+    return pg_is_true(pg_value(sequence, 0, "granted")) || reject(check, PG_FAILURE_CONFIG, text);
 }
 
-static bool check_server(struct pg_lock_check *check, const PGresult *facts,
-                         struct rejection *rejection) {
+static bool check_server(struct pg_lock_check *check, const PGresult *facts) {
     if (strtol(pg_value(facts, 0, "version"), NULL, 10) < PG_VERSION_MIN) {
-        return reject(rejection, PG_FAILURE_CONFIG, "gavel requires PostgreSQL 14 or later");
+        return reject(check, PG_FAILURE_CONFIG, "gavel requires PostgreSQL 14 or later");
     }
     if (pg_is_true(pg_value(facts, 0, "recovery"))) {
         return reject(
-            rejection, PG_FAILURE_WRONG_SERVER,
+            check, PG_FAILURE_WRONG_SERVER,
             "not-primary: the server is a standby in recovery and cannot hold an election");
     }
     if (strcmp(pg_value(facts, 0, "read_only"), "off") != 0) {
-        return reject(rejection, PG_FAILURE_WRONG_SERVER,
+        return reject(check, PG_FAILURE_WRONG_SERVER,
                       "read-only: the server accepts no writes (default_transaction_read_only)");
     }
     if (strcmp(pg_value(facts, 0, "held"), "0") != 0) {
-        return reject(rejection, PG_FAILURE_CONFIG,
+        return reject(check, PG_FAILURE_CONFIG,
                       "pooler-detected: a new session already holds an advisory lock");
     }
     pg_copy_line(check->peer.identity, sizeof check->peer.identity, pg_value(facts, 0, "identity"));
@@ -253,7 +239,7 @@ static bool check_server(struct pg_lock_check *check, const PGresult *facts,
     check->peer.pid = (int)strtol(pg_value(facts, 0, "pid"), NULL, 10);
     bool whole = check->peer.identity[0] != '\0' && check->peer.database[0] != '\0' &&
                  check->peer.backend[0] != '\0' && check->peer.pid > 0;
-    return whole || reject_format(rejection);
+    return whole || reject_format(check);
 }
 
 /* Whether the session was started by this connection's startup message. */
@@ -264,42 +250,40 @@ static bool is_own_session(const struct pg_lock_check *check, const struct pg_li
                : PQbackendPID(link->conn) == (int)strtol(pg_value(facts, 0, "pid"), NULL, 10);
 }
 
-static bool check_facts(struct pg_lock_check *check, const struct pg_reply *reply,
-                        struct rejection *rejection) {
+static bool check_facts(struct pg_lock_check *check, const struct pg_reply *reply) {
     const PGresult *facts = pg_find_result(reply, "pid");
     if (facts == NULL || PQntuples(facts) != 1) {
-        return reject_format(rejection);
+        return reject_format(check);
     }
     int pid = check->peer.pid;
     bool again = check->helper.state != PG_LINK_DOWN;
-    if (!check_server(check, facts, rejection)) {
+    if (!check_server(check, facts)) {
         return false;
     }
     if (again && pid != check->peer.pid && !check->params->options->transaction) {
-        return reject(rejection, PG_FAILURE_CONFIG,
+        return reject(check, PG_FAILURE_CONFIG,
                       "pooler-detected: the connection moved to another session");
     }
     check->proxied = check->proxied || !is_own_session(check, check->connection->new_link, facts);
-    return check_table(check, reply, rejection) && check_sequence(check, reply, rejection);
+    return check_table(check, reply) && check_sequence(check, reply);
 }
 
 static const char hidden_pooler[] = "pooler-detected: connect to PostgreSQL directly, or match its "
                                     "pool mode with --pg-pooler session or --pg-lock transaction";
 
-static bool reject_pooler(struct rejection *rejection) {
-    return reject(rejection, PG_FAILURE_CONFIG,
+static bool reject_pooler(struct pg_lock_check *check) {
+    return reject(check, PG_FAILURE_CONFIG,
                   "pooler-detected: connections share sessions: connect to PostgreSQL "
                   "directly, or use --pg-lock transaction");
 }
 
-static bool check_helper(struct pg_lock_check *check, const struct pg_reply *reply,
-                         struct rejection *rejection) {
+static bool check_helper(struct pg_lock_check *check, const struct pg_reply *reply) {
     const PGresult *facts = pg_find_result(reply, "pid");
     if (facts == NULL || PQntuples(facts) != 1) {
-        return reject_format(rejection);
+        return reject_format(check);
     }
     if (strcmp(pg_value(facts, 0, "identity"), check->peer.identity) != 0) {
-        return reject(rejection, PG_FAILURE_WRONG_SERVER,
+        return reject(check, PG_FAILURE_WRONG_SERVER,
                       "two connections to this address reached different servers");
     }
     int pid = (int)strtol(pg_value(facts, 0, "pid"), NULL, 10);
@@ -307,23 +291,22 @@ static bool check_helper(struct pg_lock_check *check, const struct pg_reply *rep
         return true;
     }
     check->proxied = check->proxied || !is_own_session(check, &check->helper, facts);
-    return pid != check->peer.pid || reject_pooler(rejection);
+    return pid != check->peer.pid || reject_pooler(check);
 }
 
-static bool check_recheck(struct pg_lock_check *check, const struct pg_reply *reply,
-                          struct rejection *rejection) {
+static bool check_recheck(struct pg_lock_check *check, const struct pg_reply *reply) {
     const PGresult *facts = pg_find_result(reply, "pid");
     if (facts == NULL || PQntuples(facts) != 1) {
-        return reject_format(rejection);
+        return reject_format(check);
     }
     if (check->params->options->transaction) {
         return true;
     }
     if (strcmp(pg_value(facts, 0, "backend"), check->peer.backend) != 0) {
-        return reject_pooler(rejection);
+        return reject_pooler(check);
     }
     bool refused = check->marked && check->proxied;
-    return !refused || reject(rejection, PG_FAILURE_CONFIG, hidden_pooler);
+    return !refused || reject(check, PG_FAILURE_CONFIG, hidden_pooler);
 }
 
 static void record_refused(struct pg_lock_check *check, const char *what, const char *text) {
@@ -333,7 +316,7 @@ static void record_refused(struct pg_lock_check *check, const char *what, const 
 }
 
 /* Whether the check can continue despite an error. */
-static bool check_error(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool work_around(struct pg_lock_check *check, const struct pg_reply *reply) {
     bool refused = reply->failure != PG_FAILURE_LOST && reply->failure != PG_FAILURE_TEMPORARY;
     if (check->step == PG_CHECK_CREATE) {
         return pg_table_was_created(reply);
@@ -361,6 +344,14 @@ static bool check_error(struct pg_lock_check *check, const struct pg_reply *repl
     return false;
 }
 
+static bool check_error(struct pg_lock_check *check, const struct pg_reply *reply) {
+    char text[PG_TEXT_MAX + 48];
+    (void)snprintf(text, sizeof text, "%s%s",
+                   check->step == PG_CHECK_HELPER_BEGIN ? "cannot begin a transaction: " : "",
+                   reply->text);
+    return work_around(check, reply) || reject(check, reply->failure, text);
+}
+
 static const char *setting(const PGresult *settings, const char *name) {
     for (int row = 0; row < PQntuples(settings); row++) {
         if (strcmp(pg_value(settings, row, "settings"), name) == 0) {
@@ -381,8 +372,7 @@ static void check_client_check(struct pg_lock_check *check, const PGresult *sett
     }
 }
 
-static bool check_settings(struct pg_lock_check *check, const struct pg_reply *reply,
-                           struct rejection *rejection) {
+static bool check_settings(struct pg_lock_check *check, const struct pg_reply *reply) {
     const struct pg_params *params = check->params;
     const struct {
         const char *name;
@@ -393,7 +383,7 @@ static bool check_settings(struct pg_lock_check *check, const struct pg_reply *r
                   {"lock_timeout", params->attempt_ms}};
     const PGresult *settings = pg_find_result(reply, "settings");
     if (settings == NULL) {
-        return reject_format(rejection);
+        return reject_format(check);
     }
     check_client_check(check, settings);
     for (size_t i = 0; i < sizeof wanted / sizeof wanted[0]; i++) {
@@ -403,7 +393,7 @@ static bool check_settings(struct pg_lock_check *check, const struct pg_reply *r
         if (strcmp(setting(settings, wanted[i].name), number) != 0) {
             (void)snprintf(text, sizeof text, "%s was set to %s ms, but is %.20s", wanted[i].name,
                            number, setting(settings, wanted[i].name));
-            return reject(rejection, PG_FAILURE_CONFIG, text);
+            return reject(check, PG_FAILURE_CONFIG, text);
         }
     }
     const char *limit = setting(settings, "transaction_timeout"); /* "" before PostgreSQL 17 */
@@ -413,40 +403,36 @@ static bool check_settings(struct pg_lock_check *check, const struct pg_reply *r
                        "transaction_timeout is %.20s ms and would end the lock's transaction: "
                        "ALTER ROLE %.60s SET transaction_timeout = 0",
                        limit, check->role);
-        return reject(rejection, PG_FAILURE_CONFIG, text);
+        return reject(check, PG_FAILURE_CONFIG, text);
     }
-    return strcmp(setting(settings, "search_path"), "pg_catalog") == 0 || reject_format(rejection);
+    return strcmp(setting(settings, "search_path"), "pg_catalog") == 0 || reject_format(check);
 }
 
-static bool random_lock_returned(const struct pg_reply *reply, const char *value) {
+static bool check_test_lock(struct pg_lock_check *check, const struct pg_reply *reply,
+                            const char *expected, const char *otherwise) {
     const PGresult *result = pg_find_result(reply, "random");
-    return result != NULL && strcmp(pg_value(result, 0, "random"), value) == 0;
+    return strcmp(pg_value(result, 0, "random"), expected) == 0 ||
+           reject(check, PG_FAILURE_CONFIG, otherwise);
 }
 
-static bool check_reply(struct pg_lock_check *check, const struct pg_reply *reply,
-                        struct rejection *rejection) {
+/* Returns false if it has rejected the address. */
+static bool check_reply(struct pg_lock_check *check, const struct pg_reply *reply) {
     switch (check->step) {
     case PG_CHECK_FACTS:
-        return check_facts(check, reply, rejection);
+        return check_facts(check, reply);
     case PG_CHECK_HELPER_BEGIN:
-        return check_helper(check, reply, rejection);
+        return check_helper(check, reply);
     case PG_CHECK_RECHECK:
-        return check_recheck(check, reply, rejection);
+        return check_recheck(check, reply);
     case PG_CHECK_SETUP:
-        if (!random_lock_returned(reply, "t")) {
-            pg_copy_line(rejection->text, PG_TEXT_MAX,
-                         "a test lock on a random key was not granted");
-            return false;
-        }
-        return check_settings(check, reply, rejection);
+        return check_test_lock(check, reply, "t", "a test lock on a random key was not granted") &&
+               check_settings(check, reply);
     case PG_CHECK_HELPER_TRY:
-        pg_copy_line(rejection->text, PG_TEXT_MAX,
-                     "this server cannot hold an election: its advisory locks do not "
-                     "exclude other sessions");
-        return random_lock_returned(reply, "f");
+        return check_test_lock(check, reply, "f",
+                               "this server cannot hold an election: its advisory locks do not "
+                               "exclude other sessions");
     case PG_CHECK_FINISH:
-        pg_copy_line(rejection->text, PG_TEXT_MAX, "the test lock could not be released");
-        return random_lock_returned(reply, "t");
+        return check_test_lock(check, reply, "t", "the test lock could not be released");
     case PG_CHECK_CREATE:
     case PG_CHECK_FEATURES:
     case PG_CHECK_IDLE:
@@ -494,20 +480,7 @@ static void next_step(struct pg_lock_check *check) {
 
 static void on_reply(void *context, const struct pg_reply *reply) {
     struct pg_lock_check *check = context;
-    struct rejection rejection = {.failure = PG_FAILURE_CONFIG, .text = ""};
-    if (reply->failed && check_error(check, reply)) {
-        next_step(check);
-        return;
-    }
-    if (reply->failed) {
-        bool helper = check->step == PG_CHECK_HELPER_BEGIN;
-        char text[PG_TEXT_MAX + 48];
-        (void)snprintf(text, sizeof text, "%s%s", helper ? "cannot begin a transaction: " : "",
-                       reply->text);
-        reject_address(check, reply->failure, text);
-    } else if (!check_reply(check, reply, &rejection)) {
-        reject_address(check, rejection.failure, rejection.text);
-    } else {
+    if (reply->failed ? check_error(check, reply) : check_reply(check, reply)) {
         next_step(check);
     }
 }
@@ -537,15 +510,15 @@ static void on_opened(void *context) {
 }
 
 static void on_down(void *context, enum pg_failure failure, const char *text) {
-    const struct pg_lock_check *check = context;
+    struct pg_lock_check *check = context;
     bool connecting =
         check->step == PG_CHECK_CONNECT_MARKED || check->step == PG_CHECK_CONNECT_HELPER;
     if (check->marked && connecting && failure != PG_FAILURE_LOST) {
         /* The unmarked connection worked: a pooler refuses the startup option. */
-        reject_address(context, PG_FAILURE_CONFIG, hidden_pooler);
+        (void)reject(check, PG_FAILURE_CONFIG, hidden_pooler);
         return;
     }
-    reject_address(context, failure, text);
+    (void)reject(check, failure, text);
 }
 
 static void explain_timeout(void *context, int64_t timeout_ns, char text[PG_TEXT_MAX]) {

@@ -5,23 +5,21 @@
 
 /*
  * The PostgreSQL store, for version 14 or later. Each election is an advisory lock, and a table
- * keeps the records. All locks share one connection; with --pg-lock transaction each has its own.
- * The manual shows how to find the leader in the database.
+ * keeps the records. The manual shows how to find the leader in the database, and sidecar/README.md
+ * shows which connection carries what.
  *
- * - A lock lives as long as its session. If the connection is lost, every election on it gets a
- *   LOST event at once.
- * - Tokens, the clean mark and probes that write use a second, short-lived connection, so that no
- *   statement on the first one ever waits.
- * - Followers use a cheap poll, see poll.h.
+ * - All advisory locks share the lock connection; with --pg-lock transaction each has its own. A
+ *   lock lives as long as its session. If the connection is lost, every election on it gets a LOST
+ *   event at once.
+ * - No statement on the lock connection ever waits. Tokens, the clean mark, probes that write and
+ *   the small records (batches.c) go through a pool of short-lived connections, see pool.h.
+ * - Followers poll (poll.h), because a blocking wait would pin a snapshot and hold up vacuum.
  * - The store reports no server time. A grant is PRIOR_CLEAN only if the row has the mark of its
  *   current token, from the same run of the same server. Any other grant has to wait.
- * - A probe without a timely reply is UNSURE. The connection is closed only when no lease on it can
- *   still run.
- *
- * The row's token is checked with each probe. The server ends the session of a frozen holder after
- * ttl + margin, but never before its deadline. Followers poll because a blocking wait would pin a
- * snapshot and hold up vacuum. Small records are rows of gavel_job (batches.c). They share the
- * second connection, and a spare one opens if they would delay a grant or a renewal.
+ * - Each probe checks the row's token. A probe without a timely reply is UNSURE. The connection is
+ *   closed only when no lease on it can still run.
+ * - The server ends the session of a frozen holder after ttl + margin, but never before its
+ *   deadline.
  *
  * Named locks (named_locks.c) have a connection of their own. sql_steps.c has the rules of
  * lock_table.c in SQL: one message locks the namespace's header in gavel_lock, and then works in a
