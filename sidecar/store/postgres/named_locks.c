@@ -422,7 +422,7 @@ static void use_new_connection(struct pg_named_locks *steps, const PGresult *fac
     proceed(steps);
 }
 
-/* This session holds no lock, so any primary will do, even behind a pooler. */
+/* Accepts any primary. */
 static void on_facts(void *context, const struct pg_reply *reply) {
     struct pg_named_locks *steps = context;
     const PGresult *facts = pg_find_result(reply, "pid");
