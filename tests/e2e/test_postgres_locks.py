@@ -43,6 +43,14 @@ def wait_for_waiter(postgres: Postgres) -> None:
                                     " WHERE part > 32 AND value ~ ' [0-9a-f]{16}$'"), 30, "somebody waits")
 
 
+def fill_queue(postgres: Postgres) -> None:
+    """Adds nine waiters to the lock x."""
+    ids = [f"{32 * i:016x}" for i in range(1, 10)]
+    sessions = json.dumps(dict.fromkeys(ids, f"{time.time_ns() // 1000 + 5_000_000} 10000 waiter"))
+    postgres.sql(f"UPDATE gavel_lock SET items = items || '{sessions}' WHERE part = 1; UPDATE gavel_lock SET items ="
+                 f" jsonb_build_object('78', concat(items ->> '78', ' {' '.join(ids)}')) WHERE items ? '78'")
+
+
 def test_behind_a_transaction_pooler(locker, postgres, folder, closing) -> None:
     pooler = closing(PgBouncer(folder + "/pooler", postgres, size=1))
     a, b = (locker(name, pooler.url, *EAGER) for name in "ab")
@@ -228,10 +236,7 @@ def test_a_dead_holder_that_is_removed_right_after_a_step_explains_no_busy(locke
 
 def test_a_sidecar_that_waits_outside_keeps_no_connection(start, locker, postgres, closing) -> None:
     locker("a", postgres.url, *EAGER).lock("x")
-    ids = [f"{32 * i:016x}" for i in range(1, 10)]
-    sessions = json.dumps(dict.fromkeys(ids, f"{time.time_ns() // 1000 + 5_000_000} 10000 waiter"))
-    postgres.sql(f"UPDATE gavel_lock SET items = items || '{sessions}' WHERE part = 1; UPDATE gavel_lock SET items ="
-                 f" jsonb_build_object('78', concat(items ->> '78', ' {' '.join(ids)}')) WHERE items ? '78'")
+    fill_queue(postgres)
     postgres.sql("ALTER ROLE app CONNECTION LIMIT 1")
     pod = start("outsider", "--no-election", *EAGER, store=postgres.url, elections=())
     outsider = closing(Locker(pod.socket_path))
@@ -242,6 +247,22 @@ def test_a_sidecar_that_waits_outside_keeps_no_connection(start, locker, postgre
     wait_until(lambda: postgres.sql(BACKENDS) == "1", 5, "it has disconnected")
     assert not postgres.sql("SELECT 1 FROM gavel_lock WHERE items::text LIKE '%outsider%'")
     postgres.sql("UPDATE gavel_lock SET items = '{}' WHERE items ? '78'")
+    outsider.granted(call)
+
+
+def test_a_step_that_is_sent_twice_shuts_out_its_first_copy(locker, postgres, closing) -> None:
+    """Without a beat in the table, the late copy would take the lock for a session that nobody has."""
+    locker("a", postgres.url, *EAGER).lock("x")
+    fill_queue(postgres)
+    relay = closing(Relay(postgres.port))
+    relay.hold_request_when(lambda data: b" 3000 outsider" in data)
+    outsider = locker("outsider", f"postgres://app@127.0.0.1:{relay.port}/app", *EAGER, "--ttl", "3s")
+    call = outsider.ask("x")
+    wait_until(lambda: postgres.sql("SELECT 1 FROM gavel_lock WHERE items::text LIKE '%outsider%'"), 8,
+               "the second copy has written a beat")
+    assert relay.holding == 1
+    postgres.sql("UPDATE gavel_lock SET items = '{}' WHERE items ? '78'")
+    relay.thaw()
     outsider.granted(call)
 
 

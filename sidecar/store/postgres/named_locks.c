@@ -153,6 +153,7 @@ static void format_message(struct pg_named_locks *steps, struct pg_named_request
         pg_sql_step_look(sql, &message);
         return;
     case PG_NAMED_WORK:
+        request->step->may_look &= request->sent.boot_ns == 0; /* a beat shuts out the first copy */
         pg_sql_step(sql, &message, must_listen(steps, request->step));
         break;
     case PG_NAMED_EPOCH:
