@@ -7,7 +7,7 @@
 
 Under the name "fails" the work fails, under "blocks" it never yields, under "forks" a child leaves the scope, and
 under "exits" it ends its thread. Under "nests" it takes its own lock again, and under "spawns" it does so with only an
-inherited context.
+inherited context. Under "buffers", Node stalls with a line in its stream's buffer.
 """
 
 import os
@@ -306,6 +306,15 @@ def test_a_stalled_client_reads_what_is_waiting(last_line: str, result: tuple[st
     assert_still_held(everyone)
     for caller in everyone:
         assert caller.finish() == result, caller.kind
+
+
+def test_node_reads_no_lease_past_a_buffered_loss(callers: Callers) -> None:
+    for caller in callers(("node",)):
+        caller.hold("buffers", valid_ms=2000)
+        caller.reply("lost ID broken it is")
+        caller.next("buffered")
+        caller.reply(f"lease {validity(600_000)}")
+        assert caller.next("required") == ["-"]
 
 
 def test_require_reads_the_clock_while_the_loop_is_blocked(callers: Callers) -> None:

@@ -1,11 +1,27 @@
 // Node test program for ../test_locks.py: locks.mjs SOCKET
 import { appendFileSync, writeSync } from 'node:fs'
+import { Socket } from 'node:net'
 import { createInterface } from 'node:readline'
 
 const { Gavel, LockBusy, LockError, LockLost } = await import(`${process.env.GAVEL_CLIENTS}/node/gavel.mjs`)
 const gavel = new Gavel({ path: process.argv[2] })
 const say = (...words) => writeSync(1, words.join(' ') + '\n')
-let finish, waiting
+let finish, waiting, socket
+
+const { connect } = Socket.prototype
+Socket.prototype.connect = function (...options) {
+  socket = this
+  return connect.apply(this, options)
+}
+
+/** Leaves one line in the stream's buffer, and later ones in the kernel, until the lease has expired. */
+async function stallWithBufferedLine () {
+  socket.pause()
+  while (socket.readableLength === 0) await new Promise((resolve) => setTimeout(resolve, 1))
+  say('buffered')
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
+  socket.resume()
+}
 
 async function work (name, { token, slot, signal, require }) {
   const finished = new Promise((resolve) => { finish = resolve })
@@ -13,7 +29,7 @@ async function work (name, { token, slot, signal, require }) {
   say('locked', token, slot)
   if (name === 'spawns') await gavel.lock(name, () => {})
   if (name === 'blocks') for (;;) require()
-  await finished
+  await (name === 'buffers' ? stallWithBufferedLine() : finished)
   finish = null
   if (name === 'fails') throw new RangeError('as the test wants')
   try {
