@@ -11,11 +11,11 @@ from e2e.crew import PATIENCE_S, Crew
 from e2e.replicas import Closing
 from e2e.test_job_records import KEY, record
 from e2e.test_locks_stores import AT_ONCE, STORES, crew_of
-from kit.clock import boottime_ns, wait_until
+from kit.clock import S, boottime_ns, wait_until
 from kit.locker import Locker
 from kit.redis_server import Redis
 from kit.relay import Relay
-from kit.sidecar import GAVEL, LONG, run
+from kit.sidecar import GAVEL, LONG, clean_env, run
 from kit.stores import Route
 from kit.violation import Violation
 
@@ -72,6 +72,21 @@ def test_the_release_does_not_depend_on_the_drain(redis: Redis, relay: Relay) ->
     done = gavel(Route(relay.url), "lock", "--drain", "none", *AT_ONCE, "x", "--", "true")
     assert done.returncode == 0, done
     assert [key for key in redis.cli("HKEYS", "gavel:{default}:locks") if key[:2] in ("l:", "s:")] == []
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+def test_the_release_gets_half_a_lease(is_silent: bool, redis: Redis, relay: Relay) -> None:
+    """Nobody would repeat it after the exit, so one second is not enough."""
+    call = [GAVEL, "lock", "--store", relay.url, "--ttl", "2s" if is_silent else "10s", *AT_ONCE, "x",
+            "--", "sh", "-c", "echo; read line; exit 7"]
+    with subprocess.Popen(call, stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=clean_env()) as command:
+        assert command.stdout and command.stdout.readline()
+        relay.delay(request_ms=60_000 if is_silent else 1300)
+        began_ns = boottime_ns()
+        command.communicate(timeout=PATIENCE_S)
+    assert command.returncode == 7
+    assert redis.cli("HEXISTS", "gavel:{default}:locks", "l:x") == is_silent
+    assert boottime_ns() - began_ns < 4 * S
 
 
 @pytest.mark.parametrize("store", STORES if LONG else ["local"])
