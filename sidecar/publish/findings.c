@@ -234,9 +234,15 @@ static void take_survey(const struct board *board, const struct board_entry *ent
     }
 }
 
+const char *findings_holder(const struct board *board, const struct board_entry *entry,
+                            const struct answer *answer) {
+    const char *holder = board_holder(board, entry, answer);
+    return answer->reason == REASON_FOREIGN_VALUE && strcmp(holder, "?") == 0 ? "" : holder;
+}
+
 void findings_examine_election(struct findings *findings, const struct board *board,
                                const struct board_entry *entry, const struct answer *answer) {
-    const char *name = board_holder(board, entry, answer);
+    const char *name = findings_holder(board, entry, answer);
     const struct board_member *holder = NULL;
     struct scope scope = {findings, board, entry, .vacancy = name[0] == '\0'};
     struct board_survey survey;

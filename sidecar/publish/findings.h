@@ -35,6 +35,9 @@ struct findings {
     bool doubted;         /* its holder may not be alive */
 };
 
+/* Like board_holder(), but a foreign value without a name is not a holder. */
+const char *findings_holder(const struct board *board, const struct board_entry *entry,
+                            const struct answer *answer);
 /* `answer` must be current. */
 void findings_examine_election(struct findings *findings, const struct board *board,
                                const struct board_entry *entry, const struct answer *answer);

@@ -25,7 +25,7 @@ struct tally {
 
 static void count_election(struct tally *tally, const struct board *board,
                            const struct board_entry *entry, const struct answer *answer) {
-    const char *holder = board_holder(board, entry, answer);
+    const char *holder = findings_holder(board, entry, answer);
     if (tally->count++ == 0 || entry->standing.standbys < tally->standbys) {
         tally->standbys = entry->standing.standbys;
     }
@@ -103,7 +103,9 @@ static void put_sentence(struct json_writer *json, const struct tally *tally,
         text_append(sentence, SENTENCE_SIZE,
                     findings->incomplete ? ", and no problem is known here" : ", and all is well");
     }
-    text_append(sentence, SENTENCE_SIZE, ".");
+    if (sentence[strlen(sentence) - 1] != '.') { /* a store's error may end with one */
+        text_append(sentence, SENTENCE_SIZE, ".");
+    }
     json_put_text(json, "text", sentence);
 }
 

@@ -144,9 +144,15 @@ static void test_the_store(void **state) {
     expect(&fixture->board, entry, "critical store-refused",
            "This sidecar can't tell who leads billing: the store replies with an error: NOPERM.");
     lead(entry, MINUTE_NS);
+    board_set_problem(entry, "NOPERM."); /* the sentence gets no second period */
     expect(&fixture->board, entry, "warning renewal-unconfirmed",
            "pod-a leads billing, but the store did not confirm the last renewal: NOPERM.");
     assert_int_equal(entry->handouts.until_ns, 0);
+    follow(entry, "?");
+    entry->view.reason = REASON_FOREIGN_VALUE;
+    expect(&fixture->board, entry, "critical foreign-value",
+           "This sidecar can't tell who leads billing: the lock has a value that gavel did not "
+           "write.");
     board_set_problem(entry, "");
 }
 
