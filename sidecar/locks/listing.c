@@ -145,7 +145,8 @@ static void write_table(struct json_writer *json, const struct lock_step *step,
     json_append(json, "]");
     bool cut = result->table->partial || shown < index.entry_count || shown >= LOCK_LIST_MAX;
     json_put(json, "cut", cut ? "true" : "false");
-    json_put_text(json, "table", result->epoch == 0 ? "none" : result->open ? "open" : "closed");
+    bool grants = result->open || own->config.efficiency;
+    json_put_text(json, "table", result->epoch == 0 ? "none" : grants ? "open" : "closed");
     json_put_number(json, "held", (int64_t)own->queues.held);
     json_put_number(json, "waiting", (int64_t)own->queues.waiting);
     json_append(json, "}");

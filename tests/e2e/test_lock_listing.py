@@ -127,6 +127,7 @@ def test_a_new_table_shows_as_closed(start: Start, closing: Closing) -> None:
     locker.told(locker.ask("x"), "wait")
     assert a.metrics()["gavel_lock_table_closed"] == 1
     assert "The table is closed" in ctl(a)
+    assert "The table is closed" not in ctl(start("pod-b", *ALONE, elections=())), "it grants locks at once"
 
 
 def test_a_shutdown_ends_listings_that_wait_for_the_store(start: Start, closing: Closing) -> None:
