@@ -211,6 +211,7 @@ static void reap(struct command *command) {
     run->killing |= guard_has_killed(&command->guard);
     if (children->signal == SIGKILL && (run->killing || lease_is_over(command))) {
         bool late = run->ended_ns >= run->limit_kill_ns;
+        run->overran = run->shutting_down;
         run->timed_out |= late;
         run->lost |= !late && command->rules.leased;
         run->shutting_down = true;
@@ -285,12 +286,12 @@ static bool has_ended(const struct command *command) {
 
 static void print_outcome(const struct command *command) {
     const struct command_run *run = &command->run;
-    size_t killed = command->children.killed;
+    size_t killed = command->children.killed + run->overran;
     if (!run->shutting_down && run->left_behind > 0) {
         command_print(command, "ended %zu process%s that the command had left running%s",
                       run->left_behind, run->left_behind > 1 ? "es" : "",
                       command->rules.background_hint);
-    } else if (run->killing && killed > 0 && !run->timed_out) {
+    } else if ((run->killing || run->overran) && killed > 0 && !run->timed_out) {
         command_print(command, "killed %zu process%s that did not end in time after SIGTERM",
                       killed, killed > 1 ? "es" : "");
     }

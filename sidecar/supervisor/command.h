@@ -51,6 +51,7 @@ struct command {
         bool shutting_down;    /* it was asked to end, by anybody */
         bool final_deadline;   /* the lease is no longer extended */
         bool group_terminated; /* its process group has had SIGTERM */
+        bool overran;          /* the command itself was asked to stop, and had to be killed */
         bool killing, denial_printed;
         int64_t ended_ns;                /* when the command itself ended; 0: it runs */
         int64_t limit_ns, limit_kill_ns; /* SIGTERM and SIGKILL for the time limit */

@@ -91,6 +91,14 @@ def test_once_exits_when_leadership_is_lost(leader, closing):
     assert gavel_exec.wait() == 124
 
 
+def test_the_kill_of_a_command_without_children_is_reported(start, closing):
+    pod = start("pod-a", "--ttl", "3s", "--mode", "efficiency", "--drain", "300ms")
+    command = closing(Exec(pod.socket_path, "sh", "-c", "trap '' TERM; echo; exec sleep 600", options=("--once",)))
+    command.process.stdout.readline()
+    pod.terminate()
+    assert command.wait() == 124 and "killed 1 process that did not end in time after SIGTERM" in command.error
+
+
 def test_stubborn_command_is_killed_within_the_drain(start, folder, closing):
     pod = start("pod-a", "--ttl", "3s", "--mode", "efficiency", "--drain", "800ms")
     beats = Writes(folder + "/beats")
