@@ -168,6 +168,19 @@ static int64_t leave_due_ns(const struct session *session) {
     return session->draining ? 0 : session->used_ns + SESSION_IDLE_NS;
 }
 
+/* A congested store gets a pause, but not at the cost of the lease or of a call that can't wait. */
+static int64_t calm_until_ns(const struct session *session) {
+    if (session->calm_ns == 0 || session->draining || session->must_close) {
+        return 0;
+    }
+    LIST_EACH (call, &session->queues.calls, lock_call, in_all) {
+        if (call->state == CALL_WAITING && !call->patient) {
+            return 0;
+        }
+    }
+    return session->id != 0 ? min_i64(session->calm_ns, session->survey_ns) : session->calm_ns;
+}
+
 static int64_t step_due_ns(const struct session *session) {
     if (!session->active || session->in_flight) {
         return NEVER_NS;
@@ -183,7 +196,7 @@ static int64_t step_due_ns(const struct session *session) {
     if (queues_have_work(&session->queues) || session->must_close) {
         due_ns = 0;
     }
-    return max_i64(due_ns, session->not_before_ns);
+    return max_i64(due_ns, max_i64(session->not_before_ns, calm_until_ns(session)));
 }
 
 int64_t session_due_ns(const struct session *session) {
@@ -373,6 +386,7 @@ static void learn_table(struct session *session, const struct lock_step *step,
     session->epoch = result->epoch;
     session->open = result->open;
     session->wakes = result->wakes;
+    session->calm_ns = result->pause_ns > 0 ? now_ns + result->pause_ns : 0;
     if (result->token > session->seen_token) {
         session->seen_token = result->token;
     }
@@ -443,6 +457,8 @@ static void handle_verdict(struct session *session, const struct lock_step *step
     } else if (verdict == LOCK_STEP_STALE) {
         repeat_step(session, "the store refuses each step as a repeated one", now_ns);
     } else if (step->leave) { /* if it is gone, an earlier attempt has deleted it */
+        end_session(session, CALL_CAUSE_NONE);
+    } else if (verdict == LOCK_STEP_CROWDED) {
         end_session(session, CALL_CAUSE_NONE);
     } else if (verdict == LOCK_STEP_FULL) {
         if (session->in_doubt) {

@@ -50,7 +50,8 @@
  *   the next session, and each renewal is also a poll. Without messages from the store, polls are 5
  *   to 250 ms apart.
  * - Crowds. A store may limit that list. Further sidecars wait outside, and look again after a
- *   random pause that doesn't grow, so all have the same chance. A look creates no session.
+ *   random pause that doesn't grow, so all have the same chance. A look creates no session. A
+ *   congested store may also keep a new session outside, and ask the others to pause.
  */
 #define SESSION_IDLE_NS (60 * NS_PER_S)   /* how long it outlasts its last call */
 #define SESSION_OUTSIDE_NS (2 * NS_PER_S) /* the longest pause outside */
@@ -104,6 +105,7 @@ struct session {
     size_t polled_names;
     /* BOOTTIME */
     int64_t sent_ns, not_before_ns, survey_ns, removal_ns;
+    int64_t calm_ns;     /* the end of the pause that the store has asked for; 0: none */
     int64_t stale_ns;    /* from when on some other session is stale */
     int64_t return_ns;   /* of the queues outside; NEVER_NS: not chosen yet */
     int64_t polled_ns;   /* 0: poll now */

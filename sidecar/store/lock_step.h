@@ -67,6 +67,7 @@ enum lock_verdict {
     /* Only with `may_look`. The changes have their results, but would have altered no lock. So
      * the session has no new beat, or does not exist. */
     LOCK_STEP_LOOKED,
+    LOCK_STEP_CROWDED, /* too many others are writing, so the new session was not created */
 };
 
 struct lock_table;
@@ -127,6 +128,7 @@ struct lock_step {
         uint64_t token;
         bool wakes;  /* the store reports our turn through on_lock_turn; false: poll often */
         bool unsent; /* with OUTCOME_UNSURE: no write was sent, so the step will never be made */
+        int64_t pause_ns; /* the store is congested: until then, send only what can't wait */
         /* Valid only during `done`. A survey has all sessions, perhaps without identities, unless
          * the verdict is LOCK_STEP_EPOCH. A listing has sessions and locks. Otherwise NULL, but a
          * step without a confirmed session may get a survey that it has not asked for. */

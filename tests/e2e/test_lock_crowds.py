@@ -11,6 +11,7 @@ from e2e.replicas import Closing
 from e2e.test_locks_stores import AT_ONCE, crew_of
 from kit.clock import boottime_ns, wait_until
 from kit.crowd import PRINT_TIME, Crowd
+from kit.kubernetes import NO_REAL_SERVER, has_real_server
 from kit.locker import Locker
 from kit.postgres_server import Postgres
 from kit.sidecar import GAVEL, Sidecar
@@ -96,8 +97,10 @@ def run_sidecars_with_different_names(crew: Crew, folder: str, closing: Closing)
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("store", ["redis", "postgres", "local", "etcd"])
+@pytest.mark.parametrize("store", ["redis", "postgres", "local", "etcd", "kube-apiserver"])
 def test_a_crowd_is_served_and_costs_no_lock(store: str, folder: str, closing: Closing) -> None:
+    if store == "kube-apiserver" and not has_real_server():
+        pytest.skip(NO_REAL_SERVER)
     crew = crew_of(store, folder, closing, ttl_s=10)
     bystander = add_locker(crew, folder, "bystander", closing)
     held = {bystander: bystander.lock("backup").call}

@@ -49,9 +49,15 @@ static void add_items(json_t *patch, const struct kv_items *items,
     }
 }
 
-json_t *kube_locks_patch(const struct kv_txn *txn, const char *birth) {
+json_t *kube_locks_patch(const struct kv_txn *txn, const struct kv_view *view) {
     json_t *patch =
-        json_pack("[{ss ss ss}]", "op", "test", "path", "/metadata/uid", "value", birth);
+        json_pack("[{ss ss ss}]", "op", "test", "path", "/metadata/uid", "value", view->birth);
+    if (txn->same_version) {
+        int status = json_array_append_new(patch, json_pack("{ss ss ss}", "op", "test", "path",
+                                                            "/metadata/resourceVersion", "value",
+                                                            view->version));
+        assert(status == 0);
+    }
     add_items(patch, &txn->expected, leases_add_test);
     add_items(patch, &txn->changes, leases_add_change);
     return patch;

@@ -13,7 +13,7 @@
  */
 
 /* The patch for a write. */
-json_t *kube_locks_patch(const struct kv_txn *txn, const char *birth);
+json_t *kube_locks_patch(const struct kv_txn *txn, const struct kv_view *view);
 /* The changes for leases_write() that make a table. */
 json_t *kube_locks_creation(const struct kv_txn *txn);
 

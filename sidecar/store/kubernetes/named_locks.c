@@ -79,7 +79,7 @@ static void transact(struct kv_call *call) {
         leases_write(leases, KUBE_LOCKS_LEASE, call->view->version, kube_locks_creation(txn),
                      kv_rest_request(call, on_written));
     } else {
-        leases_patch(leases, KUBE_LOCKS_LEASE, kube_locks_patch(txn, call->view->birth),
+        leases_patch(leases, KUBE_LOCKS_LEASE, kube_locks_patch(txn, call->view),
                      kv_rest_request(call, on_written));
     }
 }

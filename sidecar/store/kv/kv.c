@@ -4,7 +4,7 @@
 #include "base/minmax.h"
 #include "base/parse.h"
 #include "base/random.h"
-#include "net/backoff.h"
+#include "store/kv/pace.h"
 #include "store/lock_text.h"
 
 #include <inttypes.h>
@@ -15,7 +15,6 @@
 #define CLAIM_AFTER_NS (10 * NS_PER_MS)
 #define CLAIM_DIGITS 5
 #define CLAIM_MAX_MS 99999
-#define PAUSE_DOUBLINGS_MAX 10
 #define OUTRUN "timeout while other sidecars kept changing the same locks"
 
 static uint64_t random_id(void) {
@@ -174,7 +173,7 @@ static void succeed(struct kv_run *run) {
         kv_watch_for(&run->call.kv->watch, step->session, run->view.version);
     }
     if (!step->listing) {
-        run->call.kv->pauses = 0;
+        step->result.pause_ns = kv_pace_end_step(run);
     }
     step->result.wakes = run->call.kv->watch.listening;
     end_run(run, &(struct store_event){.reply.outcome = OUTCOME_YES});
@@ -253,24 +252,21 @@ static void withdraw_claims(struct kv_run *run) {
     send_txn(run);
 }
 
-/* Turns the write into a later read. The pause starts at a few round trips, which are longer on a
- * busy server, and doubles each time. It leaves enough of the lease for a renewal. A new session
- * has nothing to lose, and may be one of a crowd, so it waits longer. */
+/* Turns the write into a later read. */
 static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
-    struct kv *kv = run->call.kv;
-    bool is_new = run->step->confirmed == 0;
-    kv->pauses += kv->pauses < PAUSE_DOUBLINGS_MAX;
-    max_ns = min_i64(max_ns, (run->round_trip_ns + NS_PER_MS) << (kv->pauses + (is_new ? 2 : 0)));
-    max_ns = min_i64(max_ns, (run->call.deadline_ns - now_ns) / (is_new ? 3 : 8));
     kv_items_finish(&run->txn.expected);
     kv_items_finish(&run->txn.changes);
     run->txn.bid = 0;
-    timer_start_after(&kv->pause, backoff_spread(max_ns > 0 ? max_ns : 0) + 1);
+    timer_start_after(&run->call.kv->pause, kv_pace_back_off_ns(run, max_ns, now_ns) + 1);
 }
 
 static void on_pause(struct timer *timer) {
     struct kv *kv = timer->context;
-    send_txn(&kv->stepping);
+    if (kv->stepping.gave_way) {
+        send_fallback(&kv->stepping);
+    } else {
+        send_txn(&kv->stepping);
+    }
 }
 
 /* The longer a step has taken, the stronger its claim. One that stands is not made stronger, or two
@@ -290,7 +286,7 @@ static void add_claims(struct kv_run *run, int64_t now_ns) {
         }
         standing |= ours;
     }
-    if (run->conflicts == 0 || taken_ns < CLAIM_AFTER_NS) {
+    if (run->conflicts == 0 || taken_ns < CLAIM_AFTER_NS || txn->same_version) {
         return;
     }
     if (!standing) {
@@ -314,6 +310,9 @@ static struct kv_plan plan_of(struct kv_run *run) {
                             .step = run->step,
                             .vacant = kv->vacant,
                             .has_sessions = run->has_sessions,
+                            .has_queued = kv_pace_has_queued(run),
+                            .reads_first = kv_pace_is_crowded(run),
+                            .insists = kv->insists,
                             .has_written = run->conflicts > 0,
                             .site = {.server = "", /* it is part of the epoch */
                                      .identity = kv->setup->identity,
@@ -323,30 +322,17 @@ static struct kv_plan plan_of(struct kv_run *run) {
                                      .waiters_max = kv->ops->layout.waiters_max}};
 }
 
-/* A renewal leaves 80 % of the lease. A session with holders renews once 2 % has passed: on a fast
- * store, most conflicts are over sooner. In a crowd each write slows all others down, so any other
- * session waits for the usual third. A new one only renews if its way is long. */
-static bool must_renew(const struct kv_run *run, int64_t now_ns) {
-    int64_t percent_ns = run->step->lease_ms * NS_PER_MS / 100;
-    int64_t trip_ns = run->call.kv->shortest_ns;
-    int64_t below_ns = 78 * percent_ns;
-    if (!run->step->holds) {
-        below_ns = min_i64(below_ns,
-                           run->step->confirmed > 0 ? 47 * percent_ns + 3 * trip_ns : 6 * trip_ns);
-    }
-    return run->call.deadline_ns - now_ns < below_ns;
-}
-
 static void advance(struct kv_run *run) {
     struct kv_plan plan = plan_of(run);
     int64_t now_ns = clock_now().boot_ns;
-    plan.outrun = run->outrun;
-    plan.renews = can_renew(run->step) && (run->outrun || must_renew(run, now_ns));
+    plan.renews = can_renew(run->step) && kv_pace_must_renew(run, now_ns);
     kv_txn_finish(&run->txn);
-    run->raising = false;
+    run->raising = run->gave_way = false;
     enum kv_next next = kv_plan_step(&plan, &run->txn);
     int64_t claimed_ns = claimed_until_ns(run, now_ns);
-    if (next == KV_NEXT_DONE && run->step->result.verdict == LOCK_STEP_LOOKED && has_claim(run)) {
+    enum lock_verdict verdict = run->step->result.verdict;
+    bool unwritten = verdict == LOCK_STEP_LOOKED || verdict == LOCK_STEP_CROWDED;
+    if (next == KV_NEXT_DONE && unwritten && has_claim(run)) {
         withdraw_claims(run);
     } else if (next == KV_NEXT_DONE) {
         succeed(run);
@@ -360,6 +346,8 @@ static void advance(struct kv_run *run) {
         back_off(run, NEVER_NS, now_ns);
     } else {
         if (next == KV_NEXT_WRITE) {
+            run->txn.same_version =
+                !plan.renews && !has_claim(run) && kv_pace_gives_way(run, now_ns);
             add_claims(run, now_ns);
         }
         send_txn(run);
@@ -395,17 +383,6 @@ static void check_write(struct kv_run *run) {
     succeed(run);
 }
 
-/* Whether the write has failed because some other session has left, while its locks stayed as
- * they were. */
-static bool lost_to_leavers(const struct kv_run *run) {
-    const struct kv_items *expected = &run->txn.expected;
-    const json_t *left = json_object_get(expected->of[ITEM_HEAD], HEAD_LEFT);
-    const json_t *found = kv_item(&run->view.items, ITEM_HEAD, HEAD_LEFT);
-    struct kv_items locks = {{[ITEM_LOCK] = expected->of[ITEM_LOCK]}};
-    return left != NULL && found != NULL && !json_equal(left, found) &&
-           kv_items_match(&run->view.items, &locks);
-}
-
 static void check_read(struct kv_run *run) {
     struct kv_txn *txn = &run->txn;
     bool renewed = can_renew(run->step) && kv_view_has_beat(&run->view, run->step);
@@ -416,12 +393,11 @@ static void check_read(struct kv_run *run) {
             kv_items_apply(&txn->expected, &txn->renewal.changes);
         }
         run->conflicts++;
-        kv->refusals = kv_items_match(&run->view.items, &txn->expected) ? kv->refusals + 1 : 0;
+        bool explained = !kv_items_match(&run->view.items, &txn->expected) || run->overtaken;
+        kv->refusals = explained ? 0 : kv->refusals + 1;
     }
-    /* One such loss may hit a whole crowd, which must not create all its sessions at once. */
-    run->outrun = conflict && !renewed && run->conflicts > 1 && lost_to_leavers(run);
     /* A session's write on a guess has lost no race. After a renewal, it gets one try at once. */
-    run->backs_off = conflict && !renewed && !run->outrun &&
+    run->backs_off = conflict && !renewed && !run->gave_way &&
                      (!kv_items_are_empty(&run->fresh) || run->step->confirmed == 0);
     if (conflict && kv->refusals >= REFUSALS_MAX) {
         const char *why = run->refusal.text;
@@ -517,14 +493,12 @@ static void learn(struct kv_run *run, const struct kv_answer *answer) {
 
 void kv_answered(struct kv_call *call, struct kv_answer *answer) {
     struct kv_run *run = (struct kv_run *)call;
-    run->round_trip_ns = clock_now().boot_ns - run->sent.boot_ns;
-    call->kv->shortest_ns = min_i64(call->kv->shortest_ns, run->round_trip_ns);
-    if (call->txn == &run->fallback) {
-        if (answer->written && !kv_items_are_empty(&run->txn.renewal.changes)) {
-            run->attempted = run->sent; /* no earlier request has made this beat */
-        }
-        answer->written = false;
+    kv_pace_time_request(run);
+    run->overtaken = run->gave_way && strcmp(run->view.version, answer->found.version) != 0;
+    if (answer->written && json_object_size(call->txn->changes.of[ITEM_SESSION]) > 0) {
+        run->attempted = run->sent; /* no earlier request has made this beat */
     }
+    answer->written &= call->txn != &run->fallback;
     bool more = answer->more && note_last(run, &answer->found.items);
     learn(run, answer);
     kv_items_finish(&answer->found.items);
@@ -541,13 +515,20 @@ void kv_refused(struct kv_call *call, const char *why) {
     struct kv_run *run = (struct kv_run *)call;
     struct kv_txn *txn = &run->txn;
     assert(is_whole(run) && !kv_items_are_empty(&call->txn->expected));
+    kv_pace_time_request(run);
     if (call->txn == txn) {
         error_set(&run->refusal, "%s", why);
     } else {
         /* The server doesn't say which condition failed. It was probably a claim's. */
         kv_items_finish(kv_items_are_empty(&txn->claims) ? &txn->renewal.changes : &txn->claims);
     }
-    send_fallback(run);
+    if (call->txn->same_version) { /* a read before the pause would be wasted */
+        run->gave_way = true;
+        timer_start_after(&call->kv->pause,
+                          kv_pace_back_off_ns(run, NEVER_NS, clock_now().boot_ns) + 1);
+    } else {
+        send_fallback(run);
+    }
 }
 
 void kv_submit(struct kv *kv, struct lock_step *step) {

@@ -10,7 +10,7 @@
  * translates requests and replies.
  *
  * A write that has lost a race, or has to give way to a claim, is followed by a random pause that
- * grows. A server's error ends the step, and the session backs off.
+ * grows: see pace.h. A server's error ends the step, and the session backs off.
  */
 struct kv;
 
@@ -58,9 +58,11 @@ struct kv_run {
     bool has_sessions;        /* see kv_plan */
     bool raising;             /* this is the second write */
     unsigned conflicts;
-    bool outrun;                  /* see kv_plan */
     bool backs_off;               /* the last write has lost a race */
+    bool gave_way;                /* it had kv_txn.same_version, and was refused */
+    bool overtaken;               /* ... and the version has changed */
     int64_t round_trip_ns;        /* of the last request */
+    int64_t slowest_ns;           /* of all in this step */
     struct error refusal;         /* what the server said about the last write */
     char claim[32];               /* ours; empty: none yet */
     json_t *yields;               /* for the claims of others: until when, in BOOTTIME */
@@ -75,11 +77,12 @@ struct kv {
 
     struct kv_run stepping, listing; /* private, like the rest */
     uint64_t session;                /* whose locks are in the view */
-    bool vacant;                     /* see kv_plan */
+    bool vacant, insists;            /* see kv_plan */
     unsigned pauses;                 /* since the last step that has succeeded */
     unsigned refusals;               /* of writes in a row, although all was as expected */
-    int64_t shortest_ns; /* of all round trips, which tells the distance rather than the load */
-    struct timer pause;  /* before the step's next request */
+    int64_t shortest_ns;  /* of all round trips, which tells the distance rather than the load */
+    int64_t congested_ns; /* BOOTTIME until which the server counts as congested */
+    struct timer pause;   /* before the step's next request */
     struct kv_watch watch;
 };
 

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #define USE_SIZE (LOCK_ID_DIGITS + 1 + LOCK_NAME_MAX + 1)
+#define BUSY_PART 20 /* a session is busy for this part of its lease after a beat */
 
 struct work {
     const struct kv_plan *plan;
@@ -20,6 +21,11 @@ struct work {
 static bool names_session(const char *text, uint64_t session) {
     char id[LOCK_ID_DIGITS + 1];
     return text != NULL && strstr(text, lock_id_format(session, id)) != NULL;
+}
+
+static bool is_stored(const struct work *work, uint64_t session) {
+    char id[LOCK_ID_DIGITS + 1];
+    return kv_item(work->known, ITEM_SESSION, lock_id_format(session, id)) != NULL;
 }
 
 bool kv_view_has_user(const struct kv_view *view, const char *name, uint64_t session) {
@@ -152,9 +158,10 @@ static void fold_bid(struct work *work, const char *id) {
 
 static void write_session(struct work *work, const struct lock_session *session) {
     char id[LOCK_ID_DIGITS + 1];
-    if (kv_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
+    if (!is_stored(work, session->id) && !work->plan->has_written) {
         expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_LEFT);
     }
+    (void)lock_id_format(session->id, id);
     replace(work, ITEM_SESSION, id, session->deleted ? NULL : lock_session_format(session));
     if (!session->deleted) {
         return;
@@ -209,17 +216,17 @@ static void write_renewal(struct work *work) {
     const struct lock_session *session =
         lock_table_session(&work->table, work->plan->step->session);
     char id[LOCK_ID_DIGITS + 1];
-    if (kv_item(work->known, ITEM_SESSION, lock_id_format(session->id, id)) == NULL) {
+    if (!is_stored(work, session->id)) {
         if (work->plan->fresh == NULL) {
             return; /* the cached view may not list all sessions */
         }
-        if (!work->plan->outrun) {
+        if (!work->plan->has_written) {
             expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_LEFT);
         }
     }
     char *text = lock_session_format(session);
     expect(work->known, &renewal->expected, ITEM_HEAD, HEAD_TABLE);
-    expect(work->known, &renewal->expected, ITEM_SESSION, id);
+    expect(work->known, &renewal->expected, ITEM_SESSION, lock_id_format(session->id, id));
     kv_items_put_text(&renewal->changes, ITEM_SESSION, id, text);
     free(text);
 }
@@ -230,7 +237,6 @@ static void write_renewal(struct work *work) {
  * that there is room for a new session, so that must have been read. */
 static bool may_guess(const struct work *work) {
     const struct lock_step *step = work->plan->step;
-    char id[LOCK_ID_DIGITS + 1];
     for (size_t i = 0; i < step->change_count; i++) {
         const struct lock_change *change = &step->changes[i];
         if (change->result == LOCK_NO_ROOM || change->result == LOCK_DAMAGED || change->returns) {
@@ -238,9 +244,8 @@ static bool may_guess(const struct work *work) {
         }
     }
     return step->result.verdict == LOCK_STEP_DONE && step->removal_count == 0 &&
-           step->session != 0 &&
-           (work->plan->vacant ||
-            kv_item(work->known, ITEM_SESSION, lock_id_format(step->session, id)) != NULL);
+           step->session != 0 && !work->plan->reads_first &&
+           (work->plan->vacant || is_stored(work, step->session));
 }
 
 /* Whether the step would make a list of waiters too long, unless some of them are stale. */
@@ -264,7 +269,6 @@ static bool needs_sessions(const struct work *work) {
 static bool only_looks(const struct work *work) {
     const struct kv_plan *plan = work->plan;
     const struct lock_step *step = plan->step;
-    char id[LOCK_ID_DIGITS + 1];
     if (!step->may_look || step->result.verdict != LOCK_STEP_DONE || step->leave ||
         step->removal_count > 0 || work->table.changed) {
         return false;
@@ -274,8 +278,30 @@ static bool only_looks(const struct work *work) {
             return false;
         }
     }
-    return kv_item(work->known, ITEM_SESSION, lock_id_format(step->session, id)) == NULL ||
-           (!step->survey && !plan->has_written);
+    return !is_stored(work, step->session) || (!step->survey && !plan->has_written);
+}
+
+/* Whether the step would add a session to a table that too many are writing. A session that only
+ * renews looks busy for a seventh of the time. */
+static bool waits_outside(const struct work *work) {
+    const struct kv_plan *plan = work->plan;
+    const struct lock_step *step = plan->step;
+    size_t busy = 0;
+    if (!plan->layout->whole || plan->insists || step->session == 0 ||
+        is_stored(work, step->session) || step->result.verdict != LOCK_STEP_DONE ||
+        step->removal_count > 0 || work->table.changed) {
+        return false;
+    }
+    for (size_t i = 0; i < step->change_count; i++) {
+        if (step->changes[i].wait < step->changes[i].take) {
+            return false; /* a call that can't wait */
+        }
+    }
+    LIST_EACH (session, &work->table.sessions, lock_session, link) {
+        int64_t age_ms = llabs(plan->site.now_us - (int64_t)session->beat) / 1000;
+        busy += session->id != step->session && age_ms < session->lease_ms / BUSY_PART;
+    }
+    return busy >= KV_WRITERS_MAX || (plan->has_written && plan->has_queued);
 }
 
 static enum kv_next plan_write(struct work *work) {
@@ -306,6 +332,10 @@ static enum kv_next plan_write(struct work *work) {
     }
     if (only_looks(work)) {
         plan->step->result.verdict = LOCK_STEP_LOOKED;
+        return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
+    }
+    if (waits_outside(work)) {
+        plan->step->result.verdict = LOCK_STEP_CROWDED;
         return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
     }
     if (table->changed) {

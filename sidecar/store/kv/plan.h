@@ -8,12 +8,10 @@
  *
  * A write compares the head, and the sessions and locks that it changes. So a renewal depends on
  * no other writer. It always changes a session or takes a dead one out of a lock, and neither can
- * be undone, so a second copy of it fails. A new session also compares HEAD_LEFT, or a copy would
- * bring it back after its end.
- *
- * While other sessions keep leaving, a distant newcomer would never meet that condition. If it
- * loses again, for that reason alone, it creates its session without locks, and without the
- * condition. Late copies can then bring the session back, until it is removed like any dead one.
+ * be undone, so a second copy of it fails. The first try of a new session also compares HEAD_LEFT,
+ * or a copy would bring it back after its end. Later tries don't, because a distant newcomer would
+ * never meet that condition while others keep leaving. A late copy of those can bring the session
+ * back, and it is then removed like any dead one.
  *
  * The counter is never compared, since everybody raises it. The write that takes a slot raises it
  * to the token that was planned, the bid, and reads what it was before. Each earlier holder of the
@@ -22,6 +20,10 @@
  * slot, whatever others do, and a second write records it. That raises the counter by one for a
  * round trip, which is slower than the clock.
  */
+
+/* If the layout is whole, a new session waits outside while so many others are busy writing. A
+ * table with more sessions than this is crowded: see pace.h. */
+#define KV_WRITERS_MAX 15
 
 /* How a backend keeps the table. */
 struct kv_layout {
@@ -39,7 +41,8 @@ struct kv_layout {
 struct kv_txn {
     /* If the view's birth and these items are as expected, make the changes. */
     struct kv_items expected, changes;
-    uint64_t bid; /* then read HEAD_TOKEN and raise it to this, unless `whole`; 0: none */
+    bool same_version; /* only if `whole`: the view's version is a further condition */
+    uint64_t bid;      /* then read HEAD_TOKEN and raise it to this, unless `whole`; 0: none */
 
     /* Otherwise, or if nothing is expected: make the renewal if its items and the birth are as
      * expected, set the claims unless they have stronger ones, whose text is greater, and read. */
@@ -66,7 +69,9 @@ struct kv_plan {
     bool has_sessions; /* `fresh` was read together with all sessions */
     bool has_written;  /* a copy of an earlier write of this step may still arrive */
     bool renews;       /* renew the session even if the write fails */
-    bool outrun;       /* the last write has failed only because of HEAD_LEFT */
+    bool has_queued;   /* a request of this step has queued at the server */
+    bool reads_first;  /* don't write on a guess */
+    bool insists;      /* create the session however many others are busy */
 };
 
 enum kv_next {

@@ -58,7 +58,7 @@ static void check_step(struct kv_view *view, const struct kv_layout *layout) {
     }
     if (next == KV_NEXT_WRITE) {
         assert(txn.bid == 0 || txn.bid > table.token);
-        check_request(layout->whole ? kube_locks_patch(&txn, view->birth)
+        check_request(layout->whole ? kube_locks_patch(&txn, view)
                                     : etcd_locks_transaction(ROOT, &txn, view->birth));
         kv_items_apply(&view->items, &txn.changes);
         assert(kv_view_load_head(view, 0, &table) && table.epoch != 0);

@@ -5,7 +5,7 @@ target_link_libraries(locks PRIVATE gavel_session gavel_store_kv)
 target_include_directories(locks PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)
 set_target_properties(locks PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
 
-# A schedule on store/kv costs about 15 plain ones, and a crowd about 50.
+# A schedule on store/kv costs about 15 plain ones, and a crowd about 150.
 function(locks_test name seeds sanitized_seeds long_seeds)
     if(GAVEL_SANITIZE)
         set(seeds ${sanitized_seeds})
@@ -19,4 +19,4 @@ endfunction()
 
 locks_test(sim.locks 7500 400 100000)
 locks_test(sim.locks.kv 350 25 5000 --kv)
-locks_test(sim.locks.crowd 40 8 500 --crowd)
+locks_test(sim.locks.crowd 14 3 300 --crowd)

@@ -74,6 +74,10 @@ static void on_end(struct world *unused, const struct message *message) {
     }
 }
 
+void caller_end_after(const struct caller *caller, int64_t after_ns) {
+    post_for(caller, after_ns, on_end);
+}
+
 /* The sidecar closes the connection. A holder doesn't notice. */
 static void on_abandon(struct world *unused, const struct message *message) {
     (void)unused;

@@ -468,8 +468,8 @@ void check_table(void) {
     }
 }
 
-void check_contention(void) {
-    world.healthy_ns = latest(world.healthy_ns, world.now_ns + world.grace_ns);
+void check_contention(int64_t pause_ns) {
+    world.healthy_ns = latest(world.healthy_ns, world.now_ns + pause_ns + world.grace_ns);
 }
 
 /* --- Progress --------------------------------------------------------------------------------- */
@@ -542,7 +542,7 @@ static void check_silence(const struct caller *caller) {
 void check_progress(void) {
     for (int i = 0; world.kv && i < world.host_count; i++) {
         if (world.hosts[i].up && world.hosts[i].backend.kv.pause.due_ns != NEVER_NS) {
-            check_contention();
+            check_contention(0);
         }
     }
     check_table();

@@ -1,14 +1,20 @@
 /*
  * Many sidecars on store/kv. Each one starts for a call and exits after it, while the first holds
- * an unrelated lock. Every call must be served, and no lock may be left behind. There are four
+ * an unrelated lock. Every call must be served, and no lock may be left behind. There are these
  * kinds:
  * - Rush: all call for one name at the same moment, on a server of limited capacity. They need few
  *   requests each, and no lock is lost.
  * - Loop: more sidecars than a lock lists keep calling for it. Each one soon has its turn.
  * - Distance: near sidecars keep coming and going. A distant one soon has an unused name anyway.
+ * - Names: many sidecars take different names at the same moment, keep one slot, and use the other
+ *   a few times. No lock is lost.
+ * - Latecomer: such sidecars never stop. A new one, near or distant, gets an unused name anyway.
+ * - Farewell: they hold one lock each, and all exit at the same moment.
  * - Errors: the server fails or refuses each write for a while, and gets few requests meanwhile.
  */
 #include "locks_world.h"
+
+#include "base/minmax.h"
 
 #include <string.h>
 
@@ -20,16 +26,23 @@
 #define LOOP_SIDECARS 12
 #define LOOP_LIMIT_NS (15 * NS_PER_S)
 #define RUSH_REQUESTS_MAX (world.layout.whole ? 26UL : 18UL) /* for each caller, on average */
-#define DISTANT_WAY_NS (112 * NS_PER_MS)                     /* 150 ms there and back, on average */
-#define DISTANT_LIMIT_NS (4 * NS_PER_S)                      /* from its start to its exit */
+#define FAST_SERVICE_US 2000
+#define SLOW_SERVICE_US 8000
+#define DISTANT_WAY_NS (112 * NS_PER_MS) /* 150 ms there and back, on average */
+#define DISTANT_LIMIT_NS (4 * NS_PER_S)  /* from its start to its exit */
+#define NAMES_SIDECARS 50
+#define NAMES_ROUNDS_MAX 5
+#define LATECOMER_AT_NS (4 * NS_PER_S)
+#define LATECOMER_SIDECARS 24
 #define ERRORS_SETTLE_NS (2 * NS_PER_S)
 #define ERRORS_COUNT_S 15
 #define ERRORS_RATE_MAX 7 /* requests of a sidecar per second */
 
 enum { NAME_KEPT, NAME_WANTED, NAME_OTHERS };
-enum kind { RUSH, LOOP, DISTANCE, ERRORS, KINDS };
+enum kind { RUSH, LOOP, DISTANCE, ERRORS, NAMES, LATECOMER, FAREWELL, KINDS };
 
 static enum kind kind;
+static unsigned long rounds;
 
 static void on_call(struct world *unused, const struct message *message) {
     (void)unused;
@@ -38,13 +51,12 @@ static void on_call(struct world *unused, const struct message *message) {
 
 /* --- Loop ------------------------------------------------------------------------------------- */
 
-void crowd_call_ended(struct host *host) {
+static void call_again(struct host *host) {
     bool all_served = true;
-    host->grants++;
     for (int i = 1; i < world.host_count; i++) {
         all_served &= world.hosts[i].grants > 0;
     }
-    if (kind != LOOP || all_served) {
+    if (all_served) {
         return;
     }
     if (world.now_ns > BEGIN_NS + LOOP_LIMIT_NS) {
@@ -77,6 +89,59 @@ static void plan_distance(void) {
                               .host = i,
                               .code = NAME_OTHERS + i,
                               .call = on_near_call});
+    }
+}
+
+/* --- Names and latecomer ---------------------------------------------------------------------- */
+
+static void on_own_name(struct world *unused, const struct message *message) {
+    (void)unused;
+    caller_add(&world.hosts[message->host], message->code, NEVER_NS)->stays = message->flag;
+}
+
+static void use_own_name(struct host *host) {
+    if (host->grants < rounds || (kind == LATECOMER && world.hosts[1].grants == 0)) {
+        (void)caller_add(host, NAME_WANTED + host->index - 1, NEVER_NS);
+    }
+}
+
+/* Whether nobody wants more than it holds. */
+static bool all_have_their_names(void) {
+    LIST_EACH (caller, &world.callers, caller, link) {
+        if (!caller->stays || !caller->granted) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void end_all_calls(void) {
+    LIST_EACH (caller, &world.callers, caller, link) {
+        if (caller->host->index > 0) {
+            caller->stays = false;
+            caller_end_after(caller, random_ns(0, 20));
+        }
+    }
+}
+
+static void plan_names(void) {
+    if (kind == LATECOMER) {
+        world.healthy_ns = LIMIT_NS; /* a call may be told that the store is slow */
+    }
+    if (kind == LATECOMER && chance(500)) {
+        world.hosts[1].way_ns = DISTANT_WAY_NS;
+    }
+    rounds = kind == FAREWELL ? 1 : (unsigned long)rng_between(&world.rng, 1, NAMES_ROUNDS_MAX);
+    for (int i = 1; i < world.host_count; i++) {
+        struct message call = {.at_ns = BEGIN_NS + random_ns(1, 20),
+                               .host = i,
+                               .code = NAME_WANTED + i - 1,
+                               .call = on_own_name};
+        call.at_ns += kind == LATECOMER && i == 1 ? LATECOMER_AT_NS : 0;
+        world.names[call.code].slots = 2;
+        post(call);
+        call.flag = true;
+        post(call);
     }
 }
 
@@ -113,16 +178,29 @@ static void on_errors(struct world *unused, const struct message *message) {
 
 /* --- All kinds -------------------------------------------------------------------------------- */
 
+void crowd_call_ended(struct host *host) {
+    host->grants++;
+    if (kind == LOOP) {
+        call_again(host);
+    } else if (kind >= NAMES) {
+        use_own_name(host);
+    }
+}
+
 static void check_end(void) {
     unsigned long callers = (unsigned long)world.host_count - 1;
+    /* Those outside keep looking for as long as a slow server takes. */
+    int64_t slower_ms = max_i64(0, world.service_ns / NS_PER_US - FAST_SERVICE_US) / 1000;
+    unsigned long requests_max = (RUSH_REQUESTS_MAX + 2 * (unsigned long)slower_ms) * callers;
     TRACE("%lu callers have sent %lu requests", callers, world.requests);
-    if (lock_table_entry(&world.table, lock_names[NAME_WANTED]) != NULL) {
+    bool all_exit = kind != NAMES && kind != LATECOMER;
+    if (all_exit && world.table.entries.first != world.table.entries.last) {
         violate("a lock is left behind");
     } else if (kind == DISTANCE && world.table.session_count > 1) {
         violate("a session is left behind");
     } else if (world.grants <= callers && kind != DISTANCE) {
         violate("some calls have failed");
-    } else if (kind == RUSH && world.requests > RUSH_REQUESTS_MAX * callers) {
+    } else if (kind == RUSH && world.requests > requests_max) {
         violate("%lu callers need %lu requests", callers, world.requests);
     }
     world.phase = PHASE_OVER;
@@ -151,7 +229,10 @@ static void audit(struct world *unused, const struct message *message) {
     if (kind == RUSH) {
         check_rush();
     }
-    if (!busy) {
+    if (kind == FAREWELL && busy && all_have_their_names()) {
+        end_all_calls();
+    }
+    if (kind == NAMES || kind == LATECOMER ? all_have_their_names() : !busy) {
         check_end();
     } else if (world.now_ns > LIMIT_NS) {
         violate("some calls are starved");
@@ -163,7 +244,10 @@ static void audit(struct world *unused, const struct message *message) {
 static void plan_hosts(void) {
     int max = kind != RUSH ? 6 : RUSH_MAX;
     world.host_count = 1 + (chance(500) ? max : (int)rng_between(&world.rng, 4, max));
-    world.host_count = kind == LOOP ? 1 + LOOP_SIDECARS : world.host_count;
+    world.host_count = kind == LOOP        ? 1 + LOOP_SIDECARS
+                       : kind == LATECOMER ? 1 + LATECOMER_SIDECARS
+                       : kind >= NAMES     ? 1 + NAMES_SIDECARS
+                                           : world.host_count;
     for (int i = 0; i < world.host_count; i++) {
         world.hosts[i] =
             (struct host){.index = i,
@@ -179,8 +263,10 @@ void crowd_plan(uint64_t seed) {
     kind = (enum kind)(seed % KINDS);
     world.phase = PHASE_CROWD;
     world.end_ns = NEVER_NS;
-    world.name_count = NAMES_MAX;
-    world.service_ns = rng_between(&world.rng, 200, 2000) * NS_PER_US;
+    world.name_count = kind >= NAMES ? CROWD_NAMES_MAX : NAMES_MAX;
+    world.service_ns =
+        NS_PER_US * (chance(500) ? rng_between(&world.rng, 200, FAST_SERVICE_US)
+                                 : rng_between(&world.rng, FAST_SERVICE_US, SLOW_SERVICE_US));
     world.hold_ns = kind == LOOP ? 100 * NS_PER_MS : random_ns(1, 20);
     for (int i = 0; i < world.name_count; i++) {
         world.names[i].slots = 1;
@@ -191,8 +277,10 @@ void crowd_plan(uint64_t seed) {
         plan_distance();
     } else if (kind == ERRORS) {
         post((struct message){.at_ns = BEGIN_NS, .call = on_errors});
+    } else if (kind >= NAMES) {
+        plan_names();
     }
-    for (int i = 1; kind != DISTANCE && i < world.host_count; i++) {
+    for (int i = 1; kind != DISTANCE && kind < NAMES && i < world.host_count; i++) {
         post((struct message){
             .at_ns = BEGIN_NS + random_ns(1, 20), .host = i, .code = NAME_WANTED, .call = on_call});
         if (kind == LOOP) { /* with a second caller, it asks again in the step that serves it */

@@ -188,6 +188,9 @@ static void on_done(struct lock_step *step, const struct store_event *event) {
     if (event->reply.outcome == OUTCOME_YES) {
         TRACE("S%d has the reply to step %" PRIu64, host->index, host->step_number);
         record_reply(host);
+        if (step->result.pause_ns > 0) {
+            check_contention(step->result.pause_ns * 10 / 9);
+        }
     } else {
         TRACE("S%d: step %" PRIu64 " fails: %s", host->index, host->step_number, event->text);
         host->failing = !step->leave; /* that one is not repeated */

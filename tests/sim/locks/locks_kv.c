@@ -53,7 +53,7 @@ void backend_fire(struct host *host) {
     struct timer *timer = next_timer(host);
     running = host;
     if (timer == &host->backend.kv.pause) {
-        check_contention();
+        check_contention(0);
     }
     timer->due_ns = NEVER_NS;
     timer->fired(timer);
@@ -81,6 +81,7 @@ void backend_copy_request(const struct host *host, struct packet *packet) {
     const struct kv_run *run = &host->backend.kv.stepping;
     struct kv_txn *copy = &packet->txn;
     *copy = (struct kv_txn){.bid = txn->bid,
+                            .same_version = txn->same_version,
                             .sessions = txn->sessions,
                             .removals = packet->step.removals,
                             .removal_count = txn->removal_count};
@@ -93,6 +94,7 @@ void backend_copy_request(const struct host *host, struct packet *packet) {
         kv_items_merge(&copy->reads, &txn->reads);
     }
     memcpy(packet->birth, call->view->birth, sizeof packet->birth);
+    memcpy(packet->read_version, call->view->version, sizeof packet->read_version);
     packet->makes_step = txn == &run->txn && !run->raising;
     packet->deadline_ns = host->timeout_ns;
     packet->origin.tick = host_now(host).real_ns / NS_PER_US / LOCK_TICK_US;
@@ -106,7 +108,7 @@ void backend_reply(struct host *host, struct packet *packet) {
     if (packet->makes_step && packet->answer.written) {
         host->origin = packet->origin;
     } else if (backend->kv.stepping.conflicts > 0) {
-        check_contention();
+        check_contention(0);
     }
     if (packet->refused) {
         kv_refused(backend->call, "a test has failed");
@@ -132,7 +134,7 @@ static void on_message(struct world *unused, const struct message *message) {
         return;
     }
     struct kv_view view = {.birth = ""};
-    server_read_locks(world.layout.whole ? ~0U : backend->changed, &view.items);
+    server_read_locks(world.layout.whole ? UINT64_MAX : backend->changed, &view.items);
     backend->changed = 0;
     backend->notified = false;
     running = host;
@@ -145,7 +147,7 @@ static void on_message(struct world *unused, const struct message *message) {
     }
 }
 
-static void notify(struct host *host, unsigned names) {
+static void notify(struct host *host, uint64_t names) {
     struct backend *backend = &host->backend;
     backend->changed |= names;
     if (!backend->notified) {
@@ -157,7 +159,7 @@ static void notify(struct host *host, unsigned names) {
     }
 }
 
-void backends_notify(unsigned names) {
+void backends_notify(uint64_t names) {
     for (int i = 0; i < world.host_count; i++) {
         struct host *host = &world.hosts[i];
         if (host->up && host->backend.stream != 0 &&

@@ -118,7 +118,7 @@ static void read_asked(const struct kv_txn *txn, struct kv_items *found) {
     }
 }
 
-void server_read_locks(unsigned names, struct kv_items *found) {
+void server_read_locks(uint64_t names, struct kv_items *found) {
     for (int i = 0; i < world.name_count; i++) {
         if ((names >> i & 1) != 0) {
             read_item(ITEM_LOCK, lock_names[i], found);
@@ -138,7 +138,8 @@ bool server_has_version(const char *text) {
 
 static bool is_as_expected(const struct packet *packet, const struct kv_items *expected) {
     return !kv_items_are_empty(expected) && kv_items_match(&stored.items, expected) &&
-           strcmp(packet->birth, stored.birth) == 0;
+           strcmp(packet->birth, stored.birth) == 0 &&
+           (!packet->txn.same_version || server_has_version(packet->read_version));
 }
 
 static void set_at_least(enum kv_kind kind, const char *name, const char *text) {
@@ -160,7 +161,7 @@ static void trace_changes(const struct kv_items *changes) {
 }
 
 static void write_items(const struct kv_items *changes) {
-    unsigned names = 0;
+    uint64_t names = 0;
     const char *name;
     json_t *value;
     if (world.trace) {
@@ -173,7 +174,7 @@ static void write_items(const struct kv_items *changes) {
     }
     load_table();
     json_object_foreach(changes->of[ITEM_LOCK], name, value) {
-        names |= 1U << NAME_OF(name);
+        names |= UINT64_C(1) << NAME_OF(name);
         world.names[NAME_OF(name)].changed_ns = world.now_ns;
     }
     world.table.changed = kv_item(changes, ITEM_HEAD, HEAD_TABLE) != NULL;

@@ -36,7 +36,7 @@
 enum mode { MODE_STEPS, MODE_KV, MODE_CROWD };
 
 struct world world;
-const char *const lock_names[NAMES_MAX] = {"a", "b", "c", "d", "e", "f", "g", "h", "i", "j"};
+char lock_names[CROWD_NAMES_MAX][2];
 static struct queue messages;
 static struct host hosts[CROWD_MAX];
 static enum mode mode;
@@ -260,6 +260,9 @@ int main(int count, char **words) {
     uint64_t schedules = strtoull(words[3], NULL, 10);
     unsigned long steps = 0, requests = 0, renewals = 0, grants = 0, busy = 0, lost = 0,
                   excused = 0;
+    for (int i = 0; i < CROWD_NAMES_MAX; i++) {
+        lock_names[i][0] = (char)(FIRST_NAME + i);
+    }
     trap_watch(&seed);
     for (seed = first; seed < first + schedules; seed++) {
         play(seed, tracing);

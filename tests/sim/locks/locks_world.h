@@ -15,13 +15,15 @@
 #define WALL_NS (INT64_C(1800000000) * NS_PER_S)
 #define HOSTS_MAX 4 /* except in a crowd */
 #define CROWD_MAX 101
-#define NAMES_MAX 10
+#define NAMES_MAX 10 /* except in a crowd */
+#define CROWD_NAMES_MAX 52
 #define CALLERS_MAX 120
 #define PACKETS_MAX 400
 #define SURVEY_MAX 100
 #define PPM_MAX 100000           /* with a margin of a fifth, 0.8 / 0.9 < 1 / 1.1 */
 #define DOUBT_NS (12 * NS_PER_S) /* the longest lease, on the slowest clock */
-#define NAME_OF(name) (*(name) - 'a')
+#define FIRST_NAME 'A'
+#define NAME_OF(name) (*(name)-FIRST_NAME)
 
 /* What the store knew when it made a grant. */
 struct origin {
@@ -39,7 +41,7 @@ struct backend {
     char server[SERVER_ID_MAX];
     struct kv_call *call; /* the last one */
     uint64_t stream;      /* of its watch; 0: none */
-    unsigned changed;     /* the set of names that the next message shows */
+    uint64_t changed;     /* the set of names that the next message shows */
     bool notified;        /* that message is on its way */
 };
 
@@ -88,7 +90,7 @@ struct host {
     size_t dead_count;
     double credit; /* requests that it may send */
     int64_t credit_ns;
-    int64_t let_go_ns[NAMES_MAX]; /* from when on it has no reason to keep what it has let go */
+    int64_t let_go_ns[CROWD_NAMES_MAX]; /* from when on it has no reason to keep what it let go */
 };
 
 struct caller {
@@ -134,7 +136,7 @@ struct packet {
     int64_t deadline_ns;
     uint64_t version; /* of the table when the server began with it */
     struct kv_answer answer;
-    char birth[KV_BIRTH_MAX];
+    char birth[KV_BIRTH_MAX], read_version[KV_BIRTH_MAX]; /* of the sidecar's view */
     char server[SERVER_ID_MAX];
 };
 
@@ -198,11 +200,11 @@ struct world {
     int64_t renewable_ns; /* the same, apart from conflicts, which must cost no lease */
 
     unsigned long grants, steps, requests, renewals, busy, lost, excused;
-    struct name names[NAMES_MAX];
+    struct name names[CROWD_NAMES_MAX];
 };
 
 extern struct world world;
-extern const char *const lock_names[NAMES_MAX];
+extern char lock_names[CROWD_NAMES_MAX][2];
 
 /* locks_sim.c */
 #define TRACE(...) (world.trace ? trace_line(__VA_ARGS__) : (void)0)
@@ -257,6 +259,7 @@ void callers_clear(void);
 void callers_plan(void);
 /* NULL: the sidecar takes no calls now. */
 struct caller *caller_add(struct host *host, int name, int64_t wait_ns);
+void caller_end_after(const struct caller *caller, int64_t after_ns);
 void caller_told(struct caller *caller);
 bool caller_trusts(struct caller *caller);
 bool caller_waits(const struct caller *caller);
@@ -288,7 +291,7 @@ void backend_fail(struct host *host, struct store_event *failure);
 int64_t backend_next_ns(struct host *host);
 void backend_fire(struct host *host);
 /* The server has written, and changed this set of locks. */
-void backends_notify(unsigned names);
+void backends_notify(uint64_t names);
 
 /* locks_server.c */
 void server_start(bool open);
@@ -299,7 +302,7 @@ void server_use_copy(bool moves);
 /* Whether the server has to do its work on this request again. Call it on arrival too. */
 bool server_starts_over(struct packet *packet);
 void server_execute(struct packet *packet);
-void server_read_locks(unsigned names, struct kv_items *found);
+void server_read_locks(uint64_t names, struct kv_items *found);
 /* NULL: there is none. */
 const char *server_claim(int name);
 bool server_has_version(const char *text);
@@ -321,8 +324,8 @@ void check_allow(struct host *host, int requests);
 void check_step(const struct packet *packet, uint64_t old_token);
 /* After each request. */
 void check_table(void);
-/* A step is late because of other writers. */
-void check_contention(void);
+/* A step is late because of other writers, and the next one may follow only after a pause. */
+void check_contention(int64_t pause_ns);
 void check_progress(void);
 bool check_is_swept(void);
 void check_empty(void);

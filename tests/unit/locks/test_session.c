@@ -8,6 +8,7 @@
 
 #include "locks/session.h"
 #include "store/kv/plan.h"
+#include "store/lock_text.h"
 
 #include <stdlib.h>
 
@@ -179,14 +180,13 @@ static void test_only_a_step_without_news_is_a_poll(void **state) {
 }
 
 /* Plans the step on a server that has the view's items, and makes its changes. */
-static enum kv_next run_on_kv(struct kv_view *view, struct lock_step *step, bool has_written) {
-    const struct kv_plan plan = {
-        .layout = &(struct kv_layout){.whole = true},
-        .view = view,
-        .fresh = &view->items,
-        .step = step,
-        .site = {.server = "", .identity = "a", .now_us = WALL_MS * 1000, .new_epoch = 1},
-        .has_written = has_written};
+static enum kv_next run_on_kv(struct kv_view *view, struct lock_step *step, struct kv_plan plan) {
+    plan.layout = &(struct kv_layout){.whole = true};
+    plan.view = view;
+    plan.fresh = &view->items;
+    plan.step = step;
+    plan.site =
+        (struct lock_site){.server = "", .identity = "a", .now_us = WALL_MS * 1000, .new_epoch = 1};
     struct kv_txn txn = {.bid = 0};
     step->attempt++;
     enum kv_next next = kv_plan_step(&plan, &txn);
@@ -195,28 +195,36 @@ static enum kv_next run_on_kv(struct kv_view *view, struct lock_step *step, bool
     return next;
 }
 
-static void test_a_step_writes_if_an_earlier_write_may_arrive(void **state) {
-    (void)state;
-    struct kv_view view = {.birth = "1"};
+static const struct kv_plan first_try = {.has_written = false};
+
+/* Creates the table, and returns the first step of a session. */
+static struct lock_step start_on_kv(struct kv_view *view, struct lock_change *change) {
     struct lock_table head = {.epoch = 0};
-    struct lock_change change = {.name = "x", .slots = 1, .take = 1};
     struct lock_step step = {.session = OTHER,
                              .lease_ms = LOCK_LEASE_MAX_MS,
                              .may_look = true,
                              .even_if_closed = true,
-                             .changes = &change,
+                             .changes = change,
                              .change_count = 1};
-    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_WRITE); /* the table */
-    assert_true(kv_view_load_head(&view, 0, &head));
+    assert_int_equal(run_on_kv(view, &step, first_try), KV_NEXT_WRITE);
+    assert_true(kv_view_load_head(view, 0, &head));
     step.epoch = head.epoch;
-    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_WRITE); /* the grant */
+    return step;
+}
+
+static void test_a_step_writes_if_an_earlier_write_may_arrive(void **state) {
+    (void)state;
+    struct kv_view view = {.birth = "1"};
+    struct lock_change change = {.name = "x", .slots = 1, .take = 1};
+    struct lock_step step = start_on_kv(&view, &change);
+    assert_int_equal(run_on_kv(&view, &step, first_try), KV_NEXT_WRITE); /* the grant */
 
     change = (struct lock_change){.name = "x", .slots = 1, .keep = 1};
-    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_DONE);
+    assert_int_equal(run_on_kv(&view, &step, first_try), KV_NEXT_DONE);
     assert_int_equal(step.result.verdict, LOCK_STEP_LOOKED);
-    assert_int_equal(run_on_kv(&view, &step, true), KV_NEXT_WRITE);
+    assert_int_equal(run_on_kv(&view, &step, (struct kv_plan){.has_written = true}), KV_NEXT_WRITE);
     step.may_look = false;
-    assert_int_equal(run_on_kv(&view, &step, false), KV_NEXT_WRITE);
+    assert_int_equal(run_on_kv(&view, &step, first_try), KV_NEXT_WRITE);
     kv_items_finish(&view.items);
 }
 
@@ -230,6 +238,36 @@ static void test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt(voi
         await_step(rig);
     }
     assert_int_not_equal(rig->step.session, first);
+}
+
+/* --- Crowds ----------------------------------------------------------------------------------- */
+
+/* The verdict for a new session among so many others, whose beats have this age. */
+static enum lock_verdict join(int others, int64_t age_ms, unsigned wait, struct kv_plan plan) {
+    struct kv_view view = {.birth = "1"};
+    struct lock_change change = {.name = "x", .slots = 1, .take = 1, .wait = wait};
+    struct lock_step step = start_on_kv(&view, &change);
+    char id[LOCK_ID_DIGITS + 1];
+    char *text = lock_session_format(&(struct lock_session){
+        .beat = (uint64_t)(WALL_MS - age_ms) * 1000, .lease_ms = LOCK_LEASE_MAX_MS});
+    for (int i = 1; i <= others; i++) {
+        kv_items_put_text(&view.items, ITEM_SESSION, lock_id_format(OTHER + (uint64_t)i, id), text);
+    }
+    bool writes = run_on_kv(&view, &step, plan) == KV_NEXT_WRITE;
+    assert_int_equal(writes, step.result.verdict == LOCK_STEP_DONE);
+    free(text);
+    kv_items_finish(&view.items);
+    return step.result.verdict;
+}
+
+static void test_a_new_session_waits_outside_while_many_are_busy(void **state) {
+    (void)state;
+    assert_int_equal(join(KV_WRITERS_MAX, 100, 1, first_try), LOCK_STEP_CROWDED);
+    assert_int_equal(join(KV_WRITERS_MAX - 1, 100, 1, first_try), LOCK_STEP_DONE);
+    assert_int_equal(join(KV_WRITERS_MAX, 1000, 1, first_try), LOCK_STEP_DONE);
+    assert_int_equal(join(KV_WRITERS_MAX, 100, 0, first_try), LOCK_STEP_DONE);
+    assert_int_equal(join(KV_WRITERS_MAX, 100, 1, (struct kv_plan){.insists = true}),
+                     LOCK_STEP_DONE);
 }
 
 /* --- Losses ----------------------------------------------------------------------------------- */
@@ -323,6 +361,7 @@ int main(void) {
         TEST(test_a_timed_wait_outlasts_a_dead_holder),
         TEST(test_it_lingers_to_remove_a_dead_holder),
         TEST(test_it_stops_lingering_when_the_holder_beats),
+        TEST(test_a_new_session_waits_outside_while_many_are_busy),
         TEST(test_it_does_not_linger_after_a_grant),
         TEST(test_it_does_not_linger_behind_a_live_holder),
     };

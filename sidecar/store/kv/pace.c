@@ -1,0 +1,121 @@
+#include "store/kv/pace.h"
+
+#include "base/clock.h"
+#include "base/minmax.h"
+#include "net/backoff.h"
+
+#define WRITE_NS (20 * NS_PER_MS) /* what a write may add to a round trip without a queue */
+#define CONGESTED_NS (10 * NS_PER_S)
+#define LONG_WAY_NS (400 * NS_PER_MS)
+#define FEW_SESSIONS 4 /* they get along without giving way */
+#define TRIES_GIVING_WAY 3
+#define PAUSE_DOUBLINGS_MAX 10
+#define OUTSIDE_NS (2 * NS_PER_S)
+#define OUTSIDE_FACTOR 32
+#define INSISTS_ONE_IN 4 /* returns from outside, so that busy sessions can't starve a new one */
+
+static int64_t session_count(const struct kv_run *run) {
+    return (int64_t)json_object_size(run->view.items.of[ITEM_SESSION]);
+}
+
+static bool is_large(const struct kv_run *run) {
+    return session_count(run) > KV_WRITERS_MAX;
+}
+
+/* Round trips vary on a long way too. But among many sessions a queue is the likelier cause. A
+ * newcomer in a rush has met a queue with each request, so its shortest one proves little. */
+static int64_t queued_ns(const struct kv_run *run) {
+    int64_t shortest_ns = run->call.kv->shortest_ns;
+    int64_t usual_ns = WRITE_NS + (is_large(run) ? shortest_ns / 4 * 5 : shortest_ns * 3);
+    if (run->step->confirmed == 0) {
+        usual_ns = min_i64(usual_ns, LONG_WAY_NS);
+    }
+    return max_i64(0, run->slowest_ns - usual_ns);
+}
+
+void kv_pace_time_request(struct kv_run *run) {
+    struct kv *kv = run->call.kv;
+    int64_t now_ns = clock_now().boot_ns;
+    run->round_trip_ns = now_ns - run->sent.boot_ns;
+    run->slowest_ns = max_i64(run->slowest_ns, run->round_trip_ns);
+    /* It creeps up, because the way may get longer. */
+    kv->shortest_ns = min_i64(kv->shortest_ns + kv->shortest_ns / 64, run->round_trip_ns);
+    if (kv_pace_has_queued(run) && !run->step->listing) {
+        kv->congested_ns = now_ns + CONGESTED_NS;
+    }
+}
+
+bool kv_pace_has_queued(const struct kv_run *run) {
+    return queued_ns(run) > 0;
+}
+
+bool kv_pace_is_crowded(const struct kv_run *run) {
+    const struct kv *kv = run->call.kv;
+    bool congested = clock_now().boot_ns < kv->congested_ns;
+    return kv->ops->layout.whole &&
+           (is_large(run) || (congested && session_count(run) > FEW_SESSIONS));
+}
+
+/* A renewal leaves 80 % of the lease. A session with holders renews once 2 % has passed: on a fast
+ * store, most conflicts are over sooner. Each write slows all others down, so any other session
+ * waits for the usual third, and in a crowded table all wait longer still. A new session only
+ * renews if its way is long, and if the table is whole only after a write that gave way. */
+bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns) {
+    int64_t percent_ns = run->step->lease_ms * NS_PER_MS / 100;
+    int64_t trip_ns = run->call.kv->shortest_ns;
+    int64_t below_ns = 78 * percent_ns;
+    if (run->step->confirmed == 0) {
+        bool first_try = run->conflicts == 0 && run->yields == NULL;
+        below_ns =
+            first_try && run->call.kv->ops->layout.whole ? 0 : min_i64(below_ns, 6 * trip_ns);
+    } else if (kv_pace_is_crowded(run)) {
+        below_ns = min_i64(below_ns, 30 * percent_ns + 6 * trip_ns);
+    } else if (!run->step->holds) {
+        below_ns = min_i64(below_ns, 47 * percent_ns + 3 * trip_ns);
+    }
+    return run->call.deadline_ns - now_ns < below_ns;
+}
+
+bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns) {
+    const struct kv *kv = run->call.kv;
+    const struct lock_step *step = run->step;
+    if ((step->session == 0 || step->leave) && now_ns - run->called_ns > step->patience_ns / 2) {
+        return false;
+    }
+    if (kv_pace_is_crowded(run)) {
+        return run->conflicts < TRIES_GIVING_WAY || (kv_pace_has_queued(run) && !kv->insists);
+    }
+    return kv->ops->layout.whole && step->confirmed == 0 && run->conflicts == 0;
+}
+
+/* The pause starts at a few round trips, which are longer on a busy server, and doubles each time.
+ * It leaves enough of the lease for a renewal. It is longer in a crowd, and for a new session,
+ * which has nothing to lose and may be one of a crowd. A sidecar that exits has little time. */
+int64_t kv_pace_back_off_ns(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
+    struct kv *kv = run->call.kv;
+    bool longer = run->step->confirmed == 0 ||
+                  (kv_pace_is_crowded(run) && (!run->step->leave || is_large(run)));
+    int64_t unit_ns = run->round_trip_ns + NS_PER_MS;
+    if (kv_pace_is_crowded(run) && is_large(run)) {
+        unit_ns = unit_ns * session_count(run) / (KV_WRITERS_MAX / 2);
+    }
+    kv->pauses += kv->pauses < PAUSE_DOUBLINGS_MAX;
+    max_ns = min_i64(max_ns, unit_ns << (kv->pauses + (longer ? 2 : 0)));
+    max_ns = min_i64(max_ns, (run->call.deadline_ns - now_ns) / (longer ? 3 : 8));
+    return backoff_spread(max_i64(max_ns, 0));
+}
+
+int64_t kv_pace_end_step(struct kv_run *run) {
+    struct kv *kv = run->call.kv;
+    bool outside = run->step->result.verdict == LOCK_STEP_CROWDED;
+    int64_t max_ns = 0;
+    kv->pauses = 0;
+    kv->insists = outside && backoff_spread(INSISTS_ONE_IN - 1) == 0;
+    if (outside) {
+        max_ns = max_i64(OUTSIDE_FACTOR * queued_ns(run),
+                         session_count(run) >= KV_WRITERS_MAX ? OUTSIDE_NS : 0);
+    } else if (kv->ops->layout.whole && session_count(run) > 1) {
+        max_ns = 2 * session_count(run) * queued_ns(run);
+    }
+    return max_ns > 0 ? backoff_spread(min_i64(max_ns, CONGESTED_NS)) : 0;
+}
