@@ -1,7 +1,7 @@
 # The gavel image: the static gavel and gavelctl, and the CAs. It has no shell and no package manager, and runs as
 # user 65532 with a read-only root.
 #
-#   docker build -f docker/Dockerfile -t gavel:0.3.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
+#   docker build -f docker/Dockerfile -t gavel:0.4.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #
 #   --target file --output .  writes the static gavel to ./gavel instead
 #   --target dynamic          makes an image with Debian's shared libraries, for Kerberos and LDAP
@@ -55,7 +55,7 @@ FROM scratch AS file
 COPY --from=static-build /rootfs/usr/bin/gavel /
 
 FROM scratch AS settings
-ARG VERSION=0.3.0
+ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="gavel" \
       org.opencontainers.image.description="Leader-election sidecar with fencing tokens" \
       org.opencontainers.image.version="$VERSION" \

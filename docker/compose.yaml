@@ -11,7 +11,7 @@
 name: gavel-demo
 
 x-gavel: &gavel
-  image: localhost/gavel:0.3.0
+  image: localhost/gavel:0.4.0
   build: {context: .., dockerfile: docker/Dockerfile}
   restart: unless-stopped
   read_only: true
@@ -33,7 +33,7 @@ x-gavel-environment: &gavel-environment
   GAVEL_LOG_FORMAT: text
 
 x-app: &app
-  image: localhost/gavel-demo:0.3.0
+  image: localhost/gavel-demo:0.4.0
   build: {context: .., dockerfile: docker/demo/Dockerfile}
   restart: unless-stopped
   read_only: true
