@@ -3,7 +3,6 @@ add_library(gavel_store_common STATIC batch_queue.c cache.c call.c lock_table.c 
     url.c url_paste.c url_text.c)
 target_link_libraries(gavel_store_common PUBLIC gavel_net)
 
-add_subdirectory(cas)
 add_subdirectory(etcd)
 add_subdirectory(kubernetes)
 add_subdirectory(kv)

@@ -1,6 +1,6 @@
-add_library(fake_store STATIC fake_store.c)
-target_link_libraries(fake_store PUBLIC gavel_base gavel_store_common)
-target_include_directories(fake_store PUBLIC ${CMAKE_SOURCE_DIR}/tests)
+add_library(example_store STATIC example_server.c example_store.c)
+target_link_libraries(example_store PUBLIC gavel_store_kv)
+target_include_directories(example_store PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 
 # A reader of the page for the end-to-end tests, controlled by lines on stdin.
 add_executable(page_reader page_reader.c)

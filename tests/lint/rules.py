@@ -31,7 +31,8 @@ USES = {
     "sidecar/store": {"store", "net", "base", "election"},
     "sidecar/store/kubernetes": {"store", "kubernetes", "net", "base", "election"},
     "sidecar/store/kv": {"store", "net/backoff.h", "base", "election"},
-    "sidecar/store/cas/lock": {"election", "store/cas/lock.h"},
+    "sidecar/store/kv/rest": {"store", "net/rest.h", "base"},
+    "sidecar/store/kv/cas_lock": {"election", "store/kv/cas_lock.h"},
     "sidecar/store/redlock/quorum": {"election", "store/redlock/quorum.h"},
     "sidecar/store/redlock/round": {"election", "store/redlock/quorum.h", "store/redlock/round.h"},
     "sidecar/jobs": {"jobs", "store/store.h", "store/records.h", "store/cache.h", "publish/board_job.h",
@@ -71,8 +72,7 @@ LIBRARIES = {
 STORE_LIST = "sidecar/store/store.c"
 # Redlock is made of Redis servers, and two stores share a protocol.
 BUILT_ON = {"sidecar/store/redis": ("sidecar/store/redlock/",),
-            "sidecar/store/cas": ("sidecar/store/etcd/", "sidecar/store/kubernetes/"),
-            "sidecar/store/kv": ("sidecar/store/cas/", "sidecar/store/etcd/", "sidecar/store/kubernetes/")}
+            "sidecar/store/kv": ("sidecar/store/etcd/", "sidecar/store/kubernetes/")}
 INCLUDE = re.compile(r'^\s*#\s*include\s+(["<])([^">]+)[">]', re.MULTILINE)
 
 

@@ -8,7 +8,7 @@
  *       [--least N]                     ... but at least N
  *   sim --beside FROM COUNT             several elections in one process, which must behave as if
  *                                       each ran alone
- *   sim ... --cas                       on a compare-and-swap record, with store/cas/lock.c
+ *   sim ... --cas                       on a compare-and-swap record, with store/kv/cas_lock.c
  *   sim ... --members                   hosts also run the members' group, with its own faults
  *   sim ... --spread                    instead, replicas share many elections
  *   sim ... --loops                     instead, applications crash in loops or warm up

@@ -3,141 +3,291 @@
 #include "base/memory.h"
 #include "base/parse.h"
 #include "store/etcd/keys.h"
-#include "store/etcd/named_locks.h"
+#include "store/etcd/lock_keys.h"
 #include "store/etcd/paste.h"
-#include "store/etcd/small_record.h"
 #include "store/etcd/value.h"
+#include "store/kv/cas_lock.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
+#define OPERATIONS_MAX 128  /* etcd's default for --max-txn-ops */
+#define RANGE_KEYS_MAX 1400 /* so many of the longest records fit into a reply */
+
 struct etcd_store {
-    struct cas_store cas;
+    struct kv kv;
     struct etcd_gateway gateway;
-    struct etcd_records records;
-    struct etcd_locks locks;
+    char root[ETCD_LOCK_ROOT_MAX]; /* of the named locks: PREFIX NAMESPACE "/_locks/" */
 };
 
-static struct etcd_gateway *gateway_of(const struct cas_slot *slot) {
-    return &((struct etcd_store *)slot->store)->gateway;
+static struct etcd_store *etcd_of(struct kv *kv) {
+    return (struct etcd_store *)kv;
 }
 
-static json_t *key_of(const struct cas_slot *slot) {
-    return etcd_key(gateway_of(slot), slot->name, NULL);
+static void post(struct kv_call *call, const char *path, json_t *body,
+                 void (*done)(void *call, const struct rest_reply *reply)) {
+    (void)etcd_gateway_post(&etcd_of(call->kv)->gateway, call->kind, call->lane,
+                            kv_rest_request(call, done), path, body);
 }
 
-/* --- The lock --------------------------------------------------------------------------------- */
+/* --- Replies for leases and small records ----------------------------------------------------- */
 
-static bool set_version(struct cas_record *record, const json_t *object, const char *name) {
+static bool set_version(struct kv_view *view, const json_t *object, const char *name) {
     uint64_t revision;
     if (!rest_number(object, name, INT64_MAX, &revision) || revision == 0) {
         return false;
     }
-    (void)snprintf(record->version, sizeof record->version, "%" PRIu64, revision);
+    (void)snprintf(view->version, sizeof view->version, "%" PRIu64, revision);
     return true;
 }
 
-static bool parse_pair(const json_t *pair, struct cas_record *record) {
+/* `pair` is etcd's key and value; NULL: there is none. Returns false if it lacks its version. */
+static bool add_pair(struct kv_view *view, const char *name, const json_t *pair) {
     char text[ETCD_VALUE_MAX];
+    if (pair == NULL) {
+        return true;
+    }
     size_t size = etcd_decode(rest_text(pair, "value"), text);
-    etcd_value_parse(text, size, record);
-    return set_version(record, pair, "mod_revision");
+    kv_items_put(&view->items, ITEM_KEY, name, json_stringn_nocheck(text, size));
+    return set_version(view, pair, "mod_revision");
 }
 
-static void report_record(struct cas_slot *slot, const struct rest_reply *reply,
-                          const json_t *range) {
-    struct cas_record record = {.state = CAS_ABSENT};
+/* Only a lease needs the version. */
+static bool add_range(const struct kv_call *call, struct kv_view *view, const char *name,
+                      const json_t *range) {
     const json_t *pair = json_array_get(json_object_get(range, "kvs"), 0);
-    if (!rest_failed(reply) && range != NULL && (pair == NULL || parse_pair(pair, &record))) {
-        cas_slot_answered(slot, reply, &record, false);
+    return range != NULL && (add_pair(view, name, pair) || call->kind != CALL_LEASE);
+}
+
+static void report(struct kv_call *call, const struct rest_reply *reply, struct kv_answer *answer,
+                   bool understood) {
+    if (understood && !rest_failed(reply)) {
+        answer->rerouted = reply->rerouted;
+        kv_answered(call, answer);
     } else {
-        cas_slot_failed(slot, reply);
+        kv_items_finish(&answer->found.items);
+        kv_rest_failed(call, reply);
     }
 }
 
-static void on_read(void *slot, const struct rest_reply *reply) {
-    report_record(slot, reply, reply->json);
+static const char *first_name(const struct kv_call *call) {
+    return json_object_iter_key(json_object_iter(call->txn->reads.of[ITEM_KEY]));
 }
 
-static void read_lock(struct cas_slot *slot) {
-    (void)etcd_gateway_post(gateway_of(slot), cas_slot_request(slot, on_read), "/v3/kv/range",
-                            json_pack("{so}", "key", key_of(slot)));
+static void on_lease_read(void *call, const struct rest_reply *reply) {
+    struct kv_answer answer = {.written = false};
+    report(call, reply, &answer, add_range(call, &answer.found, first_name(call), reply->json));
 }
 
-static void on_written(void *context, const struct rest_reply *reply) {
-    struct cas_slot *slot = context;
-    struct cas_record record = slot->lock.writing;
-    if (etcd_succeeded(reply) &&
-        set_version(&record, json_object_get(reply->json, "header"), "revision")) {
-        cas_slot_answered(slot, reply, &record, true);
-    } else {
-        report_record(slot, reply, etcd_got(reply, 0));
+static void on_range(void *context, const struct rest_reply *reply) {
+    struct kv_call *call = context;
+    struct kv_answer answer = {.more = json_is_true(json_object_get(reply->json, "more"))};
+    const json_t *pairs = json_object_get(reply->json, "kvs");
+    json_t *by_key = json_object();
+    for (size_t i = 0; i < json_array_size(pairs); i++) {
+        json_t *pair = json_array_get(pairs, i);
+        int status = json_object_set(by_key, rest_text(pair, "key"), pair);
+        assert(status == 0);
     }
+    const char *name;
+    json_t *unused;
+    json_object_foreach(call->txn->reads.of[ITEM_KEY], name, unused) {
+        json_t *key = etcd_key(&etcd_of(call->kv)->gateway, name);
+        (void)add_pair(&answer.found, name, json_object_get(by_key, json_string_value(key)));
+        json_decref(key);
+    }
+    json_decref(by_key);
+    report(call, reply, &answer, true);
 }
 
-static void write_lock(struct cas_slot *slot) {
-    const struct cas_record *current = &slot->lock.record;
-    char expected[ETCD_VALUE_MAX], text[ETCD_VALUE_MAX];
-    json_t *key = key_of(slot);
-    /* The revision is not enough by itself, because revisions repeat after a restore. */
-    json_t *conditions = current->state == CAS_ABSENT
-                             ? json_pack("[o]", etcd_if_text(key, NULL))
-                             : json_pack("[oo]", etcd_if_revision(key, current->version),
-                                         etcd_if_text(key, etcd_value_format(current, expected)));
-    json_t *change = json_pack("[o]", etcd_set(key, etcd_value_format(&slot->lock.writing, text)));
-    (void)etcd_gateway_post(gateway_of(slot), cas_slot_write(slot, on_written), "/v3/kv/txn",
-                            etcd_transaction(conditions, change, json_pack("[o]", etcd_get(key))));
-    json_decref(key);
+/* The responses are in the order of the transaction's reads. */
+static void on_keys_reply(void *context, const struct rest_reply *reply) {
+    struct kv_call *call = context;
+    const struct kv_txn *txn = call->txn;
+    struct kv_answer answer = {.written =
+                                   etcd_succeeded(reply) && !kv_items_are_empty(&txn->expected)};
+    bool understood =
+        !answer.written || call->kind != CALL_LEASE ||
+        set_version(&answer.found, json_object_get(reply->json, "header"), "revision");
+    size_t index = 0;
+    const char *name;
+    json_t *unused;
+    json_object_foreach(txn->reads.of[ITEM_KEY], name, unused) {
+        if (!answer.written || json_object_get(txn->changes.of[ITEM_KEY], name) == NULL) {
+            understood &= add_range(call, &answer.found, name, etcd_got(reply, index));
+        }
+        index++;
+    }
+    report(call, reply, &answer, understood || call->trial);
+}
+
+/* --- Requests for leases and small records ---------------------------------------------------- */
+
+static void append(json_t *array, json_t *item) {
+    int status = json_array_append_new(array, item);
+    assert(status == 0);
+}
+
+static void add_conditions(json_t *conditions, const struct kv_call *call, json_t *key,
+                           const char *expected) {
+    if (call->trial) {
+        /* etcd checks the rights for both branches, also if the conditions can never be met. */
+        append(conditions, etcd_if_revision(key, "0"));
+        append(conditions, etcd_if_revision(key, "1"));
+        return;
+    }
+    /* A lease also compares its revision. That is not enough by itself, because revisions repeat
+     * after a restore. */
+    if (call->kind == CALL_LEASE && expected != NULL) {
+        append(conditions, etcd_if_revision(key, call->lease->record.version));
+    }
+    append(conditions, etcd_if_text(key, expected));
+}
+
+/* A nested transaction for each record would save the second request after a conflict, but etcd
+ * does not check the rights and the quota for those. */
+static void send_transaction(struct kv_call *call) {
+    const struct kv_txn *txn = call->txn;
+    json_t *conditions = json_array(), *then = json_array(), *otherwise = json_array();
+    const char *name;
+    json_t *unused;
+    json_object_foreach(txn->reads.of[ITEM_KEY], name, unused) {
+        json_t *key = etcd_key(&etcd_of(call->kv)->gateway, name);
+        const json_t *change = json_object_get(txn->changes.of[ITEM_KEY], name);
+        if (change != NULL) {
+            add_conditions(conditions, call, key, kv_item_text(&txn->expected, ITEM_KEY, name));
+        }
+        append(then, change != NULL ? etcd_set(key, json_string_value(change)) : etcd_get(key));
+        append(otherwise, etcd_get(key));
+        json_decref(key);
+    }
+    post(call, "/v3/kv/txn", etcd_transaction(conditions, then, otherwise), on_keys_reply);
+}
+
+/* For more reads than a transaction takes: reads all keys from the first name to the last. */
+static void send_range(struct kv_call *call) {
+    const struct etcd_gateway *gateway = &etcd_of(call->kv)->gateway;
+    const char *first = first_name(call), *last = first, *name;
+    json_t *unused;
+    json_object_foreach(call->txn->reads.of[ITEM_KEY], name, unused) {
+        first = strcmp(name, first) < 0 ? name : first;
+        last = strcmp(name, last) > 0 ? name : last;
+    }
+    char end[ETCD_VALUE_MAX];
+    (void)snprintf(end, sizeof end, "%s!", last); /* sorts before all longer names */
+    post(call, "/v3/kv/range",
+         json_pack("{so so si}", "key", etcd_key(gateway, first), "range_end",
+                   etcd_key(gateway, end), "limit", RANGE_KEYS_MAX),
+         on_range);
+}
+
+/* --- Named locks ------------------------------------------------------------------------------ */
+
+/* A token that has expired is no reason to give up. */
+static bool is_denied(const struct etcd_gateway *gateway, const struct rest_reply *reply) {
+    if (etcd_reply_wants_login(reply)) {
+        return gateway->login.user[0] == '\0';
+    }
+    return reply->status >= 400 && reply->refused && !reply->overloaded && !reply->wrong_server;
+}
+
+static void on_locks_reply(void *context, const struct rest_reply *reply) {
+    struct kv_call *call = context;
+    const struct etcd_store *store = etcd_of(call->kv);
+    struct kv_answer answer = {.written = etcd_succeeded(reply) &&
+                                          !kv_items_are_empty(&call->txn->expected)};
+    if (!rest_failed(reply) &&
+        etcd_locks_parse(store->root, reply->json, &answer.found, &answer.more) > 0) {
+        kv_answered(call, &answer);
+        return;
+    }
+    struct rest_reply failure = *reply;
+    failure.denied = is_denied(&store->gateway, reply);
+    kv_rest_failed(call, &failure);
+}
+
+/* --- Watches ---------------------------------------------------------------------------------- */
+
+static void report_locks(struct kv_watch *watch, const json_t *events) {
+    size_t i = 0;
+    do { /* the first message has no event */
+        struct kv_view view = {.birth = ""};
+        etcd_locks_parse_pair(etcd_of(watch->kv)->root,
+                              json_object_get(json_array_get(events, i), "kv"), &view);
+        kv_watch_saw(watch, &view);
+    } while (++i < json_array_size(events));
+}
+
+static void report_lease(struct kv_watch *watch, const json_t *events) {
+    const json_t *last = json_array_get(events, json_array_size(events) - 1);
+    const json_t *pair = json_object_get(last, "kv");
+    struct kv_view view = {.birth = ""};
+    if (strcmp(rest_text(last, "type"), "DELETE") == 0 ||
+        (pair != NULL && add_pair(&view, watch->key, pair))) {
+        kv_watch_saw(watch, &view);
+    } else {
+        kv_items_finish(&view.items);
+    }
 }
 
 static void on_watch_message(void *context, const json_t *json) {
-    struct cas_slot *slot = context;
+    struct kv_watch *watch = context;
     const json_t *result = json_object_get(json, "result");
     /* etcd leaves a cancelled watch open. */
     if (json_is_true(json_object_get(result, "canceled")) ||
-        !etcd_gateway_trusts(gateway_of(slot), result)) {
+        !etcd_gateway_trusts(&etcd_of(watch->kv)->gateway, result)) {
         const char *reason = rest_text(result, "cancel_reason");
-        cas_slot_watch_failed(slot, reason[0] != '\0' ? reason : NULL);
-        return;
-    }
-    const json_t *events = json_object_get(result, "events");
-    const json_t *last = json_array_get(events, json_array_size(events) - 1);
-    struct cas_record record = {.state = CAS_ABSENT};
-    if (strcmp(rest_text(last, "type"), "DELETE") == 0 ||
-        parse_pair(json_object_get(last, "kv"), &record)) {
-        cas_slot_watched(slot, &record);
+        kv_rest_watch_failed(watch, reason[0] != '\0' ? reason : NULL);
+    } else if (watch->key == NULL) {
+        report_locks(watch, json_object_get(result, "events"));
+    } else {
+        report_lease(watch, json_object_get(result, "events"));
     }
 }
 
-static struct rest_call *watch_lock(struct cas_slot *slot, const char *version,
-                                    struct rest_request *request) {
+/* The locks need no version. etcd says when a watch has begun, and the waiters then look again. */
+static void *start_watch(struct kv_watch *watch, const char *version) {
+    struct etcd_store *store = etcd_of(watch->kv);
+    struct rest_request request = kv_rest_watch(watch, on_watch_message);
+    if (watch->key == NULL) {
+        return etcd_gateway_post(
+            &store->gateway, CALL_LOCKS, LANE_WORK, request, "/v3/watch",
+            json_pack("{so}", "create_request", etcd_locks_watch(store->root)));
+    }
     uint64_t revision;
     json_t *start = NULL;
     if (parse_whole(version, strlen(version), INT64_MAX, &revision)) {
         start = json_sprintf("%" PRIu64, revision + 1);
     }
-    request->message = on_watch_message;
-    return etcd_gateway_post(
-        gateway_of(slot), *request, "/v3/watch",
-        json_pack("{s{so so*}}", "create_request", "key", key_of(slot), "start_revision", start));
+    return etcd_gateway_post(&store->gateway, CALL_LEASE, LANE_LEASE, request, "/v3/watch",
+                             json_pack("{s{so so*}}", "create_request", "key",
+                                       etcd_key(&store->gateway, watch->key), "start_revision",
+                                       start));
 }
 
 /* --- The store -------------------------------------------------------------------------------- */
 
-static void submit_batch(struct store *base, struct store_batch *batch) {
-    etcd_records_submit(&((struct etcd_store *)base)->records, batch);
-}
-
-static void submit_lock_step(struct store *base, struct lock_step *step) {
-    kv_submit(&((struct etcd_store *)base)->locks.kv, step);
+static void transact(struct kv_call *call) {
+    const struct etcd_store *store = etcd_of(call->kv);
+    if (call->kind == CALL_LOCKS) {
+        post(call, "/v3/kv/txn", etcd_locks_transaction(store->root, call->txn, call->view->birth),
+             on_locks_reply);
+    } else if (call->kind == CALL_LEASE && kv_items_are_empty(&call->txn->changes)) {
+        post(call, "/v3/kv/range",
+             json_pack("{so}", "key", etcd_key(&store->gateway, first_name(call))), on_lease_read);
+    } else if (json_object_size(call->txn->reads.of[ITEM_KEY]) > OPERATIONS_MAX) {
+        send_range(call);
+    } else {
+        send_transaction(call);
+    }
 }
 
 static void on_version(void *context, const struct rest_reply *reply) {
     struct etcd_store *store = context;
     const char *version = rest_text(reply->json, "etcdserver");
-    cas_store_connected(&store->cas, store->gateway.target.base, version);
+    kv_connected(&store->kv, store->gateway.target.base, version);
     if (strlen(version) == 5 && strcmp(version, "3.5.0") >= 0 && strcmp(version, "3.5.2") <= 0) {
         log_event(LOG_WARN, "configuration",
                   LOG_TEXT("text", "members of etcd 3.5.0 to 3.5.2 can lose writes in a crash, "
@@ -145,32 +295,48 @@ static void on_version(void *context, const struct rest_reply *reply) {
     }
 }
 
-static void ask_version(struct cas_store *cas, struct rest_request *request) {
-    request->done = on_version;
-    (void)rest_send(((struct etcd_store *)cas)->gateway.rest, request);
+static void on_connect(struct kv *kv) {
+    struct rest_request request = kv_rest_version(kv, on_version);
+    (void)rest_send(etcd_of(kv)->gateway.rest, &request);
 }
 
-static void close_store(struct cas_store *cas) {
-    kv_close(&((struct etcd_store *)cas)->locks.kv);
-    etcd_gateway_close(&((struct etcd_store *)cas)->gateway);
+static void close_store(struct store *base) {
+    etcd_gateway_close(&((struct etcd_store *)base)->gateway);
 }
 
-static void free_store(struct cas_store *cas) {
-    kv_finish(&((struct etcd_store *)cas)->locks.kv);
-    etcd_records_finish(&((struct etcd_store *)cas)->records);
-    etcd_gateway_finish(&((struct etcd_store *)cas)->gateway);
-    free(cas);
+static void free_store(struct store *base) {
+    etcd_gateway_finish(&((struct etcd_store *)base)->gateway);
+    free(base);
 }
 
-static const struct cas_backend backend = {
-    .read = read_lock,
-    .write = write_lock,
-    .watch = watch_lock,
-    .ask_version = ask_version,
+static bool reload(struct store *base, const struct store_access *access, struct error *error) {
+    return etcd_gateway_configure(&((struct etcd_store *)base)->gateway, access, error);
+}
+
+static void lock_space(const struct store *base, size_t election, char *text, size_t size) {
+    const struct etcd_store *store = (const struct etcd_store *)base;
+    text[0] = '\0';
+    if (store->kv.server[0] != '\0') {
+        (void)snprintf(text, size, "%s/%s%s/%s", store->kv.server, store->gateway.url.prefix,
+                       base->setup.namespace_, base->setup.elections[election]);
+    }
+}
+
+static const struct kv_ops ops = {
+    .transact = transact,
+    .watch = start_watch,
+    .cancel = kv_rest_cancel,
+    .reload = reload,
+    .lock_space = lock_space,
     .close = close_store,
     .free = free_store,
+    .on_connect = on_connect,
+    .layout = {.names_max = ETCD_LOCK_NAMES_MAX, .waiters_max = LOCK_WAITERS_MAX},
+    .keys_max = OPERATIONS_MAX,
     .foreign = "the election's key has a value that gavel did not write; delete the key, or use "
                "another ?prefix=",
+    .damaged = "the keys under _locks/head/ in this namespace have values that gavel did not "
+               "write; delete all of _locks/, or use another ?prefix=",
 };
 
 static struct store *open_store(const struct store_setup *setup, struct error *error) {
@@ -181,45 +347,23 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
         free(store);
         return NULL;
     }
-    cas_store_init(&store->cas, &etcd_store_type, &backend, setup);
-    etcd_gateway_start(&store->gateway, &store->cas);
-    store->records.gateway = &store->gateway;
-    etcd_locks_init(&store->locks, &store->gateway);
-    return &store->cas.base;
+    int length = snprintf(store->root, sizeof store->root, "%s%s/" KV_LOCKS_KEY "/",
+                          store->gateway.url.prefix, setup->namespace_);
+    assert(length > 0 && (size_t)length < sizeof store->root);
+    kv_init(&store->kv, &etcd_store_type, &ops, setup);
+    etcd_gateway_start(&store->gateway, &store->kv);
+    return &store->kv.base;
 }
-
-static bool reload(struct store *base, const struct store_access *access, struct error *error) {
-    return etcd_gateway_configure(&((struct etcd_store *)base)->gateway, access, error);
-}
-
-static void lock_space(const struct store *base, size_t election, char *text, size_t size) {
-    const struct etcd_store *store = (const struct etcd_store *)base;
-    const struct cas_store *cas = &store->cas;
-    text[0] = '\0';
-    if (cas->server[0] != '\0') {
-        (void)snprintf(text, size, "%s/%s%s/%s", cas->server, store->gateway.url.prefix,
-                       cas->setup.namespace_, cas->setup.elections[election]);
-    }
-}
-
-static const struct store_ops ops = {
-    .submit = cas_store_submit,
-    .submit_batch = submit_batch,
-    .submit_lock_step = submit_lock_step,
-    .reload = reload,
-    .lock_space = lock_space,
-    .close_alone = cas_store_close,
-};
 
 const struct store_type etcd_store_type = {
     .kind = "etcd",
     .url_form = "etcd://HOST[:PORT],HOST..., etcd:URL,URL...",
-    .watches_max = CAS_WATCHES_MAX,
+    .watches_max = KV_WATCHES_MAX,
     .on_exit = STORE_EXIT_EXPIRES,
     .from_paste = etcd_from_paste,
     .claims = etcd_url_claims,
     .parse = etcd_url_describe,
     .open = open_store,
     .lock_changes_max = ETCD_LOCK_CHANGES_MAX,
-    .ops = &ops,
+    .ops = &kv_store_ops,
 };

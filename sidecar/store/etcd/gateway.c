@@ -20,8 +20,12 @@ static void update_hold(struct etcd_gateway *gateway) {
     rest_hold(gateway->named, hold);
 }
 
-static struct rest_call *post(struct etcd_gateway *gateway, struct rest *rest,
-                              struct rest_request request, const char *path, json_t *body) {
+struct rest_call *etcd_gateway_post(struct etcd_gateway *gateway, enum call_kind kind,
+                                    enum call_lane lane, struct rest_request request,
+                                    const char *path, json_t *body) {
+    struct rest *rest = kind == CALL_LOCKS    ? gateway->named
+                        : lane == LANE_ADVICE ? gateway->advice
+                                              : gateway->rest;
     assert(body != NULL);
     request.method = "POST";
     request.path = path;
@@ -31,21 +35,6 @@ static struct rest_call *post(struct etcd_gateway *gateway, struct rest *rest,
         update_hold(gateway);
     }
     return rest_send(rest, &request);
-}
-
-struct rest_call *etcd_gateway_post(struct etcd_gateway *gateway, struct rest_request request,
-                                    const char *path, json_t *body) {
-    return post(gateway, gateway->rest, request, path, body);
-}
-
-void etcd_gateway_post_advice(struct etcd_gateway *gateway, struct rest_request request,
-                              const char *path, json_t *body) {
-    (void)post(gateway, gateway->advice, request, path, body);
-}
-
-struct rest_call *etcd_gateway_post_named(struct etcd_gateway *gateway, struct rest_request request,
-                                          const char *path, json_t *body) {
-    return post(gateway, gateway->named, request, path, body);
 }
 
 /* --- Endpoints -------------------------------------------------------------------------------- */
@@ -141,8 +130,8 @@ static void check_sender(struct etcd_gateway *gateway, const struct rest_attempt
     switch (etcd_cluster_check(&gateway->cluster, endpoint, &header, attempt->sent_ns,
                                clock_now().boot_ns)) {
     case ETCD_TRUSTED:
-        cas_store_set_server(gateway->store,
-                             rest_text(json_object_get(reply->json, "header"), "cluster_id"));
+        kv_set_server(gateway->store,
+                      rest_text(json_object_get(reply->json, "header"), "cluster_id"));
         if (attempt->contested && named) {
             use_named_endpoint(gateway, endpoint);
         } else if (attempt->contested) {
@@ -175,7 +164,7 @@ static void set_token(struct etcd_gateway *gateway, char *authorization) {
 }
 
 static void report_refusal(const struct etcd_gateway *gateway) {
-    const struct store_setup *setup = &gateway->store->setup;
+    const struct store_setup *setup = &gateway->store->base.setup;
     if (setup->on_refused != NULL) {
         (void)setup->on_refused(setup->context);
     }
@@ -211,7 +200,7 @@ static bool log_in(struct etcd_gateway *gateway) {
         .path = "/v3/auth/authenticate",
         .body =
             json_pack("{ss ss}", "name", gateway->login.user, "password", gateway->login.password),
-        .deadline_ns = now_ns + LOGIN_PATIENCE_NS + gateway->store->setup.ttl_ns,
+        .deadline_ns = now_ns + LOGIN_PATIENCE_NS + gateway->store->base.setup.ttl_ns,
         .patience_ns = LOGIN_PATIENCE_NS,
         .login = true,
         .done = on_login,
@@ -360,10 +349,10 @@ bool etcd_gateway_configure(struct etcd_gateway *gateway, const struct store_acc
     return valid;
 }
 
-void etcd_gateway_start(struct etcd_gateway *gateway, struct cas_store *store) {
-    struct rest_setup setup = {.loop = store->setup.loop,
-                               .handles = &store->handles,
-                               .tls = store->setup.access.tls,
+void etcd_gateway_start(struct etcd_gateway *gateway, struct kv *store) {
+    struct rest_setup setup = {.loop = store->base.setup.loop,
+                               .handles = &store->base.handles,
+                               .tls = store->base.setup.access.tls,
                                .target = &gateway->target,
                                .inspect = inspect,
                                .overdue = leave_endpoint,
@@ -380,7 +369,7 @@ void etcd_gateway_start(struct etcd_gateway *gateway, struct cas_store *store) {
     setup.inspect = inspect_named;
     setup.overdue = leave_named_endpoint;
     gateway->named = rest_create(&setup);
-    gateway->cluster.ttl_ns = store->setup.ttl_ns;
+    gateway->cluster.ttl_ns = store->base.setup.ttl_ns;
     gateway->survey = etcd_survey_create(&(struct etcd_survey_setup){.store = store,
                                                                      .url = &gateway->url,
                                                                      .login = &gateway->login,

@@ -2,13 +2,13 @@
 #define GAVEL_STORE_ETCD_GATEWAY_H
 
 #include "net/backoff.h"
-#include "store/cas/driver.h"
 #include "store/etcd/survey.h"
+#include "store/kv/rest.h"
 
 /* The way to one etcd cluster: it picks an endpoint, and logs in when etcd asks for it.
  * Requests go through `rest`. */
 struct etcd_gateway {
-    struct cas_store *store;
+    struct kv *store;
     struct etcd_url url;
     struct rest *rest;
     struct rest *advice; /* for batches of advice, so that they never touch a lock's connection */
@@ -31,16 +31,12 @@ struct etcd_gateway {
 /* Sets the URL, user and password, at first and on a reload. On false, nothing has changed. */
 bool etcd_gateway_configure(struct etcd_gateway *gateway, const struct store_access *access,
                             struct error *error);
-void etcd_gateway_start(struct etcd_gateway *gateway, struct cas_store *store);
-/* Completes and sends the request. Takes the reference to `body`. */
-struct rest_call *etcd_gateway_post(struct etcd_gateway *gateway, struct rest_request request,
+void etcd_gateway_start(struct etcd_gateway *gateway, struct kv *store);
+/* Completes and sends the request, through the client for its kind and lane. Takes the reference to
+ * `body`. A failure of advice does not change the endpoint, and is not repeated. */
+struct rest_call *etcd_gateway_post(struct etcd_gateway *gateway, enum call_kind kind,
+                                    enum call_lane lane, struct rest_request request,
                                     const char *path, json_t *body);
-/* The same through `advice`. A failure does not change the endpoint, and is not repeated. */
-void etcd_gateway_post_advice(struct etcd_gateway *gateway, struct rest_request request,
-                              const char *path, json_t *body);
-/* Like etcd_gateway_post(), through `named`. */
-struct rest_call *etcd_gateway_post_named(struct etcd_gateway *gateway, struct rest_request request,
-                                          const char *path, json_t *body);
 /* Whether a watch's result is from the cluster that this sidecar uses. */
 bool etcd_gateway_trusts(struct etcd_gateway *gateway, const json_t *json);
 void etcd_gateway_close(struct etcd_gateway *gateway);

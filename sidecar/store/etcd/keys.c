@@ -6,11 +6,10 @@
 
 /* Mind the spelling: etcd ignores unknown members, and would then write unconditionally. */
 
-json_t *etcd_key(const struct etcd_gateway *gateway, const char *election, const char *record) {
+json_t *etcd_key(const struct etcd_gateway *gateway, const char *name) {
     char key[ETCD_VALUE_MAX];
-    (void)snprintf(key, sizeof key, "%s%s/%s%s%s", gateway->url.prefix,
-                   gateway->store->setup.namespace_, election, record != NULL ? "/" : "",
-                   record != NULL ? record : "");
+    (void)snprintf(key, sizeof key, "%s%s/%s", gateway->url.prefix,
+                   gateway->store->base.setup.namespace_, name);
     return etcd_encode(key);
 }
 

@@ -5,10 +5,8 @@
 
 /* The parts of requests for keys. Each function returns a new reference, and only borrows `key`. */
 
-#define ETCD_LOCKS_FOLDER "_locks" /* in place of an election, for the named locks */
-
-/* `record` is the name of a small record; NULL: the lock. */
-json_t *etcd_key(const struct etcd_gateway *gateway, const char *election, const char *record);
+/* `name` is relative to the namespace, like that of an ITEM_KEY. */
+json_t *etcd_key(const struct etcd_gateway *gateway, const char *name);
 
 /* Conditions of a transaction. A NULL text stands for no key. */
 json_t *etcd_if_revision(json_t *key, const char *revision);

@@ -100,7 +100,7 @@ static void on_reply(void *context, const struct rest_reply *reply) {
 static json_t *namespace_key(const struct etcd_survey *survey, char last) {
     char key[ETCD_VALUE_MAX];
     (void)snprintf(key, sizeof key, "%s%s%c", survey->setup.url->prefix,
-                   survey->setup.store->setup.namespace_, last);
+                   survey->setup.store->base.setup.namespace_, last);
     return etcd_encode(key);
 }
 
@@ -197,15 +197,15 @@ static bool inspect(void *context, const struct rest_attempt *attempt, struct re
 
 struct etcd_survey *etcd_survey_create(const struct etcd_survey_setup *setup) {
     struct etcd_survey *survey = memory_zeroed(1, sizeof *survey);
-    struct cas_store *store = setup->store;
+    struct kv *store = setup->store;
     survey->setup = *setup;
     survey->target.header = "Connection: close";
-    survey->rest = rest_create(&(struct rest_setup){.loop = store->setup.loop,
-                                                    .handles = &store->handles,
-                                                    .tls = store->setup.access.tls,
+    survey->rest = rest_create(&(struct rest_setup){.loop = store->base.setup.loop,
+                                                    .handles = &store->base.handles,
+                                                    .tls = store->base.setup.access.tls,
                                                     .target = &survey->target,
                                                     .inspect = inspect});
-    timer_init(&survey->timer, store->setup.loop, &store->handles, on_timer, survey);
+    timer_init(&survey->timer, store->base.setup.loop, &store->base.handles, on_timer, survey);
     etcd_survey_reset(survey);
     return survey;
 }

@@ -1,15 +1,15 @@
 #ifndef GAVEL_STORE_ETCD_SURVEY_H
 #define GAVEL_STORE_ETCD_SURVEY_H
 
-#include "store/cas/driver.h"
 #include "store/etcd/reply.h"
+#include "store/kv/rest.h"
 
 /* Asks each endpoint of a list for its cluster, until all have answered and agree. If they differ,
  * it also asks which clusters have keys in our namespace. One endpoint alone is never asked. */
 struct etcd_survey;
 
 struct etcd_survey_setup {
-    struct cas_store *store;
+    struct kv *store;
     const struct etcd_url *url;
     const struct etcd_login *login;
     struct etcd_cluster *cluster;   /* gets the results */

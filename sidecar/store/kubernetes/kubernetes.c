@@ -6,6 +6,7 @@
 #include "store/kubernetes/named_locks.h"
 #include "store/kubernetes/small_record.h"
 #include "store/kubernetes/trial.h"
+#include "store/kv/elections.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -18,73 +19,67 @@
 #define SUGGESTION_MAX 100
 
 struct kube_store {
-    struct cas_store cas;
+    struct kv kv;
     struct origin server; /* from the URL; empty: the pod's */
     struct leases leases;
     struct kube_records *records;
-    /* Advice has a client of its own, so that it never takes or closes a lock's connection. */
+    /* Advice and named locks have a client of their own, so that they never take or close an
+     * election's connection. */
     struct leases advice_leases;
     struct kube_records *advice;
-    struct kube_locks locks; /* they use that client too */
     struct kube_trial trial;
 };
 
-static const struct leases *leases_of(const struct cas_slot *slot) {
-    return &((const struct kube_store *)slot->store)->leases;
+static struct kube_store *kube_of(struct kv *kv) {
+    return (struct kube_store *)kv;
 }
 
-/* --- The lock --------------------------------------------------------------------------------- */
+/* --- The Lease of an election ----------------------------------------------------------------- */
 
-static void on_read(void *slot, const struct rest_reply *reply) {
+static void on_read(void *call, const struct rest_reply *reply) {
     struct cas_record record = {.state = CAS_ABSENT};
     if (leases_not_found(reply) ||
         (!rest_failed(reply) && kube_lease_parse(reply->json, &record))) {
-        cas_slot_answered(slot, reply, &record, false);
+        kv_lease_answered(call, &record, reply->rerouted);
     } else {
-        cas_slot_failed(slot, reply);
+        kv_rest_failed(call, reply);
     }
 }
 
-static void read_lock(struct cas_slot *slot) {
-    leases_get(leases_of(slot), slot->name, cas_slot_request(slot, on_read));
-}
-
-static void on_written(void *context, const struct rest_reply *reply) {
-    struct cas_slot *slot = context;
+static void on_written(void *call, const struct rest_reply *reply) {
     struct cas_record record;
     if (leases_conflict(reply)) {
-        read_lock(slot);
+        kv_refused(call, reply->problem.text);
     } else if (!rest_failed(reply) && kube_lease_parse(reply->json, &record)) {
-        cas_slot_answered(slot, reply, &record, false); /* the lock checks that it is intact */
+        kv_lease_answered(call, &record, reply->rerouted); /* it checks that the write is intact */
     } else {
-        cas_slot_failed(slot, reply);
+        kv_rest_failed(call, reply);
     }
 }
 
-static void write_lock(struct cas_slot *slot) {
-    json_t *changes =
-        kube_lease_format(&slot->lock.writing, slot->store->setup.margin_ns, clock_now().real_ns);
-    leases_write(leases_of(slot), slot->name, slot->lock.record.version, changes,
-                 cas_slot_write(slot, on_written));
+static void transact_lease(const struct leases *leases, struct kv_call *call) {
+    const struct store_setup *setup = &call->kv->base.setup;
+    const struct cas_lock *lock = call->lease;
+    const char *name = setup->elections[lock->request.election];
+    if (kv_items_are_empty(&call->txn->changes)) {
+        leases_get(leases, name, kv_rest_request(call, on_read));
+        return;
+    }
+    json_t *changes = kube_lease_format(&lock->writing, setup->margin_ns, clock_now().real_ns);
+    leases_write(leases, name, lock->record.version, changes, kv_rest_request(call, on_written));
 }
 
-static void on_watch_message(void *slot, const json_t *json) {
+static void on_watch_message(void *watch, const json_t *json) {
     const char *type = rest_text(json, "type");
     const json_t *object = json_object_get(json, "object");
     bool changed = strcmp(type, "ADDED") == 0 || strcmp(type, "MODIFIED") == 0;
     struct cas_record record = {.state = CAS_ABSENT};
     if (strcmp(type, "DELETED") == 0 || (changed && kube_lease_parse(object, &record))) {
-        cas_slot_watched(slot, &record);
+        kv_lease_watched(watch, &record);
     } else if (strcmp(type, "BOOKMARK") != 0) {
         bool too_old = json_integer_value(json_object_get(object, "code")) == 410;
-        cas_slot_watch_failed(slot, too_old ? NULL : rest_text(object, "message"));
+        kv_rest_watch_failed(watch, too_old ? NULL : rest_text(object, "message"));
     }
-}
-
-static struct rest_call *watch_lock(struct cas_slot *slot, const char *version,
-                                    struct rest_request *request) {
-    request->message = on_watch_message;
-    return leases_watch(leases_of(slot), slot->name, version, *request);
 }
 
 /* --- Settings --------------------------------------------------------------------------------- */
@@ -167,33 +162,46 @@ static bool check_election(const char *name, struct error *error) {
 
 /* --- The store -------------------------------------------------------------------------------- */
 
-static void submit_batch(struct store *base, struct store_batch *batch) {
-    struct kube_store *store = (struct kube_store *)base;
-    if (batch->trial != TRIAL_NONE) {
-        kube_trial_submit(&store->trial, &store->cas, &store->advice_leases, batch);
-        return;
+static void transact(struct kv_call *call) {
+    const struct kube_store *store = kube_of(call->kv);
+    if (call->kind == CALL_LEASE) {
+        transact_lease(&store->leases, call);
+    } else {
+        kube_locks_transact(&store->advice_leases, call);
     }
-    kube_records_submit(store_batch_is_advice(batch) ? store->advice : store->records, batch);
 }
 
-static void submit_lock_step(struct store *base, struct lock_step *step) {
-    kv_submit(&((struct kube_store *)base)->locks.kv, step);
+static void *start_watch(struct kv_watch *watch, const char *version) {
+    const struct kube_store *store = kube_of(watch->kv);
+    if (watch->key == NULL) {
+        return kube_locks_watch(&store->advice_leases, watch, version);
+    }
+    return leases_watch(&store->leases, watch->key, version,
+                        kv_rest_watch(watch, on_watch_message));
+}
+
+static void start_batch(struct kv *kv, struct store_call *call) {
+    struct kube_store *store = kube_of(kv);
+    if (call->batch->trial != TRIAL_NONE) {
+        kube_trial_start(&store->trial, &store->advice_leases, call);
+    } else {
+        kube_records_start(call->lane == LANE_ADVICE ? store->advice : store->records, call);
+    }
 }
 
 static void on_version(void *context, const struct rest_reply *reply) {
     struct kube_store *store = context;
-    cas_store_connected(&store->cas, kube_api_address(store->leases.api),
-                        rest_text(reply->json, "gitVersion"));
+    kv_connected(&store->kv, kube_api_address(store->leases.api),
+                 rest_text(reply->json, "gitVersion"));
 }
 
-static void ask_version(struct cas_store *cas, struct rest_request *request) {
-    request->done = on_version;
-    (void)kube_api_send(((struct kube_store *)cas)->leases.api, request);
+static void on_connect(struct kv *kv) {
+    struct rest_request request = kv_rest_version(kv, on_version);
+    (void)kube_api_send(kube_of(kv)->leases.api, &request);
 }
 
-static void close_store(struct cas_store *cas) {
-    struct kube_store *store = (struct kube_store *)cas;
-    kv_close(&store->locks.kv);
+static void close_store(struct store *base) {
+    struct kube_store *store = (struct kube_store *)base;
     kube_records_close(store->records);
     kube_records_close(store->advice);
     kube_api_close(store->leases.api);
@@ -202,9 +210,8 @@ static void close_store(struct cas_store *cas) {
     }
 }
 
-static void free_store(struct cas_store *cas) {
-    struct kube_store *store = (struct kube_store *)cas;
-    kv_finish(&store->locks.kv);
+static void free_store(struct store *base) {
+    struct kube_store *store = (struct kube_store *)base;
     kube_records_free(store->records);
     kube_records_free(store->advice);
     if (store->advice_leases.api != store->leases.api) {
@@ -214,22 +221,46 @@ static void free_store(struct cas_store *cas) {
     free(store);
 }
 
-static const struct cas_backend backend = {
-    .read = read_lock,
-    .write = write_lock,
-    .watch = watch_lock,
-    .ask_version = ask_version,
+static bool reload(struct store *base, const struct store_access *access, struct error *error) {
+    struct origin server;
+    if (!parse_server(access->url, &server, error)) {
+        return false;
+    }
+    if (strcmp(server.text, ((struct kube_store *)base)->server.text) != 0) {
+        error_set(error, "names another API server; restart gavel to use it");
+        return false;
+    }
+    return true;
+}
+
+static void lock_space(const struct store *base, size_t election, char *text, size_t size) {
+    const struct kube_store *store = (const struct kube_store *)base;
+    (void)snprintf(text, size, "%s/%s/%s", kube_api_address(store->leases.api),
+                   store->leases.namespace_, base->setup.elections[election]);
+}
+
+static const struct kv_ops ops = {
+    .transact = transact,
+    .watch = start_watch,
+    .cancel = kv_rest_cancel,
+    .reload = reload,
+    .lock_space = lock_space,
     .close = close_store,
     .free = free_store,
+    .on_connect = on_connect,
+    .start_batch = start_batch,
+    .layout = {.whole = true, .items_max = KUBE_LOCK_ITEMS_MAX, .waiters_max = LOCK_WAITERS_MAX},
     .foreign = "the Lease has spec.strategy, so coordinated leader election picks its holder, or "
                "it holds the named locks; use another election name",
+    .damaged = "the Lease " KUBE_LOCKS_LEASE " has annotations that gavel did not write; delete "
+               "the Lease",
 };
 
 static bool connect_api(struct kube_store *store, const struct store_setup *setup,
                         struct error *error) {
     struct error why;
     struct kube_api_setup api = {.loop = setup->loop,
-                                 .handles = &store->cas.handles,
+                                 .handles = &store->kv.base.handles,
                                  .server = store->server.text[0] != '\0' ? &store->server : NULL,
                                  .tls = setup->access.tls};
     store->leases =
@@ -253,45 +284,17 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
         free(store);
         return NULL;
     }
-    cas_store_init(&store->cas, &kubernetes_store_type, &backend, setup);
-    cas_store_set_server(&store->cas, KIND); /* all API servers show the same objects */
-    store->records = kube_records_create(&store->cas, &store->leases);
-    store->advice = kube_records_create(&store->cas, &store->advice_leases);
-    kube_locks_init(&store->locks, &store->cas, &store->advice_leases);
-    return &store->cas.base;
+    kv_init(&store->kv, &kubernetes_store_type, &ops, setup);
+    kv_set_server(&store->kv, KIND); /* all API servers show the same objects */
+    store->records = kube_records_create(&store->kv.base, &store->leases);
+    store->advice = kube_records_create(&store->kv.base, &store->advice_leases);
+    return &store->kv.base;
 }
-
-static bool reload(struct store *base, const struct store_access *access, struct error *error) {
-    struct origin server;
-    if (!parse_server(access->url, &server, error)) {
-        return false;
-    }
-    if (strcmp(server.text, ((struct kube_store *)base)->server.text) != 0) {
-        error_set(error, "names another API server; restart gavel to use it");
-        return false;
-    }
-    return true;
-}
-
-static void lock_space(const struct store *base, size_t election, char *text, size_t size) {
-    const struct kube_store *store = (const struct kube_store *)base;
-    (void)snprintf(text, size, "%s/%s/%s", kube_api_address(store->leases.api),
-                   store->leases.namespace_, store->cas.setup.elections[election]);
-}
-
-static const struct store_ops ops = {
-    .submit = cas_store_submit,
-    .submit_batch = submit_batch,
-    .submit_lock_step = submit_lock_step,
-    .reload = reload,
-    .lock_space = lock_space,
-    .close_alone = cas_store_close,
-};
 
 const struct store_type kubernetes_store_type = {
     .kind = KIND,
     .url_form = "kubernetes, kubernetes:URL",
-    .watches_max = CAS_WATCHES_MAX,
+    .watches_max = KV_WATCHES_MAX,
     .on_exit = STORE_EXIT_EXPIRES,
     .no_user = "does not apply to Kubernetes, where gavel uses the pod's service account; omit it",
     .default_ttl_ns = 15 * NS_PER_S,
@@ -303,5 +306,5 @@ const struct store_type kubernetes_store_type = {
     .parse = parse,
     .open = open_store,
     .lock_changes_max = KUBE_LOCK_CHANGES_MAX,
-    .ops = &ops,
+    .ops = &kv_store_ops,
 };

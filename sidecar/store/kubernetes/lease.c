@@ -3,7 +3,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/parse.h"
-#include "store/cas/fields.h"
+#include "store/kv/cas_text.h"
 
 #include <ctype.h>
 #include <inttypes.h>

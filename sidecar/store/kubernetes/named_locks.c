@@ -4,10 +4,6 @@
 
 #include <string.h>
 
-static const struct leases *leases_of(const struct kv *kv) {
-    return ((const struct kube_locks *)kv)->leases;
-}
-
 /* --- Replies ---------------------------------------------------------------------------------- */
 
 static void fail(struct kv_call *call, const struct rest_reply *reply) {
@@ -24,7 +20,7 @@ static void fail(struct kv_call *call, const struct rest_reply *reply) {
 /* An election may have this name. Its renewals would lose against the writers of a table, so
  * whichever comes first keeps the Lease. */
 static bool belongs_to_election(const struct kv_call *call, const json_t *lease) {
-    const struct store_setup *setup = call->kv->setup;
+    const struct store_setup *setup = &call->kv->base.setup;
     if (json_object_get(kube_lease_annotations(lease), KUBE_LOCKS_NOTE) != NULL) {
         return false;
     }
@@ -70,8 +66,7 @@ static void on_written(void *call, const struct rest_reply *reply) {
     }
 }
 
-static void transact(struct kv_call *call) {
-    const struct leases *leases = leases_of(call->kv);
+void kube_locks_transact(const struct leases *leases, struct kv_call *call) {
     const struct kv_txn *txn = call->txn;
     if (kv_items_are_empty(&txn->expected)) {
         leases_get(leases, KUBE_LOCKS_LEASE, kv_rest_request(call, on_read));
@@ -96,26 +91,11 @@ static void on_watch_message(void *watch, const json_t *json) {
         kube_locks_parse(json_object_get(json, "object"), NULL, &view)) {
         kv_watch_saw(watch, &view);
     } else {
-        kv_watch_stop(watch);
+        kv_rest_watch_failed(watch, NULL);
     }
 }
 
-static void *start_watch(struct kv_watch *watch, const char *version) {
-    return leases_watch(leases_of(watch->kv), KUBE_LOCKS_LEASE, version,
-                        kv_rest_watch(watch, on_watch_message));
-}
-
-static const struct kv_ops ops = {
-    .transact = transact,
-    .watch = start_watch,
-    .cancel = kv_rest_cancel,
-    .layout = {.whole = true, .items_max = KUBE_LOCK_ITEMS_MAX, .waiters_max = LOCK_WAITERS_MAX},
-    .damaged = "the Lease " KUBE_LOCKS_LEASE " has annotations that gavel did not write; delete "
-               "the Lease",
-};
-
-void kube_locks_init(struct kube_locks *locks, struct cas_store *store,
-                     const struct leases *leases) {
-    locks->leases = leases;
-    kv_init(&locks->kv, &ops, &store->setup, &store->handles, store->server);
+struct rest_call *kube_locks_watch(const struct leases *leases, struct kv_watch *watch,
+                                   const char *version) {
+    return leases_watch(leases, KUBE_LOCKS_LEASE, version, kv_rest_watch(watch, on_watch_message));
 }

@@ -1,8 +1,8 @@
 #ifndef GAVEL_STORE_KUBERNETES_NAMED_LOCKS_H
 #define GAVEL_STORE_KUBERNETES_NAMED_LOCKS_H
 
-#include "store/cas/kv_rest.h"
 #include "store/kubernetes/lease.h"
+#include "store/kv/rest.h"
 
 /* The named locks of a namespace are the annotations of one Lease, so that a Role can name it. */
 #define KUBE_LOCKS_LEASE "gavel-locks"
@@ -12,13 +12,9 @@
 #define KUBE_LOCK_ITEMS_MAX 200
 #define KUBE_LOCK_CHANGES_MAX 32
 
-struct kube_locks {
-    struct kv kv;
-    const struct leases *leases;
-};
-
-/* `locks` is zeroed. The rest is done on `kv`. */
-void kube_locks_init(struct kube_locks *locks, struct cas_store *store,
-                     const struct leases *leases);
+/* kv_ops.transact and kv_ops.watch for the table. */
+void kube_locks_transact(const struct leases *leases, struct kv_call *call);
+struct rest_call *kube_locks_watch(const struct leases *leases, struct kv_watch *watch,
+                                   const char *version);
 
 #endif

@@ -2,7 +2,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
-#include "store/batch_queue.h"
+#include "store/kv/records.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,9 +27,9 @@ struct round {
 };
 
 struct kube_records {
-    struct cas_store *store;
+    struct store *store;
     const struct leases *leases;
-    struct batch_queue queue;
+    struct list queue;  /* of the calls that have no reply yet */
     struct list rounds; /* at most one for each election */
     struct timer timer; /* starts rounds once the loop has collected their batches */
 };
@@ -49,16 +49,33 @@ static const char *key_of(const char *name, char key[KEY_SIZE]) {
     return key;
 }
 
-static bool serves(const struct round *round, const struct store_batch *batch) {
-    return batch->election == round->election && batch->called.boot_ns < round->read_ns;
+struct rest_request kube_batch_request(const struct store_call *call,
+                                       void (*done)(void *context, const struct rest_reply *reply),
+                                       void *context) {
+    return (struct rest_request){.deadline_ns = call->deadline_ns,
+                                 .patience_ns = call->request.patience_ns,
+                                 .backs_off = call->lane != LANE_ADVICE,
+                                 .done = done,
+                                 .context = context};
+}
+
+struct store_event kube_batch_reply(const struct store_call *call,
+                                    const struct rest_reply *failure) {
+    if (failure == NULL) {
+        return kv_records_reply(call, NULL);
+    }
+    struct store_event event = kv_rest_failure(failure);
+    return kv_records_reply(call, &event);
+}
+
+static bool serves(const struct round *round, const struct store_call *call) {
+    return call->request.election == round->election && call->called.boot_ns < round->read_ns;
 }
 
 /* Returns false if the caller has closed the store. */
-static bool finish_batch(struct kube_records *records, struct store_batch *batch,
-                         const struct rest_reply *failure) {
-    struct store_event event = cas_batch_ended(records->store, batch, failure);
-    batch_queue_finish(&records->queue, batch, &event);
-    return !records->store->handles.closing;
+static bool finish_batch(struct store_call *call, const struct rest_reply *failure) {
+    struct store_event event = kube_batch_reply(call, failure);
+    return store_finish(call, &event);
 }
 
 static void destroy(struct round *round) {
@@ -70,8 +87,8 @@ static void destroy(struct round *round) {
 /* Replies to the remaining batches. Without a failure, their changes have been made. */
 static void finish_round(struct round *round, const struct rest_reply *failure) {
     struct kube_records *records = round->records;
-    LIST_EACH (batch, &records->queue.batches, store_batch, link) {
-        if (serves(round, batch) && !finish_batch(records, batch, failure)) {
+    LIST_EACH (call, &records->queue, store_call, link) {
+        if (serves(round, call) && !finish_batch(call, failure)) {
             break;
         }
     }
@@ -105,15 +122,15 @@ static void apply(struct round *round, struct store_batch *batch, const json_t *
 
 /* Replies to the batches that change nothing, so that they don't depend on the write. */
 static void finish_readers(struct round *round, const json_t *annotations) {
-    LIST_EACH (batch, &round->records->queue.batches, store_batch, link) {
-        if (!serves(round, batch)) {
+    LIST_EACH (call, &round->records->queue, store_call, link) {
+        if (!serves(round, call)) {
             continue;
         }
         json_t *changes = json_object();
-        apply(round, batch, annotations, changes);
+        apply(round, call->batch, annotations, changes);
         bool writes = json_object_size(changes) > 0;
         json_decref(changes);
-        if (!writes && !finish_batch(round->records, batch, NULL)) {
+        if (!writes && !finish_batch(call, NULL)) {
             return;
         }
     }
@@ -172,9 +189,9 @@ static void on_read(void *context, const struct rest_reply *reply) {
     finish_readers(round, annotations);
     (void)json_array_clear(round->found);
     json_t *changes = json_object();
-    LIST_EACH (batch, &round->records->queue.batches, store_batch, link) {
-        if (serves(round, batch)) {
-            apply(round, batch, annotations, changes);
+    LIST_EACH (call, &round->records->queue, store_call, link) {
+        if (serves(round, call)) {
+            apply(round, call->batch, annotations, changes);
         }
     }
     if (json_object_size(changes) == 0) {
@@ -190,9 +207,9 @@ static void on_read(void *context, const struct rest_reply *reply) {
 static bool gather(struct round *round) {
     round->read_ns = clock_now().boot_ns;
     round->request.deadline_ns = 0;
-    LIST_EACH (batch, &round->records->queue.batches, store_batch, link) {
-        struct rest_request request = cas_batch_request(batch, on_read, round);
-        if (serves(round, batch) && request.deadline_ns > round->request.deadline_ns) {
+    LIST_EACH (call, &round->records->queue, store_call, link) {
+        struct rest_request request = kube_batch_request(call, on_read, round);
+        if (serves(round, call) && request.deadline_ns > round->request.deadline_ns) {
             round->request = request;
         }
     }
@@ -221,9 +238,9 @@ static void on_patched(void *context, const struct rest_reply *reply) {
         return;
     }
     const json_t *annotations = kube_lease_annotations(reply->json);
-    LIST_EACH (batch, &round->records->queue.batches, store_batch, link) {
-        for (size_t i = 0; serves(round, batch) && i < batch->count; i++) {
-            struct store_record *record = &batch->records[i];
+    LIST_EACH (call, &round->records->queue, store_call, link) {
+        for (size_t i = 0; serves(round, call) && i < call->batch->count; i++) {
+            struct store_record *record = &call->batch->records[i];
             char key[KEY_SIZE];
             const json_t *value = json_object_get(annotations, key_of(record->name, key));
             if (record->replace) {
@@ -241,12 +258,12 @@ static void on_patched(void *context, const struct rest_reply *reply) {
 static json_t *patch_for(const struct round *round) {
     json_t *patch = json_array();
     bool possible = true;
-    LIST_EACH (batch, &round->records->queue.batches, store_batch, link) {
-        for (size_t i = 0; serves(round, batch) && i < batch->count; i++) {
-            const struct store_record *record = &batch->records[i];
+    LIST_EACH (call, &round->records->queue, store_call, link) {
+        for (size_t i = 0; serves(round, call) && i < call->batch->count; i++) {
+            const struct store_record *record = &call->batch->records[i];
             char key[KEY_SIZE];
             if (record->replace) {
-                possible = possible && store_batch_is_advice(batch) && record->expected != NULL;
+                possible = possible && call->lane == LANE_ADVICE && record->expected != NULL;
                 leases_add_swap(patch, key_of(record->name, key), record->expected, record->text);
             }
         }
@@ -287,36 +304,34 @@ static void start_round(struct kube_records *records, size_t election) {
 
 static void start_rounds(struct timer *timer) {
     struct kube_records *records = timer->context;
-    LIST_EACH (batch, &records->queue.batches, store_batch, link) {
-        start_round(records, batch->election);
+    LIST_EACH (call, &records->queue, store_call, link) {
+        start_round(records, call->request.election);
     }
 }
 
-static void on_expired(void *context, struct store_batch *batch) {
-    struct kube_records *records = context;
+static void expire(struct store_call *call) {
+    const struct kube_records *records = call->context;
     struct rest_reply failure = {.status = 0};
     error_set(&failure.problem, "API server %s: timeout", kube_api_address(records->leases->api));
-    (void)finish_batch(records, batch, &failure);
+    (void)finish_batch(call, &failure);
 }
 
-void kube_records_submit(struct kube_records *records, struct store_batch *batch) {
-    const struct cas_store *store = records->store;
-    assert(!store->handles.closing && batch->election < store->setup.election_count);
-    batch_queue_add(&records->queue, batch);
+void kube_records_start(struct kube_records *records, struct store_call *call) {
+    call->context = records;
+    call->expire = expire;
+    store_call_enqueue(call, &records->queue);
     timer_start_after(&records->timer, 0);
 }
 
-struct kube_records *kube_records_create(struct cas_store *store, const struct leases *leases) {
+struct kube_records *kube_records_create(struct store *store, const struct leases *leases) {
     struct kube_records *records = memory_zeroed(1, sizeof *records);
     records->store = store;
     records->leases = leases;
     timer_init(&records->timer, store->setup.loop, &store->handles, start_rounds, records);
-    batch_queue_init(&records->queue, store->setup.loop, &store->handles, on_expired, records);
     return records;
 }
 
 void kube_records_close(struct kube_records *records) {
-    batch_queue_close(&records->queue);
     timer_close(&records->timer);
 }
 

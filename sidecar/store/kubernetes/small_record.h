@@ -1,8 +1,8 @@
 #ifndef GAVEL_STORE_KUBERNETES_SMALL_RECORD_H
 #define GAVEL_STORE_KUBERNETES_SMALL_RECORD_H
 
-#include "store/cas/driver.h"
 #include "store/kubernetes/lease.h"
+#include "store/kv/rest.h"
 
 /*
  * The small records of an election are the annotations of a second Lease, so that a Role can name
@@ -17,10 +17,18 @@
 
 struct kube_records;
 
-struct kube_records *kube_records_create(struct cas_store *store, const struct leases *leases);
-void kube_records_submit(struct kube_records *records, struct store_batch *batch);
+struct kube_records *kube_records_create(struct store *store, const struct leases *leases);
+void kube_records_start(struct kube_records *records, struct store_call *call);
 /* Free it once the store's handles are closed. */
 void kube_records_close(struct kube_records *records);
 void kube_records_free(struct kube_records *records);
+
+/* A request with the deadline and the patience of a batch. */
+struct rest_request kube_batch_request(const struct store_call *call,
+                                       void (*done)(void *context, const struct rest_reply *reply),
+                                       void *context);
+/* The reply to a batch. `failure` is NULL if all records have their results. */
+struct store_event kube_batch_reply(const struct store_call *call,
+                                    const struct rest_reply *failure);
 
 #endif

@@ -1,6 +1,5 @@
 #include "store/kubernetes/trial.h"
 
-#include "base/clock.h"
 #include "store/kubernetes/named_locks.h"
 #include "store/kubernetes/small_record.h"
 
@@ -8,11 +7,11 @@
 
 /* `failure` is NULL for a success. */
 static void finish(const struct kube_trial *trial, const struct rest_reply *failure) {
-    struct store_event event = cas_batch_ended(trial->store, trial->batch, failure);
+    struct store_event event = kube_batch_reply(trial->call, failure);
     if (failure == NULL && trial->missing) {
         (void)snprintf(event.text, sizeof event.text, "it would create the Lease %s", trial->name);
     }
-    trial->batch->done(trial->batch, &event);
+    (void)store_finish(trial->call, &event);
 }
 
 /* A conflict shows that the write was permitted. */
@@ -23,7 +22,7 @@ static bool is_permitted(const struct rest_reply *reply) {
 static void write_lease(struct kube_trial *trial, const char *version,
                         void (*done)(void *context, const struct rest_reply *reply)) {
     leases_write(&trial->leases, trial->name, version, json_pack("{s{}}", "metadata"),
-                 cas_batch_request(trial->batch, done, trial));
+                 kube_batch_request(trial->call, done, trial));
 }
 
 static void on_created(void *trial, const struct rest_reply *reply) {
@@ -49,14 +48,14 @@ static void on_read(void *context, const struct rest_reply *reply) {
     }
 }
 
-void kube_trial_submit(struct kube_trial *trial, struct cas_store *store,
-                       const struct leases *leases, struct store_batch *batch) {
-    *trial = (struct kube_trial){.store = store, .leases = *leases, .batch = batch};
+void kube_trial_start(struct kube_trial *trial, const struct leases *leases,
+                      struct store_call *call) {
+    const struct store_batch *batch = call->batch;
+    *trial = (struct kube_trial){.leases = *leases, .call = call};
     trial->leases.dry_run = true;
-    store_batch_start(batch, clock_now());
     (void)snprintf(trial->name, sizeof trial->name, "%s%s",
                    batch->trial == TRIAL_RECORDS ? KUBE_RECORDS_PREFIX : "",
                    batch->trial == TRIAL_LOCKS ? KUBE_LOCKS_LEASE
-                                               : store->setup.elections[batch->election]);
-    leases_get(&trial->leases, trial->name, cas_batch_request(batch, on_read, trial));
+                                               : call->store->setup.elections[batch->election]);
+    leases_get(&trial->leases, trial->name, kube_batch_request(call, on_read, trial));
 }

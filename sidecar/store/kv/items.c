@@ -62,7 +62,7 @@ void kv_items_put_text(struct kv_items *items, enum kv_kind kind, const char *na
 void kv_items_apply(struct kv_items *items, const struct kv_items *changes) {
     const char *name;
     json_t *value;
-    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         json_object_foreach(changes->of[kind], name, value) {
             if (json_is_null(value)) {
                 (void)json_object_del(items->of[kind], name);
@@ -76,7 +76,7 @@ void kv_items_apply(struct kv_items *items, const struct kv_items *changes) {
 void kv_items_merge(struct kv_items *items, const struct kv_items *more) {
     const char *name;
     json_t *value;
-    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         json_object_foreach(more->of[kind], name, value) {
             kv_items_put(items, kind, name, json_incref(value));
         }
@@ -86,7 +86,7 @@ void kv_items_merge(struct kv_items *items, const struct kv_items *more) {
 bool kv_items_match(const struct kv_items *items, const struct kv_items *expected) {
     const char *name;
     json_t *value;
-    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         json_object_foreach(expected->of[kind], name, value) {
             const json_t *found = kv_item(items, kind, name);
             if (!json_equal(value, found != NULL ? found : json_null())) {
@@ -99,7 +99,7 @@ bool kv_items_match(const struct kv_items *items, const struct kv_items *expecte
 
 bool kv_items_are_empty(const struct kv_items *items) {
     size_t count = 0;
-    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         count += json_object_size(items->of[kind]);
     }
     return count == 0;
@@ -111,7 +111,7 @@ void kv_items_drop(struct kv_items *items, enum kv_kind kind) {
 }
 
 void kv_items_finish(struct kv_items *items) {
-    for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
+    for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         kv_items_drop(items, kind);
     }
 }

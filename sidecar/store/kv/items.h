@@ -18,7 +18,7 @@
  *     use      ID/NAME   empty; if it is not, these lead to the locks of a dead session
  *
  * They are keys in etcd, and annotations on Kubernetes. A free name, a release and a renewal each
- * take one request; after a conflict, kv.c plans again.
+ * take one request; after a conflict, locks.c plans again.
  * - A writer that keeps losing leaves a claim on the lock, and the others wait for it, half of
  *   their lease at most.
  * - A turn can take longer than a lease. So a writer that loses or waits renews its session in the
@@ -35,7 +35,8 @@ enum kv_kind {
     ITEM_CLAIM,
     ITEM_BID,
     ITEM_USE,
-    ITEM_KINDS,
+    ITEM_KINDS,            /* of the table */
+    ITEM_KEY = ITEM_KINDS, /* the key of an election or a small record, see kv.h */
 };
 #define HEAD_TABLE "table"
 #define HEAD_TOKEN "token"
@@ -46,7 +47,7 @@ enum kv_kind {
 
 /* Starts zeroed. Each object maps names to strings of any bytes, or to null for "there is none". */
 struct kv_items {
-    json_t *of[ITEM_KINDS];
+    json_t *of[ITEM_KEY + 1];
 };
 
 /* What is known of a table, or guessed. */

@@ -1,106 +1,184 @@
 #ifndef GAVEL_STORE_KV_KV_H
 #define GAVEL_STORE_KV_KV_H
 
+#include "store/call.h"
 #include "store/kv/plan.h"
-#include "store/kv/watch.h"
 
 /*
- * Named locks on a key-value server with conditional writes. This plans a step on what is known of
- * the table, sends it, and plans again after a conflict. A backend implements kv_ops, and only
- * translates requests and replies.
+ * A whole store on a key-value server with conditional writes. The store implements kv_ops, and
+ * only translates requests and replies. This folder has the rest:
  *
- * A write that has lost a race, or has to give way to a claim, is followed by a random pause that
- * grows: see pace.h. A server's error ends the step, and the session backs off.
+ *     elections.c   runs the rules of cas_lock.h on the key ELECTION
+ *     records.c     keeps each small record in the key ELECTION/RECORD
+ *     locks.c       keeps the table of named locks as the items that items.h describes
+ *
+ * These keys are items too, of the kind ITEM_KEY. All names are relative to the namespace.
+ * tests/kit/example_store.c is a complete example.
  */
 struct kv;
+struct kv_call;
+struct kv_watch;
+struct cas_lock;
 
-/* One request. All of it stays unchanged until the backend ends the call. */
-struct kv_call {
-    struct kv *kv;
-    const struct kv_txn *txn;
-    const struct kv_view *view; /* a write is for the table with this birth */
-    int64_t deadline_ns;        /* BOOTTIME */
-    int64_t patience_ns;        /* as in store_request */
-    bool urgent;
-};
+/* No election begins with "_", so a store can keep the table of named locks below this key. */
+#define KV_LOCKS_KEY "_locks"
 
-struct kv_answer {
-    struct kv_view found; /* without `server` */
-    bool written;
-    bool more; /* locks than were read for `after` */
-};
+#define KV_UNEXPECTED_REPLY "unexpected reply format; check the store's URL"
 
 struct kv_ops {
-    /* Ends in kv_answered(), kv_refused() or kv_failed(), never before it returns. The server may
-     * get the request late or twice. */
+    /* Sends call->txn. If its items are as expected, the server makes all its changes, and
+     * otherwise none. Then it reads. This ends in kv_answered(), kv_refused() or kv_failed(), soon
+     * after the deadline at the latest, and never before it returns. The server may get the request
+     * late or twice. */
     void (*transact)(struct kv_call *call);
-    /* Reports the locks that change after `version` ("": from now on) to kv_watch_saw(), until
-     * `cancel` or kv_watch_ended(). Returns the argument for `cancel`. */
+    /* Reports the changes after `version` ("": from now on) to kv_watch_saw(), until `cancel` or
+     * kv_watch_ended(). Returns the argument for `cancel`. */
     void *(*watch)(struct kv_watch *watch, const char *version);
     void (*cancel)(void *stream);
 
-    struct kv_layout layout;
-    const char *damaged; /* explains KV_NEXT_DAMAGED */
+    /* As in store_ops. After `close`, calls and watches report nothing more. */
+    bool (*reload)(struct store *store, const struct store_access *access, struct error *error);
+    void (*lock_space)(const struct store *store, size_t election, char *text, size_t size);
+    void (*close)(struct store *store);
+    void (*free)(struct store *store);
+
+    /* The server has answered for the first time, or is back. Call kv_connected() now, or after
+     * asking for its version. */
+    void (*on_connect)(struct kv *kv);
+    /* For a store whose small records are not keys, see records.h. Otherwise NULL. */
+    void (*start_batch)(struct kv *kv, struct store_call *call);
+
+    struct kv_layout layout; /* of the table of named locks */
+    size_t keys_max;         /* in a transaction on small records; 0: no limit */
+    const char *foreign;     /* explains an election's key whose value gavel did not write */
+    const char *damaged;     /* the same for the head of the table */
 };
 
-/* A step or a listing in flight. Private. */
-struct kv_run {
-    struct kv_call call; /* the first member */
-    struct kv_view view; /* that of steps is kept for the next one */
-    struct kv_txn txn;
-    struct kv_txn fallback; /* the second half of `txn`, where that is a request of its own */
+/* --- The store -------------------------------------------------------------------------------- */
 
-    struct lock_step *step; /* NULL: none */
-    int64_t called_ns;
-    struct instant attempted; /* the session has not had the step's beat before this */
-    struct instant sent;      /* the current request */
-    struct kv_items fresh;    /* what the last reply has read */
-    bool has_sessions;        /* see kv_plan */
-    bool raising;             /* this is the second write */
-    unsigned conflicts;
-    bool backs_off;               /* the last write has lost a race */
-    bool gave_way;                /* it had kv_txn.same_version, and was refused */
-    bool overtaken;               /* ... and the version has changed */
-    int64_t round_trip_ns;        /* of the last request */
-    int64_t slowest_ns;           /* of all in this step */
-    struct error refusal;         /* what the server said about the last write */
-    char claim[32];               /* ours; empty: none yet */
-    json_t *yields;               /* for the claims of others: until when, in BOOTTIME */
-    char last[LOCK_NAME_MAX + 1]; /* of a listing so far */
-};
+#define KV_WATCHES_MAX 32 /* each takes a connection; further elections only poll */
 
-/* The first member of the backend's own struct. */
+/* The first member of the store's own struct. */
 struct kv {
+    struct store base;
     const struct kv_ops *ops;
-    const struct store_setup *setup;
-    const char *server; /* SERVER_ID_MAX bytes, which the backend keeps up to date */
+    char server[SERVER_ID_MAX]; /* see kv_set_server() */
+    bool slow; /* a lease has no time to connect, so other requests must leave it its connection */
 
-    struct kv_run stepping, listing; /* private, like the rest */
-    uint64_t session;                /* whose locks are in the view */
-    bool vacant, insists;            /* see kv_plan */
-    unsigned pauses;                 /* since the last step that has succeeded */
-    unsigned refusals;               /* of writes in a row, although all was as expected */
-    int64_t shortest_ns;  /* of all round trips, which tells the distance rather than the load */
-    int64_t congested_ns; /* BOOTTIME until which the server counts as congested */
-    struct timer pause;   /* before the step's next request */
-    struct kv_watch watch;
+    bool connected; /* private, like the rest */
+    struct kv_elections *elections;
+    struct list batches;
+    struct kv_locks *locks;
+    struct store_call *steps[2]; /* in flight: a step and a listing */
 };
 
-/* `kv` is zeroed. The other arguments must outlive it. */
-void kv_init(struct kv *kv, const struct kv_ops *ops, const struct store_setup *setup,
-             struct open_handles *handles, const char *server);
-/* store_type.submit_lock_step */
-void kv_submit(struct kv *kv, struct lock_step *step);
-/* The backend drops its calls and the watch. Finish it once the handles are closed. */
-void kv_close(struct kv *kv);
-void kv_finish(struct kv *kv);
+/* For store_type.ops. */
+extern const struct store_ops kv_store_ops;
+
+/* Takes the place of store_init(). */
+void kv_init(struct kv *kv, const struct store_type *type, const struct kv_ops *ops,
+             const struct store_setup *setup);
+/* Names the server, before its answer is reported. If it is another one now, what was seen on the
+ * last one no longer proves that a lease has expired. */
+void kv_set_server(struct kv *kv, const char *server);
+/* Shows the server in the log and the status. `version` may be empty. */
+void kv_connected(struct kv *kv, const char *address, const char *version);
+
+/* --- Transactions ----------------------------------------------------------------------------- */
+
+struct kv_answer {
+    /* The items that were read, without those that don't exist. Leave out `server`. For a lease,
+     * `version` is that of its key, also after a write. Only the table has a `birth`. */
+    struct kv_view found;
+    bool written;
+    /* The server has cut the reply short. More locks follow txn->after, or the keys that are
+     * missing from `found` may exist. */
+    bool more;
+    bool rerouted; /* it came on a second connection, while the first one is still silent */
+};
+
+/* The part of this folder that waits for a call. */
+struct kv_caller {
+    void (*answered)(struct kv_call *call, struct kv_answer *answer);
+    void (*refused)(struct kv_call *call, const char *why);
+    void (*failed)(struct kv_call *call, struct store_event *failure);
+};
+
+/* One transaction. All of it stays unchanged until the store ends it. */
+struct kv_call {
+    struct kv *kv;
+    enum call_kind kind;
+    enum call_lane lane;
+    /* For a lease or small records it has only `expected`, `changes` and `reads`, and each key that
+     * changes is in all three. A plain read may have more than kv_ops.keys_max keys. */
+    const struct kv_txn *txn;
+    const struct kv_view *view;   /* CALL_LOCKS: a write is for the table with this birth */
+    const struct cas_lock *lease; /* CALL_LEASE: `record.version` is the version last seen */
+    int64_t deadline_ns;          /* BOOTTIME */
+    int64_t patience_ns;          /* as in store_request */
+    bool urgent;                  /* it should not queue behind other requests */
+    bool trial; /* change nothing, but fail if the login may not make these changes */
+    const struct kv_caller *caller;
+};
 
 /* Frees the answer's items. */
-void kv_answered(struct kv_call *call, struct kv_answer *answer);
-/* Only if the layout is whole: the server has neither written nor read, probably because an item
- * was not as expected. `why` is for people. */
-void kv_refused(struct kv_call *call, const char *why);
+static inline void kv_answered(struct kv_call *call, struct kv_answer *answer) {
+    call->caller->answered(call, answer);
+}
+
+/* The server has neither written nor read, probably because an item was not as expected. A read
+ * follows. If the table's layout is whole, each of its conflicts ends like this; otherwise none
+ * does. `why` is for people. */
+static inline void kv_refused(struct kv_call *call, const char *why) {
+    call->caller->refused(call, why);
+}
+
 /* `failure` has the reason and the text. The server may have made the changes. */
-void kv_failed(struct kv_call *call, struct store_event *failure);
+static inline void kv_failed(struct kv_call *call, struct store_event *failure) {
+    call->caller->failed(call, failure);
+}
+
+/* --- Watches ---------------------------------------------------------------------------------- */
+
+/* A watch only gives hints, so it may miss changes or fall silent. */
+struct kv_watch {
+    struct kv *kv;
+    const char *key; /* of an election; NULL: it watches the locks of the table */
+    void *stream;    /* from kv_ops.watch; NULL: none */
+
+    /* Private, like the rest. The stream has named a version, and has reported nothing yet. A
+     * version may be too old, and some API servers fail a watch without one. So both are tried in
+     * turn. */
+    bool version_in_doubt;
+    void (*saw)(struct kv_watch *watch, struct kv_view *view);
+    void (*ended)(struct kv_watch *watch, bool refused);
+};
+
+/* A message has shown the key with its version, or some of the locks. Frees the items. */
+static inline void kv_watch_saw(struct kv_watch *watch, struct kv_view *view) {
+    watch->saw(watch, view);
+}
+
+/* The stream has ended without `cancel`. `refused`: another one would not work either, for now. */
+static inline void kv_watch_ended(struct kv_watch *watch, bool refused) {
+    watch->stream = NULL;
+    watch->ended(watch, refused);
+}
+
+/* --- For the parts of this folder ------------------------------------------------------------- */
+
+/* These follow the connection by the outcome of each call for a lease or a job. */
+static inline void kv_server_answered(struct kv *kv) {
+    if (!kv->connected && !kv->base.handles.closing) {
+        kv->connected = true;
+        kv->ops->on_connect(kv);
+    }
+}
+
+static inline void kv_server_failed(struct kv *kv, const struct store_event *failure) {
+    if (failure->reply.reason == REASON_STORE_UNREACHABLE && !failure->reply.overloaded) {
+        kv->connected = false;
+    }
+}
 
 #endif

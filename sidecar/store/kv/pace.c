@@ -25,7 +25,7 @@ static bool is_large(const struct kv_run *run) {
 /* Round trips vary on a long way too. But among many sessions a queue is the likelier cause. A
  * newcomer in a rush has met a queue with each request, so its shortest one proves little. */
 static int64_t queued_ns(const struct kv_run *run) {
-    int64_t shortest_ns = run->call.kv->shortest_ns;
+    int64_t shortest_ns = run->locks->shortest_ns;
     int64_t usual_ns = WRITE_NS + (is_large(run) ? shortest_ns / 4 * 5 : shortest_ns * 3);
     if (run->step->confirmed == 0) {
         usual_ns = min_i64(usual_ns, LONG_WAY_NS);
@@ -34,14 +34,14 @@ static int64_t queued_ns(const struct kv_run *run) {
 }
 
 void kv_pace_time_request(struct kv_run *run) {
-    struct kv *kv = run->call.kv;
+    struct kv_locks *locks = run->locks;
     int64_t now_ns = clock_now().boot_ns;
     run->round_trip_ns = now_ns - run->sent.boot_ns;
     run->slowest_ns = max_i64(run->slowest_ns, run->round_trip_ns);
     /* It creeps up, because the way may get longer. */
-    kv->shortest_ns = min_i64(kv->shortest_ns + kv->shortest_ns / 64, run->round_trip_ns);
+    locks->shortest_ns = min_i64(locks->shortest_ns + locks->shortest_ns / 64, run->round_trip_ns);
     if (kv_pace_has_queued(run) && !run->step->listing) {
-        kv->congested_ns = now_ns + CONGESTED_NS;
+        locks->congested_ns = now_ns + CONGESTED_NS;
     }
 }
 
@@ -50,9 +50,9 @@ bool kv_pace_has_queued(const struct kv_run *run) {
 }
 
 bool kv_pace_is_crowded(const struct kv_run *run) {
-    const struct kv *kv = run->call.kv;
-    bool congested = clock_now().boot_ns < kv->congested_ns;
-    return kv->ops->layout.whole &&
+    const struct kv_locks *locks = run->locks;
+    bool congested = clock_now().boot_ns < locks->congested_ns;
+    return locks->ops->layout.whole &&
            (is_large(run) || (congested && session_count(run) > FEW_SESSIONS));
 }
 
@@ -62,12 +62,11 @@ bool kv_pace_is_crowded(const struct kv_run *run) {
  * renews if its way is long, and if the table is whole only after a write that gave way. */
 bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns) {
     int64_t percent_ns = run->step->lease_ms * NS_PER_MS / 100;
-    int64_t trip_ns = run->call.kv->shortest_ns;
+    int64_t trip_ns = run->locks->shortest_ns;
     int64_t below_ns = 78 * percent_ns;
     if (run->step->confirmed == 0) {
         bool first_try = run->conflicts == 0 && run->yields == NULL;
-        below_ns =
-            first_try && run->call.kv->ops->layout.whole ? 0 : min_i64(below_ns, 6 * trip_ns);
+        below_ns = first_try && run->locks->ops->layout.whole ? 0 : min_i64(below_ns, 6 * trip_ns);
     } else if (kv_pace_is_crowded(run)) {
         below_ns = min_i64(below_ns, 30 * percent_ns + 6 * trip_ns);
     } else if (!run->step->holds) {
@@ -77,44 +76,44 @@ bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns) {
 }
 
 bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns) {
-    const struct kv *kv = run->call.kv;
+    const struct kv_locks *locks = run->locks;
     const struct lock_step *step = run->step;
     if ((step->session == 0 || step->leave) && now_ns - run->called_ns > step->patience_ns / 2) {
         return false;
     }
     if (kv_pace_is_crowded(run)) {
-        return run->conflicts < TRIES_GIVING_WAY || (kv_pace_has_queued(run) && !kv->insists);
+        return run->conflicts < TRIES_GIVING_WAY || (kv_pace_has_queued(run) && !locks->insists);
     }
-    return kv->ops->layout.whole && step->confirmed == 0 && run->conflicts == 0;
+    return locks->ops->layout.whole && step->confirmed == 0 && run->conflicts == 0;
 }
 
 /* The pause starts at a few round trips, which are longer on a busy server, and doubles each time.
  * It leaves enough of the lease for a renewal. It is longer in a crowd, and for a new session,
  * which has nothing to lose and may be one of a crowd. A sidecar that exits has little time. */
 int64_t kv_pace_back_off_ns(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
-    struct kv *kv = run->call.kv;
+    struct kv_locks *locks = run->locks;
     bool longer = run->step->confirmed == 0 ||
                   (kv_pace_is_crowded(run) && (!run->step->leave || is_large(run)));
     int64_t unit_ns = run->round_trip_ns + NS_PER_MS;
     if (kv_pace_is_crowded(run) && is_large(run)) {
         unit_ns = unit_ns * session_count(run) / (KV_WRITERS_MAX / 2);
     }
-    kv->pauses += kv->pauses < PAUSE_DOUBLINGS_MAX;
-    max_ns = min_i64(max_ns, unit_ns << (kv->pauses + (longer ? 2 : 0)));
+    locks->pauses += locks->pauses < PAUSE_DOUBLINGS_MAX;
+    max_ns = min_i64(max_ns, unit_ns << (locks->pauses + (longer ? 2 : 0)));
     max_ns = min_i64(max_ns, (run->call.deadline_ns - now_ns) / (longer ? 3 : 8));
     return backoff_spread(max_i64(max_ns, 0));
 }
 
 int64_t kv_pace_end_step(struct kv_run *run) {
-    struct kv *kv = run->call.kv;
+    struct kv_locks *locks = run->locks;
     bool outside = run->step->result.verdict == LOCK_STEP_CROWDED;
     int64_t max_ns = 0;
-    kv->pauses = 0;
-    kv->insists = outside && backoff_spread(INSISTS_ONE_IN - 1) == 0;
+    locks->pauses = 0;
+    locks->insists = outside && backoff_spread(INSISTS_ONE_IN - 1) == 0;
     if (outside) {
         max_ns = max_i64(OUTSIDE_FACTOR * queued_ns(run),
                          session_count(run) >= KV_WRITERS_MAX ? OUTSIDE_NS : 0);
-    } else if (kv->ops->layout.whole && session_count(run) > 1) {
+    } else if (locks->ops->layout.whole && session_count(run) > 1) {
         max_ns = 2 * session_count(run) * queued_ns(run);
     }
     return max_ns > 0 ? backoff_spread(min_i64(max_ns, CONGESTED_NS)) : 0;

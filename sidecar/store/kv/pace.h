@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_KV_PACE_H
 #define GAVEL_STORE_KV_PACE_H
 
-#include "store/kv/kv.h"
+#include "store/kv/locks.h"
 
 /*
  * When a step on named locks pauses, renews or gives way, so that many writers share a server.

@@ -28,8 +28,8 @@
 /* How a backend keeps the table. */
 struct kv_layout {
     /* Each reply has all items, and the counter is the largest of HEAD_TOKEN and the bids. A write
-     * that fails reads nothing, so the backend gets neither renewals nor claims: kv.c sends them as
-     * another write. If not whole, replies have what was asked for, and the server can raise
+     * that fails reads nothing, so the backend gets neither renewals nor claims: locks.c sends them
+     * as another write. If not whole, replies have what was asked for, and the server can raise
      * HEAD_TOKEN. */
     bool whole;
     size_t items_max;   /* if whole: see lock_site */

@@ -41,8 +41,8 @@ void timer_close(struct timer *timer) {
 }
 
 static struct timer *next_timer(struct host *host) {
-    struct kv *kv = &host->backend.kv;
-    return kv->pause.due_ns <= kv->watch.idle.due_ns ? &kv->pause : &kv->watch.idle;
+    struct kv_locks *kv = &host->backend.kv;
+    return kv->pause.due_ns <= kv->turns.idle.due_ns ? &kv->pause : &kv->turns.idle;
 }
 
 int64_t backend_next_ns(struct host *host) {
@@ -139,11 +139,11 @@ static void on_message(struct world *unused, const struct message *message) {
     backend->notified = false;
     running = host;
     if (world.wakes) {
-        kv_watch_saw(&backend->kv.watch, &view);
+        kv_watch_saw(&backend->kv.turns.watch, &view);
     } else {
         kv_items_finish(&view.items);
         backend->stream = 0;
-        kv_watch_ended(&backend->kv.watch, true);
+        kv_watch_ended(&backend->kv.turns.watch, true);
     }
 }
 
@@ -163,7 +163,7 @@ void backends_notify(uint64_t names) {
     for (int i = 0; i < world.host_count; i++) {
         struct host *host = &world.hosts[i];
         if (host->up && host->backend.stream != 0 &&
-            (names != 0 || !host->backend.kv.watch.listening) && store_may_wake(host)) {
+            (names != 0 || !host->backend.kv.turns.listening) && store_may_wake(host)) {
             notify(host, names);
         }
     }
@@ -199,15 +199,15 @@ void backend_start(struct host *host) {
     ops.layout = world.layout;
     *backend =
         (struct backend){.setup = {.identity = "host", .on_lock_turn = on_turn, .context = host}};
-    kv_init(&backend->kv, &ops, &backend->setup, &backend->handles, backend->server);
+    kv_locks_init(&backend->kv, &ops, &backend->setup, &backend->handles, backend->server);
 }
 
 void backend_submit(struct host *host) {
     running = host;
-    kv_submit(&host->backend.kv, &host->step);
+    kv_locks_submit(&host->backend.kv, &host->step);
 }
 
 void backend_stop(struct host *host) {
-    kv_close(&host->backend.kv);
-    kv_finish(&host->backend.kv);
+    kv_locks_close(&host->backend.kv);
+    kv_locks_finish(&host->backend.kv);
 }

@@ -229,7 +229,7 @@ static void play(uint64_t seed, bool tracing) {
     for (int i = 0; i < world.host_count; i++) {
         host_stop(&world.hosts[i]);
     }
-    store_finish();
+    store_destroy();
 }
 
 static int usage(void) {

@@ -61,7 +61,7 @@ void store_plan(void) {
           world.wakes, world.loses_wakes, world.one_server, world.own_clocks, world.items_max);
 }
 
-void store_finish(void) {
+void store_destroy(void) {
     lock_table_finish(&world.table);
     lock_table_finish(&world.copy);
     if (world.kv) {

@@ -5,7 +5,7 @@
 #include "locks/session.h"
 #include "queue.h"
 #include "rng.h"
-#include "store/kv/kv.h"
+#include "store/kv/locks.h"
 
 /*
  * Sidecars that share named locks, in virtual time. Each has the real session of sidecar/locks, and
@@ -35,7 +35,7 @@ struct origin {
 
 /* What a sidecar has on a server for store/kv. */
 struct backend {
-    struct kv kv;
+    struct kv_locks kv;
     struct store_setup setup;
     struct open_handles handles;
     char server[SERVER_ID_MAX];
@@ -270,7 +270,7 @@ void callers_detach(const struct host *host);
 /* locks_store.c */
 void store_plan(void);
 void store_send(struct host *host);
-void store_finish(void);
+void store_destroy(void);
 int64_t store_arrival_ns(const struct host *host);
 /* False if a message to this host is lost. */
 bool store_may_wake(const struct host *host);

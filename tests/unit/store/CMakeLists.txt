@@ -1,6 +1,6 @@
 gavel_unit_test(test_store test_store.c gavel_store)
 gavel_unit_test(test_lock_text test_lock_text.c gavel_store_common)
-gavel_unit_test(test_fake test_fake.c fake_store)
+gavel_unit_test(test_call test_call.c gavel_store_common)
 
 add_library(store_local_kit STATIC local_kit.c)
 target_link_libraries(store_local_kit PUBLIC gavel_store_local PkgConfig::CMOCKA)

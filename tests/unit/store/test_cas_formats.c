@@ -8,6 +8,7 @@
 
 #include "store/etcd/value.h"
 #include "store/kubernetes/lease.h"
+#include "store/kv/cas_text.h"
 
 #include <string.h>
 
@@ -125,10 +126,10 @@ static void etcd_value_has_this_format(void **state) {
         {"gavel1 held 77 14500 1234 5 " NONCE " a\n", CAS_FOREIGN},
     };
     char text[ETCD_VALUE_MAX];
-    assert_string_equal(etcd_value_format(&grant, text), cases[0].text);
+    assert_string_equal(cas_text_format(&grant, text), cases[0].text);
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct cas_record record;
-        etcd_value_parse(cases[i].text, strlen(cases[i].text), &record);
+        cas_text_parse(cases[i].text, strlen(cases[i].text), &record);
         assert_int_equal(record.state, cases[i].state);
     }
 }

@@ -1,6 +1,6 @@
 /* What the simulator can't see or rarely reaches: the number of requests, limits, odd records.
  */
-#include "store/cas/lock.h"
+#include "store/kv/cas_lock.h"
 
 #include "driver.h"
 

@@ -1,4 +1,4 @@
-#include "store/kv/kv.h"
+#include "store/kv/locks.h"
 
 #include "base/clock.h"
 #include "base/minmax.h"
@@ -24,7 +24,7 @@ static uint64_t random_id(void) {
 }
 
 static bool is_whole(const struct kv_run *run) {
-    return run->call.kv->ops->layout.whole;
+    return run->locks->ops->layout.whole;
 }
 
 static void begin_attempt(struct kv_run *run, struct instant now) {
@@ -44,7 +44,7 @@ static void transact(struct kv_run *run, const struct kv_txn *txn) {
     run->call.view = &run->view;
     run->call.patience_ns = run->step->patience_ns;
     run->call.urgent = !run->step->listing;
-    run->call.kv->ops->transact(&run->call);
+    run->locks->ops->transact(&run->call);
 }
 
 /* Sends the renewal and the claims as a write of their own, whose reply has the whole table.
@@ -80,7 +80,7 @@ static void prune_locks(struct kv_run *run, const struct kv_items *names) {
     const char *name;
     json_t *value;
     json_object_foreach(names->of[ITEM_LOCK], name, value) {
-        if (!kv_view_has_user(&run->view, name, run->call.kv->session)) {
+        if (!kv_view_has_user(&run->view, name, run->locks->session)) {
             (void)json_object_del(run->view.items.of[ITEM_LOCK], name);
         }
     }
@@ -93,7 +93,7 @@ static void prune_view(struct kv_run *run) {
     prune_locks(run, &run->txn.reads);
     prune_locks(run, &run->fresh);
     json_t *value =
-        json_incref(kv_item(items, ITEM_SESSION, lock_id_format(run->call.kv->session, id)));
+        json_incref(kv_item(items, ITEM_SESSION, lock_id_format(run->locks->session, id)));
     kv_items_drop(items, ITEM_SESSION);
     if (value != NULL) {
         kv_items_put(items, ITEM_SESSION, id, value);
@@ -107,7 +107,7 @@ static void clear_run(struct kv_run *run) {
     kv_txn_finish(&run->fallback);
     kv_items_finish(&run->fresh);
     json_decref(run->yields);
-    *run = (struct kv_run){.call.kv = run->call.kv, .view = run->view};
+    *run = (struct kv_run){.locks = run->locks, .view = run->view};
 }
 
 /* A sidecar's first step only learns the epoch. If it also finds room and its locks unused, the
@@ -130,24 +130,28 @@ static void end_run(struct kv_run *run, struct store_event *event) {
     event->type = STORE_REPLY;
     event->op = OP_LOCKS;
     event->reply.sent = run->attempted;
-    memcpy(event->reply.server, run->call.kv->server, SERVER_ID_MAX);
+    memcpy(event->reply.server, run->locks->server, SERVER_ID_MAX);
     if (step->listing) {
         kv_items_finish(&run->view.items);
     } else {
-        run->call.kv->vacant = event->reply.outcome == OUTCOME_YES && is_vacant(run);
+        run->locks->vacant = event->reply.outcome == OUTCOME_YES && is_vacant(run);
         if (!is_whole(run)) {
             prune_view(run);
         }
     }
     clear_run(run);
-    step->done(step, event);
+    if (run->locks->done != NULL) {
+        run->locks->done(run->locks->kv, step, event);
+    } else {
+        step->done(step, event);
+    }
 }
 
-void kv_failed(struct kv_call *call, struct store_event *failure) {
+static void on_failed(struct kv_call *call, struct store_event *failure) {
     struct kv_run *run = (struct kv_run *)call;
     failure->reply.outcome = OUTCOME_UNSURE;
     if (!run->step->listing && !failure->reply.overloaded) {
-        kv_watch_stop(&call->kv->watch); /* its connection probably has the same trouble */
+        kv_turns_stop(&run->locks->turns); /* its connection probably has the same trouble */
     }
     end_run(run, failure);
 }
@@ -155,7 +159,7 @@ void kv_failed(struct kv_call *call, struct store_event *failure) {
 static void refuse(struct kv_run *run, const char *text, bool denied) {
     struct store_event failure = {.reply = {.reason = REASON_STORE_REFUSED, .denied = denied}};
     text_copy_printable(failure.text, sizeof failure.text, text, strlen(text));
-    kv_failed(&run->call, &failure);
+    on_failed(&run->call, &failure);
 }
 
 static void succeed(struct kv_run *run) {
@@ -170,12 +174,12 @@ static void succeed(struct kv_run *run) {
     } else if (step->listing) {
         kv_view_load_locks(&run->view, LOCK_LIST_MAX, &table);
     } else if (lock_step_waits(step)) {
-        kv_watch_for(&run->call.kv->watch, step->session, run->view.version);
+        kv_turns_await(&run->locks->turns, step->session, run->view.version);
     }
     if (!step->listing) {
         step->result.pause_ns = kv_pace_end_step(run);
     }
-    step->result.wakes = run->call.kv->watch.listening;
+    step->result.wakes = run->locks->turns.listening;
     end_run(run, &(struct store_event){.reply.outcome = OUTCOME_YES});
     lock_table_finish(&table);
 }
@@ -257,15 +261,15 @@ static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
     kv_items_finish(&run->txn.expected);
     kv_items_finish(&run->txn.changes);
     run->txn.bid = 0;
-    timer_start_after(&run->call.kv->pause, kv_pace_back_off_ns(run, max_ns, now_ns) + 1);
+    timer_start_after(&run->locks->pause, kv_pace_back_off_ns(run, max_ns, now_ns) + 1);
 }
 
 static void on_pause(struct timer *timer) {
-    struct kv *kv = timer->context;
-    if (kv->stepping.gave_way) {
-        send_fallback(&kv->stepping);
+    struct kv_locks *locks = timer->context;
+    if (locks->stepping.gave_way) {
+        send_fallback(&locks->stepping);
     } else {
-        send_txn(&kv->stepping);
+        send_txn(&locks->stepping);
     }
 }
 
@@ -303,23 +307,23 @@ static void add_claims(struct kv_run *run, int64_t now_ns) {
 /* --- Steps ------------------------------------------------------------------------------------ */
 
 static struct kv_plan plan_of(struct kv_run *run) {
-    const struct kv *kv = run->call.kv;
-    return (struct kv_plan){.layout = &kv->ops->layout,
+    const struct kv_locks *locks = run->locks;
+    return (struct kv_plan){.layout = &locks->ops->layout,
                             .view = &run->view,
                             .fresh = kv_items_are_empty(&run->fresh) ? NULL : &run->fresh,
                             .step = run->step,
-                            .vacant = kv->vacant,
+                            .vacant = locks->vacant,
                             .has_sessions = run->has_sessions,
                             .has_queued = kv_pace_has_queued(run),
                             .reads_first = kv_pace_is_crowded(run),
-                            .insists = kv->insists,
+                            .insists = locks->insists,
                             .has_written = run->conflicts > 0,
                             .site = {.server = "", /* it is part of the epoch */
-                                     .identity = kv->setup->identity,
+                                     .identity = locks->setup->identity,
                                      .now_us = clock_now().real_ns / NS_PER_US,
                                      .new_epoch = random_id(),
-                                     .items_max = kv->ops->layout.items_max,
-                                     .waiters_max = kv->ops->layout.waiters_max}};
+                                     .items_max = locks->ops->layout.items_max,
+                                     .waiters_max = locks->ops->layout.waiters_max}};
 }
 
 static void advance(struct kv_run *run) {
@@ -337,7 +341,7 @@ static void advance(struct kv_run *run) {
     } else if (next == KV_NEXT_DONE) {
         succeed(run);
     } else if (next == KV_NEXT_DAMAGED) {
-        refuse(run, run->call.kv->ops->damaged, true);
+        refuse(run, run->locks->ops->damaged, true);
     } else if (run->conflicts > 0 && now_ns >= run->call.deadline_ns) {
         refuse(run, OUTRUN, false);
     } else if (claimed_ns != 0) {
@@ -359,10 +363,10 @@ static void check_write(struct kv_run *run) {
     struct lock_step_result *result = &run->step->result;
     struct lock_table head = {.epoch = 0};
     uint64_t bid = run->txn.bid;
-    run->call.kv->refusals = 0;
+    run->locks->refusals = 0;
     if (!kv_view_load_head(&run->view, run->step->session, &head) ||
         (bid != 0 && head.token == TOKEN_MAX)) {
-        refuse(run, run->call.kv->ops->damaged, true);
+        refuse(run, run->locks->ops->damaged, true);
         return;
     }
     if (result->verdict == LOCK_STEP_EPOCH || head.epoch != result->epoch) {
@@ -387,19 +391,19 @@ static void check_read(struct kv_run *run) {
     struct kv_txn *txn = &run->txn;
     bool renewed = can_renew(run->step) && kv_view_has_beat(&run->view, run->step);
     bool conflict = !kv_items_are_empty(&txn->expected);
-    struct kv *kv = run->call.kv;
+    struct kv_locks *locks = run->locks;
     if (conflict) {
         if (renewed) { /* our own renewal doesn't explain why the write has failed */
             kv_items_apply(&txn->expected, &txn->renewal.changes);
         }
         run->conflicts++;
         bool explained = !kv_items_match(&run->view.items, &txn->expected) || run->overtaken;
-        kv->refusals = explained ? 0 : kv->refusals + 1;
+        locks->refusals = explained ? 0 : locks->refusals + 1;
     }
     /* A session's write on a guess has lost no race. After a renewal, it gets one try at once. */
     run->backs_off = conflict && !renewed && !run->gave_way &&
                      (!kv_items_are_empty(&run->fresh) || run->step->confirmed == 0);
-    if (conflict && kv->refusals >= REFUSALS_MAX) {
+    if (conflict && locks->refusals >= REFUSALS_MAX) {
         const char *why = run->refusal.text;
         refuse(run, why[0] != '\0' ? why : "the store refuses a write for no reason", false);
         return;
@@ -453,7 +457,7 @@ static void continue_listing(struct kv_run *run, bool more) {
             (struct lock_step_result){.epoch = head.epoch, .open = head.open, .token = head.token};
         succeed(run);
     } else {
-        refuse(run, run->call.kv->ops->damaged, true);
+        refuse(run, run->locks->ops->damaged, true);
     }
 }
 
@@ -488,10 +492,10 @@ static void learn(struct kv_run *run, const struct kv_answer *answer) {
     kv_items_apply(&view->items, &answer->found.items);
     memcpy(view->birth, answer->found.birth, sizeof view->birth);
     memcpy(view->version, answer->found.version, sizeof view->version);
-    memcpy(view->server, run->call.kv->server, sizeof view->server);
+    memcpy(view->server, run->locks->server, sizeof view->server);
 }
 
-void kv_answered(struct kv_call *call, struct kv_answer *answer) {
+static void on_answered(struct kv_call *call, struct kv_answer *answer) {
     struct kv_run *run = (struct kv_run *)call;
     kv_pace_time_request(run);
     run->overtaken = run->gave_way && strcmp(run->view.version, answer->found.version) != 0;
@@ -511,7 +515,7 @@ void kv_answered(struct kv_call *call, struct kv_answer *answer) {
     }
 }
 
-void kv_refused(struct kv_call *call, const char *why) {
+static void on_refused(struct kv_call *call, const char *why) {
     struct kv_run *run = (struct kv_run *)call;
     struct kv_txn *txn = &run->txn;
     assert(is_whole(run) && !kv_items_are_empty(&call->txn->expected));
@@ -524,16 +528,20 @@ void kv_refused(struct kv_call *call, const char *why) {
     }
     if (call->txn->same_version) { /* a read before the pause would be wasted */
         run->gave_way = true;
-        timer_start_after(&call->kv->pause,
+        timer_start_after(&run->locks->pause,
                           kv_pace_back_off_ns(run, NEVER_NS, clock_now().boot_ns) + 1);
     } else {
         send_fallback(run);
     }
 }
 
-void kv_submit(struct kv *kv, struct lock_step *step) {
-    struct kv_run *run = step->listing ? &kv->listing : &kv->stepping;
-    assert(!kv->pause.handles->closing && run->step == NULL);
+void kv_locks_submit(struct kv_locks *locks, struct lock_step *step) {
+    static const struct kv_caller caller = {
+        .answered = on_answered, .refused = on_refused, .failed = on_failed};
+    struct kv_run *run = step->listing ? &locks->listing : &locks->stepping;
+    assert(!locks->pause.handles->closing && run->step == NULL);
+    run->call =
+        (struct kv_call){.kv = locks->kv, .kind = CALL_LOCKS, .lane = LANE_WORK, .caller = &caller};
     run->step = step;
     begin_attempt(run, clock_now());
     run->called_ns = run->attempted.boot_ns;
@@ -541,34 +549,35 @@ void kv_submit(struct kv *kv, struct lock_step *step) {
         start_listing(run);
         return;
     }
-    if (step->session != 0 && step->session != kv->session) {
+    if (step->session != 0 && step->session != locks->session) {
         kv_items_finish(&run->view.items);
-        kv->session = step->session;
+        locks->session = step->session;
     }
     advance(run);
 }
 
 /* --- Start and end ---------------------------------------------------------------------------- */
 
-void kv_init(struct kv *kv, const struct kv_ops *ops, const struct store_setup *setup,
-             struct open_handles *handles, const char *server) {
-    kv->ops = ops;
-    kv->setup = setup;
-    kv->server = server;
-    kv->shortest_ns = LOCK_LEASE_MAX_MS * NS_PER_MS;
-    kv->stepping.call.kv = kv->listing.call.kv = kv;
-    timer_init(&kv->pause, setup->loop, handles, on_pause, kv);
-    kv_watch_init(&kv->watch, kv, handles);
+void kv_locks_init(struct kv_locks *locks, const struct kv_ops *ops,
+                   const struct store_setup *setup, struct open_handles *handles,
+                   const char *server) {
+    locks->ops = ops;
+    locks->setup = setup;
+    locks->server = server;
+    locks->shortest_ns = LOCK_LEASE_MAX_MS * NS_PER_MS;
+    locks->stepping.locks = locks->listing.locks = locks;
+    timer_init(&locks->pause, setup->loop, handles, on_pause, locks);
+    kv_turns_init(&locks->turns, locks, handles);
 }
 
-void kv_close(struct kv *kv) {
-    timer_close(&kv->pause);
-    kv_watch_close(&kv->watch);
+void kv_locks_close(struct kv_locks *locks) {
+    timer_close(&locks->pause);
+    kv_turns_close(&locks->turns);
 }
 
-void kv_finish(struct kv *kv) {
-    clear_run(&kv->stepping);
-    clear_run(&kv->listing);
-    kv_items_finish(&kv->stepping.view.items);
-    kv_items_finish(&kv->listing.view.items);
+void kv_locks_finish(struct kv_locks *locks) {
+    clear_run(&locks->stepping);
+    clear_run(&locks->listing);
+    kv_items_finish(&locks->stepping.view.items);
+    kv_items_finish(&locks->listing.view.items);
 }

@@ -1,4 +1,4 @@
-#include "store/cas/lock.h"
+#include "store/kv/cas_lock.h"
 
 #include "base/minmax.h"
 

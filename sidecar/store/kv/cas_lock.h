@@ -1,5 +1,5 @@
-#ifndef GAVEL_STORE_CAS_LOCK_H
-#define GAVEL_STORE_CAS_LOCK_H
+#ifndef GAVEL_STORE_KV_CAS_LOCK_H
+#define GAVEL_STORE_KV_CAS_LOCK_H
 
 #include "election/request.h"
 

@@ -1,0 +1,26 @@
+#ifndef GAVEL_STORE_KV_TURNS_H
+#define GAVEL_STORE_KV_TURNS_H
+
+#include "store/kv/kv.h"
+
+/* Watches the named locks while this sidecar waits for one, and reports its turn. */
+struct kv_turns {
+    struct kv_watch watch; /* the first member */
+    struct kv_locks *locks;
+    bool listening;
+
+    struct timer idle;
+    uint64_t session;
+    int64_t not_before_ns;
+    struct kv_items ours; /* the locks of the last message in which it was our turn */
+};
+
+/* `turns` is zeroed. */
+void kv_turns_init(struct kv_turns *turns, struct kv_locks *locks, struct open_handles *handles);
+/* This session waits. Say so again at least once per lease. */
+void kv_turns_await(struct kv_turns *turns, uint64_t session, const char *version);
+/* Cancels the stream, if there is one. The waiters poll until another has begun. */
+void kv_turns_stop(struct kv_turns *turns);
+void kv_turns_close(struct kv_turns *turns);
+
+#endif
