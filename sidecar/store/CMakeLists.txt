@@ -1,5 +1,5 @@
 # One folder a store, each a library of its own; store.c lists them.
-add_library(gavel_store_common STATIC batch_queue.c cache.c call.c lock_table.c lock_text.c records.c status.c
+add_library(gavel_store_common STATIC cache.c call.c lock_table.c lock_text.c records.c status.c
     url.c url_paste.c url_text.c)
 target_link_libraries(gavel_store_common PUBLIC gavel_net)
 

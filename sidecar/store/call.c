@@ -147,33 +147,22 @@ static void start(struct store *store, const struct store_call *model) {
 void store_submit(struct store *store, const struct store_request *request) {
     assert(request->op == OP_ACQUIRE || request->op == OP_RENEW || request->op == OP_RELEASE);
     assert(request->done != NULL);
-    if (store->type->ops->start == NULL) {
-        store->type->ops->submit(store, request);
-        return;
-    }
     start(store, &(struct store_call){.kind = CALL_LEASE, .lane = LANE_LEASE, .request = *request});
 }
 
 void store_submit_batch(struct store *store, struct store_batch *batch) {
-    if (store->type->ops->start == NULL) {
-        store->type->ops->submit_batch(store, batch);
-        return;
-    }
-    start(store, &(struct store_call){.kind = CALL_RECORDS,
-                                      .lane = batch->use == BATCH_WORK ? LANE_WORK : LANE_ADVICE,
-                                      .request = {.op = OP_RECORDS,
-                                                  .election = batch->election,
-                                                  .timeout_ns = batch->timeout_ns,
-                                                  .patience_ns = batch->patience_ns},
-                                      .batch = batch});
+    start(store,
+          &(struct store_call){.kind = CALL_RECORDS,
+                               .lane = store_batch_is_advice(batch) ? LANE_ADVICE : LANE_WORK,
+                               .request = {.op = OP_RECORDS,
+                                           .election = batch->election,
+                                           .timeout_ns = batch->timeout_ns,
+                                           .patience_ns = batch->patience_ns},
+                               .batch = batch});
 }
 
 void store_submit_lock_step(struct store *store, struct lock_step *step) {
     assert(store->type->no_locks == NULL);
-    if (store->type->ops->start == NULL) {
-        store->type->ops->submit_lock_step(store, step);
-        return;
-    }
     start(store, &(struct store_call){.kind = CALL_LOCKS,
                                       .lane = LANE_WORK,
                                       .request = {.op = OP_LOCKS,
@@ -219,10 +208,6 @@ void store_lock_space(const struct store *store, size_t election, char *text, si
 }
 
 void store_close(struct store *store, void (*closed)(void *context), void *context) {
-    if (store->type->ops->start == NULL) {
-        store->type->ops->close_alone(store, closed, context);
-        return;
-    }
     assert(!store->handles.closing);
     store->closed = closed;
     store->closed_context = context;

@@ -64,12 +64,6 @@ struct store_ops {
     void (*close)(struct store *store);
     /* Frees the store's memory, once its handles are closed. */
     void (*free)(struct store *store);
-
-    /* Only for a store without `start`, which keeps the whole contract of store.h by itself. */
-    void (*submit)(struct store *store, const struct store_request *request);
-    void (*submit_batch)(struct store *store, struct store_batch *batch);
-    void (*submit_lock_step)(struct store *store, struct lock_step *step);
-    void (*close_alone)(struct store *store, void (*closed)(void *context), void *context);
 };
 
 /* The first member of every store. */

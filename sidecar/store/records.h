@@ -66,13 +66,11 @@ struct store_batch {
     void (*done)(struct store_batch *batch, const struct store_event *event);
     void *context;
 
-    struct list_link link; /* for the store, like `called` */
-    struct instant called;
+    struct instant called; /* set by the store */
 };
 
-/* `batch` may be NULL. */
 static inline bool store_batch_is_advice(const struct store_batch *batch) {
-    return batch != NULL && batch->use != BATCH_WORK;
+    return batch->use != BATCH_WORK;
 }
 
 /* For stores: checks the preconditions, sets `called`, and clears the results. */

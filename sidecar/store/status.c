@@ -39,13 +39,6 @@ void store_status_reply(struct store_status *status, size_t about,
     }
 }
 
-void store_status_batch(struct store_status *status, const struct store_batch *batch,
-                        const struct store_event *event) {
-    if (!store_batch_is_advice(batch)) {
-        store_status_reply(status, STORE_ABOUT_RECORDS, event);
-    }
-}
-
 void store_status_connected(struct store_status *status, const char *version,
                             const struct log_field *fields, size_t count) {
     assert(count <= STORE_CONNECTED_FIELDS_MAX);

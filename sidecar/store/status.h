@@ -29,10 +29,6 @@ void store_status_problem(struct store_status *status, size_t about, bool up, co
 /* One of the two, depending on the reply. A value that gavel did not write is a problem too. */
 struct store_event;
 void store_status_reply(struct store_status *status, size_t about, const struct store_event *event);
-/* The same for a batch of small records, unless it is only advice. */
-struct store_batch;
-void store_status_batch(struct store_status *status, const struct store_batch *batch,
-                        const struct store_event *event);
 
 /* Counts and logs a new connection. `fields` say where it leads. `version` may be empty. */
 #define STORE_CONNECTED_FIELDS_MAX 3

@@ -2,7 +2,6 @@
 #include "harness.h"
 
 #include "base/clock.h"
-#include "store/call.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -414,7 +413,7 @@ int contract_records(void) {
         HARNESS_TEST_IF(!contract_subject.type->loose_records, replies_name_the_server),
         HARNESS_TEST_IF(contract_subject.freeze != NULL, unsure_changes_are_made_once_or_never),
         HARNESS_TEST_IF(contract_subject.disconnect != NULL, lost_connections_are_replaced),
-        HARNESS_TEST_IF(contract_subject.type->ops->reload != NULL, reload_in_flight),
+        HARNESS_TEST(reload_in_flight),
         HARNESS_TEST(closed_in_flight),
         HARNESS_TEST_IF(contract_subject.damage != NULL, damage_is_reported),
     };

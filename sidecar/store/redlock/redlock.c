@@ -100,6 +100,7 @@ static size_t same_server(const struct redlock_store *store, size_t node) {
 static void show_nodes(const struct redlock_store *store) {
     struct store_status *status = store->base.setup.status;
     size_t length = 0;
+    assert(store->list.count > 0);
     size_t share = sizeof status->nodes / store->list.count;
     for (size_t i = 0; i < store->list.count; i++) {
         const struct store_status *node = &store->nodes[i].status;
