@@ -33,10 +33,10 @@ struct pg_named_request {
     struct store_call *call;
     struct lock_step *step; /* NULL: there is no request */
     bool needs_epoch;       /* its epoch is unknown or over */
-    bool looked;            /* but has to write */
-    unsigned creations;     /* of the table */
-    bool refused;           /* once, so the table is checked again */
-    bool overdue;           /* it has had its one new connection */
+    bool looked;            /* it has to write, so it needs no further look */
+    unsigned creations;     /* attempts to create the table */
+    bool refused;           /* the server has refused it once, so the table is checked again */
+    bool overdue;           /* a new connection was opened for it, which happens only once */
     struct instant sent;    /* of its first write or listing; 0: none yet */
 };
 
@@ -60,12 +60,12 @@ struct pg_named_locks {
     struct log_limit exposed_limit;
 };
 
-void pg_named_locks_init(struct pg_named_locks *steps, const struct pg_params *params,
+void pg_named_locks_init(struct pg_named_locks *named, const struct pg_params *params,
                          struct open_handles *handles);
 /* Starts a step, a listing, or a batch with TRIAL_LOCKS. */
-void pg_named_locks_start(struct pg_named_locks *steps, struct store_call *call);
+void pg_named_locks_start(struct pg_named_locks *named, struct store_call *call);
 /* Uses the setup's URL and login from now on. */
-void pg_named_locks_reload(struct pg_named_locks *steps);
-void pg_named_locks_close(struct pg_named_locks *steps);
+void pg_named_locks_reload(struct pg_named_locks *named);
+void pg_named_locks_close(struct pg_named_locks *named);
 
 #endif
