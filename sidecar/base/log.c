@@ -34,7 +34,8 @@ static struct {
     bool partial;  /* the last line was written in part: end it first */
     uint64_t lost; /* lines dropped since the last one written */
     uint64_t lost_total;
-    char *secrets[SECRETS_MAX]; /* the most recently used first */
+    /* Copies, the most recently used first. dump.h keeps them out of core dumps. */
+    char *secrets[SECRETS_MAX];
     size_t secret_count;
 } logger = {.json = true, .min_level = LOG_INFO, .fd = -1};
 

@@ -382,6 +382,7 @@ static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now
     size_t count = 1;
     if (target->authorization != NULL) {
         headers[count++] = target->authorization;
+        /* The line is "Authorization: TOKEN" or "Authorization: Bearer TOKEN". */
         log_add_secret(strrchr(target->authorization, ' ') + 1);
     }
     headers[count] = target->header;

@@ -8,8 +8,8 @@
 /*
  * The store's side of store.h. Each request, batch and step becomes a call. A store starts the call
  * in store_ops.start, and ends it with store_finish(). call.c keeps the rest of the contract: it
- * watches the deadline, updates the status, and delivers one reply, which never arrives before the
- * request was made or after the store was closed.
+ * watches the deadline, updates the status, and delivers exactly one reply. That never happens
+ * before the caller's store_submit() has returned, or after the store was closed.
  */
 
 enum call_kind {

@@ -9,7 +9,7 @@
  *
  * An operation takes several messages, and anything may happen in between. The row is written over
  * a separate connection. The lock may be gone before its holder knows, and may outlive its holder.
- * The glances of followers are left out: they only repeat the NO of an earlier try.
+ * The polls of followers are left out: they only repeat the NO of an earlier try.
  */
 
 enum session_stage {

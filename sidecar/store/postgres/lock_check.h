@@ -13,7 +13,7 @@
  *   locked or set,
  * - if something hides the pids of the backends, connects again with a mark: a random setting in
  *   the startup message. A proxy that gives each client a session of its own passes it on, as
- * Neon's does. Poolers start their sessions themselves, so the mark is lost,
+ *   Neon's does. Poolers start their sessions themselves, so the mark is lost,
  * - changes the session's settings and reads them back,
  * - proves that a lock excludes the helper.
  *
