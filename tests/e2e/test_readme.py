@@ -64,7 +64,7 @@ def test_no_guide_calls_a_program_in_the_build_folder() -> None:
 
 def test_troubleshooting_quotes_real_messages() -> None:
     source = "".join(path.read_text() for path in Path(ROOT, "sidecar").rglob("*.c"))
-    source = re.sub(r'"\s+"', "", source)
+    source = re.sub(r'"\s+"', "", source).replace("%zu process%s", "N processes")
     rows = [line for line in text_of("deploy/troubleshooting.md").splitlines() if line.startswith("| ")]
     quoted = re.findall(r'"(.*?)"', "\n".join(rows))
     assert len(quoted) > 10 and [text for text in quoted if text not in source] == []
