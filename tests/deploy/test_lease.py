@@ -111,7 +111,10 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     check_example(stack, cluster, cluster.call("GET", "/apis/apps/v1/namespaces/gavel-demo/deployments/app"))
 
     billing = cluster.call("GET", "/apis/apps/v1/namespaces/default/deployments/billing")
-    assert [c["image"] for c in billing["spec"]["template"]["spec"]["containers"]] == ["billing:1"]
+    spec = billing["spec"]["template"]["spec"]
+    (app,), (sidecar,) = spec["containers"], spec["initContainers"]
+    assert app["image"] == "billing:1"
+    assert app["volumeMounts"] == sidecar["volumeMounts"] and "fsGroup" in spec["securityContext"]
     pod = Pod(stack, cluster, "billing-a", billing)
     pod.wait_for("gavel", "label-set")
     pod.check_rights()

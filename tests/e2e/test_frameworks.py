@@ -225,16 +225,17 @@ def test_alembic_migrates_once_and_leaves_the_table_of_gavel_alone(hosts: Hosts,
     assert "gavel" not in revision.read_text()
 
 
-def start_http_sidecar(hosts: Hosts, file: str) -> Shell:
+def start_http_sidecar(hosts: Hosts, file: str, words: str) -> Shell:
     port = str(free_port())
     edit(hosts.folder / file, "4040", port)
-    return hosts.start("host-a", "exec " + framework("--http-locks"), GAVEL_HTTP=f"localhost:{port}")
+    return hosts.start("host-a", "exec " + framework(words), GAVEL_HTTP=f"localhost:{port}")
 
 
 def test_ruby_asks_who_leads(hosts: Hosts) -> None:
     def ask() -> str:
         return hosts.run("ruby -r ./leader.rb -e 'p leader_token'").strip()
-    sidecar, gavelctl = start_http_sidecar(hosts, "leader.rb"), f"GAVEL_SOCKET={socket_of(hosts, 'host-a')} gavelctl"
+    sidecar = start_http_sidecar(hosts, "leader.rb", "--election shop\n")
+    gavelctl = f"GAVEL_SOCKET={socket_of(hosts, 'host-a')} gavelctl"
     token = hosts.run(f"{gavelctl} wait --for leader").split()[1]
     assert ask() == token
     sidecar.freeze()
@@ -247,7 +248,7 @@ def test_ruby_asks_who_leads(hosts: Hosts) -> None:
 
 
 def test_php_takes_a_lock(hosts: Hosts) -> None:
-    sidecar = start_http_sidecar(hosts, "pay.php")
+    sidecar = start_http_sidecar(hosts, "pay.php", "--http-locks")
     (hosts.folder / "main.php").write_text(PHP)
     with invoice_locked(hosts):
         assert hosts.run("php main.php") == "409"
