@@ -67,8 +67,8 @@ class Daemon:
             self._spawn()
 
     def stop(self) -> None:
+        self.thaw()  # first: during the exit, SIGCONT would cancel the stop that LeakSanitizer waits for
         self.process.terminate()
-        self.thaw()
         self.process.wait(90)
 
     def kill(self) -> None:
