@@ -165,7 +165,10 @@ static void refuse(struct kv_run *run, const char *text, bool denied) {
 static void succeed(struct kv_run *run) {
     struct lock_step *step = run->step;
     struct lock_table table = {.epoch = step->result.epoch, .open = step->result.open};
-    if (step->listing || (step->survey && step->result.verdict != LOCK_STEP_EPOCH)) {
+    /* A look from outside has read the sessions anyway, which saves it a request for a survey. */
+    bool surveys =
+        step->survey || (step->confirmed == 0 && step->result.verdict == LOCK_STEP_LOOKED);
+    if (step->listing || (surveys && step->result.verdict != LOCK_STEP_EPOCH)) {
         kv_view_load_sessions(&run->view, &table);
         step->result.table = &table;
     }

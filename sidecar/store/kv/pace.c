@@ -114,7 +114,8 @@ int64_t kv_pace_end_step(struct kv_run *run) {
         max_ns = max_i64(OUTSIDE_FACTOR * queued_ns(run),
                          session_count(run) >= KV_WRITERS_MAX ? OUTSIDE_NS : 0);
     } else if (locks->ops->layout.whole && session_count(run) > 1) {
-        max_ns = 2 * session_count(run) * queued_ns(run);
+        /* A pause costs little, so a smaller delay than usual counts. */
+        max_ns = 2 * session_count(run) * (run->slowest_ns - locks->shortest_ns / 4 * 5 - WRITE_NS);
     }
     return max_ns > 0 ? backoff_spread(min_i64(max_ns, CONGESTED_NS)) : 0;
 }
