@@ -190,7 +190,7 @@ class Score:
         """The same with named locks on store/kv."""
         path = self.link('locks', name, changed)
         seeds, max_s = self.seeds['sim'], self.max_s['kv']
-        return violation(path, seeds // 100, ['--crowd'], max_s) or violation(path, seeds // 6, ['--kv'], max_s)
+        return violation(path, seeds // 40, ['--crowd'], max_s) or violation(path, seeds // 6, ['--kv'], max_s)
 
     def link(self, program, name, changed):
         path = self.folder / f'{program}-{name}'

@@ -5,7 +5,8 @@ target_link_libraries(locks PRIVATE gavel_session gavel_store_kv)
 target_include_directories(locks PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)
 set_target_properties(locks PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
 
-# A schedule on store/kv costs about 15 plain ones, and a crowd about 150.
+# A schedule on store/kv costs about 10 plain ones, and a crowd about 150. The long tests together
+# are a tenth of the million in tests/README.md.
 function(locks_test name seeds sanitized_seeds long_seeds)
     if(GAVEL_SANITIZE)
         set(seeds ${sanitized_seeds})
@@ -17,6 +18,6 @@ function(locks_test name seeds sanitized_seeds long_seeds)
     set_tests_properties(${name} PROPERTIES LABELS sim TIMEOUT 300)
 endfunction()
 
-locks_test(sim.locks 7500 400 100000)
-locks_test(sim.locks.kv 350 25 5000 --kv)
-locks_test(sim.locks.crowd 14 3 300 --crowd)
+locks_test(sim.locks 7500 400 95000)
+locks_test(sim.locks.kv 350 25 4900 --kv)
+locks_test(sim.locks.crowd 14 3 105 --crowd)

@@ -24,6 +24,7 @@
 
 #define RUSH_MAX 100
 #define LOOP_SIDECARS 12
+#define LOOP_NEW_SIDECARS 2 /* if the others imitate 0.3.0 */
 #define LOOP_LIMIT_NS (15 * NS_PER_S)
 #define RUSH_REQUESTS_MAX (world.layout.whole ? 26UL : 18UL) /* for each caller, on average */
 #define FAST_SERVICE_US 2000
@@ -272,6 +273,10 @@ void crowd_plan(uint64_t seed) {
         world.names[i].slots = 1;
     }
     plan_hosts();
+    for (int i = chance(300) ? LOOP_NEW_SIDECARS + 1 : CROWD_MAX;
+         kind == LOOP && i < world.host_count; i++) {
+        host_imitate_old(&world.hosts[i]);
+    }
     caller_add(&world.hosts[0], NAME_KEPT, NEVER_NS)->stays = true;
     if (kind == DISTANCE) {
         plan_distance();

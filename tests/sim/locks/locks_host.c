@@ -11,6 +11,16 @@ struct instant host_now(const struct host *host) {
 static void on_done(struct lock_step *step, const struct store_event *event);
 static bool on_renewed(struct lock_step *step, struct instant sent);
 
+/*
+ * As far as others can tell, the sidecar then behaves like one of 0.3.0. Its beats tell no time,
+ * each of its steps writes, and it joins any list of waiters. On store/kv it renews early, tries
+ * again at once after a conflict, never gives way, and ignores congestion.
+ */
+void host_imitate_old(struct host *host) {
+    host->is_old = true;
+    host->wall.value_ns = random_ns(1, 3000) + NS_PER_S * 3600 * 24 * 30;
+}
+
 void host_start(struct host *host) {
     TRACE("S%d starts", host->index);
     session_init(&host->session, &host->config, rng_next(&world.rng));
@@ -119,6 +129,10 @@ static void submit(struct host *host, struct instant now) {
         (ahead_us < 0 || (ahead_us > 1 && host->clock_set_ns == 0))) {
         violate("the beat of S%d differs from its wall clock", host->index);
     }
+    if (host->is_old) {
+        host->step.may_look = false;
+        host->step.holds = true;
+    }
     if (world.kv) {
         backend_submit(host);
         return;
@@ -188,6 +202,8 @@ static void on_done(struct lock_step *step, const struct store_event *event) {
     if (event->reply.outcome == OUTCOME_YES) {
         TRACE("S%d has the reply to step %" PRIu64, host->index, host->step_number);
         record_reply(host);
+        backend_check_lease(host, event->reply.sent);
+        step->result.pause_ns *= !host->is_old;
         if (step->result.pause_ns > 0) {
             check_contention(step->result.pause_ns * 10 / 9);
         }

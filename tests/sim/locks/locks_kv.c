@@ -3,9 +3,13 @@
 #include "locks_world.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/random.h"
+#include "store/kv/pace.h"
 
 #include <string.h>
+
+#define OLD_CLAIM_POLL_NS (50 * NS_PER_MS)
 
 static struct host *running; /* whose code runs now */
 
@@ -33,6 +37,10 @@ void timer_start(struct timer *timer, int64_t due_ns) {
 }
 
 void timer_start_after(struct timer *timer, int64_t delay_ns) {
+    if (running->is_old) {
+        bool yields = running->backend.kv.stepping.yields != NULL;
+        delay_ns = min_i64(delay_ns, yields ? OLD_CLAIM_POLL_NS : 1);
+    }
     timer->due_ns = clock_now().boot_ns + delay_ns;
 }
 
@@ -54,6 +62,7 @@ void backend_fire(struct host *host) {
     running = host;
     if (timer == &host->backend.kv.pause) {
         check_contention(0);
+        host->backend.has_paused = true;
     }
     timer->due_ns = NEVER_NS;
     timer->fired(timer);
@@ -61,8 +70,55 @@ void backend_fire(struct host *host) {
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
+/* Rules of pace.h whose breach only makes a crowd slower. */
+static const char *breach_of_pace(const struct backend *backend, const struct kv_txn *txn) {
+    const struct kv_run *run = &backend->kv.stepping;
+    const struct lock_step *step = run->step;
+    size_t sessions = json_object_size(run->view.items.of[ITEM_SESSION]);
+    int64_t now_ns = clock_now().boot_ns;
+    if (!world.layout.whole) {
+        bool hurries = run->backs_off && !backend->has_paused && run->claim[0] == '\0';
+        return hurries ? "tries again without a pause" : NULL;
+    }
+    if (txn != &run->txn || run->raising) {
+        return NULL;
+    }
+    if (txn->same_version && step->leave && now_ns - run->called_ns > step->patience_ns / 2) {
+        return "gives way until it has no time to leave";
+    }
+    if (txn->same_version && run->conflicts >= 3 && !kv_pace_has_queued(run)) {
+        return "keeps giving way on a server without a queue";
+    }
+    bool congested = sessions > 4 && now_ns - backend->queued_ns < NS_PER_S;
+    if (kv_items_are_empty(&run->fresh) && (sessions > KV_WRITERS_MAX || congested)) {
+        return "writes to a crowded table on a guess";
+    }
+    return NULL;
+}
+
+/* Only the last write can have made the beat. */
+void backend_check_lease(const struct host *host, struct instant sent) {
+    const struct lock_step *step = &host->step;
+    if (world.crowd && step->result.verdict == LOCK_STEP_DONE && step->session != 0 &&
+        sent.boot_ns < host->backend.sent_ns) {
+        violate("S%d counts its lease from too early", host->index);
+    }
+}
+
 static void transact(struct kv_call *call) {
-    running->backend.call = call;
+    struct backend *backend = &running->backend;
+    const char *breach = breach_of_pace(backend, call->txn);
+    if (breach != NULL) {
+        violate("S%d %s", running->index, breach);
+    }
+    if (kv_pace_has_queued(&backend->kv.stepping)) {
+        backend->queued_ns = clock_now().boot_ns;
+    }
+    if (!backend->kv.stepping.raising) {
+        backend->sent_ns = clock_now().boot_ns;
+    }
+    backend->has_paused = false;
+    backend->call = call;
     running->step_number++;
     running->timeout_ns = sim_clock_reach(&running->boot, call->deadline_ns);
     running->requests++;
@@ -81,7 +137,7 @@ void backend_copy_request(const struct host *host, struct packet *packet) {
     const struct kv_run *run = &host->backend.kv.stepping;
     struct kv_txn *copy = &packet->txn;
     *copy = (struct kv_txn){.bid = txn->bid,
-                            .same_version = txn->same_version,
+                            .same_version = txn->same_version && !host->is_old,
                             .sessions = txn->sessions,
                             .removals = packet->step.removals,
                             .removal_count = txn->removal_count};
@@ -193,17 +249,22 @@ static void on_turn(void *host, uint64_t session, const char *name) {
 /* --- Steps ------------------------------------------------------------------------------------ */
 
 void backend_start(struct host *host) {
-    static struct kv_ops ops = {
-        .transact = transact, .watch = start_watch, .cancel = cancel_watch, .damaged = "damaged"};
     struct backend *backend = &host->backend;
-    ops.layout = world.layout;
     *backend =
-        (struct backend){.setup = {.identity = "host", .on_lock_turn = on_turn, .context = host}};
-    kv_locks_init(&backend->kv, &ops, &backend->setup, &backend->handles, backend->server);
+        (struct backend){.queued_ns = -DOUBT_NS,
+                         .setup = {.identity = "host", .on_lock_turn = on_turn, .context = host}};
+    backend->ops = (struct kv_ops){.transact = transact,
+                                   .watch = start_watch,
+                                   .cancel = cancel_watch,
+                                   .layout = world.layout,
+                                   .damaged = "damaged"};
+    backend->ops.layout.waiters_max *= !host->is_old;
+    kv_locks_init(&backend->kv, &backend->ops, &backend->setup, &backend->handles, backend->server);
 }
 
 void backend_submit(struct host *host) {
     running = host;
+    host->backend.kv.insists |= host->is_old;
     kv_locks_submit(&host->backend.kv, &host->step);
 }
 

@@ -36,13 +36,17 @@ struct origin {
 /* What a sidecar has on a server for store/kv. */
 struct backend {
     struct kv_locks kv;
+    struct kv_ops ops;
     struct store_setup setup;
     struct open_handles handles;
     char server[SERVER_ID_MAX];
     struct kv_call *call; /* the last one */
-    uint64_t stream;      /* of its watch; 0: none */
-    uint64_t changed;     /* the set of names that the next message shows */
-    bool notified;        /* that message is on its way */
+    int64_t sent_ns,
+        queued_ns;    /* BOOTTIME of the last request, and of one in a step that had queued */
+    bool has_paused;  /* since the last request */
+    uint64_t stream;  /* of its watch; 0: none */
+    uint64_t changed; /* the set of names that the next message shows */
+    bool notified;    /* that message is on its way */
 };
 
 struct host {
@@ -51,6 +55,7 @@ struct host {
     int64_t lease_ns;
     int64_t way_ns; /* to the store, at most */
     int index;
+    bool is_old; /* see host_imitate_old() */
     bool hidden; /* it can't see the server's identity */
 
     /* Faults, each until this time. */
@@ -239,6 +244,7 @@ void faults_plan(void);
 
 /* locks_host.c */
 struct instant host_now(const struct host *host);
+void host_imitate_old(struct host *host);
 void host_start(struct host *host);
 /* Ends its sidecar at once, and starts another one after a while. */
 void host_stop(struct host *host);
@@ -283,6 +289,8 @@ void store_step_clock(int64_t by_ns);
 /* locks_kv.c */
 void backend_start(struct host *host);
 void backend_stop(struct host *host);
+/* When a step has succeeded. */
+void backend_check_lease(const struct host *host, struct instant sent);
 void backend_submit(struct host *host);
 void backend_copy_request(const struct host *host, struct packet *packet);
 void backend_reply(struct host *host, struct packet *packet);

@@ -175,6 +175,7 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-waiter-hurries', 'kv-pace.c', 'if (!run->step->holds) {', 'if (false) {'),
     ('kv-race-no-pause', 'kv-locks.c', 'run->backs_off && !has_claim(run)', 'false'),
     ('kv-list-unbounded', 'lock_table.c', 'result == LOCK_SERVED && is_crowded(work, entry, change)', 'false'),
+    ('kv-old-waiters-count', 'lock_table.c', 'lock_session_is_fresh(session, site->now_us);', 'true;'),
     ('kv-no-place-for-outsiders', 'lock_table.c', ' + change->returns', ''),
     ('kv-outside-never-returns', 'session.c', 'queues_return(&session->queues);', ''),
     ('kv-outside-polls', 'queues.c', 'queue->crowded ? &queues->outside : &queues->resting', '&queues->resting'),
