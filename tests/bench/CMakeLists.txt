@@ -8,6 +8,7 @@ function(gavel_bench_program name)
 endfunction()
 
 gavel_bench_program(bare programs/bare.c programs/listen_unix.c)
+gavel_bench_program(delay programs/delay.c)
 gavel_bench_program(echo programs/echo.c programs/listen_unix.c)
 target_link_libraries(bench_echo PRIVATE PkgConfig::LIBUV)
 gavel_bench_program(fixed programs/fixed.c)

@@ -12,6 +12,7 @@ import itertools
 import os
 import subprocess
 import time
+import types
 from collections.abc import Callable, Iterator
 
 from bench import stores
@@ -19,14 +20,18 @@ from bench.figures import Row, Skipped, at_least, at_most, median, number, ratio
 from bench.lock_users import User, compete, with_sidecar
 from bench.rows_idle import PEERS
 from bench.stores import Store
-from bench.testbed import Testbed, clean_env, cpu_ns, need
+from bench.testbed import RoundTrips, Testbed, clean_env, cpu_ns, need
 from kit.clock import MS, boottime_ns
+from kit.crowd import PRINT_TIME, Crowd
+from kit.locker import Locker
 from kit.monitor import Monitor
 from kit.sidecar import GAVEL, GAVELCTL
 
 LIBRARIES = ("redlock", "redis-semaphore")
 MANY = 64
 HELD = 1000
+CROWD = 100
+AWAY_MS = 0.5
 REFRESH_S = 8  # of redis-semaphore
 # The servers that are busy even at rest come first, because each is stopped after its rows.
 STORES: dict[str, Callable[[Testbed], Store]] = {
@@ -41,6 +46,21 @@ class Site:
     """A store with two sidecars, each with its application."""
     store: Store
     users: list[User]
+
+
+def ping_ms(port: int) -> float:
+    with contextlib.closing(RoundTrips(types.SimpleNamespace(port=port))) as trips:
+        return float(median([trips.measure_ms() for _ in range(200)]))
+
+
+def distant_redis(testbed: Testbed) -> Store:
+    """A first relay shows how much longer than its delay a round trip takes."""
+    store = stores.redis(testbed)
+
+    def relay_port(delay_ms: float) -> int:
+        return int(testbed.server("delay", str(store.server.port), str(max(1, round(delay_ms * 1000)))))
+    port = relay_port(2 * AWAY_MS - ping_ms(relay_port(AWAY_MS)))
+    return dataclasses.replace(store, url=f"redis://127.0.0.1:{port}")
 
 
 def start_site(testbed: Testbed, start_store: Callable[[Testbed], Store], sidecars: int = 2) -> Site:
@@ -83,7 +103,7 @@ def command_row(site: Site, what: str, command: list[str], goal: float) -> Row:
     env = clean_env({"GAVEL_SOCKET": site.users[0].address, "ETCDCTL_ENDPOINTS": site.store.server.endpoints[0]})
 
     def run_ms(*words: str) -> float:
-        time.sleep(0.02)  # gavel's release goes on after the exit
+        time.sleep(0.02)  # a private sidecar may exit after its command
         start = boottime_ns()
         subprocess.run([*words, "migrate", "--", "true"], env=env, check=True, stdin=subprocess.DEVNULL)
         return (boottime_ns() - start) / MS
@@ -91,6 +111,41 @@ def command_row(site: Site, what: str, command: list[str], goal: float) -> Row:
     ours, theirs = zip(*((run_ms(*command), run_ms("etcdctl", "lock")) for _ in range(rounds)))
     return at_most(what, spread(ours, "ms"), f"{spread(theirs, 'ms')}, etcdctl lock",
                    median(ratios(ours, theirs)), goal)
+
+
+def crowd_row(site: Site) -> Row:
+    """All start at the same moment, and their work is to print the time. It ends with the last one's work."""
+    what = f"{CROWD} callers of `lock --store` at once on etcd, until all have run"
+    try:
+        need("etcdctl", "etcd-client")
+    except Skipped as reason:
+        return skipped(what, str(reason))
+
+    def run_s(*words: str) -> float:
+        env = {"ETCDCTL_ENDPOINTS": site.store.server.endpoints[0]}
+        with contextlib.closing(Crowd([[*words, "crowd", "--", *PRINT_TIME]] * CROWD, env)) as crowd:
+            crowd.start()
+            return crowd.waits_s()[-1]
+    ours, theirs = zip(*((run_s(GAVEL, "lock", "--store", site.store.url), run_s("etcdctl", "lock"))
+                         for _ in range(site.store.testbed.rounds(5, 1))))
+    return at_most(what, f"{number(median(ours))} s", f"{number(median(theirs))} s, etcdctl lock",
+                   median(ratios(ours, theirs)), 2)
+
+
+def busy_row(site: Site) -> Row:
+    """The whole command, with `true` as the work."""
+    def run_ms(name: str, status: int) -> float:
+        time.sleep(0.02)
+        start = boottime_ns()
+        done = subprocess.run([GAVEL, "lock", "--store", site.store.url, "-n", name, "--", "true"], env=clean_env(),
+                              stdin=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=False)
+        assert done.returncode == status
+        return (boottime_ns() - start) / MS
+    with contextlib.closing(Locker(site.users[0].address)) as holder:
+        holder.lock("held")
+        held, free = zip(*((run_ms("held", 1), run_ms("free", 0)) for _ in range(site.store.testbed.rounds(100, 10))))
+    return at_most("`lock --store -n` on a held lock", spread(held, "ms"), f"{spread(free, 'ms')}, a free one",
+                   median(ratios(held, free)), 2)
 
 
 def compare(values: dict[str, list[float]], unit: str, best: Callable[..., str],
@@ -170,12 +225,19 @@ def rest_row(testbed: Testbed, site: Site) -> Row:
                    f"{number(theirs)} /s, redis-semaphore", ours / theirs, 0.01)
 
 
-def peer_rows(site: Site, resting: Site) -> Iterator[Row]:
+def users_of(site: Site) -> Users:
+    return {"gavel": site.users, **{name: [User(site.store.testbed, name, site.store.url) for _ in site.users]
+                                    for name in LIBRARIES}}
+
+
+def peer_rows(site: Site, away: Site, resting: Site) -> Iterator[Row]:
     testbed = site.store.testbed
     if not all(os.path.isdir(f"{PEERS}/node_modules/{name}") for name in LIBRARIES):
         raise Skipped("npm could not install " + " and ".join(LIBRARIES))
-    users = {"gavel": site.users, **{name: [User(testbed, name, site.store.url) for _ in range(2)]
-                                     for name in LIBRARIES}}
+    away_ms = ping_ms(int(away.store.url.rpartition(":")[2]))
+    yield rate_row(away.store, users_of(away), 1, f"one caller, Redis {away_ms:.1f} ms away", 0.9)
+    away.store.testbed.close()
+    users = users_of(site)
     yield rate_row(site.store, users, 1, "one caller, new names", 0.9)
     yield rate_row(site.store, users, MANY, f"{MANY} callers, different names", 1.5)
     yield wait_row(testbed, users)
@@ -186,13 +248,14 @@ def peer_rows(site: Site, resting: Site) -> Iterator[Row]:
 def locks(testbed: Testbed) -> Iterator[Row]:
     need("node", "nodejs")
     resting = start_site(testbed, stores.redis, sidecars=1)
+    away = start_site(testbed, distant_redis)
     sites = {}
     for name, start_store in STORES.items():
         try:
             sites[name] = start_site(testbed, start_store)
         except Skipped as reason:
             yield skipped(f"locks on {name}", str(reason))
-    for site in (resting, *sites.values()):
+    for site in (resting, away, *sites.values()):
         for user in site.users:
             user.result()
     for name, site in sites.items():
@@ -201,8 +264,10 @@ def locks(testbed: Testbed) -> Iterator[Row]:
             yield command_row(site, "the whole command `lock` on etcd", [GAVELCTL, "lock"], 0.5)
             yield command_row(site, "the whole command `lock --store` on etcd, without a sidecar",
                               [GAVEL, "lock", "--store", site.store.url], 0.6)
+            yield crowd_row(site)
         if name == "Redis":
-            yield from peer_rows(site, resting)
+            yield busy_row(site)
+            yield from peer_rows(site, away, resting)
         site.store.testbed.close()
 
 
