@@ -43,6 +43,8 @@ struct contract_subject {
      * possible. */
     void (*damage)(struct contract_space *space, const char *namespace_, const char *election,
                    const char *record);
+    /* For stores on store/kv: gives an election's key a new version, but leaves its value. */
+    void (*touch)(struct contract_space *space, const char *namespace_, const char *election);
     /* Moves BOOTTIME forward. For stores that measure leases on this clock, and leave a lock to
      * expire when it is released without the clean mark. NULL: each release frees the lock. */
     void (*skip_time)(int64_t time_ns);

@@ -51,3 +51,8 @@ void kit_server_damage(struct contract_space *space, const char *namespace_, con
     (void)space;
     served_command(&server, "damage %s %s %s", namespace_, election, record);
 }
+
+void kit_server_touch(struct contract_space *space, const char *namespace_, const char *election) {
+    (void)space;
+    served_command(&server, "touch %s %s", namespace_, election);
+}

@@ -36,6 +36,13 @@ static void damage(struct contract_space *space, const char *namespace_, const c
     example_server_put(namespace_, key, text);
 }
 
+static void touch(struct contract_space *space, const char *namespace_, const char *election) {
+    char bucket[EXAMPLE_NAME_MAX];
+    (void)space;
+    (void)snprintf(bucket, sizeof bucket, "%s/%s", namespace_, election);
+    example_server_touch(bucket);
+}
+
 const struct contract_subject contract_subject = {
     .name = "example",
     .type = &example_store_type,
@@ -44,6 +51,7 @@ const struct contract_subject contract_subject = {
     .freeze = freeze,
     .thaw = thaw,
     .damage = damage,
+    .touch = touch,
     .skip_time = kit_skip_time,
     .wakes = true,
     .expires = true,

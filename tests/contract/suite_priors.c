@@ -123,6 +123,23 @@ static void record_survives_the_connection(void **state) {
     assert_true(reply->token > token);
 }
 
+/* After a deletion, a late copy of the write that created a waiting grant can create it again, when
+ * others have led meanwhile. Only the version shows that. The loop does not run between the touch
+ * and the takeover, so no watch can tell. */
+static void takeover_compares_the_version(void **state) {
+    struct harness *harness = *state;
+    struct client *follower = &harness->clients[1];
+    assert_int_equal(acquire_reply(&harness->clients[0])->doubt, DOUBT_NO_RECORD);
+    struct store_request request = request_new(harness, 0);
+    int64_t left_ns = client_expect(follower, OP_ACQUIRE, &request, OUTCOME_NO)->expires_in_ns;
+    contract_subject.touch(&contract_space, harness->namespace_, harness->names[0]);
+    contract_subject.skip_time(left_ns);
+
+    const struct store_reply *reply = client_expect(follower, OP_ACQUIRE, &request, OUTCOME_YES);
+    assert_int_equal(reply->prior, PRIOR_NONE);
+    assert_int_equal(reply->doubt, DOUBT_NO_RECORD);
+}
+
 static void long_ttl(struct store_setup *setup) {
     setup->ttl_ns = 60 * NS_PER_S;
     setup->margin_ns = 12 * NS_PER_S;
@@ -159,6 +176,7 @@ int contract_priors(void) {
         HARNESS_TEST(record_older_than_the_seen_token_proves_nothing),
         HARNESS_TEST(record_with_the_seen_token_counts),
         HARNESS_TEST(record_survives_the_connection),
+        HARNESS_TEST_IF(contract_subject.touch != NULL, takeover_compares_the_version),
         HARNESS_TEST(longest_ttl_is_kept_until_a_clean_release),
     };
     return cmocka_run_group_tests_name("priors", tests, NULL, NULL);

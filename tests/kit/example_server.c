@@ -86,6 +86,10 @@ void example_server_put(const char *bucket, const char *key, const char *text) {
     json_decref(changes);
 }
 
+void example_server_touch(const char *bucket) {
+    write_bucket(bucket, NULL);
+}
+
 void example_server_clear(void) {
     json_decref(server.buckets);
     server.buckets = NULL;

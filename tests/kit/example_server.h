@@ -52,6 +52,8 @@ void example_client_finish(struct example_client *client);
 /* For tests. A frozen server answers nothing, so requests time out. */
 void example_server_freeze(bool frozen);
 void example_server_put(const char *bucket, const char *key, const char *text);
+/* Counts as a write, but changes no key. */
+void example_server_touch(const char *bucket);
 void example_server_clear(void);
 
 #endif

@@ -2,14 +2,16 @@
  * A complete store on kv_ops, with elections, jobs, members and named locks. Copy it to start a new
  * one, and replace the calls of example_server.h with those of your server's client.
  *
- * The bucket NAMESPACE has the keys of elections and small records. The bucket NAMESPACE/_locks has
- * the table of named locks, with a key KIND/NAME for each item.
+ * The bucket NAMESPACE has the keys of small records. An election's key needs a version of its own,
+ * so it is alone in the bucket NAMESPACE/ELECTION. The bucket NAMESPACE/_locks has the table of
+ * named locks, with a key KIND/NAME for each item.
  */
 #include "kit/example_store.h"
 
 #include "base/memory.h"
 #include "base/parse.h"
 #include "kit/example_server.h"
+#include "store/kv/cas_lock.h"
 #include "store/kv/kv.h"
 
 #include <inttypes.h>
@@ -30,9 +32,17 @@ static struct example_client *client_of(struct kv *kv) {
 
 /* --- From items to keys, and back ------------------------------------------------------------- */
 
-static void name_bucket(struct example_request *request, const struct kv *kv, bool table) {
-    (void)snprintf(request->bucket, sizeof request->bucket, "%s%s", kv->base.setup.namespace_,
-                   table ? "/" KV_LOCKS_KEY : "");
+/* `key` is an election or KV_LOCKS_KEY; NULL: the small records. */
+static void name_bucket(struct example_request *request, const struct kv *kv, const char *key) {
+    (void)snprintf(request->bucket, sizeof request->bucket, "%s%s%s", kv->base.setup.namespace_,
+                   key != NULL ? "/" : "", key != NULL ? key : "");
+}
+
+static const char *bucket_key(const struct kv_call *call) {
+    if (call->kind == CALL_LEASE) {
+        return call->kv->base.setup.elections[call->lease->request.election];
+    }
+    return call->kind == CALL_LOCKS ? KV_LOCKS_KEY : NULL;
 }
 
 static json_t *format_items(const struct kv_items *items) {
@@ -104,11 +114,13 @@ static void transact(struct kv_call *call) {
     const struct kv_txn *txn = call->txn;
     struct example_request request = {
         .deadline_ns = call->deadline_ns, .done = on_reply, .context = call};
-    name_bucket(&request, call->kv, call->kind == CALL_LOCKS);
+    name_bucket(&request, call->kv, bucket_key(call));
     if (!kv_items_are_empty(&txn->expected)) {
         request.expected = format_items(&txn->expected);
         request.changes = format_items(&txn->changes);
-        if (call->kind == CALL_LOCKS) {
+        if (call->kind == CALL_LEASE) {
+            request.if_modified = parse_revision(call->lease->record.version);
+        } else if (call->kind == CALL_LOCKS) {
             request.if_created = parse_revision(call->view->birth);
             request.if_modified = txn->same_version ? parse_revision(call->view->version) : 0;
         }
@@ -127,7 +139,7 @@ static void on_change(void *context, const struct example_reply *reply) {
 static void *start_watch(struct kv_watch *watch, const char *version) {
     struct example_request request = {.watches = true, .done = on_change, .context = watch};
     (void)version; /* the first reply shows the current state, so no change is missed */
-    name_bucket(&request, watch->kv, watch->key == NULL);
+    name_bucket(&request, watch->kv, watch->key != NULL ? watch->key : KV_LOCKS_KEY);
     return example_send(client_of(watch->kv), &request);
 }
 

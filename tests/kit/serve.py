@@ -9,6 +9,7 @@ or `failed` to each of these lines, until its input ends:
     sql DATABASE STATEMENTS             PostgreSQL: run them as the superuser
     disconnect                          cluster, etcd, Kubernetes: close all connections
     damage NAMESPACE ELECTION RECORD    the same: overwrite a job record with a value that is too long
+    touch NAMESPACE ELECTION            etcd, Kubernetes: give the election's record a new version, and no new contents
     txn JSON                            etcd: send this transaction
 """
 
@@ -73,6 +74,15 @@ def serve_record(server: Etcd | Kubernetes, relay: Relay) -> None:
             server.apply(lease_path(namespace=namespace), f"gavel-jobs.{election}",
                          {"metadata": {"annotations": {f"gavel/{record}": DAMAGED}}})
 
+    def touch(text: str) -> None:
+        namespace, election = text.split()
+        if isinstance(server, Etcd):
+            value = server.get(f"gavel/{namespace}/{election}")
+            assert value is not None
+            server.put(f"gavel/{namespace}/{election}", value)
+        else:
+            server.apply(lease_path(namespace=namespace), election, {"metadata": {"labels": {"touched": "yes"}}})
+
     def txn(text: str) -> bool:
         assert isinstance(server, Etcd)
         status, reply = server.post("kv/txn", json.loads(text))
@@ -86,7 +96,7 @@ def serve_record(server: Etcd | Kubernetes, relay: Relay) -> None:
         for name, value in {**server.admin().env, "KUBERNETES_SERVICE_PORT": relay.port}.items():
             print("env", name, value)
         url = server.url
-    serve(server, url, disconnect=relay.cut, damage=damage, txn=txn)
+    serve(server, url, disconnect=relay.cut, damage=damage, touch=touch, txn=txn)
 
 
 def assert_installed(name: str) -> None:

@@ -29,10 +29,15 @@ struct kv_ops {
     /* Sends call->txn. If its items are as expected, the server makes all its changes, and
      * otherwise none. Then it reads. This ends in kv_answered(), kv_refused() or kv_failed(), soon
      * after the deadline at the latest, and never before it returns. The server may get the request
-     * late or twice. */
+     * late or twice.
+     *
+     * The write of a lease whose key exists has one more condition: the key must still have the
+     * version call->lease->record.version. Without it there can be two leaders, because a late
+     * request can bring a deleted value back. */
     void (*transact)(struct kv_call *call);
     /* Reports the changes after `version` ("": from now on) to kv_watch_saw(), until `cancel` or
-     * kv_watch_ended(). Returns the argument for `cancel`. */
+     * kv_watch_ended(), and never before it returns. Returns the argument for `cancel`, which must
+     * not be NULL. If the server has no watches, report nothing; polling finds the same. */
     void *(*watch)(struct kv_watch *watch, const char *version);
     void (*cancel)(void *stream);
 
@@ -88,7 +93,8 @@ void kv_connected(struct kv *kv, const char *address, const char *version);
 
 struct kv_answer {
     /* The items that were read, without those that don't exist. Leave out `server`. For a lease,
-     * `version` is that of its key, also after a write. Only the table has a `birth`. */
+     * `version` is that of its key, also after a write: new with each write, and shorter than
+     * CAS_VERSION_MAX. Only the table has a `birth`. */
     struct kv_view found;
     bool written;
     /* The server has cut the reply short. More locks follow txn->after, or the keys that are
@@ -110,7 +116,8 @@ struct kv_call {
     enum call_kind kind;
     enum call_lane lane;
     /* For a lease or small records it has only `expected`, `changes` and `reads`, and each key that
-     * changes is in all three. A plain read may have more than kv_ops.keys_max keys. */
+     * changes is in all three. Only a trial has changes and expects nothing. A plain read may have
+     * more than kv_ops.keys_max keys. */
     const struct kv_txn *txn;
     const struct kv_view *view;   /* CALL_LOCKS: a write is for the table with this birth */
     const struct cas_lock *lease; /* CALL_LEASE: `record.version` is the version last seen */
