@@ -18,8 +18,9 @@ enum call_kind {
     CALL_LOCKS,   /* a step or a listing of named locks, see lock_step.h */
 };
 
-/* The priority of a call. It must never delay the calls of an earlier lane, or cost them their
- * connection. */
+/* How important a call is, the most important first. call.c starts every call at once, so any order
+ * is up to the store. Advice must not cost a lease its time or its connection, but it may go ahead
+ * of a job: PostgreSQL sends batches of records oldest first, whatever their lane. */
 enum call_lane {
     LANE_LEASE,
     LANE_WORK,   /* jobs and named locks */

@@ -15,8 +15,10 @@
  * or a reply is overdue, the pool opens the spare. It works on if the server refuses the spare, so
  * two connections per sidecar are enough.
  *
- * Advice (the records of members) has the lowest priority. It is sent only while nothing else is
- * waiting or in flight, never opens the spare, and does not keep a connection open by default.
+ * A client that has only advice (the records of members) sends only while nothing else is waiting
+ * or in flight, never opens the spare, and does not keep a connection open by default. But
+ * batches.c sends the oldest batch first. So advice with a job's batch queued behind it goes ahead
+ * of that batch, and the pool treats it like a job's.
  *
  * Callbacks come only from the loop, and may call anything.
  */
