@@ -13,8 +13,12 @@ static bool on_renewed(struct lock_step *step, struct instant sent);
 
 /*
  * As far as others can tell, the sidecar then behaves like one of 0.3.0. Its beats tell no time,
- * each of its steps writes, and it joins any list of waiters. On store/kv it renews early, tries
- * again at once after a conflict, never gives way, and ignores congestion.
+ * each of its steps writes, it joins any list of waiters, and it leaves in a step of its own. On
+ * store/kv it renews early, tries again at once after a conflict, never gives way, ignores
+ * congestion, and compares HEAD_LEFT at each try to create its session.
+ *
+ * Unlike 0.3.0, it removes its own ended session early. To others, a session that stays looks like
+ * that of a sidecar that has crashed.
  */
 void host_imitate_old(struct host *host) {
     host->is_old = true;
@@ -132,6 +136,7 @@ static void submit(struct host *host, struct instant now) {
     if (host->is_old) {
         host->step.may_look = false;
         host->step.holds = true;
+        host->step.leave &= host->step.change_count == 0;
     }
     if (world.kv) {
         backend_submit(host);

@@ -6,6 +6,7 @@
 #include "base/minmax.h"
 #include "base/random.h"
 #include "store/kv/pace.h"
+#include "store/lock_text.h"
 
 #include <string.h>
 
@@ -105,8 +106,23 @@ void backend_check_lease(const struct host *host, struct instant sent) {
     }
 }
 
+/* Adds the condition of 0.3.0 to a write that creates a session. */
+static void compare_left(const struct kv_run *run, struct kv_items *expected) {
+    char id[LOCK_ID_DIGITS + 1];
+    (void)lock_id_format(run->step->session, id);
+    if (json_is_null(json_object_get(expected->of[ITEM_SESSION], id))) {
+        kv_items_put(expected, ITEM_HEAD, HEAD_LEFT,
+                     json_incref(kv_item(&run->view.items, ITEM_HEAD, HEAD_LEFT)));
+    }
+}
+
 static void transact(struct kv_call *call) {
     struct backend *backend = &running->backend;
+    struct kv_run *run = &backend->kv.stepping;
+    if (running->is_old) {
+        compare_left(run, call->txn == &run->txn ? &run->txn.expected : &run->fallback.expected);
+        compare_left(run, &run->txn.renewal.expected);
+    }
     const char *breach = breach_of_pace(backend, call->txn);
     if (breach != NULL) {
         violate("S%d %s", running->index, breach);
