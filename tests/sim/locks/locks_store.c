@@ -374,6 +374,14 @@ static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
     post((struct message){.at_ns = at_ns, .code = index, .call = on_request});
 }
 
+/* Whether a late copy of the request could bring a session back after its end. */
+static bool may_revive(const struct host *host) {
+    const struct kv_txn *txn = world.kv ? host->backend.call->txn : NULL;
+    return txn != NULL && host->step.session != 0 && host->step.confirmed == 0 &&
+           json_object_size(txn->changes.of[ITEM_SESSION]) > 0 &&
+           json_object_get(txn->expected.of[ITEM_HEAD], HEAD_LEFT) == NULL;
+}
+
 enum fate { LOST, REFUSED, UNANSWERED, BROKEN, LATE, TWICE, DELIVERED };
 
 void store_send(struct host *host) {
@@ -387,6 +395,9 @@ void store_send(struct host *host) {
         fate = chance(80) ? LOST : (enum fate)rng_between(&world.rng, REFUSED, TWICE);
         fate = fate == UNANSWERED && chance(700) ? LATE : fate;
         late_ns = chance(700) ? rng_between(&world.rng, 1, 8 * host->way_ns) : random_ns(1, 15000);
+    } else if (!world.crowd && world.now_ns < world.end_ns && may_revive(host) && chance(500)) {
+        fate = TWICE;
+        late_ns = random_ns(1, 15000);
     } else if (world.hiccups && world.phase == PHASE_CALLS && !host->failing && is_near(host) &&
                chance(host->step.leave ? 500 : 50)) {
         fate = chance(500) ? REFUSED : BROKEN;
