@@ -7,6 +7,8 @@
 #   --target dynamic          makes an image with Debian's shared libraries, for Kerberos and LDAP
 #
 # For arm64: docker buildx build --platform linux/amd64,linux/arm64 ... (this file works for any architecture).
+ARG VERSION=0.4.0
+
 FROM docker.io/library/debian:trixie-slim AS tools
 RUN apt-get -qq update \
     && apt-get -qq -y --no-install-recommends install bison ca-certificates cmake dpkg-dev flex gcc libc6-dev make pkg-config
@@ -55,10 +57,8 @@ FROM scratch AS file
 COPY --from=static-build /rootfs/usr/bin/gavel /
 
 FROM scratch AS settings
-ARG VERSION=0.4.0
 LABEL org.opencontainers.image.title="gavel" \
       org.opencontainers.image.description="Leader-election sidecar with fencing tokens" \
-      org.opencontainers.image.version="$VERSION" \
       org.opencontainers.image.licenses="MIT" \
       org.opencontainers.image.base.name="docker.io/library/debian:trixie-slim"
 # A number, because Kubernetes cannot verify runAsNonRoot with a name.
@@ -72,13 +72,15 @@ STOPSIGNAL SIGTERM
 ENTRYPOINT ["/usr/bin/gavel"]
 CMD ["run"]
 
-# The revision comes after the files, because buildah would take an earlier LABEL from its cache.
+# The version and the revision come after the files, because buildah would take an earlier LABEL from its cache.
 FROM settings AS dynamic
 COPY --from=dynamic-build /rootfs/ /
+ARG VERSION
 ARG REVISION=unknown
-LABEL org.opencontainers.image.revision="$REVISION"
+LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revision="$REVISION"
 
 FROM settings
 COPY --from=static-build /rootfs/ /
+ARG VERSION
 ARG REVISION=unknown
-LABEL org.opencontainers.image.revision="$REVISION"
+LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revision="$REVISION"
