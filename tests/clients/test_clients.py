@@ -400,7 +400,9 @@ def test_a_stopped_sidecar_does_not_delay_the_cancellation(redis, pod, program, 
     for language in LANGUAGES:
         second.wait_state("follower", election=language)
     if "sh" in programs:
-        programs["sh"].expected_errors = ("gavelctl exec: killed 1 process", "gavelctl exec: waiting: the sidecar")
+        # The work is a shell that survives SIGTERM, and most of the time its `sleep`.
+        programs["sh"].expected_errors = ("gavelctl exec: killed 1 process", "gavelctl exec: killed 2 processes",
+                                          "gavelctl exec: waiting: the sidecar")
     first.signal(signal.SIGSTOP)
     led_at = {}
 
