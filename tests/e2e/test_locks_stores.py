@@ -95,7 +95,7 @@ def test_a_silent_store_is_named(store: str, folder: str, closing: Closing) -> N
     route.relays[0].thaw()
 
 
-@pytest.mark.parametrize("version", ["new", "old"])
+@pytest.mark.parametrize("version", ["new", pytest.param("old", marks=pytest.mark.full)])
 def test_a_release_on_lock_files_wakes_only_the_next_waiter(version: str, folder: str, closing: Closing) -> None:
     build = OLD if version == "old" else NEW
     require(build)
