@@ -456,9 +456,8 @@ static void handle_verdict(struct session *session, const struct lock_step *step
         session->repeats = 0;
     } else if (verdict == LOCK_STEP_STALE) {
         repeat_step(session, "the store refuses each step as a repeated one", now_ns);
-    } else if (step->leave) { /* if it is gone, an earlier attempt has deleted it */
-        end_session(session, CALL_CAUSE_NONE);
-    } else if (verdict == LOCK_STEP_CROWDED) {
+    } else if (step->leave || verdict == LOCK_STEP_CROWDED) {
+        /* If a leaving session is gone, an earlier attempt has deleted it. */
         end_session(session, CALL_CAUSE_NONE);
     } else if (verdict == LOCK_STEP_FULL) {
         if (session->in_doubt) {

@@ -104,6 +104,8 @@ struct caller {
     struct host *host;
     uint64_t serial; /* 0: unused */
     int name;
+    int overtaken;
+    bool crowded;  /* at some time, others had or came first for all slots */
     bool attached; /* its sidecar knows the call */
     bool granted, trusts;
     bool stays;           /* it never lets go */
@@ -113,8 +115,6 @@ struct caller {
     int64_t made_ns, made_boot_ns;
     struct instant deadline; /* of its trust */
     struct origin origin;
-    int overtaken;
-    bool crowded;      /* at some time, others had or came first for all slots */
     int64_t doubt_ns;  /* when a session in its way last looked stale, or nearly so */
     int64_t served_ns; /* when it came, or its sidecar last got a slot of this lock */
 };
