@@ -99,7 +99,8 @@ def test_what_is_running_just_now():
 # What a command that takes long is shortened by.
 SHORTER = ((r"--hours 1$", "--seconds 3 --seed 7"), (r"(sim|votes) --hours 1$", r"\1 --seconds 1"),
            (r"score\.py$", "score.py --seeds 300 no-margin"), (r"(coverage\.py) --all$|(bench/run\.sh)$", r"\1\2 -h"),
-           (r" 3600$", " 1"), (r"--seeds 1 \d+( --kv)?$", r"--seeds 1 20\1"))
+           (r" 3600$", " 1"), (r"--seeds 1 \d+( --kv)?$", r"--seeds 1 20\1"),
+           (r"--seeds 1 \d+ --crowd$", "--seeds 1 2 --crowd"))
 
 
 def shortened(command):

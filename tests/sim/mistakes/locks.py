@@ -37,7 +37,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-leaves-with-calls', 'session.c', 'session->draining && !has_calls(session) && session->confirmed > 0',
      'session->draining && session->confirmed > 0'),
     ('lock-leaves-before-last-release', 'session.c', 'step->change_count == session->queues.count;', 'true;'),
-    ('lock-own-leave-closes', 'session.c', '} else if (step->leave) {', '} else if (false) {'),
+    ('lock-own-leave-closes', 'session.c', '} else if (step->leave || ', '} else if ('),
     ('lock-long-lease', 'session.c', 'min_i64(config->ttl_ns, CLOSED_NS)', 'config->ttl_ns'),
     ('lock-no-margin', 'session.c', 'return session->lease_ns - session->lease_ns / 5;', 'return session->lease_ns;'),
     ('lock-lease-from-reply', 'session.c', 'confirm(session, step, event->reply.sent);',
