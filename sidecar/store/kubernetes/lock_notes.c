@@ -60,6 +60,11 @@ json_t *kube_locks_patch(const struct kv_txn *txn, const struct kv_view *view) {
     }
     add_items(patch, &txn->expected, leases_add_test);
     add_items(patch, &txn->changes, leases_add_change);
+    /* One empty entry tells the API server to stop recording which client has set each annotation.
+     * With 50 sessions, that record is a third of the Lease's size and of a write's cost. */
+    int status = json_array_append_new(
+        patch, json_pack("{ss ss s[{}]}", "op", "add", "path", "/metadata/managedFields", "value"));
+    assert(status == 0);
     return patch;
 }
 
