@@ -460,9 +460,9 @@ static void handle_verdict(struct session *session, const struct lock_step *step
         /* If a leaving session is gone, an earlier attempt has deleted it. */
         end_session(session, CALL_CAUSE_NONE);
     } else if (verdict == LOCK_STEP_FULL) {
-        if (session->in_doubt) {
+        if (session->in_doubt) { /* the first time, our survey may just be old */
+            session->not_before_ns = now_ns + (session->queues.put_off ? PROBE_NS : 0);
             session->queues.put_off = session->queues.met_stale = true;
-            session->not_before_ns = now_ns + PROBE_NS;
         } else {
             queues_fail(&session->queues, CALL_CAUSE_TABLE_FULL);
         }

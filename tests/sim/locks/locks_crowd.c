@@ -7,7 +7,7 @@
  * - Loop: more sidecars than a lock lists keep calling for it. Each one soon has its turn.
  * - Distance: near sidecars keep coming and going. A distant one soon has an unused name anyway.
  * - Names: many sidecars take different names at the same moment, keep one slot, and use the other
- *   a few times. No lock is lost.
+ *   a few times. No lock is lost, even if a write takes the server 20 ms.
  * - Latecomer: such sidecars never stop. A new one, near or distant, gets an unused name anyway.
  * - Farewell: they hold one lock each, and all exit at the same moment.
  * - Errors: the server fails or refuses each write for a while, and gets few requests meanwhile.
@@ -29,6 +29,7 @@
 #define RUSH_REQUESTS_MAX (world.layout.whole ? 26UL : 18UL) /* for each caller, on average */
 #define FAST_SERVICE_US 2000
 #define SLOW_SERVICE_US 8000
+#define OVERWORKED_SERVICE_NS (20 * NS_PER_MS)
 #define DISTANT_WAY_NS (112 * NS_PER_MS) /* 150 ms there and back, on average */
 #define DISTANT_LIMIT_NS (4 * NS_PER_S)  /* from its start to its exit */
 #define NAMES_SIDECARS 50
@@ -126,7 +127,11 @@ static void end_all_calls(void) {
 }
 
 static void plan_names(void) {
-    if (kind == LATECOMER) {
+    bool overworked = kind == NAMES && chance(500);
+    if (overworked) {
+        world.service_ns = OVERWORKED_SERVICE_NS;
+    }
+    if (kind == LATECOMER || overworked) {
         world.healthy_ns = LIMIT_NS; /* a call may be told that the store is slow */
     }
     if (kind == LATECOMER && chance(500)) {

@@ -24,6 +24,7 @@ struct rig {
     struct lock_table table;
     struct lock_call calls[2];
     struct instant now;
+    size_t items_max;
 };
 
 static int set_up(void **state) {
@@ -68,8 +69,11 @@ static void await_step(struct rig *rig) {
 }
 
 static void answer_step(struct rig *rig) {
-    const struct lock_site site = {
-        .server = "", .identity = "a", .now_us = rig->now.real_ns / NS_PER_US, .new_epoch = 2};
+    const struct lock_site site = {.server = "",
+                                   .identity = "a",
+                                   .now_us = rig->now.real_ns / NS_PER_US,
+                                   .new_epoch = 2,
+                                   .items_max = rig->items_max};
     const struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = rig->now}};
     lock_table_step(&rig->table, &rig->step, &site);
     session_stepped(&rig->session, &rig->step, &event, rig->now);
@@ -291,6 +295,18 @@ static void test_a_slot_that_has_left_the_table_is_lost(void **state) {
 
 /* --- Dead holders ----------------------------------------------------------------------------- */
 
+static void test_an_old_survey_does_not_delay_the_news_of_a_full_table(void **state) {
+    struct rig *rig = *state;
+    rig->items_max = 2;
+    add_holder(rig, "y", OTHER, LOCK_LEASE_MAX_MS - 1000);
+    call(rig, 0, "x", NEVER_NS);
+    run_for(rig, 2 * NS_PER_S);
+    lock_table_session(&rig->table, OTHER)->beat = (uint64_t)(rig->now.real_ns / NS_PER_US);
+    const struct lock_call *refused = call(rig, 1, "x", NEVER_NS);
+    run_for(rig, 5 * TICK_NS);
+    assert_int_equal(refused->cause, CALL_CAUSE_TABLE_FULL);
+}
+
 static void test_a_timed_wait_outlasts_a_dead_holder(void **state) {
     struct rig *rig = *state;
     add_holder(rig, "x", OTHER, 60000);
@@ -358,6 +374,7 @@ int main(void) {
         TEST(test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt),
         TEST(test_a_session_that_is_marked_as_dead_is_not_renewed),
         TEST(test_a_slot_that_has_left_the_table_is_lost),
+        TEST(test_an_old_survey_does_not_delay_the_news_of_a_full_table),
         TEST(test_a_timed_wait_outlasts_a_dead_holder),
         TEST(test_it_lingers_to_remove_a_dead_holder),
         TEST(test_it_stops_lingering_when_the_holder_beats),
