@@ -153,6 +153,9 @@ static void run(struct host *host) {
     if (session_step(session, &host->step, now)) {
         submit(host, now);
     }
+    if (!session->active) {
+        host->leftover_beat = 0; /* it has forgotten the survey */
+    }
     for (struct lock_call *call; (call = session_next_news(session)) != NULL;) {
         caller_told((struct caller *)call);
     }
@@ -214,8 +217,8 @@ static void on_done(struct lock_step *step, const struct store_event *event) {
         }
     } else {
         TRACE("S%d: step %" PRIu64 " fails: %s", host->index, host->step_number, event->text);
-        host->failing = !step->leave; /* that one is not repeated */
-        host->leftover_beat = 0;      /* it may fall idle, and forget the survey */
+        host->failing = session->active; /* an idle sidecar doesn't repeat its last step */
+        host->leftover_beat = 0;
     }
     host->timeout_ns = NEVER_NS;
     session_stepped(session, step, event, now);

@@ -273,6 +273,20 @@ static void execute_step(struct packet *packet) {
     }
 }
 
+static bool is_near(const struct host *host) {
+    return host->way_ns < host->lease_ns / 30;
+}
+
+/* The first sidecar that sees the server's identity moves a table that was made without it. That
+ * costs the others a round trip, for which the lease of a distant one may have no room. */
+static void excuse_move(void) {
+    for (int i = 0; i < world.host_count; i++) {
+        if (world.hosts[i].hidden && !is_near(&world.hosts[i])) {
+            disturb(world.now_ns);
+        }
+    }
+}
+
 static void execute(struct packet *packet) {
     const struct host *host = packet->host;
     struct lock_table *table = &world.table;
@@ -291,6 +305,9 @@ static void execute(struct packet *packet) {
     if (table->changed) {
         world.opened_ns = world.now_ns;
         world.epoch_ns = table->epoch != old_epoch ? world.now_ns : world.epoch_ns;
+    }
+    if (old_epoch != 0 && table->epoch != old_epoch) {
+        excuse_move();
     }
     bool blind = table->epoch == world.blind_epoch && (world.set_back || host->hidden);
     packet->origin.harms = world.harms;
@@ -341,10 +358,6 @@ static void on_request(struct world *unused, const struct message *message) {
 }
 
 /* --- The way there ---------------------------------------------------------------------------- */
-
-static bool is_near(const struct host *host) {
-    return host->way_ns < host->lease_ns / 30;
-}
 
 static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
     assert(spare_count > 0 && host->step.change_count <= NAMES_MAX);
