@@ -119,6 +119,7 @@ static void stop_waiting(struct lock_queues *queues, struct lock_call *call) {
     queue->waiting_count--;
     queue->patient_count -= call->patient;
     queues->waiting--;
+    queues->patient -= call->patient;
 }
 
 /* Its queue must be settled afterwards. */
@@ -221,6 +222,7 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
     queue->waiting_count++;
     queue->patient_count += call->patient;
     queues->waiting++;
+    queues->patient += call->patient;
     settle(queues, queue);
     return queue->waiting_count == 1;
 }
@@ -307,6 +309,7 @@ static void end_wait(struct lock_queues *queues, struct lock_call *call, enum ca
         call->patient = false;
         call->due_ns = NEVER_NS;
         queue->patient_count--;
+        queues->patient--;
         queue->dirty = true;
     }
     settle(queues, queue);

@@ -12,6 +12,7 @@ struct lock_queues {
     struct list calls;   /* held or waiting */
     struct list holders; /* held calls that have an owner, oldest first, linked by in_queue */
     size_t held, waiting;
+    size_t patient;                /* waiting calls whose wait has not ended */
     uint64_t ended[CALL_LOST + 1]; /* by state; CALL_HELD counts the grants */
     int64_t due_ns;                /* no call is due earlier */
 

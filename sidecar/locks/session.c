@@ -168,15 +168,15 @@ static int64_t leave_due_ns(const struct session *session) {
     return session->draining ? 0 : session->used_ns + SESSION_IDLE_NS;
 }
 
+static bool can_wait(const struct session *session) {
+    return session->queues.patient == session->queues.waiting && !session->draining &&
+           !session->must_close;
+}
+
 /* A congested store gets a pause, but not at the cost of the lease or of a call that can't wait. */
 static int64_t calm_until_ns(const struct session *session) {
-    if (session->calm_ns == 0 || session->draining || session->must_close) {
+    if (session->calm_ns == 0 || !can_wait(session)) {
         return 0;
-    }
-    LIST_EACH (call, &session->queues.calls, lock_call, in_all) {
-        if (call->state == CALL_WAITING && !call->patient) {
-            return 0;
-        }
     }
     return session->id != 0 ? min_i64(session->calm_ns, session->survey_ns) : session->calm_ns;
 }
@@ -257,6 +257,7 @@ static void add_session_work(struct session *session, struct lock_step *step, st
     step->lease_ms = (session->lease_ns + NS_PER_MS - 1) / NS_PER_MS;
     step->even_if_closed = session->config.efficiency;
     step->seen_token = session->seen_token;
+    step->can_wait = can_wait(session);
     step->leave = session->draining && !has_calls(session) && session->confirmed > 0 &&
                   step->change_count == session->queues.count;
     if (session->in_doubt && session->queues.waiting > 0) {
@@ -452,7 +453,8 @@ static void handle_verdict(struct session *session, const struct lock_step *step
     if (verdict == LOCK_STEP_EPOCH) {
         session->unsure &= step->epoch != 0; /* no table has that epoch */
         repeat_step(session, "the table of locks is lost or moved again and again", now_ns);
-    } else if (step->session == 0 || step->session != session->id) {
+    } else if (step->session == 0 || step->session != session->id ||
+               (verdict == LOCK_STEP_CROWDED && session->confirmed > 0)) {
         session->repeats = 0;
     } else if (verdict == LOCK_STEP_STALE) {
         repeat_step(session, "the store refuses each step as a repeated one", now_ns);

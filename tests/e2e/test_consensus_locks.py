@@ -371,6 +371,16 @@ def test_a_lease_made_beforehand_needs_only_get_and_patch(site: Site, server: Ku
     two.granted(call)
 
 
+@only_kubernetes
+def test_the_server_stops_recording_who_wrote_each_annotation(site: Site, server: Kubernetes) -> None:
+    entry = {"manager": "kubectl", "operation": "Update", "apiVersion": "coordination.k8s.io/v1",
+             "fieldsType": "FieldsV1", "fieldsV1": {"f:spec": {"f:leaseTransitions": {}}}}
+    made = server.apply(lease_path(), LEASE, {"metadata": {"managedFields": [entry]}, "spec": {"leaseTransitions": 0}})
+    assert any(made["metadata"]["managedFields"])
+    site.add().locker.lock("x")
+    assert not any(server.lease(LEASE)["metadata"].get("managedFields", []))
+
+
 def test_a_name_that_go_escapes_is_released(site: Site) -> None:
     pod = site.add()
     for name in ("R&D", "<a>", "\u2028\u2029\u2027 \\ \N{LOCK}"):

@@ -260,11 +260,11 @@ static void withdraw_claims(struct kv_run *run) {
 }
 
 /* Turns the write into a later read. */
-static void back_off(struct kv_run *run, int64_t pause_ns) {
+static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
     kv_items_finish(&run->txn.expected);
     kv_items_finish(&run->txn.changes);
     run->txn.bid = 0;
-    timer_start_after(&run->locks->pause, pause_ns + 1);
+    timer_start_after(&run->locks->pause, kv_pace_back_off_ns(run, max_ns, now_ns) + 1);
 }
 
 static void on_pause(struct timer *timer) {
@@ -319,6 +319,7 @@ static struct kv_plan plan_of(struct kv_run *run) {
                             .has_sessions = run->has_sessions,
                             .has_queued = kv_pace_has_queued(run),
                             .reads_first = kv_pace_is_crowded(run),
+                            .others_are_late = kv_pace_others_are_late(run),
                             .insists = locks->insists,
                             .has_written = run->conflicts > 0,
                             .site = {.server = "", /* it is part of the epoch */
@@ -337,7 +338,6 @@ static void advance(struct kv_run *run) {
     run->raising = run->gave_way = false;
     enum kv_next next = kv_plan_step(&plan, &run->txn);
     int64_t claimed_ns = claimed_until_ns(run, now_ns);
-    int64_t room_ns = next == KV_NEXT_WRITE ? kv_pace_make_room_ns(run, now_ns) : 0;
     enum lock_verdict verdict = run->step->result.verdict;
     bool unwritten = verdict == LOCK_STEP_LOOKED || verdict == LOCK_STEP_CROWDED;
     if (next == KV_NEXT_DONE && unwritten && has_claim(run)) {
@@ -349,11 +349,9 @@ static void advance(struct kv_run *run) {
     } else if (run->conflicts > 0 && now_ns >= run->call.deadline_ns) {
         refuse(run, OUTRUN, false);
     } else if (claimed_ns != 0) {
-        back_off(run, kv_pace_back_off_ns(run, claimed_ns - now_ns, now_ns));
-    } else if (room_ns > 0 && !has_claim(run)) {
-        back_off(run, room_ns);
+        back_off(run, claimed_ns - now_ns, now_ns);
     } else if (run->backs_off && !has_claim(run)) {
-        back_off(run, kv_pace_back_off_ns(run, NEVER_NS, now_ns));
+        back_off(run, NEVER_NS, now_ns);
     } else {
         if (next == KV_NEXT_WRITE) {
             run->txn.same_version =

@@ -13,7 +13,6 @@
 #define OUTSIDE_NS (2 * NS_PER_S)
 #define OUTSIDE_FACTOR 32
 #define INSISTS_ONE_IN 4 /* returns from outside, so that busy sessions can't starve a new one */
-#define DUE_PERCENT 47   /* of a lease is left when its renewal is due */
 #define LATE_SESSIONS 4  /* fewer may just have died, or have lost a race */
 
 static int64_t session_count(const struct kv_run *run) {
@@ -74,33 +73,27 @@ bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns) {
     } else if (kv_pace_is_crowded(run)) {
         below_ns = min_i64(below_ns, 30 * percent_ns + 6 * trip_ns);
     } else if (!run->step->holds) {
-        below_ns = min_i64(below_ns, DUE_PERCENT * percent_ns + 3 * trip_ns);
+        below_ns = min_i64(below_ns, 47 * percent_ns + 3 * trip_ns);
     }
     return run->call.deadline_ns - now_ns < below_ns;
 }
 
-/* A session renews after a third of its lease, and has given up after four fifths. */
-static int count_late_sessions(const struct kv_run *run) {
+/* A session renews after a third of its lease. So it is late at two fifths, and at four fifths it
+ * has given up. */
+bool kv_pace_others_are_late(const struct kv_run *run) {
+    if (!run->locks->ops->layout.whole || !is_large(run) || !is_congested(run)) {
+        return false;
+    }
     struct lock_table table = {.epoch = 0};
     int64_t now_us = clock_now().real_ns / NS_PER_US;
-    int count = 0;
+    int late = 0;
     kv_view_load_sessions(&run->view, &table);
     LIST_EACH (session, &table.sessions, lock_session, link) {
         int64_t age_ms = (now_us - (int64_t)session->beat) / 1000;
-        count += age_ms > session->lease_ms * 2 / 5 && age_ms < session->lease_ms * 4 / 5;
+        late += age_ms > session->lease_ms * 2 / 5 && age_ms < session->lease_ms * 4 / 5;
     }
     lock_table_finish(&table);
-    return count;
-}
-
-int64_t kv_pace_make_room_ns(const struct kv_run *run, int64_t now_ns) {
-    const struct lock_step *step = run->step;
-    int64_t due_ns = run->call.deadline_ns - step->lease_ms * NS_PER_MS / 100 * DUE_PERCENT;
-    if (!run->locks->ops->layout.whole || !is_large(run) || !is_congested(run) ||
-        step->session == 0 || step->leave || now_ns >= due_ns) {
-        return 0;
-    }
-    return count_late_sessions(run) >= LATE_SESSIONS ? due_ns - now_ns : 0;
+    return late >= LATE_SESSIONS;
 }
 
 bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns) {
@@ -138,7 +131,12 @@ int64_t kv_pace_end_step(struct kv_run *run) {
     int64_t max_ns = 0;
     locks->pauses = 0;
     locks->insists = outside && backoff_spread(INSISTS_ONE_IN - 1) == 0;
-    if (outside) {
+    if (outside && run->step->confirmed > 0) {
+        return CONGESTED_NS; /* the session cuts it short for its renewal */
+    }
+    if (outside && kv_pace_others_are_late(run)) {
+        max_ns = CONGESTED_NS;
+    } else if (outside) {
         max_ns = max_i64(OUTSIDE_FACTOR * queued_ns(run),
                          session_count(run) >= KV_WRITERS_MAX ? OUTSIDE_NS : 0);
     } else if (locks->ops->layout.whole && session_count(run) > 1) {

@@ -14,8 +14,9 @@
  *   So does the first write of any new session, which may be one of many that nobody has seen yet.
  * - A write stops giving way when the session must be renewed, or when it keeps losing although it
  *   has not queued. Otherwise a distant writer would starve. A step that can't renew stops early.
- * - While several sessions are late with their renewals, the others write only when their own is
- *   due. Wrong clocks can make sessions look late, so this also needs a queue at the server.
+ * - While several sessions are late with their renewals, a step that can wait is put off until its
+ *   own renewal is due, and a new session waits outside. Wrong clocks can make sessions look late,
+ *   so this also needs a queue at the server.
  * - A new session that has queued and lost waits outside, where no lease limits its pause.
  * Crowded or not, a step that has queued is followed by a random pause of many times that delay.
  */
@@ -28,8 +29,8 @@ bool kv_pace_is_crowded(const struct kv_run *run);
 
 /* Whether the session needs a beat even if the next write fails. */
 bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns);
-/* How long the next write must wait, so that other sessions can renew. 0: not at all. */
-int64_t kv_pace_make_room_ns(const struct kv_run *run, int64_t now_ns);
+/* Whether the server is congested, and several sessions have not renewed when they should. */
+bool kv_pace_others_are_late(const struct kv_run *run);
 /* Whether the next write is to fail if the table has changed at all. */
 bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns);
 /* A random pause of at most `max_ns` before the step tries again. Each call makes it grow. */

@@ -301,7 +301,15 @@ static bool waits_outside(const struct work *work) {
         int64_t age_ms = llabs(plan->site.now_us - (int64_t)session->beat) / 1000;
         busy += session->id != step->session && age_ms < session->lease_ms / BUSY_PART;
     }
-    return busy >= KV_WRITERS_MAX || (plan->has_written && plan->has_queued);
+    return busy >= KV_WRITERS_MAX || plan->others_are_late ||
+           (plan->has_written && plan->has_queued);
+}
+
+/* Whether a session's step leaves the server to those who must renew. Each survey is a renewal. */
+static bool is_put_off(const struct work *work) {
+    const struct lock_step *step = work->plan->step;
+    return work->plan->others_are_late && step->can_wait && step->confirmed > 0 && !step->survey &&
+           step->result.verdict == LOCK_STEP_DONE && !work->table.changed;
 }
 
 static enum kv_next plan_write(struct work *work) {
@@ -334,7 +342,7 @@ static enum kv_next plan_write(struct work *work) {
         plan->step->result.verdict = LOCK_STEP_LOOKED;
         return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
     }
-    if (waits_outside(work)) {
+    if (waits_outside(work) || is_put_off(work)) {
         plan->step->result.verdict = LOCK_STEP_CROWDED;
         return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
     }

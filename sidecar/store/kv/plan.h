@@ -65,13 +65,14 @@ struct kv_plan {
     const struct kv_items *fresh;
     struct lock_step *step;
     struct lock_site site;
-    bool vacant;       /* the last step found room for a new session, and its locks unused */
-    bool has_sessions; /* `fresh` was read together with all sessions */
-    bool has_written;  /* a copy of an earlier write of this step may still arrive */
-    bool renews;       /* renew the session even if the write fails */
-    bool has_queued;   /* a request of this step has queued at the server */
-    bool reads_first;  /* don't write on a guess */
-    bool insists;      /* create the session however many others are busy */
+    bool vacant;          /* the last step found room for a new session, and its locks unused */
+    bool has_sessions;    /* `fresh` was read together with all sessions */
+    bool has_written;     /* a copy of an earlier write of this step may still arrive */
+    bool renews;          /* renew the session even if the write fails */
+    bool has_queued;      /* a request of this step has queued at the server */
+    bool reads_first;     /* don't write on a guess */
+    bool others_are_late; /* with their renewals, so write only what can't wait */
+    bool insists;         /* create the session however many others are busy */
 };
 
 enum kv_next {

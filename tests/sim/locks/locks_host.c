@@ -134,7 +134,7 @@ static void submit(struct host *host, struct instant now) {
         violate("the beat of S%d differs from its wall clock", host->index);
     }
     if (host->is_old) {
-        host->step.may_look = false;
+        host->step.may_look = host->step.can_wait = false;
         host->step.holds = true;
         host->step.leave &= host->step.change_count == 0;
     }

@@ -306,7 +306,7 @@ static void execute(struct packet *packet) {
         world.opened_ns = world.now_ns;
         world.epoch_ns = table->epoch != old_epoch ? world.now_ns : world.epoch_ns;
     }
-    if (old_epoch != 0 && table->epoch != old_epoch) {
+    if (old_epoch != 0 && table->epoch != old_epoch && !host->hidden && !packet->step.close) {
         excuse_move();
     }
     bool blind = table->epoch == world.blind_epoch && (world.set_back || host->hidden);

@@ -25,6 +25,7 @@ struct rig {
     struct lock_call calls[2];
     struct instant now;
     size_t items_max;
+    int64_t pause_ns; /* in each reply */
 };
 
 static int set_up(void **state) {
@@ -76,6 +77,7 @@ static void answer_step(struct rig *rig) {
                                    .items_max = rig->items_max};
     const struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = rig->now}};
     lock_table_step(&rig->table, &rig->step, &site);
+    rig->step.result.pause_ns = rig->pause_ns;
     session_stepped(&rig->session, &rig->step, &event, rig->now);
     lock_table_settle(&rig->table);
 }
@@ -274,6 +276,44 @@ static void test_a_new_session_waits_outside_while_many_are_busy(void **state) {
                      LOCK_STEP_DONE);
 }
 
+static void test_only_a_step_that_can_wait_leaves_the_server_to_late_sessions(void **state) {
+    (void)state;
+    const struct kv_plan late = {.others_are_late = true};
+    assert_int_equal(join(1, 1000, 1, late), LOCK_STEP_CROWDED);
+
+    struct kv_view view = {.birth = "1"};
+    struct lock_change change = {.name = "x", .slots = 1, .take = 1, .wait = 1};
+    struct lock_step step = start_on_kv(&view, &change);
+    assert_int_equal(run_on_kv(&view, &step, first_try), KV_NEXT_WRITE);
+    step.confirmed = step.attempt;
+    change.name = "y";
+    assert_int_equal(run_on_kv(&view, &step, late), KV_NEXT_WRITE);
+    change.name = "z";
+    step.can_wait = true;
+    assert_int_equal(run_on_kv(&view, &step, late), KV_NEXT_DONE);
+    assert_int_equal(step.result.verdict, LOCK_STEP_CROWDED);
+    step.survey = true;
+    assert_int_equal(run_on_kv(&view, &step, late), KV_NEXT_WRITE);
+    kv_items_finish(&view.items);
+}
+
+static void test_a_congested_store_delays_only_calls_that_can_wait(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    rig->pause_ns = LEASE_NS;
+    await_step(rig);
+    answer_step(rig);
+    const struct lock_call *timed = call(rig, 1, "y", NS_PER_S);
+    run_for(rig, NS_PER_S - 5 * TICK_NS);
+    assert_int_equal(timed->state, CALL_WAITING);
+    run_for(rig, 10 * TICK_NS);
+    assert_int_equal(timed->state, CALL_HELD);
+    assert_false(rig->step.can_wait);
+    await_step(rig);
+    assert_true(rig->step.can_wait);
+    answer_step(rig);
+}
+
 /* --- Losses ----------------------------------------------------------------------------------- */
 
 static void test_a_session_that_is_marked_as_dead_is_not_renewed(void **state) {
@@ -379,6 +419,8 @@ int main(void) {
         TEST(test_it_lingers_to_remove_a_dead_holder),
         TEST(test_it_stops_lingering_when_the_holder_beats),
         TEST(test_a_new_session_waits_outside_while_many_are_busy),
+        cmocka_unit_test(test_only_a_step_that_can_wait_leaves_the_server_to_late_sessions),
+        TEST(test_a_congested_store_delays_only_calls_that_can_wait),
         TEST(test_it_does_not_linger_after_a_grant),
         TEST(test_it_does_not_linger_behind_a_live_holder),
     };
