@@ -420,7 +420,6 @@ static size_t ask_from(struct lock_queues *queues, struct list *list, struct loc
                                  .returns = queue->returns,
                                  .take = at_most_all_slots_and_one(queue->waiting_count),
                                  .wait = at_most_all_slots_and_one(queue->patient_count)};
-        queue->returns = false;
     }
     return count;
 }
@@ -519,6 +518,7 @@ bool queues_answered(struct lock_queues *queues, const struct lock_step *step) {
         uint64_t granted = change->held & ~change->keep;
         unsigned count = (unsigned)__builtin_popcountll(granted);
         bool served = change->result == LOCK_SERVED || change->result == LOCK_HELD_BACK;
+        queue->returns = false;
         queue->listed = served && count < change->wait;
         queue->stored = change->held != 0 || queue->listed;
         confirm_releases(queues, queue, queues->asked_number);

@@ -455,7 +455,7 @@ static void handle_verdict(struct session *session, const struct lock_step *step
         repeat_step(session, "the table of locks is lost or moved again and again", now_ns);
     } else if (step->session == 0 || step->session != session->id ||
                (verdict == LOCK_STEP_CROWDED && session->confirmed > 0)) {
-        session->repeats = 0;
+        session->repeats = 0; /* `unsure` stays, so the next step keeps late writes out */
     } else if (verdict == LOCK_STEP_STALE) {
         repeat_step(session, "the store refuses each step as a repeated one", now_ns);
     } else if (step->leave || verdict == LOCK_STEP_CROWDED) {

@@ -67,8 +67,8 @@ enum lock_verdict {
     /* Only with `may_look`. The changes have their results, but would have altered no lock. So
      * the session has no new beat, or does not exist. */
     LOCK_STEP_LOOKED,
-    /* Too many others are writing, so the step was not made. Only for a new session, or with
-     * `can_wait`. Try again after `pause_ns`. */
+    /* Too many others are writing, so the store has stopped trying. As after a failure, an earlier
+     * write may still be made. Only for a new session, or with `can_wait`. See `pause_ns`. */
     LOCK_STEP_CROWDED,
 };
 
@@ -112,7 +112,7 @@ struct lock_step {
     int64_t lease_ms;
     bool holds;          /* callers depend on its lease, so renewing it is urgent */
     bool may_look;       /* no earlier attempt can still be made, so this one needs no beat */
-    bool can_wait;       /* no call needs its answer now, and the sidecar is not leaving */
+    bool can_wait;       /* no wait has ended, and there is no shutdown; releases can wait */
     bool polls;          /* the changes only ask again, so they will probably alter no lock */
     bool leave;          /* delete it; the changes release all that it has */
     bool even_if_closed; /* --mode efficiency */

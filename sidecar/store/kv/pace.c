@@ -90,7 +90,8 @@ bool kv_pace_others_are_late(const struct kv_run *run) {
     kv_view_load_sessions(&run->view, &table);
     LIST_EACH (session, &table.sessions, lock_session, link) {
         int64_t age_ms = (now_us - (int64_t)session->beat) / 1000;
-        late += age_ms > session->lease_ms * 2 / 5 && age_ms < session->lease_ms * 4 / 5;
+        late += session->id != run->step->session && age_ms > session->lease_ms * 2 / 5 &&
+                age_ms < session->lease_ms * 4 / 5;
     }
     lock_table_finish(&table);
     return late >= LATE_SESSIONS;
@@ -127,11 +128,12 @@ int64_t kv_pace_back_off_ns(struct kv_run *run, int64_t max_ns, int64_t now_ns) 
 
 int64_t kv_pace_end_step(struct kv_run *run) {
     struct kv_locks *locks = run->locks;
-    bool outside = run->step->result.verdict == LOCK_STEP_CROWDED;
+    bool crowded = run->step->result.verdict == LOCK_STEP_CROWDED;
+    bool outside = crowded && run->step->confirmed == 0;
     int64_t max_ns = 0;
     locks->pauses = 0;
     locks->insists = outside && backoff_spread(INSISTS_ONE_IN - 1) == 0;
-    if (outside && run->step->confirmed > 0) {
+    if (crowded && !outside) {
         return CONGESTED_NS; /* the session cuts it short for its renewal */
     }
     if (outside && kv_pace_others_are_late(run)) {

@@ -15,7 +15,7 @@
  * - A write stops giving way when the session must be renewed, or when it keeps losing although it
  *   has not queued. Otherwise a distant writer would starve. A step that can't renew stops early.
  * - While several sessions are late with their renewals, a step that can wait is put off until its
- *   own renewal is due, and a new session waits outside. Wrong clocks can make sessions look late,
+ *   session must renew, and a new session waits outside. Wrong clocks can make sessions look late,
  *   so this also needs a queue at the server.
  * - A new session that has queued and lost waits outside, where no lease limits its pause.
  * Crowded or not, a step that has queued is followed by a random pause of many times that delay.
@@ -35,7 +35,7 @@ bool kv_pace_others_are_late(const struct kv_run *run);
 bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns);
 /* A random pause of at most `max_ns` before the step tries again. Each call makes it grow. */
 int64_t kv_pace_back_off_ns(struct kv_run *run, int64_t max_ns, int64_t now_ns);
-/* The step has succeeded. Returns lock_step_result.pause_ns. */
+/* The step has its verdict. Returns lock_step_result.pause_ns. */
 int64_t kv_pace_end_step(struct kv_run *run);
 
 #endif

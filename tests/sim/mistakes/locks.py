@@ -218,6 +218,8 @@ BY_UNIT: list[tuple[str, ...]] = [
     ('kv-hasty-step-put-off', 'kv-plan.c', ' && step->can_wait', ''),
     ('kv-renewal-put-off', 'kv-plan.c', ' && step->confirmed > 0 && !step->survey', ' && step->confirmed > 0'),
     ('kv-pause-delays-hasty-call', 'session.c', 'session->queues.patient == session->queues.waiting', 'true'),
+    ('kv-unanswered-return-forgotten', 'queues.c', 'queue->dirty = true;\n        move(queue, NULL);',
+     'queue->dirty = true; queue->returns = false;\n        move(queue, NULL);'),
     ('kv-outsider-never-insists', 'kv-plan.c', 'plan->insists || ', ''),
     ('kv-hasty-call-waits-outside', 'kv-plan.c', 'step->changes[i].wait < step->changes[i].take', 'false'),
     ('lock-lease-from-any-attempt', 'session.c', 'step->holds = session',

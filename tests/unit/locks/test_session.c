@@ -24,7 +24,7 @@ struct rig {
     struct lock_table table;
     struct lock_call calls[2];
     struct instant now;
-    size_t items_max;
+    size_t items_max, waiters_max;
     int64_t pause_ns; /* in each reply */
 };
 
@@ -74,7 +74,8 @@ static void answer_step(struct rig *rig) {
                                    .identity = "a",
                                    .now_us = rig->now.real_ns / NS_PER_US,
                                    .new_epoch = 2,
-                                   .items_max = rig->items_max};
+                                   .items_max = rig->items_max,
+                                   .waiters_max = rig->waiters_max};
     const struct store_event event = {.reply = {.outcome = OUTCOME_YES, .sent = rig->now}};
     lock_table_step(&rig->table, &rig->step, &site);
     rig->step.result.pause_ns = rig->pause_ns;
@@ -314,6 +315,25 @@ static void test_a_congested_store_delays_only_calls_that_can_wait(void **state)
     answer_step(rig);
 }
 
+static void test_a_return_from_outside_counts_until_it_is_answered(void **state) {
+    struct rig *rig = *state;
+    rig->waiters_max = 1;
+    add_holder(rig, "x", OTHER, 0);
+    add_holder(rig, "y", OTHER + 1, 0);
+    lock_entry_add_user(lock_table_entry(&rig->table, "x"),
+                        (struct lock_user){.session = OTHER + 1, .slot = LOCK_WAITER});
+    call(rig, 0, "x", NEVER_NS);
+    for (await_step(rig); rig->step.change_count == 0 || !rig->step.changes[0].returns;
+         await_step(rig)) {
+        assert_true(rig->now.boot_ns < LEASE_NS);
+        answer_step(rig);
+    }
+    fail_step(rig);
+    await_step(rig);
+    assert_true(rig->step.changes[0].returns);
+    answer_step(rig);
+}
+
 /* --- Losses ----------------------------------------------------------------------------------- */
 
 static void test_a_session_that_is_marked_as_dead_is_not_renewed(void **state) {
@@ -421,6 +441,7 @@ int main(void) {
         TEST(test_a_new_session_waits_outside_while_many_are_busy),
         cmocka_unit_test(test_only_a_step_that_can_wait_leaves_the_server_to_late_sessions),
         TEST(test_a_congested_store_delays_only_calls_that_can_wait),
+        TEST(test_a_return_from_outside_counts_until_it_is_answered),
         TEST(test_it_does_not_linger_after_a_grant),
         TEST(test_it_does_not_linger_behind_a_live_holder),
     };
