@@ -137,6 +137,12 @@ def pods(start, folder):
     return [start(name, "--ttl", "500ms", store=f"local:{folder}/locks") for name in NAMES[:2]]
 
 
+def end_after_waiting(waiting):
+    """Like end_of(). A call says why it waits only if that takes a while, as it may on a busy machine."""
+    status, text = end_of(waiting)
+    return status, re.sub(r"(?m)^gavelctl job: .*: waiting: .*\n", "", text)
+
+
 def call(pod, name, *words, once_per="1h"):
     """Calls a job and waits. Returns the exit status and the output."""
     return end_of(job(pod, name, once_per, *words))
@@ -241,7 +247,7 @@ def test_a_run_outlives_its_sidecar(pods, folder):
     waiting = job(b, "slow", "1s", "--now", "--", "echo", "next")
     begun.send_signal(signal.SIGTERM)
     assert end_of(begun)[0] == 3 and not is_running(command)
-    assert end_of(waiting) == (0, "next\n")
+    assert end_after_waiting(waiting) == (0, "next\n")
 
 
 def test_the_end_is_reported_once_the_next_sidecar_knows_the_run(folder):
@@ -336,7 +342,7 @@ def test_postgres_role_that_cannot_create_the_table(postgres, start):
     waiting = job(a, "nightly", "1h", "--", "echo", "runs")
     for name in ("gavel_job", "grants"):
         run_as_operator(postgres, f"psql -d app -v role=app -f deploy/sql/{name}.sql")
-    assert end_of(waiting) == (0, "runs\n")
+    assert end_after_waiting(waiting) == (0, "runs\n")
     assert a.leads()
 
 

@@ -274,8 +274,10 @@ class Sidecar:
 
     def close(self):
         self._end()
+        # If the kill came during LeakSanitizer's check, that says "==PID==Unable to get registers".
+        starts = ("{", "==") if self.process.returncode == -signal.SIGKILL else "{"
         for line in self.text:
-            assert line.startswith("{"), f"not a JSON line on stderr: {line!r}"
+            assert line.startswith(starts), f"not a JSON line on stderr: {line!r}"
 
     def _end(self) -> None:
         """Kills the process if it is still running. Fails if any process of this sidecar crashed or
