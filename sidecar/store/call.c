@@ -3,7 +3,10 @@
 #include "base/clock.h"
 #include "base/memory.h"
 
+#include <malloc.h>
 #include <stdlib.h>
+
+#define BURST_CALLS 200
 
 /* --- Queues ----------------------------------------------------------------------------------- */
 
@@ -84,6 +87,19 @@ static void destroy(struct store_call *call) {
     free(call);
 }
 
+/* Many elections make their first calls at once. glibc would keep that memory for good. */
+static void trim_after_burst(struct store *store) {
+    if (!list_is_empty(&store->calls)) {
+        return;
+    }
+#ifdef __GLIBC__
+    if (store->started >= BURST_CALLS) {
+        (void)malloc_trim(0);
+    }
+#endif
+    store->started = 0;
+}
+
 static void deliver_early_reply(struct store_call *call) {
     (void)store_finish(call, call->early_reply);
 }
@@ -121,6 +137,7 @@ bool store_finish(struct store_call *call, struct store_event *event) {
         break;
     }
     destroy(call);
+    trim_after_burst(store);
     return !store->handles.closing;
 }
 
@@ -138,6 +155,7 @@ static void start(struct store *store, const struct store_call *model) {
         store_batch_start(call->batch, call->called);
     }
     list_append(&store->calls, &call->store_link);
+    store->started++;
     call->starting = true;
     store->type->ops->start(store, call);
     call->starting = false;
