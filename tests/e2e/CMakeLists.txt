@@ -163,7 +163,9 @@ if(gavel_timing)
     gavel_e2e(frameworks 900 e2e/test_frameworks.py)
     set_property(TEST e2e.frameworks.${gavel_build_name} APPEND PROPERTY LABELS long)
     gavel_e2e(slow_store 900 e2e/test_slow_store.py TIMED)
-    gavel_e2e(lock_crowds 900 e2e/test_lock_crowds.py HEAVY)
+    # 100 sidecars and their server need both processors.
+    gavel_e2e(lock_crowds 900 e2e/test_lock_crowds.py)
+    set_tests_properties(e2e.lock_crowds.${gavel_build_name} PROPERTIES RUN_SERIAL ON)
     set_property(TEST e2e.lock_crowds.${gavel_build_name} APPEND PROPERTY LABELS long)
     gavel_e2e(rolling_update 600 e2e/test_rolling_update.py) # needs GAVEL_OLD_BIN
 endif()
