@@ -74,7 +74,7 @@ struct store {
     struct open_handles handles; /* `closing` is set as soon as the store is closed */
 
     struct list calls; /* private, like the rest */
-    size_t started;    /* calls since there was none */
+    size_t started;    /* calls started since `calls` was last empty */
     struct timer timer;
     void (*closed)(void *context);
     void *closed_context;

@@ -112,7 +112,7 @@ struct lock_step {
     int64_t lease_ms;
     bool holds;          /* callers depend on its lease, so renewing it is urgent */
     bool may_look;       /* no earlier attempt can still be made, so this one needs no beat */
-    bool can_wait;       /* no wait has ended, and there is no shutdown; releases can wait */
+    bool can_wait;       /* its calls are patient, and no shutdown or closing is under way */
     bool polls;          /* the changes only ask again, so they will probably alter no lock */
     bool leave;          /* delete it; the changes release all that it has */
     bool even_if_closed; /* --mode efficiency */

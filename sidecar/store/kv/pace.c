@@ -78,8 +78,8 @@ bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns) {
     return run->call.deadline_ns - now_ns < below_ns;
 }
 
-/* A session renews after a third of its lease. So it is late at two fifths, and at four fifths it
- * has given up. */
+/* A session renews after a third of its lease. It counts as late from two fifths, until it
+ * gives up at four fifths. */
 bool kv_pace_others_are_late(const struct kv_run *run) {
     if (!run->locks->ops->layout.whole || !is_large(run) || !is_congested(run)) {
         return false;

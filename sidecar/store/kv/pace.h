@@ -14,7 +14,7 @@
  *   So does the first write of any new session, which may be one of many that nobody has seen yet.
  * - A write stops giving way when the session must be renewed, or when it keeps losing although it
  *   has not queued. Otherwise a distant writer would starve. A step that can't renew stops early.
- * - While several sessions are late with their renewals, a step that can wait is put off until its
+ * - While several sessions are late with their renewals, a step that can wait is deferred until its
  *   session must renew, and a new session waits outside. Wrong clocks can make sessions look late,
  *   so this also needs a queue at the server.
  * - A new session that has queued and lost waits outside, where no lease limits its pause.

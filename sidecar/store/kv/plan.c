@@ -305,10 +305,11 @@ static bool waits_outside(const struct work *work) {
            (plan->has_written && plan->has_queued);
 }
 
-/* Whether a session's step leaves the server to those who must renew. Each survey is a renewal. */
-static bool is_put_off(const struct work *work) {
+/* Whether to defer this step so that late sessions can renew. Our own renewal is never deferred. */
+static bool is_deferred(const struct work *work) {
     const struct lock_step *step = work->plan->step;
-    return work->plan->others_are_late && step->can_wait && step->confirmed > 0 && !step->survey &&
+    bool renews = step->survey || work->plan->renews;
+    return work->plan->others_are_late && step->can_wait && step->confirmed > 0 && !renews &&
            step->result.verdict == LOCK_STEP_DONE && !work->table.changed;
 }
 
@@ -342,7 +343,7 @@ static enum kv_next plan_write(struct work *work) {
         plan->step->result.verdict = LOCK_STEP_LOOKED;
         return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
     }
-    if (waits_outside(work) || is_put_off(work)) {
+    if (waits_outside(work) || is_deferred(work)) {
         plan->step->result.verdict = LOCK_STEP_CROWDED;
         return plan->fresh != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
     }

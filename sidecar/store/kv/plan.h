@@ -71,7 +71,7 @@ struct kv_plan {
     bool renews;          /* renew the session even if the write fails */
     bool has_queued;      /* a request of this step has queued at the server */
     bool reads_first;     /* don't write on a guess */
-    bool others_are_late; /* with their renewals, so write only what can't wait */
+    bool others_are_late; /* they are overdue for renewal, so write only what can't wait */
     bool insists;         /* create the session however many others are busy */
 };
 

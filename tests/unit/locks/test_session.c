@@ -293,6 +293,9 @@ static void test_only_a_step_that_can_wait_leaves_the_server_to_late_sessions(vo
     step.can_wait = true;
     assert_int_equal(run_on_kv(&view, &step, late), KV_NEXT_DONE);
     assert_int_equal(step.result.verdict, LOCK_STEP_CROWDED);
+    const struct kv_plan late_too = {.others_are_late = true, .renews = true};
+    assert_int_equal(run_on_kv(&view, &step, late_too), KV_NEXT_WRITE);
+    change.name = "w";
     step.survey = true;
     assert_int_equal(run_on_kv(&view, &step, late), KV_NEXT_WRITE);
     kv_items_finish(&view.items);
