@@ -274,10 +274,11 @@ class Sidecar:
 
     def close(self):
         self._end()
-        # If the kill came during LeakSanitizer's check, that says "==PID==Unable to get registers".
-        starts = ("{", "==") if self.process.returncode == -signal.SIGKILL else "{"
+        killed = self.process.returncode == -signal.SIGKILL
         for line in self.text:
-            assert line.startswith(starts), f"not a JSON line on stderr: {line!r}"
+            # LeakSanitizer prints this if the kill came during its check.
+            interrupted = killed and re.match(r"==\d+==Unable to get registers", line)
+            assert line.startswith("{") or interrupted, f"not a JSON line on stderr: {line!r}"
 
     def _end(self) -> None:
         """Kills the process if it is still running. Fails if any process of this sidecar crashed or
