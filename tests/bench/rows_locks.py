@@ -158,19 +158,20 @@ def compare(values: dict[str, list[float]], unit: str, best: Callable[..., str],
 
 
 def rate_row(store: Store, users: Users, callers: int, what: str, goal: float) -> Row:
-    """Each caller locks a new name and unlocks it at once. The CPU time is that of application, sidecar and Redis."""
+    """Each caller locks a new name and unlocks it at once. The CPU times are of application, sidecar and Redis."""
     rates: dict[str, list[float]] = {name: [] for name in users}
-    costs: dict[str, list[float]] = {name: [] for name in users}
+    costs: dict[str, list[list[float]]] = {name: [] for name in users}
     for user, _ in users.values():
         rate(user, callers, store.testbed.rounds(1000, 200))  # for Node's compiler
     for _ in range(store.testbed.rounds(21, 3)):
         for name, (user, _) in users.items():
             pids = (*user.pids, *store.pids)
-            before_ns = sum(map(cpu_ns, pids))
+            before_ns = {pid: cpu_ns(pid) for pid in pids}
             result = user.call("newNames", callers, 250)
-            costs[name].append((sum(map(cpu_ns, pids)) - before_ns) / 1000 / result["count"])
+            costs[name].append([(cpu_ns(pid) - before_ns[pid]) / 1000 / result["count"] for pid in pids])
             rates[name].append(result["count"] / result["ms"])
-    notes = {name: f" ({number(median(costs[name]))} µs of CPU each)" for name in users}
+    parts = {name: " + ".join(number(median(part)) for part in zip(*costs[name], strict=True)) for name in users}
+    notes = {name: f" ({parts[name]} µs of CPU each)" for name in users}
     return at_least(f"locks on Redis beside peers: {what}", *compare(rates, "k/s", max, notes), goal)
 
 
