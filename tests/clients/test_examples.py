@@ -135,15 +135,15 @@ def script(*command):
 # Each returns the command of the example that attaches, and those that only ask.
 PROGRAMS = {"c": c, "go": go, "java": java, "python": script(sys.executable, "py"),
             "node": script("node", "mjs"), "sh": script("sh", "sh")}
-# The start of job(), and a line after it that fails unless there is a folder `ready`.
+# The start of save(), and a line after it that fails unless there is a folder `ready`.
 FAULTS = {
-    ".py": ("def job(token):\n", "    __import__('os').listdir('ready')\n"),
-    ".go": ("func job(token uint64) error {\n",
+    ".py": ("def save(token):\n", "    __import__('os').listdir('ready')\n"),
+    ".go": ("func save(token uint64) error {\n",
             'if f, err := net.Listen("unix", "ready/socket"); err != nil { return err } else { f.Close() }\n'),
-    ".mjs": ("function job (token) {\n", "process.chdir('ready'); process.chdir('..')\n"),
+    ".mjs": ("function save (token) {\n", "process.chdir('ready'); process.chdir('..')\n"),
     ".java": ("throws IOException {\n", 'java.nio.file.Files.list(java.nio.file.Path.of("ready")).close();\n'),
-    ".c": ("static int job(uint64_t token) {\n", 'if (rename("ready", "ready") != 0) { return -1; }\n'),
-    ".sh": ("job() {\n", "[ -d ready ] || return 1\n")}
+    ".c": ("static int save(uint64_t token) {\n", 'if (rename("ready", "ready") != 0) { return -1; }\n'),
+    ".sh": ("save() {\n", "[ -d ready ] || return 1\n")}
 
 
 def insert_fault(path):
@@ -205,7 +205,7 @@ def test_the_examples(language, start, folder, closing):
         assert ask(first, command) == (0, f"write with {token}\n"), command
     assert ask(second, asking[0])[1] == ""
     example = closing(Example(attaching, cwd, first))
-    example.wait_for("job failed; trying again", stream=1)
+    example.wait_for("saving failed; trying again", stream=1)
     os.mkdir(cwd + "/ready")
     example.wait_for(f"write with {token}\n")
     other = closing(Example(attaching, cwd, second))

@@ -1,15 +1,15 @@
 #include <gavel.h>
 #include <stdio.h>
 
-static int job(uint64_t token) {
+static int save(uint64_t token) {
     return printf("write with %llu\n", (unsigned long long)token) < 0 ? -1 : fflush(stdout);
 }
 
 static int work(struct gavel_leadership *leadership, void *context) {
     (void)context;
     while (!gavel_leadership_wait(leadership, 1000000000)) { /* true: stop now */
-        if (job(gavel_leadership_token(leadership)) != 0) {
-            perror("job failed; trying again");
+        if (save(gavel_leadership_token(leadership)) != 0) {
+            perror("saving failed; trying again");
         }
     }
     return 0;

@@ -2,7 +2,7 @@ import gavel.Gavel;
 import java.io.IOException;
 
 public class Example {
-    static void job(long token) throws IOException {
+    static void save(long token) throws IOException {
         System.out.println("write with " + token);
     }
 
@@ -10,9 +10,9 @@ public class Example {
         new Gavel().run(leadership -> {
             while (!leadership.cancelled()) { // otherwise stop now, because the lease ends soon
                 try {
-                    job(leadership.require()); // ask before each effect
+                    save(leadership.require()); // ask before each effect
                 } catch (IOException | RuntimeException e) {
-                    System.err.println("job failed; trying again: " + e);
+                    System.err.println("saving failed; trying again: " + e);
                 }
                 Thread.sleep(1000); // interrupted when it is time to stop
             }

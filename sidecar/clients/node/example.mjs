@@ -1,16 +1,16 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Gavel } from 'gavel-sidecar-client'
 
-async function job (token) {
+async function save (token) {
   console.log('write with', token)
 }
 
 await new Gavel().run(async ({ signal, require }) => {
   while (!signal.aborted) { // aborted: stop now, because the lease ends soon
     try {
-      await job(require()) // ask before each effect
+      await save(require()) // ask before each effect
     } catch (error) {
-      console.error('job failed; trying again:', error)
+      console.error('saving failed; trying again:', error)
     }
     await sleep(1000, null, { signal })
   }

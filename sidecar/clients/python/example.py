@@ -1,15 +1,15 @@
 import logging
 from gavel import Gavel
 
-def job(token):
+def save(token):
     print("write with", token, flush=True)
 
 def work(leadership):
     while not leadership.wait(1):        # True: stop now, because the lease ends soon
         try:
-            job(leadership.require())    # ask before each effect
+            save(leadership.require())   # the token; raises if this replica no longer leads
         except Exception:
-            logging.exception("job failed; trying again")
+            logging.exception("saving failed; trying again")
 
 try:
     Gavel().run(work)

@@ -1,10 +1,10 @@
 . ./gavel.sh
 gavel_attach sh "$0" "$@"    # from here on, the script runs only while this replica leads
 
-job() {
+save() {
     echo "write with $GAVEL_TOKEN"
 }
 
 while sleep 1; do
-    job || echo "job failed; trying again" >&2
+    save || echo "saving failed; trying again" >&2
 done

@@ -8,15 +8,15 @@ import (
 	"time"
 )
 
-func job(token uint64) error {
+func save(token uint64) error {
 	_, err := fmt.Println("write with", token)
 	return err
 }
 
 func work(ctx context.Context, token uint64) error {
 	for ctx.Err() == nil { // otherwise stop now, because the lease ends soon
-		if err := job(token); err != nil {
-			log.Print("job failed; trying again: ", err)
+		if err := save(token); err != nil {
+			log.Print("saving failed; trying again: ", err)
 		}
 		select {
 		case <-ctx.Done():
