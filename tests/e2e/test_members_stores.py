@@ -9,7 +9,7 @@ from e2e.crew import PATIENCE_S, Crew, ctl, ctl_ok, members_of, wait_change
 from e2e.replicas import Closing, seconds_since
 from kit.clock import boottime_ns, wait_until
 from kit.sampler import Sampler
-from kit.sidecar import LONG, SOAK
+from kit.sidecar import LONG, SOAK, TIMING
 
 pytestmark = pytest.mark.quick
 
@@ -101,7 +101,7 @@ def test_pause_outlasts_a_restart(store: str, folder: str, closing: Closing) -> 
 
 
 @pytest.mark.full
-@pytest.mark.parametrize("store", STORES if LONG else ["redis"])
+@pytest.mark.parametrize("store", STORES if LONG and TIMING else ["redis"])
 def test_twelve_elections_are_spread(store: str, folder: str, closing: Closing, timely: object) -> None:
     crew = Crew(store, folder, closing, TWELVE)
 
