@@ -4,6 +4,7 @@ import filecmp
 import json
 import platform
 import re
+import shlex
 import shutil
 import subprocess
 from pathlib import Path
@@ -94,11 +95,19 @@ def test_the_packages_differ_only_in_the_architecture(dist: Path, version: str) 
     assert describe("amd64") == describe("arm64")
 
 
-def qemu(root: Path) -> list[str]:
-    """Runs a foreign program with the libraries below `root`. Debian 12's qemu lacks PR_SET_CHILD_SUBREAPER, which
-    a job needs. conda-forge's has it."""
+def emulated(program: Path, libraries: Path | None = None) -> str:
+    """Returns a script that runs a foreign program, with the shared libraries below `libraries` if it needs any.
+    Debian 12's qemu lacks PR_SET_CHILD_SUBREAPER, which a job needs. conda-forge's has it."""
     name = f"qemu-execve-{PROCESSORS[FOREIGN]}"
-    return [find_program(name) or pytest.skip(f"{name} is not in PATH"), "-L", str(root)]
+    command = [find_program(name) or pytest.skip(f"{name} is not in PATH")]
+    if libraries:
+        # qemu's -L would also redirect open("/"), which is where gavel starts to look for a lock file.
+        folders = [libraries / parent / f"{PROCESSORS[FOREIGN]}-linux-gnu" for parent in ("lib", "usr/lib")]
+        command += [str(next(folders[0].glob("ld-linux-*"))), "--library-path", ":".join(map(str, folders))]
+    script = program.with_suffix(".sh")
+    script.write_text(f'#!/bin/sh\nexec {shlex.join([*command, str(program)])} "$@"\n')
+    script.chmod(0o755)
+    return str(script)
 
 
 @pytest.mark.long
@@ -107,8 +116,8 @@ def test_the_other_architecture_s_package_works(dist: Path, version: str, folder
     gavelctl = f"gavelctl-{version}-linux-{FOREIGN}"
     output("dpkg-deb", "--extract", dist / f"gavel_{version}_{FOREIGN}.deb", f"{folder}/root")
     output("tar", "-xf", dist / f"{gavelctl}.tar.gz", cwd=folder)
-    programs = [f"{folder}/root/usr/bin/gavel", f"{folder}/{gavelctl}/gavelctl"]
-    tour_of_stores(folder, programs, qemu(dist.parent / f"sysroot-{FOREIGN}"))
+    tour_of_stores(folder, [emulated(Path(folder, "root/usr/bin/gavel"), dist.parent / f"sysroot-{FOREIGN}"),
+                            emulated(Path(folder, gavelctl, "gavelctl"))])
 
 
 def unpack_static(dist: Path, version: str, architecture: str, parent: str) -> Path:
@@ -127,7 +136,7 @@ def test_the_static_archive_is_complete_and_works(dist: Path, version: str, arch
     assert "\nExecStart=/usr/local/bin/gavel run\n" in (top / "gavel@.service").read_text()
     assert (top / "gavel").stat().st_size <= SIZE_MAX
     if architecture == FOREIGN:  # test_static.py runs the other one
-        tour_of_stores(folder, [f"{top}/gavel", f"{top}/gavelctl"], qemu(top))
+        tour_of_stores(folder, [emulated(top / "gavel"), emulated(top / "gavelctl")])
 
 
 @pytest.mark.long

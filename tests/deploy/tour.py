@@ -15,18 +15,15 @@ PRINT_TOKEN = ("--", "sh", "-c", "echo $GAVEL_TOKEN")
 
 class Tour:
     def __init__(self, folder: str, store: str, programs: Sequence[str] = (GAVEL, GAVELCTL),
-                 prefix: Sequence[str] = (), options: Sequence[str] = ()) -> None:
-        """`prefix` comes before each of the programs."""
-        self.folder, self.store, self.prefix, self.options = folder, store, prefix, options
+                 options: Sequence[str] = ()) -> None:
+        self.folder, self.store, self.options = folder, store, options
         self.gavel, self.gavelctl = programs
 
     def replica(self, identity: str) -> "closing[Sidecar]":
-        return closing(Sidecar(self.folder, self.store, identity, options=self.options, binary=self.gavel,
-                               prefix=self.prefix))
+        return closing(Sidecar(self.folder, self.store, identity, options=self.options, binary=self.gavel))
 
     def ask(self, sidecar: Sidecar, *arguments: str) -> str:
-        done = run(*self.prefix, self.gavelctl, *arguments, env={"GAVEL_SOCKET": sidecar.socket_path},
-                   timeout=PATIENCE_S)
+        done = run(self.gavelctl, *arguments, env={"GAVEL_SOCKET": sidecar.socket_path}, timeout=PATIENCE_S)
         assert done.returncode == 0, done.stdout + done.stderr + sidecar.log()
         return done.stdout
 
@@ -52,10 +49,10 @@ class Tour:
             assert tokens[0] < tokens[1] < tokens[2]
 
 
-def tour_of_stores(folder: str, programs: Sequence[str], prefix: Sequence[str] = ()) -> None:
+def tour_of_stores(folder: str, programs: Sequence[str]) -> None:
     """An election and a job through each library that talks to a store."""
     def visit(store: str, *options: str) -> None:
-        Tour(folder, store, programs, prefix, options).election_and_job()
+        Tour(folder, store, programs, options).election_and_job()
 
     os.mkdir(f"{folder}/state")
     visit(f"local:{folder}/state")
