@@ -7,6 +7,8 @@
 static void free_lock_is_granted(void **state) {
     struct harness *harness = *state;
     struct store_request request = request_new(harness, 0);
+    /* This is the program's first request, so valgrind must first translate the TLS library. */
+    request.timeout_ns *= harness_slowdown();
 
     const struct store_reply *reply =
         client_expect(&harness->clients[0], OP_ACQUIRE, &request, OUTCOME_YES);
