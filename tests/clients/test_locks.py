@@ -375,6 +375,8 @@ def test_a_nested_call_of_the_holder_fails(callers: Callers) -> None:
         caller.call("- 1 nests")
         caller.grant()
         assert caller.next("lock")[0] == "already-held", caller.kind
+        if caller.kind == "c":  # in the other languages, the error has ended the work
+            assert caller.finish()[1] == "done"
 
 
 def test_a_call_with_an_inherited_context_says_why_it_waits(callers: Callers) -> None:
