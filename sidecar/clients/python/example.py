@@ -7,7 +7,7 @@ def save(token):
 def work(leadership):
     while not leadership.wait(1):        # True: stop now, because the lease ends soon
         try:
-            save(leadership.require())   # the token; raises if this replica no longer leads
+            save(leadership.require())   # ask before each write: returns the token, or raises
         except Exception:
             logging.exception("saving failed; trying again")
 
