@@ -338,6 +338,8 @@ static void step_failed(struct session *session, const struct lock_step *step,
         session->unsure = false;
     }
     session->failures += slow ? 2 : 1;
+    /* Calls fail until a step succeeds, so the store's last pause must not delay the retry. */
+    session->calm_ns = 0;
     back_off(session, session->failures, now.boot_ns);
     error_set(&session->problem, "%s", event->text);
     if (event->reply.denied) {

@@ -220,6 +220,7 @@ BY_UNIT: list[tuple[str, ...]] = [
     ('kv-survey-deferred', 'kv-plan.c', 'renews = step->survey || ', 'renews = '),
     ('kv-renewal-deferred', 'kv-plan.c', 'step->survey || work->plan->renews;', 'step->survey;'),
     ('kv-pause-delays-hasty-call', 'session.c', 'session->queues.patient == session->queues.waiting', 'true'),
+    ('kv-pause-delays-retry', 'session.c', 'session->calm_ns = 0;', ''),
     ('kv-unanswered-return-forgotten', 'queues.c', 'queue->dirty = true;\n        move(queue, NULL);',
      'queue->dirty = true; queue->returns = false;\n        move(queue, NULL);'),
     ('kv-outsider-never-insists', 'kv-plan.c', 'plan->insists || ', ''),

@@ -318,6 +318,25 @@ static void test_a_congested_store_delays_only_calls_that_can_wait(void **state)
     answer_step(rig);
 }
 
+/* The renewal fails during the pause, and the store recovers once the session has expired. */
+static void test_a_pause_does_not_delay_the_retry_after_a_failure(void **state) {
+    struct rig *rig = *state;
+    const struct lock_call *held = hold(rig, "x");
+    rig->pause_ns = LEASE_NS;
+    await_step(rig);
+    answer_step(rig);
+    rig->pause_ns = 0;
+    await_step(rig);
+    while (session_valid_ns(&rig->session, rig->now) > 0) {
+        tick(rig);
+    }
+    fail_step(rig);
+    assert_int_equal(held->state, CALL_LOST);
+    const struct lock_call *timed = call(rig, 1, "y", NS_PER_S);
+    run_for(rig, NS_PER_S + 5 * TICK_NS);
+    assert_int_equal(timed->state, CALL_HELD);
+}
+
 static void test_a_return_from_outside_counts_until_it_is_answered(void **state) {
     struct rig *rig = *state;
     rig->waiters_max = 1;
@@ -444,6 +463,7 @@ int main(void) {
         TEST(test_a_new_session_waits_outside_while_many_are_busy),
         cmocka_unit_test(test_only_a_step_that_can_wait_leaves_the_server_to_late_sessions),
         TEST(test_a_congested_store_delays_only_calls_that_can_wait),
+        TEST(test_a_pause_does_not_delay_the_retry_after_a_failure),
         TEST(test_a_return_from_outside_counts_until_it_is_answered),
         TEST(test_it_does_not_linger_after_a_grant),
         TEST(test_it_does_not_linger_behind_a_live_holder),
