@@ -87,10 +87,11 @@ def test_leader_outlasts_a_restart_of_the_server(server: Server, replicas: Repli
     server.start()
     report(f"away for {seconds_since(since):.1f} s with a ttl of {ttl_s} s")
     wait_renewed(leader)
-    # A restarted API server refuses a watch from an old version, and some refuse one without. Polls try them in turn.
-    polls = 'gavel_store_requests_total{op="acquire",result="no"}'
-    before = follower.metrics()[polls]
-    wait_until(lambda: follower.metrics()[polls] >= before + 2, ttl_s, "the follower polls twice", poll=0.1)
+    if isinstance(server, RealKubernetes):
+        # It now refuses a watch from the old version, and may refuse one without a version. Polls try them in turn.
+        polls = 'gavel_store_requests_total{op="acquire",result="no"}'
+        before = follower.metrics()[polls]
+        wait_until(lambda: follower.metrics()[polls] >= before + 2, ttl_s, "the follower polls twice", poll=0.1)
     since = boottime_ns()
     leader.stop()
     assert replicas.wait_takeover(since) < 0.2 + SLACK_S, f"the follower watches again:\n{follower.log()}"
