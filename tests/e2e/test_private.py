@@ -92,10 +92,15 @@ def test_every_command(store: str, folder: str, tmp: str, closing: Closing) -> N
     crew.leader()
     second = crew.add("other", *AT_ONCE)
     crew.wait_acquainted()
-    status = json.loads(quiet(gavel("status", "--json", "--election", "a")))
-    assert (status["holder"], status["standbys"], status["competes"]) == (host, 1, False)
-    listed = json.loads(quiet(gavel("members", "--json", "a")))["members"]
-    assert {m["identity"]: m["role"] for m in listed} == {host: "leader", "other": "follower"}
+
+    def overview() -> tuple[object, ...]:
+        status = json.loads(quiet(gavel("status", "--json", "--election", "a")))
+        listed = json.loads(quiet(gavel("members", "--json", "a")))["members"]
+        assert (status["holder"], status["competes"]) == (host, False)
+        return status["standbys"], {m["identity"]: m["role"] for m in listed}
+
+    # On a busy store a beat can be overdue, and its member is then listed as unknown for a moment.
+    wait_until(lambda: overview() == (1, {host: "leader", "other": "follower"}), PATIENCE_S, "both are listed")
     assert gavel("transfer", "other", "--election", "a").returncode == 0 and second.check().token
     assert "other" in quiet(gavel("history", "a"))
     assert gavel("pause", host, "--election", "a").returncode == 0 and first.status()["sits_out"] == "paused"
