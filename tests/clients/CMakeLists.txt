@@ -36,7 +36,9 @@ if(GAVEL_SANITIZE MATCHES "thread")
     add_test(NAME clients.tsan WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests
         COMMAND ${SETARCH_PROGRAM} -R ${GAVEL_PYTHON} -m pytest -q -s -c pytest.ini
             clients/test_clients.py clients/test_jobs.py clients/test_locks.py)
-    set(tsan_options halt_on_error=1:suppressions=${CMAKE_CURRENT_SOURCE_DIR}/tsan.supp)
+    # %b is the program's name, so the client gets no suppressions.
+    file(WRITE ${CMAKE_CURRENT_BINARY_DIR}/tsan.gavel "suppressions=${CMAKE_CURRENT_SOURCE_DIR}/tsan.supp")
+    set(tsan_options halt_on_error=1:include_if_exists=${CMAKE_CURRENT_BINARY_DIR}/tsan.%b)
     set_tests_properties(clients.tsan PROPERTIES LABELS clients TIMEOUT 400
         ENVIRONMENT "${gavel_pytest_environment};GAVEL_LANGUAGES=c;TSAN_OPTIONS=${tsan_options}")
 endif()
