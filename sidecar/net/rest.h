@@ -45,6 +45,7 @@ struct rest_request {
     bool escapes_html;        /* the body has the escapes that Go's encoding/json would write */
     bool backs_off; /* a failure is reported only after its pause_ns, at most patience_ns */
     bool yields;    /* ... but an overload at once, because the caller backs off longer */
+    bool rereads;   /* the caller reads after a refusal, so it would see what a copy has written */
 
     /* Whether an overdue call is worth another attempt now. NULL: always. */
     bool (*is_pressing)(void *context);

@@ -455,3 +455,25 @@ def test_a_take_that_was_applied_but_not_answered(site: Site, server: FakeKubern
     first = cycle(site, pod, "x")
     fault = server.fault("patch", when=lambda request: b"lock.gavel" in request.body, times=1, status=503, applied=True)
     assert cycle(site, pod, "x").token > first.token and fault.hits == 1
+
+
+@pytest.mark.usefixtures("timely")
+@pytest.mark.parametrize("server", ["fake_api"], indirect=True)
+@pytest.mark.parametrize("applied", [False, True])
+def test_a_slow_refusal_does_not_wait_for_the_copy(site: Site, server: FakeKubernetes, applied: bool) -> None:
+    """The copy is sent after 1.7 s. On a slow server, a wait for its reply would take the time for a renewal."""
+    pod = site.add()
+    first = cycle(site, pod, "x")
+    before = len(site.requests())
+
+    def takes(request: Any) -> bool:
+        return b"lock.gavel" in request.body
+
+    server.fault("patch", when=takes, times=1, status=422, request_delay_s=2)
+    copy = server.fault("patch", when=takes, times=1, status=0 if applied else 422, reply_delay_s=30)
+    grant = pod.locker.lock("x")
+    original, repeated, following, *_ = itertools.dropwhile(lambda r: not takes(r), site.requests()[before:])
+    assert copy.hits == 1 and repeated.body == original.body
+    assert following.arrived_ns - original.arrived_ns < 3 * S
+    assert grant.token > first.token
+    assert site.add().locker.attempt("x") == "busy"
