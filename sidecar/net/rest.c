@@ -255,10 +255,10 @@ static bool outlasts_failure(struct rest_call *call, int64_t sent_ns, int64_t no
     }
     if (!reply->refused || reply->wrong_server) {
         call->next_attempt_ns = min_i64(call->next_attempt_ns, now_ns + request->patience_ns / 4);
+    } else if (!reply->rerouted && request->is_conflict != NULL && request->is_conflict(reply)) {
+        /* The conflict is probably with another writer. If it is with our copy, a read shows it. */
+        return false;
     } else if (!reply->overloaded) {
-        if (request->rereads && !reply->rerouted) {
-            return false; /* a later copy rarely gets there first */
-        }
         /* A write conflicts with its own copy, whose success may be on its way. */
         fail_at(call, now_ns + min_i64(now_ns - sent_ns, request->patience_ns));
     }

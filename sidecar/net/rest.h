@@ -13,7 +13,8 @@
  * messages. Loop thread only.
  *
  * A slow server and a dead connection look alike. So when a reply is overdue, the call is sent
- * again on a new connection while the first attempt goes on. The first success counts.
+ * again on a new connection while the first attempt goes on. The first success counts, but see
+ * is_conflict.
  */
 struct rest;
 struct rest_call;
@@ -45,12 +46,14 @@ struct rest_request {
     bool escapes_html;        /* the body has the escapes that Go's encoding/json would write */
     bool backs_off; /* a failure is reported only after its pause_ns, at most patience_ns */
     bool yields;    /* ... but an overload at once, because the caller backs off longer */
-    bool rereads;   /* the caller reads after a refusal, so it would see what a copy has written */
 
     /* Whether an overdue call is worth another attempt now. NULL: always. */
     bool (*is_pressing)(void *context);
     /* Asked before each attempt. If true, the call fails as `withdrawn` instead. NULL: never. */
     bool (*is_obsolete)(void *context);
+    /* Whether a refusal is a conflict after which the caller reads. If the oldest attempt gets one,
+     * the call ends without waiting for later attempts. NULL: never. */
+    bool (*is_conflict)(const struct rest_reply *reply);
 
     /* If not NULL, the reply is a stream with one object on each line. */
     void (*message)(void *context, const json_t *json);

@@ -457,23 +457,34 @@ def test_a_take_that_was_applied_but_not_answered(site: Site, server: FakeKubern
     assert cycle(site, pod, "x").token > first.token and fault.hits == 1
 
 
+def takes_a_lock(request: Any) -> bool:
+    return b"lock.gavel" in request.body
+
+
 @pytest.mark.usefixtures("timely")
 @pytest.mark.parametrize("server", ["fake_api"], indirect=True)
 @pytest.mark.parametrize("applied", [False, True])
 def test_a_slow_refusal_does_not_wait_for_the_copy(site: Site, server: FakeKubernetes, applied: bool) -> None:
-    """The copy is sent after 1.7 s. On a slow server, a wait for its reply would take the time for a renewal."""
+    """The copy is sent after 1.7 s. On a slow server, a wait for its reply leaves too little time to renew."""
     pod = site.add()
     first = cycle(site, pod, "x")
     before = len(site.requests())
-
-    def takes(request: Any) -> bool:
-        return b"lock.gavel" in request.body
-
-    server.fault("patch", when=takes, times=1, status=422, request_delay_s=2)
-    copy = server.fault("patch", when=takes, times=1, status=0 if applied else 422, reply_delay_s=30)
+    server.fault("patch", when=takes_a_lock, times=1, status=422, request_delay_s=2.5)
+    copy = server.fault("patch", when=takes_a_lock, times=1, status=0 if applied else 422, reply_delay_s=30)
     grant = pod.locker.lock("x")
-    original, repeated, following, *_ = itertools.dropwhile(lambda r: not takes(r), site.requests()[before:])
+    original, repeated, following, *_ = itertools.dropwhile(lambda r: not takes_a_lock(r), site.requests()[before:])
     assert copy.hits == 1 and repeated.body == original.body
-    assert following.arrived_ns - original.arrived_ns < 3 * S
+    assert following.arrived_ns - original.arrived_ns < 3.5 * S
     assert grant.token > first.token
     assert site.add().locker.attempt("x") == "busy"
+
+
+@pytest.mark.usefixtures("timely")
+@pytest.mark.parametrize("server", ["fake_api"], indirect=True)
+@pytest.mark.parametrize("status", [403, 500])
+def test_other_slow_refusals_wait_for_the_copy(site: Site, server: FakeKubernetes, status: int) -> None:
+    pod = site.add()
+    cycle(site, pod, "x")
+    server.fault("patch", when=takes_a_lock, times=1, status=status, headers={"Retry-After": "1"}, request_delay_s=2.5)
+    copy = server.fault("patch", when=takes_a_lock, times=1, reply_delay_s=1.4)
+    assert pod.locker.attempt("x").startswith("locked") and copy.hits == 1

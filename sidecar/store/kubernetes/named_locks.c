@@ -66,16 +66,22 @@ static void on_written(void *call, const struct rest_reply *reply) {
     }
 }
 
+static struct rest_request write_request(struct kv_call *call) {
+    struct rest_request request = kv_rest_request(call, on_written);
+    request.is_conflict = leases_patch_refused;
+    return request;
+}
+
 void kube_locks_transact(const struct leases *leases, struct kv_call *call) {
     const struct kv_txn *txn = call->txn;
     if (kv_items_are_empty(&txn->expected)) {
         leases_get(leases, KUBE_LOCKS_LEASE, kv_rest_request(call, on_read));
     } else if (json_is_null(json_object_get(txn->expected.of[ITEM_HEAD], HEAD_TABLE))) {
         leases_write(leases, KUBE_LOCKS_LEASE, call->view->version, kube_locks_creation(txn),
-                     kv_rest_request(call, on_written));
+                     write_request(call));
     } else {
         leases_patch(leases, KUBE_LOCKS_LEASE, kube_locks_patch(txn, call->view),
-                     kv_rest_request(call, on_written));
+                     write_request(call));
     }
 }
 

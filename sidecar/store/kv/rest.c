@@ -29,7 +29,6 @@ struct rest_request kv_rest_request(struct kv_call *call,
                                    /* Members and named locks back off by themselves. */
                                    .backs_off =
                                        call->lane != LANE_ADVICE && call->kind != CALL_LOCKS,
-                                   .rereads = call->kind == CALL_LOCKS,
                                    .done = done,
                                    .context = call};
     if (call->kind == CALL_LEASE) {
