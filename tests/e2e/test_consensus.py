@@ -68,11 +68,13 @@ def test_takeover_one_ttl_after_the_last_renewal(replicas: Replicas, report: Rep
 
 
 def test_leader_outlasts_a_short_loss_of_quorum(server: Server, replicas: Replicas) -> None:
-    leader, _ = replicas.elect(ttl_s=6)
+    # A cluster then elects its own leader, which can take 3 s.
+    ttl_s = 18 if isinstance(server, Etcd) and len(server.nodes) > 1 else 6
+    leader, _ = replicas.elect(ttl_s=ttl_s)
     wait_renewed(leader, 1)
     for process in quorum_of(server):
         process.freeze()
-    time.sleep(3.3)  # a renewal is due and times out
+    time.sleep(0.55 * ttl_s)  # a renewal is due and times out
     for process in quorum_of(server):
         process.thaw()
     wait_renewed(leader)
