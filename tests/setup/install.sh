@@ -64,6 +64,9 @@ need_containers() {
 
 # The node of tests/kit/cluster.py, a browser for the status page, and tools for the release's other architecture.
 need_long() {
+    # The static build would install these itself, but then /etc would change during the run.
+    need_command bison bison
+    need_command flex flex
     if [ "$(uname -m)" = aarch64 ]; then
         need_command x86_64-linux-gnu-gcc gcc-x86-64-linux-gnu
     else
