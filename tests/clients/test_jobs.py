@@ -216,8 +216,10 @@ def app(environ, start_response):
 
 @pytest.mark.usefixtures("timely")
 def test_gunicorn_with_a_scheduler_in_each_worker(replicas, folder, closing):
+    if "python" not in LANGUAGES:
+        pytest.skip("SKIPPED: GAVEL_LANGUAGES doesn't include python")
     for module in ("apscheduler", "gunicorn"):
-        if "python" not in LANGUAGES or not importlib.util.find_spec(module):
+        if not importlib.util.find_spec(module):
             pytest.skip(f"SKIPPED: {module} is not installed (packages python3-apscheduler and gunicorn)")
     runs = folder + "/runs"
     servers = [closing(Gunicorn(folder, pod, runs)) for pod in replicas()]
