@@ -485,6 +485,7 @@ def test_a_slow_refusal_does_not_wait_for_the_copy(site: Site, server: FakeKuber
 def test_other_slow_refusals_wait_for_the_copy(site: Site, server: FakeKubernetes, status: int) -> None:
     pod = site.add()
     cycle(site, pod, "x")
+    # Without Retry-After, a 500 means a wrong server, and that case is handled earlier.
     server.fault("patch", when=takes_a_lock, times=1, status=status, headers={"Retry-After": "1"}, request_delay_s=2.5)
     copy = server.fault("patch", when=takes_a_lock, times=1, reply_delay_s=1.4)
     assert pod.locker.attempt("x").startswith("locked") and copy.hits == 1
