@@ -30,14 +30,26 @@ jobs:
     runs-on: ubuntu-latest
     permissions:
       contents: write
+      packages: write
     steps:
+      - uses: actions/checkout@v4
       - uses: actions/download-artifact@v4
         with:
           name: gavel
+          path: build/dist
+      # The runner comes with buildah and helm.
+      - id: push
+        run: |
+          printenv TOKEN | buildah login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY"
+          printenv TOKEN | helm registry login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY"
+          sh deploy/publish.sh "$REGISTRY/$GITHUB_REPOSITORY"
+        env:
+          REGISTRY: ghcr.io
+          TOKEN: ${{ github.token }}
       # The release may exist already, if it was made on the web or this job is repeated.
       - run: |
           gh release view "$GITHUB_REF_NAME" >/dev/null || gh release create "$GITHUB_REF_NAME" --verify-tag --notes ''
-          gh release upload "$GITHUB_REF_NAME" --clobber ./*
+          gh release upload "$GITHUB_REF_NAME" --clobber build/dist/*
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

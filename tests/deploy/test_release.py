@@ -1,4 +1,4 @@
-"""deploy/release.sh, run in a clone of the last commit, and the workflow that calls it."""
+"""deploy/release.sh and publish.sh, run in a clone of the last commit, and the workflow that calls them."""
 
 import filecmp
 import json
@@ -7,16 +7,19 @@ import re
 import shlex
 import shutil
 import subprocess
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+import yaml
 
 from deploy import containers
 from deploy.machine import output
+from deploy.registry import PASSWORD, USER, Registry
 from deploy.test_static import SIZE_MAX
 from deploy.tour import tour_of_stores
 from e2e.conftest import folder  # noqa: F401
-from kit.daemon import find_program
+from kit.daemon import TOOLS, find_program
 from kit.readme import ROOT
 from kit.sidecar import GAVEL
 
@@ -46,6 +49,19 @@ def test_an_inconsistent_source_is_refused(clone: Path, change: str, message: st
                           timeout=30)
     assert done.returncode == 1 and len(done.stderr.splitlines()) == 1 and message in done.stderr, done.stderr
     assert not (clone / "build").exists()
+
+
+@pytest.mark.parametrize("repository, code, message", [
+    ("", 64, "give a host and a path"),
+    ("team/gavel", 64, '"team/gavel" is not a repository'),
+    ("localhost/gavel:1", 64, "without a login or tag"),
+    ("user:secret@localhost/gavel", 64, '"...@localhost/gavel" is not'),
+    ("localhost/gavel", 1, "image-amd64.tar.gz is missing"),
+])
+def test_publishing_needs_a_repository_and_a_release(clone: Path, repository: str, code: int, message: str) -> None:
+    done = subprocess.run(["sh", "deploy/publish.sh", repository], cwd=clone, capture_output=True, text=True,
+                          timeout=30)
+    assert done.returncode == code and message in done.stderr, done.stderr
 
 
 @pytest.mark.skipif(not find_program("actionlint"), reason="actionlint is not in PATH")
@@ -159,3 +175,31 @@ def test_the_image_is_labelled_and_has_the_static_file(dist: Path, version: str,
     assert f"Architecture: {architecture}" in (root / "var/lib/dpkg/status.d/libc6").read_text()
     static = unpack_static(dist, version, architecture, folder)
     assert filecmp.cmp(root / "usr/bin/gavel", static / "gavel", shallow=False)
+
+
+@pytest.mark.long
+def test_the_workflow_pushes_both_images_and_a_chart_that_uses_them(dist: Path, version: str, folder: str,  # noqa: F811
+                                                                    tmp_path: Path) -> None:
+    if containers.skip_reason():
+        pytest.skip(f"the image of the release: {containers.skip_reason()}")
+    helm = find_program("helm") or pytest.skip("helm is not in PATH")
+    clone = dist.parent.parent
+    workflow = yaml.safe_load((clone / ".github/workflows/release.yml").read_text())
+    (step,) = (step for step in workflow["jobs"]["publish"]["steps"] if step.get("id") == "push")
+    with closing(Registry(tmp_path)) as registry:
+        env = {**registry.environment, "REGISTRY": registry.address, "TOKEN": PASSWORD, "GITHUB_ACTOR": USER,
+               "GITHUB_REPOSITORY": "Team/Gavel"}
+        env["PATH"] += f":{TOOLS}"
+        for _ in range(2):  # a job can be repeated
+            output("sh", "-ec", step["run"], cwd=clone, env=env)
+
+        repository = f"{registry.address}/team/gavel"
+        rendered = output(helm, "template", f"oci://{repository}/charts/gavel", "--version", version, env=env)
+        assert set(re.findall(r'image: "?([^"\s]+)', rendered)) == {f"{repository}:{version}"}
+        buildah = ["buildah", "--root", f"{folder}/storage", "--runroot", f"{folder}/run", "--storage-driver", "vfs"]
+        for architecture in PROCESSORS:
+            container = output(*buildah, "from", "--pull-always", "--arch", architecture, f"{repository}:{version}",
+                               env=env).strip()
+            root = Path(output(*buildah, "mount", container, env=env).strip())
+            static = unpack_static(dist, version, architecture, folder)
+            assert filecmp.cmp(root / "usr/bin/gavel", static / "gavel", shallow=False)

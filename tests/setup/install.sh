@@ -142,6 +142,7 @@ fetch_conda actionlint actionlint
     fetch_conda kubernetes-server=1.34 kube-controller-manager kube-apiserver kube-proxy kube-scheduler kubelet
 [ -n "${GAVEL_LONG:-}" ] || exit 0
 fetch_program cron cron sbin
+fetch_program docker-registry docker-registry
 fetch_npm pm2 7.0.4
 [ "$(uname -m)" != x86_64 ] || fetch_conda qemu-execve-aarch64 qemu-execve-aarch64
 for package in redis-server valkey-server postgresql; do
