@@ -1,7 +1,7 @@
 # docker compose -f docker/compose.yaml up --build
 #
 # Three replicas of a small application, each with a sidecar. The leader increments a counter in PostgreSQL. The
-# lock is in Redis. To see who leads:
+# lease is in Redis. To see who leads:
 #
 #     docker compose -f docker/compose.yaml logs -f app-1 app-2 app-3
 #     docker compose -f docker/compose.yaml exec gavel-1 gavel status

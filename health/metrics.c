@@ -89,7 +89,7 @@ static double competing_value(const struct page *page, size_t election) {
 
 static void write_competing(struct page *page) {
     per_election(page, "gavel_competing", "election",
-                 "1 while this replica leads or would take a free lock.", competing_value);
+                 "1 while this replica leads or would take a free lease.", competing_value);
     family(page, "gavel_sitting_out", "gauge",
            "1 for the reason why this replica does not compete; absent while it does.");
     for (size_t i = 0; i < page->board->count; i++) {
@@ -147,7 +147,7 @@ static void write_transitions(struct page *page) {
 
 static void write_last_renewals(struct page *page) {
     family(page, "gavel_last_renewal_timestamp_seconds", "gauge",
-           "Wall-clock time at which the store last confirmed the lock; absent if never.");
+           "Wall-clock time at which the store last confirmed the lease; absent if never.");
     for (size_t i = 0; i < page->board->count; i++) {
         int64_t real_ns = page->counters->elections[i].last_renewal_real_ns;
         if (real_ns != 0) {

@@ -48,7 +48,7 @@ groups:
             {{ $value }} replicas of {{ $labels.job }} have reported for more than two scrapes that they lead
             {{ $labels.election }}.
           runbook: >-
-            Compare the replicas' lock_space. If it differs, they do not compete for the same lock. If not, the store
+            Compare the replicas' lock_space. If it differs, they do not compete for the same lease. If not, the store
             has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in operations.md.
 
       - alert: GavelFlapping
@@ -139,7 +139,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} has been pending for 5 minutes"
-          description: A replica of {{ $labels.job }} holds the lock of {{ $labels.election }} but still waits for an older lease.
+          description: A replica of {{ $labels.job }} holds the lease of {{ $labels.election }} but still waits for an older one.
           runbook: >-
             The wait is as long as the largest ttl that any replica has used. See GavelPendingLong in operations.md.
 

@@ -111,7 +111,7 @@ tests:
               summary: 2 replicas lead billing
               description: 2 replicas of app have reported for more than two scrapes that they lead billing.
               runbook: >-
-                Compare the replicas' lock_space. If it differs, they do not compete for the same lock. If not, the store
+                Compare the replicas' lock_space. If it differs, they do not compete for the same lease. If not, the store
                 has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in operations.md.
 
   - name: leadership changes often, also across restarts

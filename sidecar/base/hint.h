@@ -1,7 +1,8 @@
 #ifndef GAVEL_BASE_HINT_H
 #define GAVEL_BASE_HINT_H
 
-/* Ends each message about a first wait, of the commands and of the clients. */
+/* Ends each message about a first wait, of the commands and of the clients. Don't change it: see
+ * RELEASED_JOB_WAIT_NEWER. */
 #define EFFICIENCY_HINT                                                                            \
     "; in development and CI, --mode efficiency or GAVEL_MODE=efficiency skips this wait"
 

@@ -1,3 +1,4 @@
+#include "base/hint.h"
 #include "base/minmax.h"
 #include "base/parse.h"
 #include "base/released.h"
@@ -91,10 +92,11 @@ static void send_end(const struct runner *runner) {
  * sidecar of 0.3.0 does not say whether it does. */
 static void explain_wait(struct runner *runner) {
     struct supervisor *supervisor = &runner->supervisor;
-    if (strcmp(runner->why, JOB_WAIT_FIRST_TEXT) == 0) {
-        supervisor_wait(supervisor, WAIT_NEW_STORE, "%s", runner->why);
-    } else if (strcmp(runner->why, JOB_WATCH_TEXT) == 0 ||
-               strncmp(runner->why, JOB_WAIT_NEWER_TEXT, strlen(JOB_WAIT_NEWER_TEXT)) == 0) {
+    if (strncmp(runner->why, RELEASED_JOB_WAIT_NEWER, strlen(RELEASED_JOB_WAIT_NEWER)) == 0) {
+        const char *rest = runner->why + strlen(RELEASED_JOB_WAIT_NEWER);
+        enum wait_cause cause = strcmp(rest, EFFICIENCY_HINT) == 0 ? WAIT_NEW_STORE : WAIT_HOLDER;
+        supervisor_wait(supervisor, cause, JOB_WAIT_NEWER_TEXT "%s", rest);
+    } else if (strcmp(runner->why, JOB_WATCH_TEXT) == 0) {
         supervisor_wait(supervisor, WAIT_HOLDER, "%s", runner->why);
     } else {
         supervisor_wait_for_store(

@@ -108,7 +108,7 @@ static void print_notes(const json_t *reply, size_t held) {
         (void)putchar('\n');
     }
     if (leaderless) {
-        print_line("None of these leads: the lock is free, or its holder keeps no member record.");
+        print_line("None of these leads: the lease is free, or its holder keeps no member record.");
     }
     for (size_t i = 0; i < json_array_size(pauses); i++) {
         print_pause(json_array_get(pauses, i), json_object_get(reply, "members"));

@@ -47,7 +47,7 @@ int cli_resign(int argc, char **argv) {
         .command = "resign",
         .synopsis = "[--leaving] [NAME]",
         .help =
-            "Gives up leadership of the election and returns once the lock is released. The\n"
+            "Gives up leadership of the election and returns once the lease is released. The\n"
             "sidecar competes again after a while.\n"
             "\n"
             "  --leaving        for a preStop hook: give up all elections, and from now on\n"

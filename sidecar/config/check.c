@@ -323,14 +323,14 @@ static void check_drain(struct checker *checker) {
         reject_time(
             checker, OPTION_DRAIN,
             "is shorter than the validity of answers (--valid-for), and this store frees the "
-            "lock as soon as the process exits; use at least",
+            "lease as soon as the process exits; use at least",
             valid_ns, ", or none if the application has stopped before");
         return;
     }
     report_warning(
         checker->report,
         "--drain is shorter than the validity of answers (--valid-for, plus 50ms for shared "
-        "pages), so gavel may exit before it can release the lock; %s",
+        "pages), so gavel may exit before it can release the lease; %s",
         frees ? "the other replicas get it as soon as the process exits, but lead only after --wait"
               : "the other replicas then wait until the lease expires");
 }

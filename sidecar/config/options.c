@@ -43,7 +43,7 @@ const struct option options[OPTION_COUNT] = {
     [OPTION_STORE] = {.name = "store",
                       .topic = TOPIC_FIRST,
                       .value = "URL",
-                      .help = "the store that keeps the locks, the same for all replicas",
+                      .help = "the store that keeps leases and locks, the same for all replicas",
                       .required = true,
                       .file_twin = true,
                       .parse = parse_store,
@@ -245,7 +245,7 @@ const struct option options[OPTION_COUNT] = {
                       .value = "TIME|none",
                       .default_text = "10s",
                       .help = "how long a shutdown waits for the application to stop "
-                              "leading. none: release the lock at once; use it only if "
+                              "leading. none: release the lease at once; use it only if "
                               "the application has certainly stopped by then",
                       .parse = parse_drain,
                       .print = print_drain,
@@ -355,7 +355,7 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_REPLICAS,
          .value = "NUMBER",
          .default_text = "0",
-         .help = "replicas with a higher number take a free lock first; may be negative",
+         .help = "replicas with a higher number take a free lease first; may be negative",
          .parse = parse_priority,
          .print = print_priority,
          .offset = AT(priority),

@@ -37,17 +37,29 @@ static const char *const doubt_texts[DOUBT_COUNT] = {
     [DOUBT_OTHER_SERVER] = "the record was written by another server, or before a restart",
     [DOUBT_UNKNOWN_SERVER] = "the server hides its identity, so its record proves nothing",
     [DOUBT_TOKEN_BEHIND] = "the record is older than a lease seen before; has the store lost data?",
-    [DOUBT_END_AHEAD] = "the lock disappeared before the recorded end of the last lease",
+    [DOUBT_END_AHEAD] = "the last lease disappeared before its recorded end",
     [DOUBT_CLOCK] = "the store's clock stepped, or has not been watched for long enough",
     [DOUBT_UNCLEAN] = "the last holder did not confirm that it had stopped",
     [DOUBT_COMEBACK] = "a comeback after a lost connection; the old token's last yes must expire",
 };
 
-static const char *const warning_names[WARNING_COUNT] = {
-    "identity-not-unique", "local-store-in-a-pod", "store-replicated-async", "eviction-policy",
-    "even-nodes",          "node-list-differs",    "listener-exposed",       "key-without-expiry",
-    "overlap-possible",    "identity-placeholder", "members-unavailable",    "address-not-unique",
-    "table-exposed",       "tls-unverified",
+static const struct {
+    const char *name, *text;
+} warnings[WARNING_COUNT] = {
+    {"identity-not-unique", "two replicas have the same identity"},
+    {"local-store-in-a-pod", "each pod may have its own lock file, and lead"},
+    {"store-replicated-async", "a failover of the store may lose the lease"},
+    {"eviction-policy", "Redis may evict the lease"},
+    {"even-nodes", "Redlock has an even number of nodes"},
+    {"node-list-differs", "the replicas list different Redlock nodes"},
+    {"listener-exposed", "--http listens beyond loopback"},
+    {"key-without-expiry", "the expiry of the lease's key had to be corrected"},
+    {"overlap-possible", "a failover of the store may leave two leaders"},
+    {"identity-placeholder", "the identity contains a placeholder"},
+    {"members-unavailable", "requests for the members' records fail"},
+    {"address-not-unique", "two members have the same --address"},
+    {"table-exposed", "the role anon or authenticated may change gavel's tables"},
+    {"tls-unverified", "the store's certificate is not verified"},
 };
 
 static const char *const safety_names[FAILOVER_COUNT] = {
@@ -88,7 +100,11 @@ const char *condition_name(enum condition condition) {
 }
 
 const char *warning_name(unsigned bit_index) {
-    return bit_index < WARNING_COUNT ? warning_names[bit_index] : "";
+    return bit_index < WARNING_COUNT ? warnings[bit_index].name : "";
+}
+
+const char *warning_text(unsigned bit_index) {
+    return bit_index < WARNING_COUNT ? warnings[bit_index].text : "";
 }
 
 const char *failover_safety_name(enum failover_safety safety) {
@@ -97,23 +113,22 @@ const char *failover_safety_name(enum failover_safety safety) {
 
 const struct election_transition election_transitions[] = {
     {STATE_UNKNOWN, STATE_FOLLOWER,
-     "the store replied; the lock is free or held by another candidate"},
-    {STATE_UNKNOWN, STATE_PENDING, "acquired the lock, but an older lease may still be trusted"},
-    {STATE_UNKNOWN, STATE_LEADER,
-     "acquired the lock, or a renewal cleared a doubt about the lease"},
-    {STATE_UNKNOWN, STATE_RESIGNING, "has to release the lock while its lease is in doubt"},
+     "the store replied; the lease is free or held by another candidate"},
+    {STATE_UNKNOWN, STATE_PENDING, "acquired the lease, but an older one may still be trusted"},
+    {STATE_UNKNOWN, STATE_LEADER, "acquired the lease, or a renewal cleared a doubt about it"},
+    {STATE_UNKNOWN, STATE_RESIGNING, "has to release the lease while it is in doubt"},
     {STATE_FOLLOWER, STATE_UNKNOWN, "no reply from the store for a whole ttl"},
-    {STATE_FOLLOWER, STATE_PENDING, "acquired the lock, but an older lease may still be trusted"},
-    {STATE_FOLLOWER, STATE_LEADER, "acquired the lock, and no older lease can be trusted"},
-    {STATE_PENDING, STATE_LEADER, "the wait is over, and a later renewal confirmed the lock"},
-    {STATE_PENDING, STATE_FOLLOWER, "the store reports that the lock is lost"},
+    {STATE_FOLLOWER, STATE_PENDING, "acquired the lease, but an older one may still be trusted"},
+    {STATE_FOLLOWER, STATE_LEADER, "acquired the lease, and no older one can be trusted"},
+    {STATE_PENDING, STATE_LEADER, "the wait is over, and a later renewal confirmed the lease"},
+    {STATE_PENDING, STATE_FOLLOWER, "the store reports that the lease is lost"},
     {STATE_PENDING, STATE_UNKNOWN, "could not renew in time"},
-    {STATE_PENDING, STATE_RESIGNING, "has to release the lock before leading"},
-    {STATE_LEADER, STATE_FOLLOWER, "the store reports that the lock is lost"},
+    {STATE_PENDING, STATE_RESIGNING, "has to release the lease before leading"},
+    {STATE_LEADER, STATE_FOLLOWER, "the store reports that the lease is lost"},
     {STATE_LEADER, STATE_UNKNOWN,
      "could not renew in time, or a clock step put the lease in doubt"},
     {STATE_LEADER, STATE_RESIGNING, "steps down, resigns or drains"},
-    {STATE_RESIGNING, STATE_FOLLOWER, "released the lock, or its lease expired"},
+    {STATE_RESIGNING, STATE_FOLLOWER, "released the lease, or it expired"},
     {STATE_RESIGNING, STATE_UNKNOWN, "the lease expired, and the store does not reply"},
 };
 

@@ -103,6 +103,8 @@ enum warning {
 #define WARNING_COUNT 14
 /* "identity-not-unique" for bit 0, and so on. Static strings. */
 const char *warning_name(unsigned bit_index);
+/* What it means, as a clause for people. */
+const char *warning_text(unsigned bit_index);
 
 /* What a failover of the store may lose. The names are a stable interface. */
 enum failover_safety {

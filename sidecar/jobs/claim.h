@@ -1,7 +1,6 @@
 #ifndef GAVEL_JOBS_CLAIM_H
 #define GAVEL_JOBS_CLAIM_H
 
-#include "base/hint.h"
 #include "election/reply.h"
 #include "store/records.h"
 
@@ -140,13 +139,11 @@ bool job_must_restore(const struct job_memory *memory, const struct job_record *
 /* Whether the newest record may still prevent a double run, so that a loss must be noticed soon. */
 bool job_matters(const struct job_memory *memory, int64_t now_ms);
 
-/* The messages for the last two waits below. Don't change them: `gavelctl job` and the clients of
- * other versions match these texts. */
+/* The messages for the last two waits below. Don't change the first: `gavelctl job` and the clients
+ * of other versions match it. For the second, see RELEASED_JOB_WAIT_NEWER. */
 #define JOB_WATCH_TEXT "the last run may still be going on"
-#define JOB_WAIT_NEWER_TEXT "there is no sure record of the last run; this takes one ttl"
-#define JOB_WAIT_FIRST_TEXT JOB_WAIT_NEWER_TEXT EFFICIENCY_HINT
-#define JOB_WAIT_HIDDEN_TEXT                                                                       \
-    JOB_WAIT_NEWER_TEXT " each time, because the store hides its identity" EFFICIENCY_HINT
+#define JOB_WAIT_NEWER_TEXT                                                                        \
+    "the job is new, or the store may have lost its last run; checking takes one ttl"
 
 enum job_verdict {
     JOB_START,

@@ -1,7 +1,9 @@
 #include "jobs/runs.h"
 
 #include "base/clock.h"
+#include "base/hint.h"
 #include "base/minmax.h"
+#include "base/released.h"
 #include "jobs/details.h"
 
 #include <inttypes.h>
@@ -214,6 +216,21 @@ static bool awaits_beat(const struct job *job, const struct caller *caller) {
     return job->setup->brief && !caller->call.now && job->memory.newest.beats == 0;
 }
 
+static void explain_wait(const struct job *job, struct caller *caller, enum job_verdict verdict,
+                         uint32_t server_mark) {
+    if (verdict == JOB_WATCH) {
+        calls_tell(job, caller, JOB_WATCH_TEXT);
+        return;
+    }
+    /* The clients send no command, and log the text as it is. */
+    bool is_gavelctl = caller->call.command != 0;
+    char text[JOBS_LINE_SIZE];
+    (void)snprintf(text, sizeof text, "%s%s" EFFICIENCY_HINT,
+                   is_gavelctl ? RELEASED_JOB_WAIT_NEWER : JOB_WAIT_NEWER_TEXT,
+                   server_mark == 0 ? " each time, because the store hides its identity" : "");
+    calls_tell(job, caller, text);
+}
+
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
     bool runs_here = calls_first(job, CALL_RUNNING) != NULL;
@@ -235,8 +252,7 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         if (verdict == JOB_DONE || verdict == JOB_BUSY || (runs_here && !caller->call.overlap)) {
             skip(job, caller, verdict != JOB_DONE);
         } else if (verdict != JOB_START) {
-            const char *doubt = server_mark == 0 ? JOB_WAIT_HIDDEN_TEXT : JOB_WAIT_FIRST_TEXT;
-            calls_tell(job, caller, verdict == JOB_WATCH ? JOB_WATCH_TEXT : doubt);
+            explain_wait(job, caller, verdict, server_mark);
             job->due_ns = min_i64(job->due_ns, until_ns);
         } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
             earliest = caller;

@@ -185,9 +185,9 @@ static void report_progress(struct group *group, struct order *order,
     }
     if (!candidacy->held) {
         order_report(group, order,
-                     candidacy->failing ? "waiting for the store" : "the lock is free");
+                     candidacy->failing ? "waiting for the store" : "the lease is free");
     } else if (candidacy->holder == record_hash(order->transfer.target)) {
-        order_report(group, order, "%s has the lock, and will confirm that it leads",
+        order_report(group, order, "%s has the lease, and will confirm that it leads",
                      order->transfer.target);
     } else if (awaited == NULL && order_member(group, order) != NULL) {
         order_report(group, order, "%s is handing over", holder_name(group, candidacy));
@@ -222,7 +222,7 @@ static void step_waiting(struct group *group, struct order *order,
         }
     } else if (candidacy->held && !target_holds && candidacy->token > order->transfer.token) {
         order_fail(group, order, "transfer-failed",
-                   "%s did not take over; %s has the lock with a new token. Try again", target,
+                   "%s did not take over; %s has the lease with a new token. Try again", target,
                    holder_name(group, candidacy));
     } else if (!ours) {
         order_fail(group, order, "transfer-failed",

@@ -134,8 +134,8 @@ enum condition board_condition(const struct board_entry *entry) {
 static const char *const reason_details[REASON_COUNT] = {
     [REASON_STARTING] = ("no reply from " RELEASED_STORE_PROBLEM " yet"),
     [REASON_WAITING_FOR_OLD_LEASE] =
-        "the lock was not released, so its last holder may still lead or come back",
-    [REASON_FOREIGN_VALUE] = "the lock has a value that gavel did not write and will not touch",
+        "the lease was not released, so its last holder may still lead or come back",
+    [REASON_FOREIGN_VALUE] = "another program is using the election's key",
     [REASON_DEADLINE] = ("the lease expired before " RELEASED_STORE_PROBLEM " confirmed a renewal"),
     [REASON_STORE_UNREACHABLE] = (RELEASED_STORE_PROBLEM " is unreachable"),
     [REASON_STORE_REFUSED] = (RELEASED_STORE_PROBLEM " replied with an error"),
@@ -164,7 +164,7 @@ static void pending_detail(const struct view *view, char *text, size_t size) {
         snprintf(text, size, "waiting for another %.1f s: %s", (double)left_ns / (double)NS_PER_S,
                  why);
     } else {
-        snprintf(text, size, "the wait is over; one more renewal must confirm the lock");
+        snprintf(text, size, "the wait is over; one more renewal must confirm the lease");
     }
 }
 
@@ -181,7 +181,7 @@ void board_set_problem(struct board_entry *entry, const char *text) {
 
 static const char *explain(const struct board_entry *entry, const struct answer *answer) {
     if (answer->state == STATE_RESIGNING) {
-        return "keeping the lock until all answers given as leader have expired";
+        return "keeping the lease until all answers given as leader have expired";
     }
     if (answer->leader && entry->problem == NULL && entry->view.doubt == DOUBT_COMEBACK) {
         return "made a comeback after a lost connection, with a new token";

@@ -81,7 +81,7 @@ static bool examine_store(const struct scope *scope, const struct answer *answer
             "the store did not confirm the last renewal%s%s", colon, why);
     } else if (answer->reason == REASON_FOREIGN_VALUE) {
         add(scope, LEVEL_CRITICAL, "foreign-value", "",
-            "the lock has a value that gavel did not write");
+            "another program is using the election's key");
     } else if (answer->reason == REASON_STARTING && answer->state == STATE_UNKNOWN &&
                problem == NULL) {
         add(scope, LEVEL_NOTICE, "starting", "", "the store has not replied yet");
@@ -111,7 +111,7 @@ static void examine_vacancy(const struct scope *scope, const struct answer *answ
     }
     if (answer->state == STATE_PENDING) {
         add(scope, LEVEL_NOTICE, "pending", "",
-            "this replica has the lock and waits for an older lease to end");
+            "this replica is the next leader, and waits for an older lease to end");
     } else if (answer->reason == REASON_WAITING_FOR_OLD_LEASE &&
                scope->entry->view.sit_out == SIT_OUT_NONE) {
         add(scope, LEVEL_NOTICE, "pending", "", "this replica waits for an older lease to end");
@@ -121,7 +121,7 @@ static void examine_vacancy(const struct scope *scope, const struct answer *answ
         add(scope, LEVEL_CRITICAL, "vacant", "", "no running replica is known. %s",
             MEMBERS_ELSEWHERE_TEXT);
     } else if (out < live || !scope->entry->standing.counted) {
-        add(scope, LEVEL_CRITICAL, "vacant", "", "no replica has taken the lock");
+        add(scope, LEVEL_CRITICAL, "vacant", "", "no replica has taken the lease");
     } else if (paused == live) {
         add(scope, LEVEL_CRITICAL, "all-paused", "", "every member is paused");
     } else {
@@ -174,7 +174,7 @@ static void examine_past(const struct scope *scope, const struct board_survey *s
     const char *failure = recent_app_failure(recent, now_ns);
     if (failure != NULL) {
         add(scope, LEVEL_WARNING, "app-failed", "",
-            "this replica's application has lost the lock in the last %d minutes (%s)",
+            "this replica's application has lost the lease in the last %d minutes (%s)",
             RECENT_MINUTES, failure);
     }
     if (is_flapping(scope, survey)) {
@@ -374,7 +374,7 @@ void findings_examine_process(struct findings *findings, const struct board *boa
     examine_recent(&scope);
     for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
         if (((warnings | board->process_warnings) >> bit & 1U) != 0) {
-            add(&scope, LEVEL_WARNING, "warning", warning_name(bit), "gavel warns of %s",
+            add(&scope, LEVEL_WARNING, "warning", warning_name(bit), "%s (%s)", warning_text(bit),
                 warning_name(bit));
         }
     }

@@ -54,12 +54,12 @@ static void say_who_leads(char *sentence, const struct tally *tally) {
                     tally->unknown ? "This sidecar can't tell who leads " : "Nobody leads ");
     } else if (tally->several) {
         text_append(sentence, SENTENCE_SIZE, "Several replicas %s ",
-                    tally->doubted ? "hold the locks of" : "lead");
+                    tally->doubted ? "hold the leases of" : "lead");
     } else {
         text_append(sentence, SENTENCE_SIZE, "%s %s ", tally->holder,
                     !tally->doubted     ? "leads"
-                    : tally->count == 1 ? "holds the lock of"
-                                        : "holds the locks of");
+                    : tally->count == 1 ? "holds the lease of"
+                                        : "holds the leases of");
     }
     if (tally->count == 1 || tally->vacant == 1) {
         text_append(sentence, SENTENCE_SIZE, "%s", tally->name);

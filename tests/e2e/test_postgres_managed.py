@@ -150,7 +150,7 @@ def test_fixed_transaction_timeout_is_refused(start, refusing):
     url = refusing("fixed", FIXED_TIMEOUT)
     pod = start("pod-a", "--ttl", "1s", "--pg-lock", "transaction", store=url)
     wait_status(pod, reason="store-refused", timeout=30,
-                detail="transaction_timeout is 5000 ms and would end the lock's transaction: "
+                detail="transaction_timeout is 5000 ms and would end the lease's transaction: "
                        "ALTER ROLE")
     assert not pod.event("state", to="leader")
     other = start("pod-b", "--ttl", "1s", store=url)

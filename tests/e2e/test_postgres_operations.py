@@ -43,7 +43,7 @@ def test_replica_with_another_key_waits_for_the_leader_to_end(pods: Pods, postgr
     wait_until(lambda: "--pg-key" in (new.status()["detail"] or ""), 30)
     verdict = run(GAVEL, "status", "--socket", new.socket_path).stdout
     own = run(GAVEL, "key", "a").stdout.strip()
-    assert f"lock key {key.replace(',', ', ')}, but this replica uses {own}:" in " ".join(verdict.split())
+    assert f"the key {key.replace(',', ', ')}, but this replica uses {own}:" in " ".join(verdict.split())
     assert postgres.sql("SELECT holder FROM gavel_election") == "pod-a"
     assert not new.event("state", to="leader")
     old.kill9()
@@ -70,7 +70,7 @@ def test_grant_under_another_key_during_the_wait_is_noticed(pods: Pods, postgres
     wait_status(pod, state="pending", timeout=30)
     other.ask("INSERT INTO gavel_election SELECT 0, 5, 1, namespace, name, token, 'other', nonce, pg_backend_pid(),"
               " ttl_ms, ttl_ms, granted, seen, clean, prior, server FROM gavel_election")
-    wait_until(lambda: "with lock key 5," in pod.log(), 30)
+    wait_until(lambda: "with the key 5," in pod.log(), 30)
     freed = boottime_ns()
     other.ask("SELECT pg_advisory_unlock(5)")
     assert pod.wait_leader(30).receive - freed >= 3 * S

@@ -13,8 +13,8 @@ pytestmark = pytest.mark.quick
 
 TTL = ("--ttl", "1s")
 TTL_NS = 1 * S
-AHEAD = "the lock disappeared before the recorded end of the last lease"
-FOREIGN = "the lock has a value that gavel did not write"
+AHEAD = "the last lease disappeared before its recorded end"
+FOREIGN = "another program is using the election's key"
 REPLACE = "redis.call('DEL', KEYS[1]) return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))"
 
 

@@ -315,7 +315,7 @@ def test_a_dead_holder_does_not_lead(folder: str, closing: Closing) -> None:
     pod.kill9()
     wait_until(lambda: "no sign of life" in ask("status")["detail"], PATIENCE_S, poll=0.5)
     assert on_terminal(GAVEL, "status", *where, env=crew.route.env).startswith(
-        "pod-a holds the lock of a, but the holder shows no sign of life.")
+        "pod-a holds the lease of a, but the holder shows no sign of life.")
     assert [(m["role"], m["condition"]) for m in ask("members")["members"]] == [("unknown", "unknown")]
 
 

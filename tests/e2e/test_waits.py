@@ -2,6 +2,7 @@
 when a line is due."""
 
 import signal
+import socket
 import time
 from collections.abc import Callable, Sequence
 
@@ -108,8 +109,21 @@ def test_cron_gets_no_line_at_each_due_time(hides_identity: bool, calls: Calls, 
     for first in True, False:
         commands = calls("--store", redis.url, "--ttl", "2500ms", "--now", which=CALLS[2:])
         if first and not hides_identity:
-            expect_one_line(commands, "no sure record")
+            expect_one_line(commands, "the job is new")
         expect_runs(commands)
+
+
+@pytest.mark.parametrize("options, words", [
+    (",command=7", "there is no sure record of the last run; this takes one ttl"),
+    ("", "the job is new, or the store may have lost its last run; checking takes one ttl")])
+def test_only_gavelctl_gets_the_words_that_its_released_version_matches(options: str, words: str, start: Start) -> None:
+    with socket.socket(socket.AF_UNIX) as caller:
+        caller.settimeout(30)
+        caller.connect(start("a").socket_path)
+        caller.sendall(f"job x {'1' * 32} {int(time.time() * 1000)} 60000 0{options}\n".encode())
+        with caller.makefile() as lines:
+            line = next(line for line in lines if "one ttl" in line)
+    assert line == f"wait {words}; in development and CI, --mode efficiency or GAVEL_MODE=efficiency skips this wait\n"
 
 
 def test_a_new_store_names_the_setting_and_outlasts_the_timeout(calls: Calls, redis: Redis) -> None:

@@ -26,7 +26,7 @@ def job(pod, name, once_per, *words, **popen):
 
 def without_first_wait(text, calls=1):
     """Each call for a job's first run says once why it is late, if the ttl is 2 s or more."""
-    line = r"(?m)^gavel(ctl)? job: .*: waiting: there is no sure record of the last run; this takes one ttl; .*\n"
+    line = r"(?m)^gavel(ctl)? job: .*: waiting: (the job is new|there is no sure record).* takes one ttl; .*\n"
     return re.sub(line, "", text, count=calls)
 
 

@@ -254,7 +254,9 @@ static bool local_reload(struct store *base, const struct store_access *access,
                          struct error *error) {
     struct local_store *store = (struct local_store *)base;
     if (strcmp(store->base.setup.access.url, access->url) != 0) {
-        error_set(error, "names another folder, which has other locks; restart gavel to use it");
+        error_set(
+            error,
+            "names another folder, which has other leases and locks; restart gavel to use it");
         return false;
     }
     store->base.setup.access = *access;

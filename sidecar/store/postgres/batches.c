@@ -202,7 +202,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
                         pg_why_not_committed(reply));
     } else if (!pg_is_true(pg_value(pg_find_result(reply, "row"), 0, "here"))) {
         pg_batches_fail(batches, call, PG_FAILURE_WRONG_SERVER,
-                        "the connections for locks and for records reach different servers");
+                        "the connections for leases and for records reach different servers");
     } else if (call->batch->trial != TRIAL_NONE) {
         after_trial(batches, call, reply);
     } else if (step == PG_BATCH_CHECK) {

@@ -402,7 +402,7 @@ static bool check_settings(struct pg_lock_check *check, const struct pg_reply *r
     if (params->options->transaction && limit[0] != '\0' && strcmp(limit, "0") != 0) {
         char text[2 * PG_TEXT_MAX];
         (void)snprintf(text, sizeof text,
-                       "transaction_timeout is %.20s ms and would end the lock's transaction: "
+                       "transaction_timeout is %.20s ms and would end the lease's transaction: "
                        "ALTER ROLE %.60s SET transaction_timeout = 0",
                        limit, check->role);
         return reject(check, PG_FAILURE_CONFIG, text);

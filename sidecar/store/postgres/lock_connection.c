@@ -69,7 +69,7 @@ static void add_pooler_hint(char text[PG_TEXT_MAX]) {
     if (strncmp(text, "08P01", 5) == 0 && strstr(text, "transaction timeout") != NULL) {
         size_t used = strlen(text);
         (void)snprintf(text + used, PG_TEXT_MAX - used,
-                       ": the pooler ended the lock's transaction; set its "
+                       ": the pooler ended the lease's transaction; set its "
                        "%stransaction_timeout to 0",
                        strstr(text, "idle") != NULL ? "idle_" : "");
     }

@@ -154,8 +154,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-lock",
      .value = "session|transaction",
      .default_text = "session",
-     .help = "session: one connection holds all locks; transaction: an open "
-             "transaction holds each lock, for use behind a transaction pooler",
+     .help = "session: one connection holds all leases; transaction: an open "
+             "transaction holds each lease, for use behind a transaction pooler",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(transaction),

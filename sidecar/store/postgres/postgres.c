@@ -903,14 +903,18 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
         return false;
     }
     if (!pg_url_same_database(store->base.setup.access.url, access->url)) {
-        error_set(error, "names another database, which has other locks; restart gavel to use it");
+        error_set(
+            error,
+            "names another database, which has other leases and locks; restart gavel to use it");
         return false;
     }
     /* It may lead to another cluster, with other locks, while this replica still leads. */
     bool connected = store->connected_before || store->named_locks.connected_before;
     if (connected && !pg_url_same_host(store->base.setup.access.url, access->url)) {
-        error_set(error, "names another host or port, which may have other locks; restart gavel to "
-                         "use it");
+        error_set(
+            error,
+            "names another host or port, which may have other leases and locks; restart gavel to "
+            "use it");
         return false;
     }
     store->base.setup.access = *access;

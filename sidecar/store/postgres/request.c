@@ -268,7 +268,7 @@ static bool awaits_probe(const struct pg_op *op) {
 static struct pg_decision after_probe_beside_row(struct pg_election *election, bool own) {
     election->op.probe = PG_PROBE_NONE;
     if (!own) {
-        return reply_no(election, "the lock is gone");
+        return reply_no(election, "the advisory lock is gone");
     }
     return election->op.stage == PG_STAGE_ROW_DONE ? reply_yes(election)
                                                    : (struct pg_decision){.next = PG_NEXT_WAIT};
@@ -287,7 +287,7 @@ static struct pg_decision key_collision(const struct pg_election *election, cons
                                         const char *name) {
     char text[PG_TEXT_MAX];
     (void)snprintf(text, sizeof text,
-                   "lock key %s already belongs to %.30s/%.60s in the table: use another "
+                   "advisory lock %s already belongs to %.30s/%.60s in the table: use another "
                    "name or --pg-key",
                    election->name.key.text, namespace_, name);
     return reply_unsure(REASON_STORE_REFUSED, text);
@@ -383,7 +383,7 @@ static struct pg_decision after_probe(struct pg_election *election, const PGresu
         return reply_no(election, "the table has a later grant, or no record of this one");
     }
     if (!election->grant.minted) {
-        return reply_no(election, "the lock has no token");
+        return reply_no(election, "the lease has no token");
     }
     return queue_row_probe(election) ? (struct pg_decision){.next = PG_NEXT_WAIT}
                                      : reply_yes(election);
@@ -399,7 +399,7 @@ static struct pg_decision after_acquire(struct pg_election *election, const stru
         return reply_with_holder(election, keys, row);
     }
     if (job->action == PG_TRY && !election->grant.held) {
-        return disconnect("the server granted the lock, but pg_locks does not have it");
+        return disconnect("the server granted the advisory lock, but pg_locks does not have it");
     }
     if (job->action == PG_INSPECT) {
         return reply_with_holder(election, keys, row);
@@ -413,7 +413,7 @@ static struct pg_decision after_acquire(struct pg_election *election, const stru
 static struct pg_decision after_unlock(struct pg_op *op, bool good) {
     assert(op->stage == PG_STAGE_LOCK_SENT);
     if (!good) {
-        return disconnect("the lock was released, but is still there");
+        return disconnect("the advisory lock was released, but is still there");
     }
     if (op->failing) {
         return reply_unsure(REASON_STORE_REFUSED, op->text);
@@ -457,19 +457,20 @@ struct pg_decision pg_request_lock_replied(struct pg_election *election,
     if (job->action == PG_INSPECT && own && !election->grant.held &&
         !election->params->options->transaction) {
         /* An error does not undo a session lock, and this sidecar may never try again. */
-        return unlock_and_fail(&election->op, "released a lock that a failed statement had left");
+        return unlock_and_fail(&election->op,
+                               "released an advisory lock that a failed statement had left");
     }
     if (has_row(keys, row) && !row_matches_name(election, keys, row)) {
         if (election->grant.held) {
-            return unlock_and_fail(&election->op,
-                                   "its lock key belongs to another election in the table: change "
-                                   "--pg-key");
+            return unlock_and_fail(
+                &election->op, "its advisory lock belongs to another election in the table: change "
+                               "--pg-key");
         }
         return key_collision(election, pg_value(keys, row, "namespace"),
                              pg_value(keys, row, "name"));
     }
     if (job->action == PG_PROBE && !own) {
-        return reply_no(election, "the lock is gone");
+        return reply_no(election, "the advisory lock is gone");
     }
     if (election->op.request.op == OP_ACQUIRE) {
         return after_acquire(election, job, returned, keys, row);
@@ -541,12 +542,12 @@ static enum prior_doubt parse_prior(const char *prior) {
 /* NULL: it is seen. */
 static const char *why_lock_is_unseen(const PGresult *row) {
     if (!pg_is_true(pg_value(row, 0, "here"))) {
-        return "the second connection does not see the lock: the connections reach different "
+        return "the second connection does not see the lease: the connections reach different "
                "servers";
     }
     return pg_is_true(pg_value(row, 0, "held"))
                ? NULL
-               : "the second connection does not see the lock: it was lost";
+               : "the second connection does not see the lease: it was lost";
 }
 
 /* Explains why the statement changed no row, from the row read after it. */
@@ -560,14 +561,14 @@ static const char *why_not_written(const struct pg_reply *reply,
     if (row != NULL && PQntuples(row) == 1) {
         if (strcmp(pg_value(row, 0, "row"), election->name.namespace_) != 0 ||
             strcmp(pg_value(row, 0, "name"), election->name.name) != 0) {
-            return "its lock key belongs to another election in the table: change "
+            return "its advisory lock belongs to another election in the table: change "
                    "--pg-key of one of them";
         }
         const char *unseen = why_lock_is_unseen(row);
         return unseen != NULL ? unseen : "no token was issued: it would exceed 10^14";
     }
     return "no token was issued: it would exceed 10^14, or the second connection "
-           "does not see the lock";
+           "does not see the lease";
 }
 
 static struct pg_decision reply_not_committed(const struct pg_reply *reply) {
@@ -580,7 +581,7 @@ static struct pg_decision reply_not_committed(const struct pg_reply *reply) {
 static struct pg_decision refuse_other_key(struct pg_election *election, const PGresult *other) {
     char text[PG_TEXT_MAX];
     (void)snprintf(text, sizeof text,
-                   "%.40s holds this election with lock key %.24s, but this replica uses %.24s: "
+                   "%.40s holds this election with the key %.24s, but this replica uses %.24s: "
                    "give all replicas the same --pg-key",
                    pg_value(other, 0, "holder"), pg_value(other, 0, "other_key"),
                    election->name.key.text);

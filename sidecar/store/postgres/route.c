@@ -145,7 +145,7 @@ static const char *target_problem(const PQconninfoOption *options) {
             return "names no host: write postgresql://USER@HOST:PORT/DATABASE";
         }
         if (value_of(options, "dbname")[0] == '\0') {
-            return "names no database, and each database has its own locks: write "
+            return "names no database, and each database has its own leases: write "
                    "postgresql://USER@HOST:PORT/DATABASE";
         }
     }
@@ -392,7 +392,7 @@ static bool read_target(const char *url, bool has_password, struct pg_target *ta
         good = false;
     } else if (strcmp(value_of(all, "dbname"), nobody) == 0) {
         pg_copy_line(text, PG_TEXT_MAX,
-                     "the service names no database, and each database has its own locks: "
+                     "the service names no database, and each database has its own leases: "
                      "add dbname to it (pg_service.conf)");
         good = false;
     }

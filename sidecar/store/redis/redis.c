@@ -458,7 +458,9 @@ static bool is_known_server(const struct redis_store *store, const char *run_id)
 /* Returns whether the connection to the URL's server stays. */
 static bool check_server(struct redis_store *store, const struct redis_connector *connector) {
     if (store->back.open && !is_known_server(store, connector->handshake.run_id)) {
-        go_back(store, "leads to another server, which has other locks; restart gavel to use it");
+        go_back(
+            store,
+            "leads to another server, which has other leases and locks; restart gavel to use it");
         return false;
     }
     store->back.open = false;
@@ -780,7 +782,7 @@ static bool redis_parse(const char *text, struct store_url *parsed, struct error
 
 static const char *lock_space_problem(const struct redis_url *old, const struct redis_url *fresh) {
     if (old->database != fresh->database) {
-        return "names another database, which has other locks";
+        return "names another database, which has other leases and locks";
     }
     if (old->sentinel != fresh->sentinel || strcmp(old->master, fresh->master) != 0) {
         return "names another master, or reaches it in another way (Sentinel)";

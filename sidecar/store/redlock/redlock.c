@@ -197,7 +197,7 @@ static void explain(const struct redlock_store *store, const struct round *round
     }
     if (round->list_conflict) {
         snprintf(event->text, sizeof event->text,
-                 "the lock is in use with a node list that differs from ours by more than one; "
+                 "the lease is in use with a node list that differs from ours by more than one; "
                  "change the list one node at a time");
     } else if (round->one_server) {
         snprintf(event->text, sizeof event->text,

@@ -113,11 +113,11 @@ static void history(void **state) {
 
 static void transfer_shows_progress(void **state) {
     struct fake_sidecar *fake = *state;
-    FAKE(fake, ANSWER("transfer b x", "wait a steps down\nwait b has the lock\x1b\nok\n"));
+    FAKE(fake, ANSWER("transfer b x", "wait a steps down\nwait b has the lease\x1b\nok\n"));
     assert_int_equal(RUN(fake, "transfer", "b", "--election", "x"), 0);
     assert_string_equal(fake->out, "b leads x.\n");
     assert_string_equal(fake->err, "gavelctl transfer: a steps down\n"
-                                   "gavelctl transfer: b has the lock?\n");
+                                   "gavelctl transfer: b has the lease?\n");
     fake_join(fake);
 }
 

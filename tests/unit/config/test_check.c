@@ -203,7 +203,7 @@ static void short_drain_with_postgres(void **state) {
     unload(&l);
     load(&l, WORDS("--store=postgres://h/d", "--election=a", "--drain=1s", "--mode=efficiency"),
          NO_WORDS);
-    assert_one_error(&l, WORDS("--drain \"1s\"", "frees the lock", "2.05s", "none"));
+    assert_one_error(&l, WORDS("--drain \"1s\"", "frees the lease", "2.05s", "none"));
     unload(&l);
     load(&l, WORDS("--store=postgres://h/d", "--election=a", "--drain=3s", "--mode=efficiency"),
          NO_WORDS);

@@ -154,7 +154,7 @@ static void test_detail(void **state) {
     entry->view.wait_until_ns = clock_now().boot_ns;
     expect_detail(fixture, entry, "the wait is over", "");
     entry->view.state = STATE_RESIGNING;
-    expect_detail(fixture, entry, "keeping the lock until", "");
+    expect_detail(fixture, entry, "keeping the lease until", "");
     entry->view.state = STATE_UNKNOWN;
     entry->view.reason = REASON_STORE_UNREACHABLE;
     expect_detail(fixture, entry, "the store is unreachable", "");
@@ -176,7 +176,7 @@ static void test_detail(void **state) {
     entry->view.reason = REASON_APP_GONE;
     expect_detail(fixture, entry, BOARD_LACKS_APP_TEXT, "--require-app never");
     entry->view.state = STATE_RESIGNING;
-    expect_detail(fixture, entry, "keeping the lock until", "");
+    expect_detail(fixture, entry, "keeping the lease until", "");
     entry->view.sit_out = SIT_OUT_NONE;
     board_set_problem(entry, "timeout");
     lead(entry, NS_PER_S);

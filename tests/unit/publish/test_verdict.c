@@ -105,7 +105,7 @@ static void test_other_members(void **state) {
          "pod-b leads billing, but the leader is not ready."},
         {{.identity = "pod-b", .silent = true},
          "critical holder-silent",
-         "pod-b holds the lock of billing, but the holder shows no sign of life."},
+         "pod-b holds the lease of billing, but the holder shows no sign of life."},
         {{.identity = "c", .silent = true},
          "warning member-silent",
          "pod-b leads billing, but c shows no sign of life."},
@@ -143,7 +143,7 @@ static void test_the_store(void **state) {
     follow(entry, "");
     entry->view.reason = REASON_STORE_REFUSED; /* a follower keeps it */
     expect(&fixture->board, entry, "critical vacant",
-           "Nobody leads billing: no replica has taken the lock.");
+           "Nobody leads billing: no replica has taken the lease.");
     board_set_problem(entry, "NOPERM");
     expect(&fixture->board, entry, "critical store-refused",
            "This sidecar can't tell who leads billing: the store replies with an error: NOPERM.");
@@ -154,9 +154,9 @@ static void test_the_store(void **state) {
     assert_int_equal(entry->handouts.until_ns, 0);
     follow(entry, "?");
     entry->view.reason = REASON_FOREIGN_VALUE;
-    expect(&fixture->board, entry, "critical foreign-value",
-           "This sidecar can't tell who leads billing: the lock has a value that gavel did not "
-           "write.");
+    expect(
+        &fixture->board, entry, "critical foreign-value",
+        "This sidecar can't tell who leads billing: another program is using the election's key.");
     board_set_problem(entry, "");
 }
 
@@ -172,6 +172,17 @@ static void test_several_elections(void **state) {
     entries[2].view = (struct view){.state = STATE_RESIGNING, .warnings = WARNING_EVEN_NODES};
     expect(&fixture->board, NULL, "warning handover no-standby warning",
            "Nobody leads mailer: this replica is handing over.");
+}
+
+static void test_each_warning_is_explained(void **state) {
+    struct board_fixture *fixture = *state;
+    fixture->board.process_warnings = WARNING_MEMBERS_UNAVAILABLE;
+    expect(&fixture->board, NULL, "warning warning",
+           "pod-b leads all 3 elections, but requests for the members' records fail "
+           "(members-unavailable).");
+    for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
+        assert_non_null(warning_text(bit));
+    }
 }
 
 static bool next_failed_job(void *context, size_t election, size_t *cursor, struct board_job *job) {
@@ -286,6 +297,7 @@ int main(void) {
         TEST(test_jobs_that_run_too_often),
         TEST(test_jobs_that_fail_hang_or_are_not_called),
         TEST(test_incidents_are_forgotten_after_the_alert_has_ended),
+        TEST(test_each_warning_is_explained),
     };
     return cmocka_run_group_tests_name("verdict", tests, NULL, NULL);
 }

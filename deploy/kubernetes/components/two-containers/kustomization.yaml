@@ -1,7 +1,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 # For clusters without native sidecars, with any store. gavel is an ordinary container that starts before the
-# application. Both get SIGTERM at the same time, so gavel has to drain: it keeps the lock until its last answer
+# application. Both get SIGTERM at the same time, so gavel has to drain: it keeps the lease until its last answer
 # has expired, and longer while an application is attached. Do not use this in a Job: its pod would never complete.
 patches:
   - target:
