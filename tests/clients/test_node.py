@@ -53,6 +53,11 @@ def test_a_pause_between_two_clocks_loses_no_lock(start) -> None:
                    env=clean_env({"GAVEL_CLIENTS": CLIENTS}), check=True, timeout=60)
 
 
+def run_script(script: str, *arguments: str, module: str = "gavel.mjs") -> str:
+    command = ["node", "--input-type=module", "-e", script, f"{CLIENTS}/node/{module}", *arguments]
+    return subprocess.check_output(command, text=True, timeout=60, env=clean_env()).strip()
+
+
 def test_locks_write_once_in_each_turn_and_let_an_idle_process_end(start: Callable[..., Sidecar]) -> None:
     pod = start("pod-a", "--mode", "efficiency")
     script = """
@@ -65,6 +70,57 @@ def test_locks_write_once_in_each_turn_and_let_an_idle_process_end(start: Callab
         await new Promise(setImmediate)
         Socket.prototype.write = write
         console.log(JSON.stringify(sent.slice(0, 3)), process.getActiveResourcesInfo().includes('Timeout'))"""
-    done = subprocess.run(["node", "--input-type=module", "-e", script, CLIENTS + "/node/gavel.mjs",
-                           pod.socket_path], capture_output=True, text=True, timeout=60, env=clean_env())
-    assert done.stdout == r'["lock 1 - 1 a\n","unlock 1\n","lock 2 - 1 b\nlock 3 - 1 c\n"] false' + "\n", done.stderr
+    output = run_script(script, pod.socket_path)
+    assert output == r'["lock 1 - 1 a\n","unlock 1\n","lock 2 - 1 b\nlock 3 - 1 c\n"] false'
+
+
+def test_only_a_lone_call_is_sent_before_the_turn_ends(start: Callable[..., Sidecar]) -> None:
+    script = """
+        import { Socket } from 'node:net'
+        const { Gavel } = await import(process.argv[1])
+        const gavel = new Gavel({ path: process.argv[2] }), { write } = Socket.prototype, sent = []
+        Socket.prototype.write = function (text) { sent.push(text); return write.call(this, text) }
+        await Promise.all(['a', 'b', 'c'].map((name) => new Promise(setImmediate).then(() => gavel.lock(name, Date))))
+        console.log(JSON.stringify(sent.slice(0, 2)))"""
+    output = run_script(script, start("pod-a", "--mode", "efficiency").socket_path)
+    assert output.startswith(r'["lock 1 - 1 a\n","lock 2 - 1 b\nlock 3 - 1 c\n')
+
+
+def test_a_series_of_locks_on_the_fake_lets_the_loop_run() -> None:
+    script = """
+        const gavel = new (await import(process.argv[1])).FakeGavel()
+        let turned = false
+        setImmediate(() => { turned = true })
+        for (let i = 0; i < 10; i++) await gavel.lock('a', () => {})
+        console.log(turned)"""
+    assert run_script(script, module="gavel_fake.mjs") == "true"
+
+
+def test_a_lock_turns_on_no_promise_hooks() -> None:
+    """With hooks, which slow down the whole application, the code after each `await` has a new ID."""
+    script = """
+        import { executionAsyncId } from 'node:async_hooks'
+        await new (await import(process.argv[1])).FakeGavel().lock('a', () => {})
+        await null
+        const before = executionAsyncId()
+        await null
+        console.log(executionAsyncId() - before)"""
+    assert run_script(script, module="gavel_fake.mjs") == "0"
+
+
+def test_the_work_runs_in_the_context_of_its_caller(start: Callable[..., Sidecar]) -> None:
+    script = """
+        import { AsyncLocalStorage } from 'node:async_hooks'
+        const { Gavel } = await import(process.argv[1])
+        const gavel = new Gavel({ path: process.argv[2] }), request = new AsyncLocalStorage()
+        const serve = (id) => request.run(id, () => gavel.lock('a', () => request.getStore()))
+        console.log(...await Promise.all(['one', 'two'].map(serve)))"""
+    assert run_script(script, start("pod-a", "--mode", "efficiency").socket_path) == "one two"
+
+
+def test_only_a_long_wait_behind_one_call_of_the_same_client_warns() -> None:
+    output = subprocess.check_output(["node", os.path.join(PROGRAMS, "nested.mjs")], text=True, timeout=60,
+                                     env=clean_env({"GAVEL_CLIENTS": CLIENTS}))
+    assert [line.partition(" for the whole wait")[0] for line in output.splitlines()] == [
+        f'{ms} GavelWarning waits gavel waits for a lock: this client has held "{name}"'
+        for ms, name in ((3000, "first"), (63000, "second"))]

@@ -129,6 +129,8 @@ export class Gavel {
   /**
    * Waits for the lock with this name, and holds it until the work has ended. Resolves to the work's result.
    * Rejects with the work's error, or with a LockError such as LockBusy or LockLost.
+   *
+   * Locks are not reentrant: work that awaits its own lock without waitMs never ends, and causes a GavelWarning.
    */
   lock<T> (name: string, work: (lock: Lock) => T | PromiseLike<T>, options?: LockOptions): Promise<T>
 

@@ -19,7 +19,6 @@
  * that leaves the least time decides: the monotonic clock, /proc/uptime (which also counts while the
  * host is suspended) or the wall clock.
  */
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { randomBytes } from 'node:crypto'
 import {
   accessSync, constants, existsSync, fstatSync, lstatSync, openSync, readdirSync, readFileSync, readlinkSync, readSync,
@@ -43,6 +42,8 @@ const UPTIME_MS = 10 // resolution of /proc/uptime and of a thread's start time,
 const LOCK_REPLY_MS = 20_000 // after the wait: a sidecar may need 10 s for a new table, and 8 s for a silent store
 const RELEASE_MS = 1000 // how long to wait until the store has a release
 const LOCK_IDLE_MS = 1000 // how long the connection stays open without locks
+const NESTED_MS = 3000 // how long a call that may be nested waits before a warning; tests often time out after 5 s
+const NESTED_REPEAT_MS = 60_000 // between such warnings, because slow work causes them too
 const JUMP_MS = 50 // if the wall clock gains more than this, the machine may have been paused
 const MAX_LINE = 4096
 const LOCK_NAME = /^[^\p{Cc}\p{Cs}]+$/u
@@ -480,14 +481,14 @@ function quickNow () {
   return (lastClocks = [monotonic, now()[1], wall]) // in this order, the sum above lags by UPTIME_MS at most
 }
 
-const enclosing = new AsyncLocalStorage() // { path, call } of the locks in whose work the code was started
-
 /** One call of lock(). It waits until it has a token. */
 class LockCall {
   id = 0
   link = null // the connection that knows it; null: to be sent
   token = 0
   slot = 0
+  grantedAt = 0
+  warned = false // that a call may be nested in this one
   graceMs = 0
   since = null // the clocks when its lease arrived
   validMs = 0 // from then until the work is cancelled
@@ -501,7 +502,8 @@ class LockCall {
   constructor (name, waitMs, slots) {
     this.name = name
     this.slots = slots
-    this.waitEnd = performance.now() + waitMs
+    this.waitStart = performance.now()
+    this.waitEnd = this.waitStart + waitMs
   }
 
   get needsItsHolderToEnd () {
@@ -559,6 +561,21 @@ function warnOfWait (what, why) {
   process.emitWarning(`gavel waits for ${what}: ${why}`, { type: 'GavelWarning', code: 'waits' })
 }
 
+/** Whether the command that has set LOCKS_HELD_BY_GAVEL is an ancestor. at(1) and pm2 pass the variable to others. */
+function isBelowLockCommand () {
+  const command = process.env.LOCKS_HELD_BY_GAVEL_PROCESS
+  if (!command) return true
+  try {
+    for (let pid = 'self'; pid !== '0';) {
+      const stat = readFileSync(`/proc/${pid}/stat`, 'latin1')
+      const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
+      if (`${pid}:${fields[19]}` === command) return true
+      pid = fields[1]
+    }
+  } catch {} // an ancestor is hidden, or has just ended
+  return false
+}
+
 /** The argument of the work. Its members can be destructured. */
 class Lock {
   #call
@@ -582,7 +599,7 @@ class Lock {
   }
 }
 
-/** The locks of a client. They share one connection, one timer, and one write in each turn of the event loop. */
+/** The locks of a client. They share one connection and one timer. */
 class Locks {
   #path; #report
   #calls = new Set()
@@ -592,6 +609,7 @@ class Locks {
   #used = 0 // when the timer last saw a call
   #seenId = 0 // the last ID then
   #noted = false // a problem was reported
+  #warnedAt = -Infinity // of a call that may be nested
 
   /** report({ code, error }) sets the client's problem, and returns its text. */
   constructor (path, report) {
@@ -662,6 +680,7 @@ class Locks {
 
   #failIfHeldAbove (link, call) {
     if (call.token || !call.needsItsHolderToEnd || !link.heldAbove.includes(call.name)) return false
+    if (!isBelowLockCommand()) return false
     this.fail(call, new LockError(call.name, 'already-held',
       'a `lock` command above this process holds it; locks are not reentrant'))
     return true
@@ -685,8 +704,18 @@ class Locks {
   }
 
   #write (link, line) {
-    if (!link.output) setImmediate(this.#flush, link)
+    if (!link.output) this.#flushSoon(link)
     link.output += line
+  }
+
+  /**
+   * Calls share one write at the end of the loop's turn, but a lone call need not wait for that. It does with the
+   * fake, which replies without I/O, so that a series of locks cannot starve the loop.
+   */
+  #flushSoon (link) {
+    const alone = this.#calls.size + link.releases.size <= 1
+    if (alone && !isFake(this.#path)) Promise.resolve(link).then(this.#flush) // tests often replace nextTick
+    else setImmediate(this.#flush, link)
   }
 
   #flush = (link) => {
@@ -754,6 +783,7 @@ class Locks {
         call.slot = Number(match[3])
         call.graceMs = graceMs(Number(match[6]))
         call.extend(quickNow(), Number(match[4]), Number(match[5]))
+        call.grantedAt = call.since[0]
         call.resolve()
       }
     } else if ((match = RELEASED.exec(line))) {
@@ -792,6 +822,28 @@ class Locks {
     this.#retire(link, code, why)
   }
 
+  /**
+   * A call may be nested if it was made while another one held its name, and that one still does. Only
+   * AsyncLocalStorage could tell for sure, but it slows down every promise of the application.
+   */
+  #warnIfNested (nowMs) {
+    if (nowMs - this.#warnedAt < NESTED_REPEAT_MS) return
+    const waitStarts = new Map() // by name, the latest of the long waits
+    for (const call of this.#calls) {
+      if (call.token || !call.needsItsHolderToEnd) continue
+      if (nowMs - call.waitStart >= NESTED_MS) waitStarts.set(call.name, call.waitStart)
+    }
+    for (const holder of this.#calls) {
+      if (!holder.token || holder.lost || holder.warned) continue
+      if (!waitStarts.has(holder.name) || waitStarts.get(holder.name) < holder.grantedAt) continue
+      holder.warned = true
+      this.#warnedAt = nowMs
+      warnOfWait('a lock', `this client has held ${JSON.stringify(holder.name)} for the whole wait, ` +
+        'which never ends if an enclosing call holds it; locks are not reentrant')
+      return
+    }
+  }
+
   #tick = () => {
     const clocks = quickNow()
     let sleepMs = MAX_SLEEP_MS
@@ -810,6 +862,7 @@ class Locks {
       if (clocks[0] >= end) this.#endRelease(this.#link, id)
       else sleepMs = Math.min(sleepMs, end - clocks[0])
     }
+    this.#warnIfNested(clocks[0])
     const idle = clocks[0] - this.#used > LOCK_IDLE_MS
     if (idle && this.#link) this.#retire(this.#link)
     this.#timer = idle ? null : setTimeout(this.#tick, sleepMs + 1)
@@ -1126,17 +1179,13 @@ export class Gavel {
       return problem.code && this.#describe(problem.code, problem.error)
     })
     const call = new LockCall(name, Math.max(waitMs, 0), slots)
-    const outer = enclosing.getStore()?.filter((held) => !held.call.ended) ?? []
-    if (call.needsItsHolderToEnd && outer.some((held) => held.path === this.#path && held.call.name === name)) {
-      warnOfWait('a lock', 'an enclosing call holds it; locks are not reentrant') // it need not be waiting for us
-    }
     const cancel = signal && (() => call.token || locks.fail(call, signal.reason))
     signal?.addEventListener('abort', cancel)
     try {
       await locks.take(call)
       signal?.throwIfAborted()
       call.require() // the grant may have expired on its way
-      const result = await enclosing.run([...outer, { path: this.#path, call }], work, new Lock(call))
+      const result = await work(new Lock(call))
       call.require()
       return result
     } catch (error) {
