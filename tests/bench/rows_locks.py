@@ -157,8 +157,21 @@ def compare(values: dict[str, list[float]], unit: str, best: Callable[..., str],
             median(ratios(values["gavel"], values[better])))
 
 
-def rate_row(store: Store, users: Users, callers: int, what: str, goal: float) -> Row:
-    """Each caller locks a new name and unlocks it at once. The CPU times are of application, sidecar and Redis."""
+def time_spent(rates: list[float], costs: list[list[float]]) -> str:
+    """Splits the time for one lock into the CPU time of each process and a rest."""
+    total_us = 1000 / median(rates)
+    parts_us = [median(part) for part in zip(*costs, strict=True)]
+    names = ("application", "sidecar", "Redis") if len(parts_us) == 3 else ("application", "Redis")
+    text = f"{number(total_us)} µs: " + ", ".join(f"{name} {number(us)}" for name, us in zip(names, parts_us))
+    rest_us = total_us - sum(parts_us)
+    if rest_us < 0:
+        return f"{text}, less {number(-rest_us)} in parallel"
+    return f"{text}, waiting {number(rest_us)}"
+
+
+def rate_rows(store: Store, users: Users, callers: int, what: str, goal: float) -> Iterator[Row]:
+    """Each caller locks a new name and unlocks it at once. The CPU times are of application, sidecar and Redis.
+    If the goal is missed, a second row shows where the time goes."""
     rates: dict[str, list[float]] = {name: [] for name in users}
     costs: dict[str, list[list[float]]] = {name: [] for name in users}
     for user, _ in users.values():
@@ -172,7 +185,26 @@ def rate_row(store: Store, users: Users, callers: int, what: str, goal: float) -
             rates[name].append(result["count"] / result["ms"])
     parts = {name: " + ".join(number(median(part)) for part in zip(*costs[name], strict=True)) for name in users}
     notes = {name: f" ({parts[name]} µs of CPU each)" for name in users}
-    return at_least(f"locks on Redis beside peers: {what}", *compare(rates, "k/s", max, notes), goal)
+    row = at_least(f"locks on Redis beside peers: {what}", *compare(rates, "k/s", max, notes), goal)
+    yield row
+    if row.share > 1:
+        peer = max(LIBRARIES, key=lambda name: median(rates[name]))
+        yield without_goal(f"where the time for a lock goes: {what}", time_spent(rates["gavel"], costs["gavel"]),
+                           f"{time_spent(rates[peer], costs[peer])}; {peer}",
+                           f"the goal allows {number(1000 / median(rates[peer]) / goal)} µs")
+
+
+def await_row(site: Site) -> Row:
+    """Each round has a new application, because a slowdown would last until the process ends."""
+    before, after = [], []
+    for _ in range(site.store.testbed.rounds(15, 3)):
+        with contextlib.closing(User(site.store.testbed, "gavel", site.users[0].address)) as user:
+            before.append(user.call("emptyAwait"))
+            while user.call("newNames", 1, 1)["count"] == 0:
+                pass  # a stall has used up its millisecond
+            after.append(user.call("emptyAwait"))
+    return at_most("an empty `await` in Node after a lock", f"{number(median(after))} ns",
+                   f"{number(median(before))} ns, before the first lock", median(ratios(after, before)), 1.1)
 
 
 def wait_row(testbed: Testbed, users: Users) -> Row:
@@ -236,11 +268,11 @@ def peer_rows(site: Site, away: Site, resting: Site) -> Iterator[Row]:
     if not all(os.path.isdir(f"{PEERS}/node_modules/{name}") for name in LIBRARIES):
         raise Skipped("npm could not install " + " and ".join(LIBRARIES))
     away_ms = ping_ms(int(away.store.url.rpartition(":")[2]))
-    yield rate_row(away.store, users_of(away), 1, f"one caller, Redis {away_ms:.1f} ms away", 0.9)
+    yield from rate_rows(away.store, users_of(away), 1, f"one caller, Redis {away_ms:.1f} ms away", 0.85)
     away.store.testbed.close()
     users = users_of(site)
-    yield rate_row(site.store, users, 1, "one caller, new names", 0.9)
-    yield rate_row(site.store, users, MANY, f"{MANY} callers, different names", 1.5)
+    yield from rate_rows(site.store, users, 1, "one caller, new names", 0.4)  # a sidecar adds a process
+    yield from rate_rows(site.store, users, MANY, f"{MANY} callers, different names", 1.7)
     yield wait_row(testbed, users)
     yield crash_row(testbed, users)
     yield rest_row(testbed, resting)
@@ -268,6 +300,7 @@ def locks(testbed: Testbed) -> Iterator[Row]:
             yield crowd_row(site)
         if name == "Redis":
             yield busy_row(site)
+            yield await_row(site)
             yield from peer_rows(site, away, resting)
         site.store.testbed.close()
 

@@ -69,6 +69,19 @@ const TASKS = {
     return result
   },
 
+  // The nanoseconds for an empty await, in the fastest of a few series. The first ones wait for Node's compiler.
+  async emptyAwait () {
+    const count = 50_000
+    const series = async () => { for (let i = 0; i < count; i++) await null }
+    let bestMs = Infinity
+    for (let i = 0; i < 30; i++) {
+      const start = nowMs()
+      await series()
+      bestMs = Math.min(bestMs, nowMs() - start)
+    }
+    return bestMs * 1e6 / count
+  },
+
   // Takes the locks and keeps them. Returns when it had the last one.
   async hold (lock, ...held) {
     await Promise.all(held.map((name) => new Promise((resolve, reject) => {
