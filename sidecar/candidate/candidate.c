@@ -369,6 +369,7 @@ static void record_reply(struct candidate *candidate, const struct store_event *
         counters->elections[candidate->index].last_renewal_real_ns = now.real_ns;
     }
     board_set_problem(entry_of(candidate), event->text);
+    entry_of(candidate)->other_program = event->reply.other_program;
     uint64_t suppressed = 0;
     if (event->text[0] != '\0' &&
         log_allow(&candidate->store_limit, STORE_LOG_EVERY_MS, &suppressed)) {

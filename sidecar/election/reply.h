@@ -82,7 +82,8 @@ struct store_reply {
     bool terminated;      /* LOST: an operator has ended the session, or shut the server down */
 
     /* NO: the holder. */
-    bool held; /* false: the lock is free, the request only read it */
+    bool held;          /* false: the lock is free, the request only read it */
+    bool other_program; /* it is no sidecar, but shares the lock by --pg-key. For display only */
     bool holder_nonce_known;
     unsigned char holder_nonce[NONCE_BYTES];
     int64_t expires_in_ns;         /* until the lock expires; negative: unknown */

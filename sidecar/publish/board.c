@@ -189,6 +189,9 @@ static const char *explain(const struct board_entry *entry, const struct answer 
     if (answer->leader) {
         return entry->problem != NULL ? "the last renewal was not confirmed" : NULL;
     }
+    if (answer->state == STATE_FOLLOWER && entry->other_program && entry->problem == NULL) {
+        return BOARD_OTHER_PROGRAM_TEXT;
+    }
     if (answer->state == STATE_FOLLOWER && entry->standing.holder_doubt != HOLDER_NO_DOUBT) {
         return entry->standing.holder_doubt == HOLDER_SILENT
                    ? "the holder shows no sign of life: it has stopped, or its clock is wrong"

@@ -22,6 +22,8 @@
     "does not compete, because no application is attached: start one, for example with gavelctl "  \
     "exec, or set --require-app never"
 
+#define BOARD_OTHER_PROGRAM_TEXT "the holder is another program that shares the lock of --pg-key"
+
 #define BOARD_NO_ELECTION_TEXT "this sidecar has no elections: it runs with " RELEASED_NO_ELECTION
 
 /*
@@ -36,9 +38,10 @@ struct board_entry {
     struct board_standing standing;
     struct recent_election recent;
     struct vacancies vacancies;
-    bool draining; /* the process is shutting down */
-    bool observes; /* a private sidecar that never competes */
-    bool attached; /* an application is attached */
+    bool draining;      /* the process is shutting down */
+    bool observes;      /* a private sidecar that never competes */
+    bool attached;      /* an application is attached */
+    bool other_program; /* as in the store's last reply */
     /* A hash table of the names, for board_find(). Each is an index plus 1; 0: none. */
     uint16_t bucket, next_in_bucket;
     char *problem; /* the store's last error, for people; NULL: none */

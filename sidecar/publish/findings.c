@@ -132,7 +132,9 @@ static void examine_vacancy(const struct scope *scope, const struct answer *answ
 /* `holder` is NULL if it is not a member. */
 static void examine_holder(const struct scope *scope, const struct board_member *holder) {
     const struct board_standing *standing = &scope->entry->standing;
-    if (holder != NULL && holder->silent) {
+    if (scope->entry->other_program) {
+        add(scope, LEVEL_NOTICE, "other-program", "", BOARD_OTHER_PROGRAM_TEXT);
+    } else if (holder != NULL && holder->silent) {
         scope->findings->doubted = true;
         add(scope, LEVEL_CRITICAL, "holder-silent", "", "the holder shows no sign of life");
     } else if (standing->holder_doubt != HOLDER_NO_DOUBT) {

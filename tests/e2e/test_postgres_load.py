@@ -52,8 +52,9 @@ def test_follower_notices_a_foreign_successor(pods: Pods, postgres: Postgres, cl
     waiter = closing(postgres.session())
     print("SELECT pg_advisory_lock(42);", file=waiter.process.stdin, flush=True)
     wait_until(lambda: postgres.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1")
+    pid = postgres.sql("SELECT pid FROM pg_locks WHERE NOT granted")
     leader.kill9()
-    wait_status(follower, reason="foreign-value", timeout=30)
+    wait_status(follower, holder=f"session-{pid}", timeout=30)
 
 
 def test_followers_take_over_if_the_cheap_poll_is_refused(pods: Pods, postgres: Postgres) -> None:

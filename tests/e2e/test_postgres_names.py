@@ -36,6 +36,23 @@ def test_foreign_lock_holder_is_named(start, postgres, folder, closing):
     pod.wait_leader(60, "b")
 
 
+def test_a_program_that_shares_the_key_is_no_fault(pods, postgres, closing):
+    program = closing(postgres.session())
+    program.ask("SELECT pg_advisory_lock(42)")
+    holder = f"session-{postgres.locks()[0]}"
+    pod, = pods("a", "--pg-key", "42")
+    status = wait_status(pod, timeout=30, holder=holder)
+    assert (status["reason"], status["store_problem"]) == ("held-by-other", False)
+    assert "another program" in status["detail"]
+    for where in (("--socket", pod.socket_path), ("--store", postgres.url, "--pg-key", "42")):
+        shown = run(GAVEL, "status", *where, "a").stdout
+        assert holder in shown and "another program" in shown and "other-program" in shown, shown
+        assert "pg_terminate_backend" not in shown + pod.log() and "may have stopped" not in shown
+    program.ask("SELECT pg_advisory_unlock(42)")
+    pod.wait_leader(60)
+    assert "other-program" not in run(GAVEL, "status", "--socket", pod.socket_path).stdout
+
+
 def test_all_replicas_report_the_holder_and_its_start(pods, postgres):
     pods = pods("ab", "--drain", "none", ttl="2s")
     for _ in range(2):

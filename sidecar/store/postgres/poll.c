@@ -24,7 +24,7 @@ static void set_read(struct pg_poll_cache *cache, enum pg_depth depth, int64_t n
 
 void pg_poll_remember(struct pg_poll_cache *cache, const struct store_event *answer,
                       const PGresult *keys, int row, int64_t now_ns) {
-    bool foreign = answer->reply.reason == REASON_FOREIGN_VALUE;
+    bool foreign = answer->reply.reason == REASON_FOREIGN_VALUE || answer->reply.other_program;
     if (answer->reply.held && !answer->reply.holder_nonce_known && !foreign) {
         return; /* the holder is about to write its row */
     }

@@ -293,7 +293,12 @@ static struct pg_decision key_collision(const struct pg_election *election, cons
     return reply_unsure(REASON_STORE_REFUSED, text);
 }
 
-/* The lock's holder does not match the row. */
+static void name_session(struct store_reply *reply, int pid) {
+    (void)snprintf(reply->holder, sizeof reply->holder, "session-%d", pid);
+}
+
+/* The lock's holder does not match the row. With --pg-key that is expected: the option exists to
+ * share the lock with other programs, and they write no row. */
 static void report_foreign_holder(struct pg_election *election, int pid, const char *application,
                                   struct store_event *event) {
     int64_t now_ns = clock_now().boot_ns;
@@ -302,12 +307,17 @@ static void report_foreign_holder(struct pg_election *election, int pid, const c
         election->foreign_since_ns = now_ns;
     }
     bool sidecar = strncmp(application, PG_APPLICATION, strlen(PG_APPLICATION)) == 0;
+    if (!sidecar && election->params->options->key.form != PG_KEY_HASH) {
+        event->reply.other_program = true;
+        name_session(&event->reply, pid);
+        return;
+    }
     int64_t slow_ns = sidecar ? SLOW_MINT_TTLS * election->params->setup->ttl_ns : 0;
     if (now_ns - election->foreign_since_ns < max_i64(MINT_TIME_MAX_NS, slow_ns)) {
         return;
     }
     event->reply.reason = REASON_FOREIGN_VALUE;
-    (void)snprintf(event->reply.holder, sizeof event->reply.holder, "session-%d", pid);
+    name_session(&event->reply, pid);
     (void)snprintf(event->text, sizeof event->text,
                    "lock %s is held by backend %d (%.16s), not a sidecar of this "
                    "election: SELECT pg_terminate_backend(%d); if you use Pgpool, only through it",
