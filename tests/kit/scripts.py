@@ -1,4 +1,4 @@
-"""Recognizes calls of gavel's Lua scripts on the wire."""
+"""Reads gavel's Lua scripts, and recognizes their calls on the wire."""
 
 import hashlib
 import os
@@ -7,9 +7,9 @@ LUA = os.path.join(os.path.dirname(__file__), "..", "..", "sidecar", "store", "r
 NAMES = ("acquire", "renew", "release")
 
 
-def _body(name):
+def joined(*parts: str) -> bytes:
     text = b""
-    for part in ("server", "common", name):
+    for part in parts:
         with open(os.path.join(LUA, part + ".lua"), "rb") as f:
             text += f.read()
     return text
@@ -18,6 +18,6 @@ def _body(name):
 def is_script(name):
     """Returns a function that tells whether data calls this script, by hash or with its full
     text."""
-    body = _body(name)
+    body = joined("server", "common", name)
     sha1 = hashlib.sha1(body).hexdigest().encode()
     return lambda data: sha1 in data or body in data

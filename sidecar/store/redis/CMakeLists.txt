@@ -11,16 +11,24 @@ set(scripts_c ${CMAKE_CURRENT_BINARY_DIR}/redis_scripts.c)
 set(scripts_text "#include \"store/redis/scripts.h\"\n")
 foreach(script acquire renew release records locks trial cells votes)
     set(whole ${CMAKE_CURRENT_BINARY_DIR}/${script}.lua)
-    file(READ lua/server.lua script_head)
-    set(script_common "") # each call pays for each function that a script defines
-    if(script MATCHES "locks|votes")
-        file(READ lua/table.lua script_common)
-    elseif(NOT script STREQUAL "cells")
-        file(READ lua/common.lua script_common)
+    # Each call pays for each function that a script defines, so it gets only the parts that it needs.
+    if(script STREQUAL "locks")
+        set(parts read uncontended table)
+    elseif(script STREQUAL "votes")
+        set(parts read table)
+    elseif(script STREQUAL "cells")
+        set(parts "")
+    else()
+        set(parts common)
     endif()
-    string(APPEND script_head "${script_common}")
-    file(READ lua/${script}.lua script_body)
-    file(CONFIGURE OUTPUT ${whole} CONTENT "${script_head}${script_body}" @ONLY)
+    set(script_text "")
+    foreach(part server ${parts} ${script})
+        file(READ lua/${part}.lua part_text)
+        string(APPEND script_text "${part_text}")
+        set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
+            ${CMAKE_CURRENT_SOURCE_DIR}/lua/${part}.lua)
+    endforeach()
+    file(CONFIGURE OUTPUT ${whole} CONTENT "${script_text}" @ONLY)
     file(SHA1 ${whole} script_sha1)
     file(READ ${whole} script_hex HEX)
     string(REGEX REPLACE "([0-9a-f][0-9a-f])" "0x\\1," script_bytes "${script_hex}")
@@ -28,12 +36,7 @@ foreach(script acquire renew release records locks trial cells votes)
         "static const char ${script}_body[] = {${script_bytes}0};\n"
         "const struct redis_script redis_script_${script} = {\n"
         "    ${script}_body, sizeof ${script}_body - 1, \"${script_sha1}\"};\n")
-    set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
-        ${CMAKE_CURRENT_SOURCE_DIR}/lua/${script}.lua)
 endforeach()
-set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS
-    ${CMAKE_CURRENT_SOURCE_DIR}/lua/server.lua ${CMAKE_CURRENT_SOURCE_DIR}/lua/common.lua
-    ${CMAKE_CURRENT_SOURCE_DIR}/lua/table.lua)
 file(CONFIGURE OUTPUT ${scripts_c} CONTENT "${scripts_text}" @ONLY)
 
 add_library(gavel_store_redis STATIC

@@ -60,7 +60,7 @@ void servers_open(const char *folder) {
     lua_register(lua, "publish", publish);
     lua_register(lua, "sha1hex", sha1hex);
     check(luaL_dofile(lua, NODES_FOLDER "/nodes_server.lua"));
-    load_script(folder, (const char *[]){"server", "table", "votes", NULL});
+    load_script(folder, (const char *[]){"server", "read", "table", "votes", NULL});
     load_script(folder, (const char *[]){"server", "cells", NULL});
 }
 

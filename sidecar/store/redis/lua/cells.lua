@@ -31,7 +31,7 @@ end
 local birth = whole(cells[1], TOKEN_MAX)
 local plains = ARGV[2] == 'read' and try('HMGET', KEYS[2], unpack(names)) or {}
 
-local words = {'yes', '0', '0', dec(now_us), state.server, dec(state.replicas)}
+local words = {'yes', '0', '0', dec(now_us), state.server, state.replicas}
 local set, delete = {}, {}
 for i, name in ipairs(names) do
   local cell, plain, expected, text = cells[i + 1], plains[i], ARGV[3 * i - 1], ARGV[3 * i]

@@ -193,7 +193,7 @@ local function answer(status, state, token, ttl, ...)
     server = state.record.id or ''
   end
   local words = {status, dec(token), dec(ttl), dec(state.now_us), server,
-    dec(state.replicas), ...}
+    state.replicas, ...}
   if list ~= '' then
     words[#words + 1] = state.ran_out and '3' or dec(state.apart)
   end

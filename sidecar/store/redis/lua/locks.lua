@@ -1,4 +1,4 @@
--- One step in the table of named locks, by the rules of store/lock_table.c. table.lua describes the
+-- One step in the table of named locks, by the rules of store/lock_table.c. read.lua describes the
 -- key and the arguments. The key is also the name of the channel that tells waiters of their turn.
 
 -- Returns the lock without this session's slots that are not in `keep`; nil if it is damaged.

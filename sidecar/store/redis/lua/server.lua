@@ -28,13 +28,12 @@ local function failed(reply)
   return type(reply) == 'table' and reply.err ~= nil
 end
 
-local REFUSALS = {'this command', 'ACL failure', 'NOPERM', 'nknown', 'not allowed from', 'supported'}
-
 -- Like redis.pcall. Names a command that is refused, because most servers don't.
 local function try(command, ...)
   local reply = redis.pcall(command, ...)
   if failed(reply) then
-    for _, words in ipairs(REFUSALS) do
+    local refusals = {'this command', 'ACL failure', 'NOPERM', 'nknown', 'not allowed from', 'supported'}
+    for _, words in ipairs(refusals) do
       if string.find(reply.err, words, 1, true) then
         return {err = table.concat({'GAVELREFUSED', command, 'in a script:', reply.err}, ' ')}
       end
@@ -56,26 +55,19 @@ local function wrong_type(reply)
   return failed(reply) and string.find(reply.err, 'WRONGTYPE', 1, true) ~= nil
 end
 
-local function info(section)
-  local text = try('INFO', section) -- may not be permitted
-  if type(text) ~= 'string' then
-    return ''
-  end
-  return text
-end
-
--- A plain search is much faster than a pattern, so it goes first.
+-- A plain search is much faster than a pattern, so it goes first. `text` is an error if INFO is not
+-- permitted.
 local function info_value(text, start, pattern)
-  local at = string.find(text, start, 1, true)
+  local at = type(text) == 'string' and string.find(text, start, 1, true)
   return at and string.match(text, pattern, at + #start)
 end
 
 -- Reads the server's identity, "run_id:replid", or '' if unknown. It must change whenever data may
 -- have been lost: with each start and each promotion. So it isn't enough that Dragonfly's replid is new
 -- at each start: a master that returns after two failovers has its old one. Returns false if the
--- server is not a master.
+-- server is not a master. Also reads the number of its replicas, as text.
 local function read_server(state)
-  local general, replication = info('server'), info('replication')
+  local general, replication = redis.pcall('INFO', 'server'), redis.pcall('INFO', 'replication')
   local role = info_value(replication, '\nrole:', '^%a+')
   if role and role ~= 'master' then
     return false
@@ -87,6 +79,9 @@ local function read_server(state)
   if run and history and #run <= 40 and #history <= 40 then
     state.server = table.concat({run, history}, ':')
   end
-  state.replicas = whole(replicas, REPLICAS_MAX) or 0
+  if replicas ~= '0' then -- converting numbers is slow
+    replicas = dec(whole(replicas, REPLICAS_MAX) or 0)
+  end
+  state.replicas = replicas
   return true
 end

@@ -1,28 +1,12 @@
--- What locks.lua and votes.lua share; the build puts it in front of them. It reads the table of
--- named locks, answers a listing, and checks the epoch. KEYS[1] is a hash with these fields:
---   table     gavel1 EPOCH OPEN TOKEN TICK SERVER
---   sessions  the IDs of all sessions, one after the other
---   s:ID      a session, see store/lock_text.h. A dead one has the cursor of its removal as identity
---   l:NAME    a lock
--- ARGV: letters for the flags, epoch, session, attempt, confirmed, lease, seen token, identity, the
--- removals and suspects as "ID:BEAT ... ?ID ...", and for each change its field and "SLOTS TAKE WAIT
--- KEEP". A set of slots is a row of 0 and 1. A listing has the field to list in place of the epoch.
-local HASH, flags, me = KEYS[1], ARGV[1], ARGV[3]
-local FIRST_CHANGE, ID_DIGITS, SLOTS_MAX, SESSIONS_MAX, LEASE_MAX_MS = 10, 16, 64, 1000, 10000
+-- What locks.lua and votes.lua share; the build puts it between read.lua and them. It has the
+-- functions for the table and its sessions, answers a listing, and checks the epoch.
+local ID_DIGITS, SLOTS_MAX, SESSIONS_MAX, LEASE_MAX_MS = 16, 64, 1000, 10000
 local SCAN_COUNT, LIST_LOCKS, LIST_BYTES = 500, 1000, 64000
 local SERVED, HELD_BACK, OTHER_SLOTS, DAMAGED = '0', '1', '2', '4'
-local find, match, concat = string.find, string.match, table.concat
 
 local function has(flag)
   return find(flags, flag, 1, true) ~= nil
 end
-
-local state = {}
-if not read_server(state) then
-  return redis.error_reply('GAVELNOTMASTER the server is not a master')
-end
-local time = must('TIME')
-local now_text = time[1] .. string.sub('00000' .. time[2], -6) -- in microseconds
 
 -- Nothing is written until the end. `texts` has each field that was read; false: there is none.
 local texts, changed, turns, failure = {}, {}, {}, nil
@@ -43,10 +27,14 @@ local function checked(command, reply)
   end
 end
 
-local function read(fields)
-  for from = 1, #fields, 2000 do -- unpack() has a limit
-    local to = from + 1999 < #fields and from + 1999 or #fields
-    local values = checked('HMGET', try('HMGET', HASH, unpack(fields, from, to))) or {}
+-- `reply` is that for the first UNPACK_MAX fields, if they have been requested already.
+local function read(fields, reply)
+  for from = 1, #fields, UNPACK_MAX do
+    local to = math.min(from + UNPACK_MAX - 1, #fields)
+    if from > 1 or not reply or failed(reply) then
+      reply = try('HMGET', HASH, unpack(fields, from, to))
+    end
+    local values = checked('HMGET', reply) or {}
     for i = from, to do
       texts[fields[i]] = values[i - from + 1] or false
     end
@@ -169,11 +157,7 @@ end
 
 -- The table --------------------------------------------------------------------------------------
 
-local first = {'table', 's:' .. me}
-for i = FIRST_CHANGE, #ARGV, 2 do
-  first[#first + 1] = ARGV[i]
-end
-read(first)
+read(step_fields, step_texts)
 local epoch, open, token, tick, server = match(texts.table or '', '^gavel1 (%x+) ([01]) (%d+) (%d+) (.*)$')
 token = whole(token or '0', TOKEN_MAX)
 if texts.table and (not epoch or #epoch ~= ID_DIGITS or not token) then
@@ -198,8 +182,8 @@ local function write(channel)
     list[#list + 1] = text or nil
   end
   local function in_parts(command)
-    for i = 3, #command, 2000 do
-      local reply = try(command[1], HASH, unpack(command, i, math.min(i + 1999, #command)))
+    for i = 3, #command, UNPACK_MAX do
+      local reply = try(command[1], HASH, unpack(command, i, math.min(i + UNPACK_MAX - 1, #command)))
       if failed(reply) then
         return reply
       end
@@ -220,7 +204,7 @@ local function write(channel)
 end
 
 local function reply_with(verdict, results, sessions, last)
-  return failure or {'yes', dec(token), '0', now_text, state.server, dec(state.replicas),
+  return failure or {'yes', dec(token), '0', now_text, state.server, state.replicas,
     verdict, epoch or '', open or '0', results, sessions, last}
 end
 

@@ -1,6 +1,6 @@
 -- One request to a node of Redlock, see store/redis/node_work.h. KEYS[2] is the table
 -- of sidecars that use this server alone. It is only read, and its name is the channel for turns.
--- These fields differ from those in table.lua:
+-- These fields differ from those in read.lua:
 --   s:ID      BEAT LEASE_MS STAMP_MS NODES IDENTITY, with our own time of the beat
 --   l:NAME    "SLOT:ID:SINCE_MS/SLOTS" for each holder, then "TICKET@ID/SLOTS" for each waiter
 --   plain     a digest of the sessions in KEYS[2], and our time when it last changed
