@@ -22,12 +22,15 @@ class Redis(Daemon):
         self.env = {**os.environ, **(env or {})}
         os.makedirs(self.folder, exist_ok=True)
         self.unix_path = os.path.join(self.folder, "r.sock")
-        super().__init__(self.command(), self.folder + "/redis.log", redis_binary(), env=self.env)
+        super().__init__(self.command(), self.folder + "/redis.log", self.program(), env=self.env)
         self._wait()
 
     @property
     def url(self):
         return f"redis://127.0.0.1:{self.port}"
+
+    def program(self) -> str:
+        return redis_binary()
 
     def command(self):
         # argv[0] decides whether the program acts as redis-server or redis-check-rdb.
