@@ -77,7 +77,7 @@ STATES_C = "sidecar/election/states.c"
 @pytest.mark.parametrize("heading, names", [
     ("States", lambda: array_of(STATES_C, "state_names")),
     ("Reasons", lambda: array_of(STATES_C, "reason_names")),
-    ("Warnings", lambda: array_of(STATES_C, "warning_names")),
+    ("Warnings", lambda: array_of(STATES_C, "warnings")),
     ("Metrics", metrics),
     ("Events", events),
 ])

@@ -110,7 +110,7 @@ export class Gavel {
   token (): Promise<number | null>
 
   /**
-   * The replica that holds the lock, or null if that is unknown. It may be outdated at once: check isLeader()
+   * The replica that holds the lease, or null if that is unknown. It may be outdated at once: check isLeader()
    * before an effect.
    */
   holder (): Promise<Holder | null>
