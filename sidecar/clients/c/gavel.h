@@ -68,15 +68,16 @@ uint64_t gavel_token(struct gavel *gavel);
  * the socket, and there are several; gavel_socket() lists them. */
 int gavel_require_leader(struct gavel *gavel, uint64_t *token);
 
-/* The replica that holds the lock. */
+/* The replica that holds the lease. */
 struct gavel_holder {
     char identity[256];
     char address[256]; /* its --address; "": unknown */
     bool is_self;
 };
 
-/* Asks the sidecar who holds the lock, so that a follower can redirect or forward. Returns false if
- * that is unknown. The answer may be outdated at once: check gavel_is_leader() before an effect. */
+/* Asks the sidecar who holds the lease, so that a follower can redirect or forward. Returns false
+ * if that is unknown. The answer may be outdated at once: check gavel_is_leader() before an effect.
+ */
 bool gavel_holder(struct gavel *gavel, struct gavel_holder *holder);
 
 /* Writes the path of the sidecar's socket, for messages. Returns 0, or ENOTUNIQ if nobody has named

@@ -156,7 +156,7 @@ gavel_member() {
     done
 }
 
-# Prints "IDENTITY IS_SELF ADDRESS" for the replica that holds the lock, or returns 1 if that is unknown. IS_SELF is
+# Prints "IDENTITY IS_SELF ADDRESS" for the replica that holds the lease, or returns 1 if that is unknown. IS_SELF is
 # true or false. ADDRESS is left out if it is unknown. The answer may be outdated at once: check gavel_is_leader
 # before an effect.
 gavel_holder() {
