@@ -1,4 +1,4 @@
-"""A sidecar with the default settings, and an application that records when it works."""
+"""A sidecar, and an application that records when it works."""
 
 import http.client
 import random
@@ -87,9 +87,10 @@ Application = type[Polling] | type[Attached]
 
 
 class Pod:
-    def __init__(self, testbed: Testbed, route: Route, election: str, application: Application) -> None:
+    def __init__(self, testbed: Testbed, route: Route, election: str, application: Application,
+                 options: tuple[str, ...]) -> None:
         self.route = route
-        self.sidecar = testbed.sidecar(store=route.url, env=route.env, elections=[election],
+        self.sidecar = testbed.sidecar(*options, store=route.url, env=route.env, elections=[election],
                                        http=f"127.0.0.1:{free_port()}")
         self.application = application(self.sidecar)
         testbed.closing(self.application)

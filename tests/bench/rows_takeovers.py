@@ -14,7 +14,7 @@ from typing import Any
 from bench import rows_scale, stores
 from bench.figures import Row, Skipped, at_most, median, number, uncovered, without_goal
 from bench.pods import Polling
-from bench.takeover_events import EVENTS, STORES, Event, Replicas, fill
+from bench.takeover_events import EVENTS, STORES, Event, Replicas, fill, shut_down
 from bench.testbed import Testbed, need
 from kit.clock import S, boottime_ns
 from kit.kubernetes import NO_REAL_SERVER, has_real_server
@@ -22,7 +22,9 @@ from kit.stores import PostgresStore, RealLeaseStore, RedisStore
 
 PAIRS = 5
 PAIRS_IF_STORE_FAILS = 3  # they all reconnect at once, and must not wait for a processor
+PAIRS_TO_COMPARE = 21  # the moment of a poll moves each gap by up to a second
 EVENTS_APART_S = 2.1
+SHORTER_HANDOVER = ("--valid-for", "1200ms", "--page-dir", "off")
 
 
 def start_store(testbed: Testbed, name: str, folder: str, to_fill: bool = False) -> Any:
@@ -43,12 +45,12 @@ def start_store(testbed: Testbed, name: str, folder: str, to_fill: bool = False)
 class Trial:
     """One event, and the elections that it happens to."""
 
-    def __init__(self, testbed: Testbed, store: Any, event: Event, index: int) -> None:
+    def __init__(self, testbed: Testbed, store: Any, event: Event, index: int, pairs: int) -> None:
         self.event, self._index, self._ttl_s = event, index, store.default_ttl_s
         route = functools.partial(store.route, direct=not event.relayed)
-        pairs = PAIRS_IF_STORE_FAILS if event.to_store else PAIRS
         applications = event.applications * testbed.rounds(pairs, 1)
-        self._elections = [Replicas(testbed, route, f"e{index}-{i}", kind) for i, kind in enumerate(applications)]
+        self._elections = [Replicas(testbed, route, f"e{index}-{i}", kind, event.options)
+                           for i, kind in enumerate(applications)]
         relays = [relay for replicas in self._elections for pod in replicas.pods for relay in pod.route.relays]
         self._fail_store = event.to_store and event.to_store(testbed, store.server, relays)
 
@@ -91,11 +93,22 @@ def takeovers(name: str, testbed: Testbed) -> Iterator[Row]:
         store = shared
         if event.to_store and name != "Kubernetes":  # there only the relays fail
             store = start_store(testbed, name, f"own{index}", event.to_store is fill)
-        trials.append(Trial(testbed, store, event, index))
+        trials.append(Trial(testbed, store, event, index, PAIRS_IF_STORE_FAILS if event.to_store else PAIRS))
     time.sleep(1.5 * shared.default_ttl_s)  # as in production, the sidecars have had time to check the store's clock
     with ThreadPoolExecutor(len(trials)) as threads:
         for rows in threads.map(lambda trial: trial.run(name), trials):
             yield from rows
+
+
+def shorter_handover(name: str, testbed: Testbed) -> Iterator[Row]:
+    """The settings that deploy/kubernetes/README.md suggests for a polling application, beside the defaults."""
+    store = start_store(testbed, name, "shared")
+    events = [Event(f"handover with {' '.join(options) or 'the defaults'}", shut_down, applications=(Polling,),
+                    options=options) for options in ((), SHORTER_HANDOVER)]
+    trials = [Trial(testbed, store, event, index, PAIRS_TO_COMPARE) for index, event in enumerate(events)]
+    time.sleep(1.5 * store.default_ttl_s)
+    for trial in trials:
+        yield from trial.run(name)
 
 
 def crowd(testbed: Testbed) -> Iterator[Row]:
@@ -108,4 +121,6 @@ def crowd(testbed: Testbed) -> Iterator[Row]:
 
 
 GROUPS = [*((f"takeovers/{name}", functools.partial(takeovers, name)) for name in STORES),
+          *((f"takeovers/shorter/{name}", functools.partial(shorter_handover, name))
+            for name in ("Redis", "PostgreSQL")),
           ("takeovers/crowd", crowd)]

@@ -24,8 +24,9 @@ FULL_S = 20
 class Replicas:
     """The pods of one election."""
 
-    def __init__(self, testbed: Testbed, route: Callable[[], Route], election: str, application: Application) -> None:
-        self._new_pod = lambda: Pod(testbed, route(), election, application)
+    def __init__(self, testbed: Testbed, route: Callable[[], Route], election: str, application: Application,
+                 options: tuple[str, ...]) -> None:
+        self._new_pod = lambda: Pod(testbed, route(), election, application, options)
         self.application = application
         self.pods = [self._new_pod(), self._new_pod()]
 
@@ -138,6 +139,7 @@ class Event:
     stores: tuple[str, ...] = STORES
     applications: tuple[Application, ...] = (Polling, Attached)
     postgres_goal_s: float = 0  # for the polling application
+    options: tuple[str, ...] = ()  # of the sidecars
 
 
 EVENTS = [
