@@ -93,24 +93,16 @@ def go(folder):
     insert_fault(target + "/example/main.go")
     for name in ("example", "example_check"):
         build("go", ["go", "build", "-o", "program_" + name, "./" + name], cwd=target, env=go_env())
-    programs = [[target + "/program_example_check"]]
-    # In an application's module, as described in the README: with the client's go.mod, and without it.
-    edit = re.search(r"run `(go mod edit [^`]+)`", read("README.md"))[1].split()
-    for name, with_go_mod in (("with", True), ("without", False)):
-        app = f"{folder}/{name}"
-        os.makedirs(app + "/gavel")
-        for x in ("gavel.go", "go.mod")[:1 + with_go_mod]:
-            shutil.copy(f"{target}/{x}", app + "/gavel")
-        text = read("go/example_check/main.go")
-        with open(app + "/main.go", "w", encoding="utf-8") as f:
-            f.write(text if with_go_mod else text.replace('"gavel"', '"yourmodule/gavel"'))
-        env = {**go_env(), "GOFLAGS": ""}
-        build("go", ["go", "mod", "init", "yourmodule"], cwd=app, env=env)
-        if with_go_mod:
-            build("go", edit, cwd=app, env=env)
-        build("go", ["go", "build", "-o", "program", "."], cwd=app, env=env)
-        programs.append([app + "/program"])
-    return [target + "/program_example"], programs
+    # One file, copied into an application's module.
+    app = f"{folder}/app"
+    os.makedirs(app + "/gavel")
+    shutil.copy(f"{target}/gavel.go", app + "/gavel")
+    with open(app + "/main.go", "w", encoding="utf-8") as f:
+        f.write(read("go/example_check/main.go").replace('"gavel"', '"yourmodule/gavel"'))
+    env = {**go_env(), "GOFLAGS": ""}
+    build("go", ["go", "mod", "init", "yourmodule"], cwd=app, env=env)
+    build("go", ["go", "build", "-o", "program", "."], cwd=app, env=env)
+    return [target + "/program_example"], [[target + "/program_example_check"], [app + "/program"]]
 
 
 def java(folder):

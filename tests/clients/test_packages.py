@@ -66,7 +66,7 @@ def new_project(prefix: Path, folder: str, start: Callable[..., Sidecar]) -> Cal
 @pytest.mark.parametrize("name, pattern", [
     ("python/pyproject.toml", r'^version = "(.*)"'), ("python/gavel.py", r'^__version__ = "(.*)"'),
     ("node/package.json", r'"version": "(.*)"'), ("java/pom.xml", r"^  <version>(.*)<"),
-    ("README.md", r"(?:client[-:]|gavel@v)(?!0\.0\.0)(\d+\.\d+\.\d+)")])
+    ("README.md", r"(?:client[-:]|gavel@v)(\d+\.\d+\.\d+)")])
 def test_the_version_is_that_of_the_sidecar(name: str, pattern: str) -> None:
     assert set(re.findall(pattern, (SOURCES / name).read_text(), re.MULTILINE)) == {VERSION}
 
@@ -102,7 +102,8 @@ def test_node(new_project: Callable[[str], Project]) -> None:
 
 def test_go(new_project: Callable[[str], Project]) -> None:
     project = new_project("go")
-    project.follow_readme("go mod edit")
+    project.follow_readme('cp -R "$CLIENTS/go')
+    assert "=> ./" in (project.folder / "go.mod").read_text()
     project.sh("go vet . gavel gavel/gavelfake gavel/example gavel/example_check")
     project.assert_works("go run .")
 
