@@ -30,6 +30,7 @@ gavel_deploy(gvisor 180 deploy/test_gvisor.py)
 gavel_deploy(image 600 deploy/test_image.py)
 gavel_deploy(pod 900 deploy/test_pod.py)
 gavel_deploy(cluster 1800 deploy/test_cluster.py)
+gavel_deploy(guide 1200 deploy/test_guide.py)
 gavel_deploy(pod_deletion 900 deploy/test_pod_deletion.py)
 set_property(TEST deploy.cluster deploy.pod_deletion deploy.machines deploy.newest deploy.oldest APPEND PROPERTY LABELS long)
 # It measures gaps of a second, and keeps two processors busy.

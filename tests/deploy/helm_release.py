@@ -31,7 +31,7 @@ MIGRATOR = "localhost/migrator:1"  # gavel's image, and the worker
 PATIENCE_S = 180
 
 
-def load_images(cluster: Cluster, folder: Path) -> None:
+def load_gavel(cluster: Cluster, folder: Path) -> None:
     """gavel's image has the files that docker/Dockerfile would give it, from the build under test."""
     (folder / "gavel/usr").mkdir(parents=True)
     (folder / "gavel/usr/local").symlink_to(".")  # that build has the default prefix
@@ -39,6 +39,10 @@ def load_images(cluster: Cluster, folder: Path) -> None:
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
     cluster.load(f"docker.io/library/gavel:{version}", folder / "gavel",
                  {"Entrypoint": ["/usr/bin/gavel"], "User": "65532:65532", "Env": ["PATH=/usr/bin"]})
+
+
+def load_images(cluster: Cluster, folder: Path) -> None:
+    load_gavel(cluster, folder)
     source = shutil.copytree(Path(__file__).with_name("worker"), folder / "source")
     (source / "go.mod").write_text(
         f'module worker\ngo 1.19\nrequire gavel v0.0.0\nreplace gavel => "{ROOT}/sidecar/clients/go"\n')

@@ -10,6 +10,7 @@ import tempfile
 from contextlib import ExitStack, closing
 from pathlib import Path
 
+from bench.pods import Polling
 from kit.browser import Browser
 from kit.locker import Locker
 from kit.redis_server import Redis
@@ -27,8 +28,10 @@ def take_picture(folder: str, stack: ExitStack) -> bytes:
     redis = stack.enter_context(closing(Redis(folder + "/redis")))
 
     def start(number: int) -> Sidecar:
-        options = ("--address", f"http://10.0.0.{number}:8080")
-        return stack.enter_context(closing(Sidecar(folder, redis.url, f"app-{number}", ["billing"], options)))
+        options = ("--address", f"http://10.0.0.{number}:8080", "--ask-timeout", "10s")
+        sidecar = stack.enter_context(closing(Sidecar(folder, redis.url, f"app-{number}", ["billing"], options)))
+        stack.enter_context(closing(Polling(sidecar)))
+        return sidecar
     first = start(1)
     first.wait_leader(60)
     second, third = start(2), start(3)

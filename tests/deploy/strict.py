@@ -29,6 +29,8 @@ TYPES = {  # (apiVersion, kind): (module, interface)
     ("monitoring.coreos.com/v1", "PodMonitor"):
         ("@kubernetes-models/prometheus-operator/monitoring.coreos.com/v1/PodMonitor",
          "IPodMonitor"),
+    ("monitoring.coreos.com/v1", "PrometheusRule"):
+        ("@kubernetes-models/prometheus-operator/monitoring.coreos.com/v1/PrometheusRule", "IPrometheusRule"),
 }
 
 

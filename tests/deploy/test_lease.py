@@ -1,6 +1,7 @@
-"""The overlay `lease` and the commands of deploy/kubernetes/README.md. There is no kubelet, so the tests run the
-containers' commands as processes."""
+"""The overlay `lease` and the commands for a Lease in deploy/kubernetes/README.md. There is no kubelet, so the tests
+run the containers' commands as processes."""
 
+import base64
 import os
 import subprocess
 import tempfile
@@ -16,7 +17,7 @@ from kit.daemon import Daemon
 from kit.json_http import Json
 from kit.kubernetes import (LABEL_RULE, POD_RULE, Account, FakeKubernetes, Kubernetes, RealKubernetes, has_real_server,
                             lease_rules)
-from kit.readme import ROOT, commands
+from kit.readme import ROOT, block_with
 from kit.sidecar import BIN, GAVELCTL, run
 
 pytestmark = pytest.mark.skipif(strict.skip_reason() is not None, reason=str(strict.skip_reason()))
@@ -40,12 +41,18 @@ class Pod:
         self.env = {**Account(cluster, name, namespace, cluster.token(account, namespace)).env,
                     "RUNTIME_DIRECTORY": folder, "GAVEL_HTTP": "off", "GAVEL_HEALTH": "off", "GAVEL_TTL": "3s"}
         fields = {"metadata.name": name, "metadata.namespace": namespace}
+
+        def value_from(source: Json) -> str:
+            if "fieldRef" in source:
+                return str(fields[source["fieldRef"]["fieldPath"]])
+            reference = source["secretKeyRef"]
+            secret = cluster.call("GET", f"/api/v1/namespaces/{namespace}/secrets/{reference['name']}")
+            return base64.b64decode(secret["data"][reference["key"]]).decode()
         self.containers: dict[str, Daemon] = {}
         for container in spec["initContainers"] + spec["containers"]:
             if not container["image"].startswith("gavel:"):
                 continue
-            env = {e["name"]: e.get("value") or fields[e["valueFrom"]["fieldRef"]["fieldPath"]]
-                   for e in container.get("env", [])}
+            env = {e["name"]: e.get("value") or value_from(e["valueFrom"]) for e in container.get("env", [])}
             program, *arguments = container.get("command", ["/usr/bin/gavel"]) + container.get("args", [])
             command = ["env", "-i", *(f"{k}={v}" for k, v in {**self.env, **env}.items()),
                        program.replace("/usr/bin", BIN), *arguments]
@@ -104,8 +111,10 @@ def test_the_label_on_another_store_needs_one_right(tmp_path: Path) -> None:
 def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     cluster = stack.enter_context(closing(RealKubernetes(str(tmp_path))))
     cluster.write_kubeconfig(f"{tmp_path}/config")
-    env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config"}
-    page = [text for _, text in commands("deploy/kubernetes/README.md")]
+    env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config",
+           "STORE": "kubernetes"}
+    page = [block_with(words, "deploy/kubernetes/README.md") for words in (
+        "overlays/lease", "RoleBinding", "create secret", "startupProbe", "FOLLOW_POD", "fsGroup", "LEADER_LABEL")]
     for text in ("kubectl create deployment billing --image billing:1", *page):
         subprocess.run(["sh", "-eu", "-c", text], cwd=ROOT, env=env, check=True, timeout=120)
     check_example(stack, cluster, cluster.call("GET", "/apis/apps/v1/namespaces/gavel-demo/deployments/app"))

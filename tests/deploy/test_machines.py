@@ -15,7 +15,7 @@ import pytest
 
 from deploy.machine import Machine, exclusive, output, skip_reason
 from kit.clock import boottime_ns, wait_until
-from kit.readme import ROOT, as_one_script, assert_each_prints, blocks_in, commands, text_of
+from kit.readme import ROOT, Block, as_one_script, assert_each_prints, block_with, blocks_in, commands, text_of
 from kit.sampler import Sampler
 
 RELEASED = "2ae616d"  # version 0.1.0
@@ -70,8 +70,9 @@ def run_the_readme(machine: Machine) -> None:
 def test_an_ordinary_user_follows_the_readme(script: str, tmp_path: Path) -> None:
     """One of the ways to install, and every other block but the test command. The user has a clone, and may use sudo
     only to install. The static build needs the network, so it runs on this host."""
-    blocks = [block._replace(text=block.text.replace(STATIC, "")) for block in blocks_in(text_of("README.md"))
-              if block.kind != "self" and (block.kind != "install" or script in block.text)]
+    install = Block("install", block_with(script, "README.md", "deploy/install.md").replace(STATIC, ""), "")
+    blocks = [install if block.kind == "install" else block for block in blocks_in(text_of("README.md"))
+              if block.kind != "self"]
     to_build = output("sh", "-c", '. deploy/packages.sh; PATH=; need_to_build; echo "$missing"', cwd=ROOT).split()
     with exclusive(), closing(Machine("bookworm", tmp_path / "machine")) as machine:
         output("git", "clone", "-q", "--depth=1", f"file://{ROOT}", machine.root / "srv/gavel")

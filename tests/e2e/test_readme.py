@@ -4,8 +4,8 @@ A comment before a block of commands marks it. `run` is run by a shell, in one f
 other blocks, in their order. `once` is the demonstration. `self` is what is running now. `build` is run
 in a copy of the source, without the test tools. `long` takes hours as printed, so the test shortens it. The tests
 of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `kubernetes`
-(deploy/test_kubernetes.py) and `cluster` (deploy/test_lease.py). test_recipes.py runs `recipe`. test_frameworks.py
-and test_shutdown.py run `framework`. `install` needs a machine of its own (deploy/test_machines.py).
+(deploy/test_kubernetes.py) and `cluster` (deploy/test_guide.py and test_lease.py). test_recipes.py runs `recipe`.
+test_frameworks.py and test_shutdown.py run `framework`. `install` needs a machine of its own (deploy/test_machines.py).
 """
 
 import os
@@ -85,7 +85,7 @@ def test_the_source_guide_names_what_exists():
 
 def test_the_first_screen_has_the_two_commands():
     with open(README, encoding="utf-8") as f:
-        first = "".join(f.readlines()[:45])
+        first = "".join(f.readlines()[:30])
     assert "sh deploy/try.sh" in first and "sh tests/run.sh" in first
 
 
@@ -159,8 +159,7 @@ def write_program(path: Path, text: str) -> None:
 def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
     """In a checkout where gavel is already built and installed. Only --long sits out the wait of the first leader."""
     checkout, programs = Path(folder, "gavel"), Path(folder, "gavel/build/release")
-    for name in ("deploy", "sidecar/clients/python"):
-        shutil.copytree(Path(ROOT, name), checkout / name, ignore=shutil.ignore_patterns("__pycache__"))
+    shutil.copytree(Path(ROOT, "deploy"), checkout / "deploy")
     shutil.copy(Path(ROOT, ".gitignore"), checkout)
     programs.mkdir(parents=True)
     for program in (GAVEL, GAVELCTL):
@@ -177,7 +176,7 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
         command = ["unshare", "-m", "sh", "-c", 'mount -t tmpfs -o mode=755 tmpfs /run && exec "$@"', "sh", *command]
     http = free_port()
     env = {"HOME": folder, "TMPDIR": folder, "PATH": f"{programs}:/usr/bin:/bin:{os.environ['PATH']}",
-           "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": "localhost:0", "CLIENTS": f"{checkout}/sidecar/clients",
+           "GAVEL_HTTP": f"localhost:{http}", "GAVEL_HEALTH": "localhost:0",
            **({} if LONG else {"GAVEL_MODE": "efficiency"})}
 
     def shell(script: str) -> str:
@@ -190,14 +189,6 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
     blocks = [block for block in blocks_in(text_of("README.md")) if block.kind not in ("self", "install")]
     assert_each_prints(blocks, shell(as_one_script(blocks).replace(":4040", f":{http}")))
     assert shell("git status --porcelain") == before
-
-
-def test_the_install_lines_are_those_of_the_clients() -> None:
-    """clients/test_packages.py runs them."""
-    lines = re.findall(r"^- \w[\w ,]*: (`.*?`)(?:.*(`.*`))?$", text_of("README.md"), re.MULTILINE)
-    assert len(lines) == 5
-    for quoted in (part for line in lines for part in line):
-        assert quoted in text_of("sidecar/clients/README.md")
 
 
 @pytest.mark.long

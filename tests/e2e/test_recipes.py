@@ -7,13 +7,14 @@ import os
 import re
 import socket
 import sys
+import time
 
 import pytest
 
 from e2e.hosts import STORE, Hosts, Shell
 from e2e.replicas import Closing
 from kit.ports import free_port
-from kit.readme import ROOT, Block, assert_prints, blocks_in, sections_of, text_of
+from kit.readme import ROOT, Block, assert_prints, block_with, blocks_in, sections_of, text_of
 from kit.redis_server import Redis
 
 PAGE = text_of("deploy/recipes.md")
@@ -80,18 +81,47 @@ def request(port: int, method: str, path: str) -> tuple[int, str | None, bytes]:
         return reply.status, reply.getheader("Location"), reply.read()
 
 
-def test_the_sidecar_and_the_question_of_the_readme(hosts: Hosts) -> None:
+def start_loop(hosts: Hosts, host: str, port: int) -> Shell:
+    (hosts.folder / f"{host}.py").write_text(block_with("while True:", "README.md").replace("4040", str(port)))
+    return hosts.start(host, f"{sys.executable} {host}.py")
+
+
+def test_the_sidecar_the_loop_and_the_endpoints_of_the_readme(hosts: Hosts) -> None:
     readme = text_of("README.md")
     (arguments,) = re.findall(r"^ +args: \[(.*)\]$", readme, re.MULTILINE)
     ((path, shown),) = re.findall(r"GET http://localhost:4040(\S+)\n +200 {…,(.*),…}", readme)
-    sidecar = "gavel " + arguments.replace(",", "").replace("kubernetes", STORE)
-    a, b = free_port(), free_port()
+    sidecar = f"GAVEL_STORE={STORE} gavel " + arguments.replace(",", "")
+    a, b, health = free_port(), free_port(), free_port()
+    loop = start_loop(hosts, "host-a", a)
+    hosts.wait(lambda: "skipping" in loop.log())
     hosts.start("host-a", sidecar, GAVEL_HTTP=f"localhost:{a}")
-    hosts.wait(lambda: request(a, "GET", path)[0] == 200)
-    assert re.search(re.sub(r"\d+", r"\\d+", shown), request(a, "GET", path)[2].decode())
-    hosts.start("host-b", sidecar, GAVEL_HTTP=f"localhost:{b}")
+    hosts.wait(lambda: "write with" in loop.log())
+    status, _, answer = request(a, "GET", path)
+    assert status == 200 and re.search(re.sub(r"\d+", r"\\d+", shown), answer.decode())
+    assert f"write with {json.loads(answer)['token']}" in loop.log()
+
+    hosts.start("host-b", sidecar, GAVEL_HTTP=f"localhost:{b}", GAVEL_HEALTH=f"localhost:{health}")
     hosts.wait(lambda: b'"holder":"host-a"' in request(b, "GET", path)[2])
     assert request(b, "GET", path)[0] == 503
+    ports = {"4040": b, "4041": health}
+    endpoints = re.findall(r":(404[01])(/\w+)`", readme)
+    assert [request(ports[port], "GET", endpoint)[0] for port, endpoint in endpoints] == [200] * 4
+
+
+def test_the_loop_of_the_readme_works_only_after_a_fresh_yes(hosts: Hosts) -> None:
+    answers = [(503, {"leader": False, "token": None, "valid_for_ms": 0}),
+               (200, {"leader": True, "token": 1, "valid_for_ms": 50}),
+               (200, {"leader": True, "token": 2, "valid_for_ms": 2000})]
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(60)
+        loop = start_loop(hosts, "host-a", server.getsockname()[1])
+        for status, answer in answers:
+            with server.accept()[0] as connection:
+                connection.recv(4096)
+                time.sleep(0.1)  # the first yes expires on its way
+                connection.sendall(f"HTTP/1.0 {status} \r\n\r\n{json.dumps(answer)}".encode())
+    hosts.wait(lambda: "write with 2" in loop.log())
+    assert loop.log().count("write with") == 1
 
 
 def test_forwarding_to_the_leader(hosts: Hosts) -> None:

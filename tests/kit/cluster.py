@@ -80,7 +80,8 @@ class Cluster(RealKubernetes):
             raise
 
     def flags(self, any_namespace: bool) -> list[str]:
-        return ["--bind-address=0.0.0.0", "--advertise-address", NODE, "--service-cluster-ip-range", SERVICES]
+        return ["--bind-address=0.0.0.0", "--advertise-address", NODE, "--service-cluster-ip-range", SERVICES,
+                "--kubelet-preferred-address-types=InternalIP"]
 
     def load(self, name: str, root: Path, config: Json) -> None:
         """Makes an image of a folder. `name` includes the registry; a name without one means docker.io/library."""
@@ -142,7 +143,9 @@ class Cluster(RealKubernetes):
         kubelet = self._write("kubelet.json", {
             "apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration",
             "containerRuntimeEndpoint": f"unix://{self._home}/containerd.sock", "volumePluginDir": "/var/lib/plugins",
-            "enableServer": False, "healthzPort": 0, "resolvConf": "", "makeIPTablesUtilChains": False,
+            # For `kubectl exec` and `logs`. Nothing outside this network namespace can connect.
+            "authentication": {"anonymous": {"enabled": True}}, "authorization": {"mode": "AlwaysAllow"},
+            "healthzPort": 0, "resolvConf": "", "makeIPTablesUtilChains": False,
             "cgroupDriver": "cgroupfs", "failCgroupV1": False, "failSwapOn": False, "protectKernelDefaults": True,
             "oomScoreAdj": oom_score, "maxOpenFiles": resource.getrlimit(resource.RLIMIT_NOFILE)[1],
             "evictionHard": {"memory.available": "50Mi"}, "imageGCHighThresholdPercent": 100})

@@ -1,4 +1,4 @@
-"""A real Prometheus with the shipped alerts. It scrapes five times a second, and no alert waits over a second."""
+"""A real Prometheus."""
 
 import json
 import re
@@ -17,21 +17,13 @@ from kit.sidecar import Sidecar
 PATIENCE_S = 60
 
 
-class Prometheus(Daemon):
-    def __init__(self, folder: str, pods: Sequence[Sidecar]) -> None:
-        """Returns when it has scraped each of them."""
+class PrometheusServer(Daemon):
+    def __init__(self, config: Path, targets: int, program: str = "prometheus") -> None:
+        """Returns when it has scraped so many targets. Its data and log are beside `config`."""
         self.port = free_port()
-        rules = Path(ROOT, "deploy/monitoring/alerts.yaml").read_text()
-        Path(folder, "alerts.yaml").write_text(re.sub(r"(?m)^( +for:) \w+$", r"\1 1s", rules))
-        targets = [{"targets": [f"127.0.0.1:{pod.health_port}"], "labels": {"instance": pod.identity}} for pod in pods]
-        config = Path(folder, "prometheus.json")
-        config.write_text(json.dumps({
-            "global": {"scrape_interval": "200ms", "evaluation_interval": "500ms"},
-            "rule_files": ["alerts.yaml"],
-            "scrape_configs": [{"job_name": "app", "static_configs": targets}]}))
-        super().__init__(["prometheus", f"--config.file={config}", f"--storage.tsdb.path={folder}/prometheus",
-                          f"--web.listen-address=127.0.0.1:{self.port}"], folder + "/prometheus.log")
-        self.wait_ready(lambda: self._is_ready() and len(self.query("up == 1")) == len(pods), PATIENCE_S, poll=0.2)
+        super().__init__([program, f"--config.file={config}", f"--storage.tsdb.path={config.parent}/prometheus",
+                          f"--web.listen-address=127.0.0.1:{self.port}"], f"{config.parent}/prometheus.log")
+        self.wait_ready(lambda: self._is_ready() and len(self.query("up == 1")) == targets, PATIENCE_S, poll=0.2)
 
     def _get(self, path: str) -> tuple[int, Json]:
         return json_http.request(json_http.connect(self.port, None, PATIENCE_S), "GET", path, None, {})
@@ -59,3 +51,18 @@ class Prometheus(Daemon):
 
     def has_fired(self, alert: str) -> bool:
         return bool(self.query(f'count_over_time(ALERTS{{alertname="{alert}",alertstate="firing"}}[1h])'))
+
+
+class Prometheus(PrometheusServer):
+    """It has the shipped alerts, and scrapes five times a second. No alert waits over a second."""
+
+    def __init__(self, folder: str, pods: Sequence[Sidecar]) -> None:
+        rules = Path(ROOT, "deploy/monitoring/alerts.yaml").read_text()
+        Path(folder, "alerts.yaml").write_text(re.sub(r"(?m)^( +for:) \w+$", r"\1 1s", rules))
+        targets = [{"targets": [f"127.0.0.1:{pod.health_port}"], "labels": {"instance": pod.identity}} for pod in pods]
+        config = Path(folder, "prometheus.json")
+        config.write_text(json.dumps({
+            "global": {"scrape_interval": "200ms", "evaluation_interval": "500ms"},
+            "rule_files": ["alerts.yaml"],
+            "scrape_configs": [{"job_name": "app", "static_configs": targets}]}))
+        super().__init__(config, len(pods))

@@ -48,6 +48,13 @@ def sections_of(page: str) -> dict[str, str]:
     return dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", text_of(page), re.DOTALL | re.MULTILINE))
 
 
+def block_with(words: str, *pages: str) -> str:
+    """The only fenced block on these pages that contains these words, in any language."""
+    blocks = re.findall(r"^```\w+\n(.*?)^```", "".join(map(text_of, pages)), re.DOTALL | re.MULTILINE)
+    (text,) = [block for block in blocks if words in block]
+    return str(text)
+
+
 def framework(words: str) -> str:
     """The block of commands in frameworks.md that contains these words."""
     (text,) = [text for _, text in commands("deploy/frameworks.md") if words in text]
@@ -68,28 +75,13 @@ def assert_prints(shown: str, printed: str) -> None:
 
 
 END_OF_BLOCK = "-- end of block --\n"
-# interrupt LINES COMMAND: stands in for a reader who presses Ctrl-C after so many lines. The command must exit with 0.
-INTERRUPT = """interrupt() {
-    output=$(mktemp)
-    (eval "exec env --default-signal=INT $2") >"$output" 2>&1 &
-    for _ in $(seq 600); do
-        [ "$(wc -l <"$output")" -lt "$1" ] && kill -0 $! || break
-        sleep 0.1
-    done
-    kill -INT $! && wait $! || { cat "$output"; return 1; }
-    head -n "$1" "$output"
-}
-"""
 
 
 def as_one_script(blocks: list[Block]) -> str:
     """A bash script that runs the blocks in one shell, as a reader would, and stops at the first failure."""
-    script = f"exec 2>&1\nset -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || :; wait' EXIT\n{INTERRUPT}"
+    script = "exec 2>&1\nset -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null || :; wait' EXIT\n"
     for block in blocks:
-        if "# Ctrl-C" in block.text:
-            script += f"interrupt {len(block.output.splitlines())} {shlex.quote(block.text)}\n"
-        else:
-            script += block.text
+        script += block.text
         script += f"printf %s {shlex.quote(END_OF_BLOCK)}\n"
     return script
 

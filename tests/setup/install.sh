@@ -145,6 +145,7 @@ fetch_program cron cron sbin
 fetch_program docker-registry docker-registry
 fetch_npm pm2 7.0.4
 [ "$(uname -m)" != x86_64 ] || fetch_conda qemu-execve-aarch64 qemu-execve-aarch64
-for package in redis-server valkey-server postgresql; do
+# Debian's Prometheus can't discover pods.
+for package in redis-server valkey-server postgresql prometheus; do
     fetch_newest $package
 done
