@@ -59,10 +59,9 @@ struct lock_call {
 
     struct lock_queue *queue; /* private, like the rest; NULL: it is over */
     struct list_link in_queue, in_all, in_news;
-    uint64_t number; /* rises with each call and release */
+    uint64_t number; /* rises with each call, end of a wait, and release */
     int64_t due_ns;  /* BOOTTIME at which its wait ends, or its slot is taken away */
     bool patient;    /* its wait has not ended */
-    bool crowded;    /* since it came, all slots were once taken or promised */
     bool has_news;
     bool orphan; /* stands in for an abandoned call */
 };

@@ -175,9 +175,19 @@ static void set_cause(struct lock_queues *queues, struct lock_call *call, enum c
     call->cause = cause;
 }
 
+/* Whether our other calls hold all slots or come first for them. Only the store can tell more, and
+ * its last reply proves nothing: the lock may have been released since. */
 static bool is_taken(const struct lock_call *call, const struct lock_queue *queue) {
-    return (call->crowded && queue->cause == CALL_CAUSE_TAKEN) ||
-           (unsigned)__builtin_popcountll(queue->held) == queue->slots;
+    unsigned ahead = (unsigned)__builtin_popcountll(queue->held);
+    if (queue->cause == CALL_CAUSE_TAKEN) { /* otherwise the table may be closed, or refuse them */
+        LIST_EACH (other, &queue->waiting, lock_call, in_queue) {
+            if (other == call || ahead == queue->slots) {
+                break;
+            }
+            ahead++;
+        }
+    }
+    return ahead == queue->slots;
 }
 
 void queues_refuse(struct lock_queues *queues, struct lock_call *call, enum call_cause cause) {
@@ -201,9 +211,6 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
         queues_refuse(queues, call, CALL_CAUSE_OTHER_SLOTS);
         return false;
     }
-    /* What the store has said earlier proves nothing: more slots may be free than we wait for. */
-    call->crowded =
-        in_use && (size_t)__builtin_popcountll(queue->held) + queue->waiting_count >= queue->slots;
     if (in_use && call->wait_ns == 0 && is_taken(call, queue)) {
         queues_refuse(queues, call, CALL_CAUSE_TAKEN);
         return false;
@@ -306,6 +313,7 @@ static void end_wait(struct lock_queues *queues, struct lock_call *call, enum ca
     } else if (is_taken(call, queue)) {
         end_call(queues, call, CALL_BUSY, CALL_CAUSE_TAKEN);
     } else {
+        call->number = ++queues->last_number; /* a step in flight may have looked too early */
         call->patient = false;
         call->due_ns = NEVER_NS;
         queue->patient_count--;
@@ -490,7 +498,6 @@ static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
     }
     LIST_EACH (call, &queue->waiting, lock_call, in_queue) {
         bool asked = call->number <= queues->asked_number;
-        call->crowded |= asked && cause == CALL_CAUSE_TAKEN && !stays;
         bool ends = asked && (refused || (cause == CALL_CAUSE_TAKEN && !call->patient));
         if (ends && stays) {
             queues->put_off = true;

@@ -41,7 +41,8 @@
  *   it come or change within that lease. Otherwise it is stale. A call is busy, or refused for its
  *   number of slots, only if fresh sessions alone explain that, and for lack of room only if all
  *   are fresh. Until then it waits for the stale ones to beat or be removed. So the wall clock only
- *   chooses between answering now and looking longer.
+ *   chooses between answering now and looking longer. When a wait ends, a new step decides, unless
+ *   this sidecar's own calls fill the lock.
  * - Tokens are at least the clock in tenths of a millisecond, and above the table's counter and all
  *   that the sidecar has seen. The grants of one step share a token. The counter rises once per
  *   tick at most, so it can't outrun the clock.

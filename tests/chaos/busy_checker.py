@@ -1,5 +1,6 @@
 """Judges the answer "busy". Without faults, it is right only if others have held all slots, or stood ahead, at some
-time during the call. So as many other calls as the lock has slots must have been in the table or a sidecar's queue.
+time between the end of the wait and the answer. So as many other calls as the lock has slots must then have been in the
+table or a sidecar's queue.
 
 A call is there from its beginning until its release is confirmed. If it has left without a confirmation, only later
 grants to the same pod show that the store knows. Times are CLOCK_BOOTTIME in nanoseconds.
@@ -12,6 +13,7 @@ import math
 from collections.abc import Iterator
 
 from chaos.availability import Span
+from kit.clock import S
 from kit.history import Finding
 
 # How a call has ended. After TROUBLE, a session may be left in the table, so nothing more is judged.
@@ -24,7 +26,7 @@ class Attempt:
     worker: str
     name: str
     slots: int
-    waits: bool
+    wait_s: float | None  # None: no limit
     asked: int
     granted: int | None = None
     ended: float = math.inf
@@ -66,12 +68,13 @@ class BusyChecker:
                 grants[one.replica].append((one.asked, one.granted))
         present: dict[str, list[tuple[Attempt, float]]] = collections.defaultdict(list)
         for one in attempts:
-            if one.outcome != BUSY or one.waits:
+            if one.outcome != BUSY or one.wait_s != 0:
                 present[one.name].append((one, _gone_by(one, grants[one.replica])))
         for one in attempts:
             if one.outcome == BUSY and start <= one.asked and one.ended < end:
                 self.judged += 1
-                ahead = sum(other is not one and other.asked <= one.ended and gone >= one.asked
+                due = one.asked + (one.wait_s or 0) * S
+                ahead = sum(other is not one and other.asked <= one.ended and gone >= due
                             for other, gone in present[one.name])
                 if ahead < one.slots:
                     yield Finding("busy without a reason", int(one.ended), f"{one.replica} ({one.worker}) found "

@@ -102,7 +102,7 @@ class Worker:
         with self.shift.call():
             call = self.choose(self.rng)
             self.asked = boottime_ns()
-            self.shift.emit("calling", self.name, call.name, call.slots, call.wait_s != 0, self.asked)
+            self.shift.emit("calling", self.name, call.name, call.slots, call.wait_s, self.asked)
             outcome = self.take(call)
             self.shift.emit("called", self.name, boottime_ns(), outcome)
             if self._refused:

@@ -83,11 +83,11 @@ def test_history(name: str) -> None:
 
 
 def call(pod: str, asked: int, ended: int, outcome: str, name: str = "x", slots: int = 1,
-         waits: bool = False) -> Events:
+         wait_s: float = 0) -> Events:
     """It is granted at once unless it is busy."""
     worker = f"client {asked}"
     hold = held(pod, asked + 1, asked, asked, name, slots=slots, worker=worker) if outcome != "busy" else []
-    return [("app", pod, 0, "calling", worker, name, slots, waits, asked * MS), *hold,
+    return [("app", pod, 0, "calling", worker, name, slots, wait_s, asked * MS), *hold,
             ("app", pod, 0, "called", worker, ended * MS, outcome)]
 
 
@@ -103,7 +103,9 @@ BUSY_CASES: dict[str, tuple[Events, bool]] = {
     "an unconfirmed one": (call("a", 0, 10, "left") + call("a", 20, 21, "left", "y") + BUSY, True),
     "one that later grants confirm":
         (call("a", 0, 10, "left") + call("a", 20, 21, "left", "y") + call("a", 30, 31, "left", "y") + BUSY, False),
-    "a waiter ahead": (call("a", 0, 10, "released") + call("c", 5, 55, "busy", waits=True) + BUSY, True),
+    "a waiter ahead": (call("a", 0, 10, "released") + call("c", 5, 55, "busy", wait_s=0.004) + BUSY, True),
+    "a holder that leaves during the wait":
+        (call("a", 0, 55, "released") + call("b", 50, 61, "busy", wait_s=0.01), False),
     "a call that did not wait": (call("a", 0, 10, "released") + call("c", 5, 55, "busy") + BUSY, False),
     "a lost lock before it": (call("a", 0, 10, "trouble", "y") + BUSY, True),
     "a fault before it": (call("b", 150, 160, "busy"), True),

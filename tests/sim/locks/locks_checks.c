@@ -2,7 +2,7 @@
  * The promises. Always:
  * - No slot has two holders that trust it, and all holders of a lock agree on its slots.
  * - Tokens of a name and slot rise, and the counter doesn't outrun the clock.
- * - "Busy" is true and not early. Each failure and loss has its reason.
+ * - "Busy" was true at some time after the wait had ended. Each failure and loss has its reason.
  * - No call is turned away for a session that was dead and stale when its sidecar began to watch.
  * - If the store is silent, a timed wait ends within a lease after its time. If it only renews the
  *   session, within two.
@@ -74,6 +74,10 @@ static int64_t due_ns(const struct caller *caller) {
     return caller->call.wait_ns == NEVER_NS
                ? NEVER_NS
                : sim_clock_reach(&caller->host->boot, caller->made_boot_ns + caller->call.wait_ns);
+}
+
+static bool has_waited(const struct caller *caller) {
+    return host_now(caller->host).boot_ns - caller->made_boot_ns >= caller->call.wait_ns;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -191,7 +195,7 @@ void check_call(struct caller *caller) {
     if (!caller->host->session.active) {
         note_first_call(caller->host);
     }
-    caller->crowded = is_crowded(caller);
+    caller->crowded = caller->call.wait_ns == 0 && is_crowded(caller);
     LIST_EACH (other, &world.callers, caller, link) {
         joins |= other->host == caller->host && other->name == caller->name &&
                  caller_waits(other) && other->call.wait_ns == NEVER_NS &&
@@ -290,7 +294,7 @@ void check_news(struct caller *caller) {
         world.busy++;
         if (!caller->crowded && !is_crowded(caller)) {
             violate("\"busy\" is a lie for call %" PRIu64, caller->serial);
-        } else if (host_now(caller->host).boot_ns - caller->made_boot_ns < call->wait_ns) {
+        } else if (!has_waited(caller)) {
             violate("call %" PRIu64 " is busy before its wait has ended", caller->serial);
         }
     } else if (!has_reason(caller)) {
@@ -337,7 +341,7 @@ static void check_change(const struct packet *packet, const struct lock_change *
             caller->overtaken = 0;
         }
         if (caller->host == packet->host) {
-            caller->crowded |= is_full(caller, packet->step.session);
+            caller->crowded |= has_waited(caller) && is_full(caller, packet->step.session);
             caller->overtaken *= !grants;
             caller->served_ns = grants ? world.now_ns : caller->served_ns;
         } else if (grants && fair && is_healthy() &&
@@ -457,7 +461,7 @@ static bool has_suspect_in_way(const struct caller *caller) {
 /* On store/kv, a step may have read the table at any time while it was in flight. */
 void check_table(void) {
     LIST_EACH (caller, &world.callers, caller, link) {
-        if (world.kv && caller_waits(caller) && !caller->crowded) {
+        if (world.kv && caller_waits(caller) && has_waited(caller) && !caller->crowded) {
             caller->crowded = is_crowded(caller) || (caller->host->session.in_flight &&
                                                      is_full(caller, caller->host->session.id));
         }

@@ -105,7 +105,7 @@ struct caller {
     uint64_t serial; /* 0: unused */
     int name;
     int overtaken;
-    bool crowded;  /* at some time, others had or came first for all slots */
+    bool crowded;  /* at some time after its wait, others had or came first for all slots */
     bool attached; /* its sidecar knows the call */
     bool granted, trusts;
     bool stays;           /* it never lets go */

@@ -129,7 +129,10 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-removal-wakes-nobody', 'lock_table.c', 'announce_turns(entry, 0, site);', ''),
     ('lock-no-poll', 'session.c', '        return session->survey_ns;', '        return NEVER_NS;'),
     ('lock-busy-without-proof', 'queues.c', '} else if (is_taken(call, queue)) {', '} else if (true) {'),
-    ('lock-busy-by-old-proof', 'queues.c', 'call->crowded && ', ''),
+    ('lock-busy-by-old-proof', 'queues.c', '} else if (is_taken(call, queue)) {',
+     '} else if (is_taken(call, queue) || queue->cause == CALL_CAUSE_TAKEN) {'),
+    ('lock-busy-by-step-in-flight', 'queues.c', 'call->number = ++queues->last_number; /*', '/*'),
+    ('lock-busy-for-later-calls', 'queues.c', 'other == call || ', ''),
     ('lock-wait-never-ends', 'queues.c', 'timed ? now_ns + call->wait_ns : NEVER_NS', 'NEVER_NS'),
     ('lock-silence-never-ends', 'queues.c', 'end_and_settle(queues, call, CALL_FAILED, CALL_CAUSE_STORE);', ''),
     # release
@@ -206,7 +209,7 @@ ON_KV: list[tuple[str, ...]] = [
 BY_UNIT: list[tuple[str, ...]] = [
     ('lock-renewal-attempt-forgotten', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
      'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
-    ('lock-doubt-wait-ends', 'queues.c', 'cause == CALL_CAUSE_TAKEN && !stays;', 'cause == CALL_CAUSE_TAKEN;'),
+    ('lock-doubt-wait-ends', 'queues.c', 'if (ends && stays) {', 'if (ends && stays && call->wait_ns == 0) {'),
     ('lock-old-survey-delays-full', 'session.c', '(session->queues.put_off ? PROBE_NS : 0)', 'PROBE_NS'),
     ('lock-looks-when-unsure', 'session.c', 'step->may_look = !session->unsure;', 'step->may_look = true;'),
     ('lock-sure-after-unsent', 'session.c', 'step->result.unsent && step->may_look', 'step->result.unsent'),

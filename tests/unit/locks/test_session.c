@@ -356,6 +356,20 @@ static void test_a_return_from_outside_counts_until_it_is_answered(void **state)
     answer_step(rig);
 }
 
+static void test_a_wait_outside_ends_with_another_look(void **state) {
+    struct rig *rig = *state;
+    rig->waiters_max = 1;
+    add_holder(rig, "x", OTHER, 0);
+    struct lock_entry *entry = lock_table_entry(&rig->table, "x");
+    lock_entry_add_user(entry, (struct lock_user){.session = OTHER, .slot = LOCK_WAITER});
+    const struct lock_call *timed = call(rig, 0, "x", 10 * TICK_NS);
+    run_for(rig, 9 * TICK_NS);
+    assert_int_equal(entry->user_count, 2);
+    entry->user_count = 0;
+    run_for(rig, 2 * TICK_NS);
+    assert_int_equal(timed->state, CALL_HELD);
+}
+
 /* --- Losses ----------------------------------------------------------------------------------- */
 
 static void test_a_session_that_is_marked_as_dead_is_not_renewed(void **state) {
@@ -465,6 +479,7 @@ int main(void) {
         TEST(test_a_congested_store_delays_only_calls_that_can_wait),
         TEST(test_a_pause_does_not_delay_the_retry_after_a_failure),
         TEST(test_a_return_from_outside_counts_until_it_is_answered),
+        TEST(test_a_wait_outside_ends_with_another_look),
         TEST(test_it_does_not_linger_after_a_grant),
         TEST(test_it_does_not_linger_behind_a_live_holder),
     };
