@@ -238,12 +238,16 @@ static void print_start(const struct locker *locker) {
 /* With -o, descendants may outlive the lock, and then have a right to wait for it. If this fails,
  * a nested call only waits. */
 static void export_held(const struct locker *locker) {
-    const char *above = getenv(GAVEL_HELD_VARIABLE);
+    if (locker->held[0] == '\0' || locker->supervisor.arguments->spare_background) {
+        return;
+    }
+    const char *above = gavel_is_below_lock_command() ? getenv(GAVEL_HELD_VARIABLE) : NULL;
     char *list = NULL;
-    if (locker->held[0] != '\0' && !locker->supervisor.arguments->spare_background &&
-        asprintf(&list, "%s%s%s", locker->held, above != NULL ? "\n" : "",
+    char self[GAVEL_PROCESS_BYTES];
+    if (asprintf(&list, "%s%s%s", locker->held, above != NULL ? "\n" : "",
                  above != NULL ? above : "") >= 0) {
         (void)setenv(GAVEL_HELD_VARIABLE, list, 1);
+        (void)setenv(GAVEL_HOLDER_VARIABLE, gavel_name_self(self) ? self : "", 1);
         free(list);
     }
 }

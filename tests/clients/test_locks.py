@@ -387,7 +387,7 @@ def test_a_call_with_an_inherited_context_says_why_it_waits(callers: Callers) ->
 
 
 def test_a_call_below_a_lock_command_fails(pods: list[Sidecar], program: Callable[..., Program]) -> None:
-    """The programs only get the command's environment, so its lock is free, and other calls succeed."""
+    """The programs only get the command's list, which is all that 0.4.0 sets. So other calls find the lock free."""
     held = subprocess.check_output(in_shell(pods[0], "gavel_lock 'a b' printenv LOCKS_HELD_BY_GAVEL"),
                                    env=clean_env(), text=True, timeout=60)
     for one in [program(kind, pods[1].socket_path, command=COMMANDS[kind], env={"LOCKS_HELD_BY_GAVEL": held})
@@ -400,6 +400,24 @@ def test_a_call_below_a_lock_command_fails(pods: list[Sidecar], program: Callabl
             one.wait_for("locked", count=count, timeout=20)
             one.send("finish")
             one.wait_for("lock", "done", count=count)
+
+
+def test_only_descendants_of_a_lock_command_fail(pods: list[Sidecar], program: Callable[..., Program]) -> None:
+    """The environment outlives its command, as with at(1). Its PID may even belong to an ancestor by then."""
+    held, process = subprocess.check_output(
+        in_shell(pods[0], "gavel_lock x printenv LOCKS_HELD_BY_GAVEL LOCKS_HELD_BY_GAVEL_PROCESS"),
+        env=clean_env(), text=True, timeout=60).splitlines()
+    saved = {"LOCKS_HELD_BY_GAVEL": held, "LOCKS_HELD_BY_GAVEL_PROCESS": f"{os.getpid()}:{process.split(':')[1]}"}
+    for kind in KINDS:
+        prefix = [GAVELCTL, "lock", "--socket", pods[0].socket_path, kind, "sh", "-c", '"$@"; exit', "sh"]
+        below = program(kind, pods[1].socket_path, command=COMMANDS[kind], prefix=prefix)
+        later = program(kind, pods[1].socket_path, command=COMMANDS[kind], env=saved)
+        below.send(f"lock - 1 {kind}")
+        later.send("lock - 1 x")
+        below.wait_for("lock", "already-held", timeout=20)
+        later.wait_for("locked", timeout=20)
+        later.send("finish")
+        later.wait_for("lock", "done")
 
 
 def test_the_shell_passes_options_and_status(pods: list[Sidecar]) -> None:

@@ -120,6 +120,20 @@ def test_a_nested_call_fails_only_if_it_would_wait_for_itself(pod: Sidecar, star
     assert lock(pod, "-o", "x", "printenv", "LOCKS_HELD_BY_GAVEL").stdout == ""
 
 
+def test_a_saved_environment_does_not_make_a_call_nested(pod: Sidecar, closing: Closing, folder: str) -> None:
+    holder, _ = hold(pod, closing, f"export -p > {folder}/saved; ")
+    inner = f"{GAVELCTL} lock --socket {pod.socket_path}"
+    with subprocess.Popen(f". {folder}/saved; {inner} x true", shell=True) as waiter:
+        try:
+            wait_until(lambda: waiter.poll() or pod.metrics()["gavel_locks_waiting"], PATIENCE_S, "it waits")
+        finally:
+            holder.process.terminate()
+        assert waiter.wait(PATIENCE_S) == 0
+    holder.wait()
+    for line, status in (("x true", 0), (f"y {inner} x true", 0), (f"x {inner} x true", 125)):
+        assert subprocess.call(f". {folder}/saved; {inner} {line}", shell=True, timeout=PATIENCE_S) == status, line
+
+
 def test_a_signal_ends_the_wait_or_goes_to_the_command(pod: Sidecar, redis: Redis, closing: Closing) -> None:
     holder, pid = hold(pod, closing, "trap 'sleep 0.3; exit 5' TERM; ")
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <stdarg.h>
@@ -19,6 +20,7 @@
 #define NO_CLOCK_NS (INT64_MAX / 2) /* reading of a broken clock, later than any deadline */
 #define TOKEN_MAX INT64_C(100000000000000)
 #define TIME_MAX_MS INT64_C(10000000000) /* longer than any time a sidecar sends */
+#define PID_BYTES 16
 
 /* --- time ----------------------------------------------------------------------------------- */
 
@@ -334,11 +336,53 @@ bool gavel_format_held(const struct gavel_line *line, const char *name,
                     name) < GAVEL_HELD_BYTES;
 }
 
+/* Reads the fields 1, 4 and 22 of /proc/PID/stat, and replaces `pid` with the parent's. */
+static bool read_process(char pid[PID_BYTES], char name[GAVEL_PROCESS_BYTES]) {
+    char path[sizeof "/proc//stat" + PID_BYTES];
+    char text[1024] = "";
+    (void)snprintf(path, sizeof path, "/proc/%s/stat", pid);
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    ssize_t length = read(fd, text, sizeof text - 1);
+    (void)close(fd);
+    const char *at = strrchr(text, ')'); /* field 2 may contain anything */
+    if (length <= 0 || at == NULL || sscanf(at, ") %*c %15[0-9]", pid) != 1) {
+        return false;
+    }
+    for (int field = 2; at != NULL && field < 22; field++) {
+        at = strchr(at + 1, ' ');
+    }
+    return at != NULL && snprintf(name, GAVEL_PROCESS_BYTES, "%ld:%llu", strtol(text, NULL, 10),
+                                  strtoull(at, NULL, 10)) > 0;
+}
+
+bool gavel_name_self(char name[GAVEL_PROCESS_BYTES]) {
+    char pid[PID_BYTES] = "self";
+    return read_process(pid, name);
+}
+
+bool gavel_is_below_lock_command(void) {
+    const char *command = getenv(GAVEL_HOLDER_VARIABLE);
+    char pid[PID_BYTES] = "self";
+    char name[GAVEL_PROCESS_BYTES];
+    if (command == NULL || command[0] == '\0') {
+        return true;
+    }
+    while (read_process(pid, name)) { /* the last parent is 0, which has no file */
+        if (strcmp(name, command) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool gavel_is_held_above(const char *entry) {
     for (const char *at = getenv(GAVEL_HELD_VARIABLE); at != NULL && at[0] != '\0';) {
         size_t length = strcspn(at, "\n");
         if (length == strlen(entry) && strncmp(at, entry, length) == 0) {
-            return true;
+            return gavel_is_below_lock_command();
         }
         at += length + (at[length] == '\n');
     }

@@ -147,6 +147,10 @@ bool gavel_has_feature(const struct gavel_line *line, const char *word);
  * doesn't start with GAVEL_, so that no sidecar takes it for a misspelled setting. */
 #define GAVEL_HELD_VARIABLE "LOCKS_HELD_BY_GAVEL"
 #define GAVEL_HELD_BYTES 256
+/* at(1) and pm2 pass that list to other processes. So the innermost command also names itself here,
+ * as "PID:START", and the list then counts only for its descendants. */
+#define GAVEL_HOLDER_VARIABLE "LOCKS_HELD_BY_GAVEL_PROCESS"
+#define GAVEL_PROCESS_BYTES 48
 #define GAVEL_HELD_ABOVE "a `lock` command above this process holds it; locks are not reentrant"
 
 /* Writes the entry of a lock for that list. Returns false unless the line is `features`, with a
@@ -154,6 +158,10 @@ bool gavel_has_feature(const struct gavel_line *line, const char *word);
 bool gavel_format_held(const struct gavel_line *line, const char *name,
                        char entry[GAVEL_HELD_BYTES]);
 bool gavel_is_held_above(const char *entry);
+/* Whether that list counts for this process. */
+bool gavel_is_below_lock_command(void);
+/* Writes this process as "PID:START". Returns false if /proc doesn't show it. */
+bool gavel_name_self(char name[GAVEL_PROCESS_BYTES]);
 
 /* After `unlock 1`: waits until the store has the release, for one second at most. */
 void gavel_await_release(struct gavel_connection *connection);

@@ -1375,9 +1375,32 @@ func (s *locks) end(call *lockCall, code, text string) {
 	s.used = time.Now()
 }
 
+// isBelowLockCommand reports whether the command that has set LOCKS_HELD_BY_GAVEL is an ancestor.
+// at(1) and pm2 pass the variable to other processes.
+func isBelowLockCommand() bool {
+	command := os.Getenv("LOCKS_HELD_BY_GAVEL_PROCESS") // PID:START
+	if command == "" {
+		return true
+	}
+	for pid := "self"; pid != "0"; {
+		data, err := os.ReadFile("/proc/" + pid + "/stat")
+		stat := string(data)
+		fields := strings.Fields(stat[strings.LastIndexByte(stat, ')')+1:])
+		if err != nil || len(fields) < 20 {
+			return false
+		}
+		if pid+":"+fields[19] == command {
+			return true
+		}
+		pid = fields[1]
+	}
+	return false
+}
+
 func (s *locks) endIfHeldAbove(call *lockCall) bool {
 	held := s.link.table != "" && call.token == 0 && call.needsItsHolderToEnd() &&
-		strings.Contains("\n"+os.Getenv("LOCKS_HELD_BY_GAVEL")+"\n", "\n"+s.link.table+" "+call.name+"\n")
+		strings.Contains("\n"+os.Getenv("LOCKS_HELD_BY_GAVEL")+"\n", "\n"+s.link.table+" "+call.name+"\n") &&
+		isBelowLockCommand()
 	if held {
 		s.end(call, "already-held", "a `lock` command above this process holds it; locks are not reentrant")
 	}

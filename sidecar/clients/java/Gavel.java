@@ -1165,10 +1165,34 @@ public class Gavel implements Closeable {
             usedNs = System.nanoTime();
         }
 
+        /**
+         * Whether the command that has set LOCKS_HELD_BY_GAVEL is an ancestor. at(1) and pm2 pass the
+         * variable to other processes.
+         */
+        private boolean isBelowLockCommand() {
+            String command = System.getenv("LOCKS_HELD_BY_GAVEL_PROCESS"); // PID:START
+            if (command == null || command.isEmpty()) {
+                return true;
+            }
+            try {
+                for (String pid = "self"; !pid.equals("0");) {
+                    String stat = Files.readString(Path.of("/proc", pid, "stat"), StandardCharsets.ISO_8859_1);
+                    String[] fields = stat.substring(stat.lastIndexOf(')') + 2).split(" ");
+                    if (command.equals(pid + ":" + fields[19])) {
+                        return true;
+                    }
+                    pid = fields[1];
+                }
+                return false;
+            } catch (IOException | IndexOutOfBoundsException e) {
+                return false; // an ancestor is hidden, or has just ended
+            }
+        }
+
         private boolean endIfHeldAbove(Lock call) {
             String above = link.table == null ? null : System.getenv("LOCKS_HELD_BY_GAVEL");
             boolean held = above != null && call.token == 0 && call.needsItsHolderToEnd()
-                && List.of(above.split("\n")).contains(link.table + " " + call.name);
+                && List.of(above.split("\n")).contains(link.table + " " + call.name) && isBelowLockCommand();
             if (held) {
                 end(call, "already-held",
                     "a `lock` command above this process holds it; locks are not reentrant");

@@ -959,6 +959,22 @@ class _Refused(Exception):
     """The sidecar has ended a connection for locks. The arguments are its code and text."""
 
 
+def _is_below_lock_command() -> bool:
+    """Whether the command that has set LOCKS_HELD_BY_GAVEL is an ancestor. at(1) and pm2 pass it to other processes."""
+    command = os.environ.get("LOCKS_HELD_BY_GAVEL_PROCESS")  # PID:START
+    if not command:
+        return True
+    pid = "self"
+    with contextlib.suppress(OSError, IndexError):  # an ancestor is hidden, or has just ended
+        while pid != "0":
+            with open(f"/proc/{pid}/stat", encoding="latin-1") as file:
+                fields = file.read().rpartition(")")[2].split()
+            if f"{pid}:{fields[19]}" == command:
+                return True
+            pid = fields[1]
+    return False
+
+
 class _Locks:
     """The locks of a client in one process. They share a connection, and a thread that reads it."""
 
@@ -1016,7 +1032,8 @@ class _Locks:
 
     def _refuse_if_held_above(self, call: _LockCall, link: _LockLink) -> bool:
         held = link.table != "" and not call.token and call._needs_its_holder_to_end() and \
-            f"{link.table} {call._name}" in os.environ.get("LOCKS_HELD_BY_GAVEL", "").split("\n")
+            f"{link.table} {call._name}" in os.environ.get("LOCKS_HELD_BY_GAVEL", "").split("\n") and \
+            _is_below_lock_command()
         if held:
             self._refuse(call, "already-held", "a `lock` command above this process holds it; locks are not reentrant")
         return held
