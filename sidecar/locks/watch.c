@@ -56,7 +56,7 @@ void watch_survey(struct session_watch *watch, const struct lock_table *table,
     }
     qsort(fresh, count, sizeof *fresh, compare_ids);
     free(watch->sessions);
-    *watch = (struct session_watch){fresh, count, true, arrived.boot_ns};
+    *watch = (struct session_watch){fresh, count, true, arrived.boot_ns, watch->suspects};
 }
 
 void watch_expire(struct session_watch *watch, uint64_t id, int64_t dead_ns) {
@@ -87,9 +87,11 @@ int64_t watch_stale_ns(const struct session_watch *watch, uint64_t own) {
     return stale_ns;
 }
 
-void watch_add_suspects(const struct session_watch *watch, uint64_t own, struct lock_step *step,
+void watch_add_suspects(struct session_watch *watch, uint64_t own, struct lock_step *step,
                         int64_t now_ns) {
-    for (size_t i = 0; i < watch->count && step->suspect_count < LOCK_SUSPECTS_MAX; i++) {
+    watch->suspects = memory_grow(watch->suspects, watch->count + 1, sizeof *watch->suspects);
+    step->suspects = watch->suspects;
+    for (size_t i = 0; i < watch->count; i++) {
         if (watch->sessions[i].id != own && now_ns >= watch->sessions[i].stale_ns) {
             step->suspects[step->suspect_count++] = watch->sessions[i].id;
         }
@@ -121,5 +123,6 @@ void watch_add_removals(const struct session_watch *watch, uint64_t own, struct 
 
 void watch_finish(struct session_watch *watch) {
     free(watch->sessions);
+    free(watch->suspects);
     *watch = (struct session_watch){.count = 0};
 }

@@ -16,6 +16,7 @@ struct session_watch {
     size_t count;
     bool surveyed;
     int64_t surveyed_ns; /* BOOTTIME of the last survey */
+    uint64_t *suspects;  /* of the last step that had any */
 };
 
 /* `arrived` is when the reply with this survey has arrived. With `trusts_counters`, a beat that is
@@ -28,8 +29,8 @@ void watch_expire(struct session_watch *watch, uint64_t id, int64_t dead_ns);
 int64_t watch_due_ns(const struct session_watch *watch, uint64_t own);
 /* From when on a session other than `own` is stale; 0 before the first survey. */
 int64_t watch_stale_ns(const struct session_watch *watch, uint64_t own);
-/* Names the stale sessions as the step's suspects, as far as there is room. */
-void watch_add_suspects(const struct session_watch *watch, uint64_t own, struct lock_step *step,
+/* Names the stale sessions as the step's suspects. They are valid until the next call. */
+void watch_add_suspects(struct session_watch *watch, uint64_t own, struct lock_step *step,
                         int64_t now_ns);
 /* Whether all sessions that are stale now are among the step's suspects. */
 bool watch_has_suspects(const struct session_watch *watch, uint64_t own,

@@ -14,7 +14,6 @@
 #define LOCK_SESSIONS_MAX 1000  /* in a table */
 #define LOCK_CHANGES_MAX 500    /* in a step */
 #define LOCK_REMOVALS_MAX 8     /* in a step */
-#define LOCK_SUSPECTS_MAX 16    /* in a step */
 #define LOCK_LIST_MAX 1000      /* locks in a listing */
 #define LOCK_LEASE_MAX_MS 10000 /* of a session; a new table stays closed for this long */
 #define LOCK_TICK_US 100        /* tokens count the clock in this unit */
@@ -76,7 +75,7 @@ enum lock_verdict {
 struct lock_table;
 
 /*
- * One request. The caller owns it, with the changes and their names, and keeps it unchanged until
+ * One request. The caller owns it, with all that it points to, and keeps it unchanged until
  * `done` is called or it has called the store's close. One step and one listing may be in flight.
  * The rules of store.h for requests apply, but the store's status and log are left to the caller,
  * and a failure must cost the elections nothing.
@@ -120,7 +119,7 @@ struct lock_step {
     uint64_t seen_token; /* a new token must be larger */
     struct lock_change *changes; /* each name at most once */
     size_t change_count;
-    uint64_t suspects[LOCK_SUSPECTS_MAX]; /* other sessions, which may be dead; see `ahead` */
+    uint64_t *suspects; /* all other sessions that may be dead; see `ahead` */
     size_t suspect_count;
 
     struct lock_step_result {

@@ -504,6 +504,8 @@ static void random_steps_follow_the_rules(void **state) {
         step.survey = below(&seed, 4) == 0;
         step.close = below(&seed, 40) == 0 && !contract_votes();
         step.open = below(&seed, 6) == 0;
+        uint64_t suspects[SESSIONS];
+        step.suspects = suspects;
         for (size_t i = 0; i < SESSIONS; i++) {
             if (&parties[i] != party && below(&seed, 3) == 0) {
                 step.suspects[step.suspect_count++] = parties[i].id;
@@ -513,6 +515,25 @@ static void random_steps_follow_the_rules(void **state) {
         if (round % 20 == 0) {
             check_listing(party);
         }
+    }
+}
+
+static void a_step_may_suspect_a_whole_table(void **state) {
+    struct party *one = with_open_table(state);
+    struct party *two = one + 1;
+    uint64_t suspects[LOCK_SESSIONS_MAX];
+    for (size_t i = 0; i < LOCK_SESSIONS_MAX; i++) {
+        suspects[i] = (i + 1) * UINT64_C(0x9e3779b97f4a7c15);
+    }
+    suspects[LOCK_SESSIONS_MAX - 1] = one->id;
+    change(one, take);
+    for (unsigned trusted = 0; trusted <= 1; trusted++) {
+        struct lock_change wish = {.name = "a b", .slots = 1, .take = 1, .wait = 1};
+        struct lock_step step = next_step(two, &wish, 1);
+        step.suspects = suspects;
+        step.suspect_count = LOCK_SESSIONS_MAX - trusted;
+        check_step(two, step);
+        assert_int_equal(wish.ahead, trusted);
     }
 }
 
@@ -652,6 +673,7 @@ int contract_named_locks(void) {
         NAMED_TEST(tokens_rise_and_any_name_is_text),
         NAMED_TEST(a_removal_needs_the_same_beat_and_leaves_nothing),
         NAMED_TEST(random_steps_follow_the_rules),
+        NAMED_TEST(a_step_may_suspect_a_whole_table),
         NAMED_TEST(racers_never_get_more_than_the_slots),
         NAMED_TEST(a_release_wakes_the_next_waiter),
         NAMED_TEST(a_crowd_waits_outside_and_polls_only_read),

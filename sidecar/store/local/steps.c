@@ -11,10 +11,15 @@
 static void prepare(struct local_worker *worker, const struct store_call *call) {
     const struct lock_step *step = call->step;
     size_t names = step->change_count + 1;
-    struct table_job *job =
-        memory_zeroed(1, sizeof *job + names * (sizeof *step->changes + LOCK_NAME_MAX + 1));
+    size_t extra = step->suspect_count * sizeof *step->suspects +
+                   names * (sizeof *step->changes + LOCK_NAME_MAX + 1);
+    struct table_job *job = memory_zeroed(1, sizeof *job + extra);
     job->step = *step;
-    job->step.changes = (struct lock_change *)(job + 1);
+    job->step.suspects = (uint64_t *)(job + 1);
+    for (size_t i = 0; i < step->suspect_count; i++) {
+        job->step.suspects[i] = step->suspects[i];
+    }
+    job->step.changes = (struct lock_change *)(job->step.suspects + step->suspect_count);
     char *name = (char *)(job->step.changes + step->change_count);
     for (size_t i = 0; i < step->change_count; i++) {
         job->step.changes[i] = step->changes[i];

@@ -45,8 +45,6 @@ struct head {
     char epoch[sizeof "l:" + LOCK_NAME_MAX];
     char session[LOCK_ID_DIGITS + 1];
     char numbers[4][NUMBER_SIZE];
-    char others[LOCK_REMOVALS_MAX * (LOCK_ID_DIGITS + NUMBER_SIZE) +
-                LOCK_SUSPECTS_MAX * (LOCK_ID_DIGITS + 2)];
 };
 
 struct wish {
@@ -75,16 +73,25 @@ static void format_head(struct head *head, const struct lock_step *step) {
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
         (void)snprintf(head->numbers[i], NUMBER_SIZE, "%" PRIu64, numbers[i]);
     }
+}
+
+/* Returns the removals and suspects on the heap, or NULL if there are none. */
+static char *format_others(const struct lock_step *step) {
+    size_t count = step->removal_count + step->suspect_count;
+    if (count == 0) {
+        return NULL;
+    }
+    size_t size = count * (LOCK_ID_DIGITS + NUMBER_SIZE + sizeof ": ");
+    char *text = memory_grow(NULL, size, 1);
     size_t used = 0;
     for (size_t i = 0; i < step->removal_count; i++) {
-        used += (size_t)snprintf(head->others + used, sizeof head->others - used,
-                                 "%016" PRIx64 ":%" PRIu64 " ", step->removals[i].session,
-                                 step->removals[i].beat);
+        used += (size_t)snprintf(text + used, size - used, "%016" PRIx64 ":%" PRIu64 " ",
+                                 step->removals[i].session, step->removals[i].beat);
     }
     for (size_t i = 0; i < step->suspect_count; i++) {
-        used += (size_t)snprintf(head->others + used, sizeof head->others - used,
-                                 "?%016" PRIx64 " ", step->suspects[i]);
+        used += (size_t)snprintf(text + used, size - used, "?%016" PRIx64 " ", step->suspects[i]);
     }
+    return text;
 }
 
 /* With snprintf(), the wishes were a fifth of the sidecar's work. */
@@ -127,13 +134,15 @@ static struct redis_command finish_command(const char **arguments, size_t count,
         arguments[count++] = head->numbers[i];
     }
     arguments[count++] = caller;
-    arguments[count++] = head->others;
+    char *others = format_others(step);
+    arguments[count++] = others != NULL ? others : "";
     for (size_t i = 0; i < step->change_count; i++) {
         format_wish(&wishes[i], &step->changes[i]);
         arguments[count++] = wishes[i].field;
         arguments[count++] = wishes[i].text;
     }
     struct redis_command command = redis_command(count, arguments);
+    free(others);
     free(wishes);
     return command;
 }

@@ -37,6 +37,7 @@ static void free_request(struct fan_request *request) {
     } else {
         lock_table_finish(&request->locks.table);
         free(request->locks.step.changes);
+        free(request->locks.step.suspects);
     }
     free(request->names);
     free(request);

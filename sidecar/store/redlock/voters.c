@@ -1,8 +1,11 @@
 #include "store/redlock/voters.h"
 
+#include "base/memory.h"
 #include "base/minmax.h"
 
 #define CLOSED_NS (LOCK_LEASE_MAX_MS * NS_PER_MS)
+#include <string.h>
+
 #define TELLS_MAX 3 /* between two steps, in case a node refuses them all */
 
 unsigned voters_open(const struct voters *voters) {
@@ -127,6 +130,15 @@ static void add_session(struct voters *voters, struct fan_request *request, bool
     claims_fill(&voters->claims, request, takes);
 }
 
+/* A request to a slow node outlives its step. */
+static uint64_t *copy_suspects(const struct lock_step *step) {
+    if (step->suspect_count == 0) {
+        return NULL;
+    }
+    size_t size = step->suspect_count * sizeof *step->suspects;
+    return memcpy(memory_grow(NULL, size, 1), step->suspects, size);
+}
+
 static void draw_tickets(struct voters *voters) {
     LIST_EACH (claim, &voters->claims.unsettled, claim, link) {
         if (claim->wish.ticket == 0) {
@@ -159,6 +171,7 @@ void voters_send(struct voters *voters, struct fan_task *task, enum voters_round
         }
         struct lock_step *step = &request->locks.step;
         *step = voters->model;
+        step->suspects = copy_suspects(&voters->model);
         step->session = 0;
         step->survey &= task != NULL;
         step->epoch = voter->epoch;
@@ -230,7 +243,7 @@ void voters_begin_step(struct voters *voters, struct lock_step *step) {
 
 void voters_end_step(struct voters *voters) {
     voters->in_step = false;
-    voters->model.removal_count = 0;
+    voters->model.removal_count = voters->model.suspect_count = 0;
     tell_if_needed(voters);
 }
 

@@ -372,6 +372,10 @@ static void send_copy(struct host *host, int64_t late_ns, bool unanswered) {
     packet->warns = host->sent.boot_ns < host->warns_until_ns;
     packet->origin = (struct origin){.harms = world.harms, .seen = host->seen};
     packet->step = host->step;
+    packet->step.suspects = packet->suspects;
+    for (size_t i = 0; i < host->step.suspect_count; i++) {
+        packet->suspects[i] = host->step.suspects[i];
+    }
     packet->step.changes = packet->changes;
     for (size_t i = 0; i < host->step.change_count; i++) {
         packet->changes[i] = host->step.changes[i];

@@ -129,6 +129,7 @@ struct packet {
     bool refused;    /* by a server for store/kv */
     struct lock_step step;
     struct lock_change changes[NAMES_MAX];
+    uint64_t suspects[LOCK_SESSIONS_MAX];
     struct origin origin;
     size_t session_count;
     struct {

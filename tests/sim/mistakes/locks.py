@@ -210,6 +210,8 @@ BY_UNIT: list[tuple[str, ...]] = [
     ('lock-renewal-attempt-forgotten', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
      'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
     ('lock-doubt-wait-ends', 'queues.c', 'if (ends && stays) {', 'if (ends && stays && call->wait_ns == 0) {'),
+    ('lock-few-suspects', 'watch.c', 'step->suspects[step->suspect_count++] =',
+     'if (step->suspect_count < 16) step->suspects[step->suspect_count++] ='),
     ('lock-old-survey-delays-full', 'session.c', '(session->queues.put_off ? PROBE_NS : 0)', 'PROBE_NS'),
     ('lock-looks-when-unsure', 'session.c', 'step->may_look = !session->unsure;', 'step->may_look = true;'),
     ('lock-sure-after-unsent', 'session.c', 'step->result.unsent && step->may_look', 'step->result.unsent'),

@@ -414,6 +414,20 @@ static void test_a_timed_wait_outlasts_a_dead_holder(void **state) {
     assert_false(shut_down(rig));
 }
 
+static void test_dead_sessions_elsewhere_do_not_delay_the_answer(void **state) {
+    struct rig *rig = *state;
+    char name[LOCK_ID_DIGITS + 1];
+    add_holder(rig, "x", OTHER, 0);
+    for (uint64_t id = OTHER + 1; rig->table.session_count < LOCK_SESSIONS_MAX - 1; id++) {
+        add_holder(rig, lock_id_format(id, name), id, 60000);
+    }
+    const struct lock_call *refused = call(rig, 0, "x", 0);
+    const struct lock_call *behind_dead = call(rig, 1, name, 0);
+    run_for(rig, 5 * TICK_NS);
+    assert_int_equal(refused->state, CALL_BUSY);
+    assert_int_equal(behind_dead->state, CALL_WAITING);
+}
+
 static void test_it_lingers_to_remove_a_dead_holder(void **state) {
     struct rig *rig = *state;
     add_holder(rig, "x", OTHER, 60000);
@@ -472,6 +486,7 @@ int main(void) {
         TEST(test_a_slot_that_has_left_the_table_is_lost),
         TEST(test_an_old_survey_does_not_delay_the_news_of_a_full_table),
         TEST(test_a_timed_wait_outlasts_a_dead_holder),
+        TEST(test_dead_sessions_elsewhere_do_not_delay_the_answer),
         TEST(test_it_lingers_to_remove_a_dead_holder),
         TEST(test_it_stops_lingering_when_the_holder_beats),
         TEST(test_a_new_session_waits_outside_while_many_are_busy),
