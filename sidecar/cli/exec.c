@@ -122,7 +122,7 @@ static void on_probed(struct supervisor *supervisor, const json_t *status) {
     bool pending = strcmp(text_of(status, "state"), "pending") == 0 ||
                    strcmp(text_of(status, "reason"), "waiting-for-old-lease") == 0;
     if (!pending && has_store_problem(status)) {
-        supervisor_wait_for_store(supervisor, "", detail);
+        supervisor_wait_for_store(supervisor, detail);
         return;
     }
     supervisor->timeout_ns = NEVER_NS; /* it applies only to the start */

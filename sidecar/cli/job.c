@@ -100,7 +100,7 @@ static void explain_wait(struct runner *runner) {
         supervisor_wait(supervisor, WAIT_HOLDER, "%s", runner->why);
     } else {
         supervisor_wait_for_store(
-            supervisor, "", runner->why[0] != '\0' ? runner->why : "the store does not answer yet");
+            supervisor, runner->why[0] != '\0' ? runner->why : "the store does not answer yet");
     }
 }
 

@@ -19,7 +19,6 @@
 #define REPLY_NS (20 * NS_PER_S)
 #define TIME_MAX_MS 3600000
 #define QUOTED_NAME_BYTES 200
-#define UNUSABLE_STORE "the store cannot be used: "
 
 struct locker {
     struct supervisor supervisor; /* the first member */
@@ -67,10 +66,10 @@ static void on_probed(struct supervisor *supervisor, const json_t *overview) {
     const char *problem = text_of(locks, "problem");
     char quoted[QUOTED_NAME_BYTES];
     if (problem[0] != '\0') {
-        supervisor_wait_for_store(supervisor, UNUSABLE_STORE, problem);
+        supervisor_wait_for_store(supervisor, problem);
     } else if (json_is_true(json_object_get(locks, "slow")) ||
                json_is_true(json_object_get(locks, "idle"))) {
-        supervisor_wait_for_store(supervisor, "", "the store does not reply");
+        supervisor_wait_for_store(supervisor, "the store does not reply");
     } else if (json_is_true(json_object_get(locks, "closed"))) {
         wait_for_table(supervisor);
     } else {
@@ -123,7 +122,7 @@ static void handle_problem(struct supervisor *supervisor, struct span verb, stru
     if (span_is(verb, "wait") && span_is(code, "table-new")) {
         wait_for_table(supervisor);
     } else if (span_is(verb, "wait") && is_store) {
-        supervisor_wait_for_store(supervisor, UNUSABLE_STORE, text);
+        supervisor_wait_for_store(supervisor, text);
     } else if (span_is(verb, "wait")) {
         supervisor_wait(supervisor, WAIT_HOLDER, "%s", text);
     } else if (span_is(verb, "lost") || span_is(code, "shutting-down") ||

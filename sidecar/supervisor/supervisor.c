@@ -72,13 +72,12 @@ void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const
     }
 }
 
-void supervisor_wait_for_store(struct supervisor *supervisor, const char *prefix,
-                               const char *problem) {
+void supervisor_wait_for_store(struct supervisor *supervisor, const char *problem) {
     /* This only shapes the line. A message that names its cure has it after a semicolon. */
     bool has_cure = strchr(problem, ';') != NULL;
     size_t length = strlen(problem);
     length -= length > 0 && problem[length - 1] == '.';
-    supervisor_wait(supervisor, WAIT_STORE, "%s%.*s%s", prefix, (int)length, problem,
+    supervisor_wait(supervisor, WAIT_STORE, "%.*s%s", (int)length, problem,
                     has_cure ? "" : "; check the store, its URL and the login");
 }
 

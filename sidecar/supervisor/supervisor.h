@@ -94,9 +94,8 @@ void supervisor_disconnect(struct supervisor *supervisor, const char *why);
  * the attachment. */
 void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* The same for a failing store. `problem` is the sidecar's description, and follows `prefix`. */
-void supervisor_wait_for_store(struct supervisor *supervisor, const char *prefix,
-                               const char *problem);
+/* The same for a failing store. `problem` is the sidecar's description. */
+void supervisor_wait_for_store(struct supervisor *supervisor, const char *problem);
 /* Probes the sidecar until the command starts or the connection ends. */
 void supervisor_start_probing(struct supervisor *supervisor);
 
