@@ -21,6 +21,9 @@
 #define ROUNDS_MAX 100 /* of a vote; each has a beat of its own */
 
 #define NAMED_TEST(function) cmocka_unit_test_setup_teardown((function), set_up, tear_down)
+/* As HARNESS_TEST_IF. */
+#define NAMED_TEST_IF(condition, function)                                                         \
+    { (condition) ? #function : NULL, (function), set_up, tear_down, NULL }
 
 struct party {
     struct bench *bench;
@@ -675,7 +678,7 @@ int contract_named_locks(void) {
         NAMED_TEST(random_steps_follow_the_rules),
         NAMED_TEST(a_step_may_suspect_a_whole_table),
         NAMED_TEST(racers_never_get_more_than_the_slots),
-        NAMED_TEST(a_release_wakes_the_next_waiter),
+        NAMED_TEST_IF(contract_subject.wakes, a_release_wakes_the_next_waiter),
         NAMED_TEST(a_crowd_waits_outside_and_polls_only_read),
         NAMED_TEST(a_step_times_out_and_may_be_closed_in_flight),
     };

@@ -14,6 +14,10 @@
  *
  * These keys are items too, of the kind ITEM_KEY. All names are relative to the namespace.
  * tests/kit/example_store.c is a complete example.
+ *
+ * The server must never lose a write that it has acknowledged, not even in a crash or a failover.
+ * A key that has gone back can look free while its leader still works, so there would be two. That
+ * rules out asynchronous replication. The contract suite cannot check this.
  */
 struct kv;
 struct kv_call;
@@ -29,7 +33,8 @@ struct kv_ops {
     /* Sends call->txn. If its items are as expected, the server makes all its changes, and
      * otherwise none. Then it reads. This ends in kv_answered(), kv_refused() or kv_failed(), soon
      * after the deadline at the latest, and never before it returns. The server may get the request
-     * late or twice.
+     * late or twice. After call->patience_ns without a reply, send it again on a spare connection,
+     * and keep waiting on the first. Otherwise one dead connection costs the leader its lease.
      *
      * The write of a lease whose key exists has one more condition: the key must still have the
      * version call->lease->record.version. Without it there can be two leaders, because a late
@@ -37,7 +42,8 @@ struct kv_ops {
     void (*transact)(struct kv_call *call);
     /* Reports the changes after `version` ("": from now on) to kv_watch_saw(), until `cancel` or
      * kv_watch_ended(), and never before it returns. Returns the argument for `cancel`, which must
-     * not be NULL. If the server has no watches, report nothing; polling finds the same. */
+     * not be NULL. If the server has no watches, report nothing. Followers then see a release only
+     * at their next poll, so set store_type.poll_ns. */
     void *(*watch)(struct kv_watch *watch, const char *version);
     void (*cancel)(void *stream);
 
