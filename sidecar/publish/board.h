@@ -22,7 +22,7 @@
     "does not compete, because no application is attached: start one, for example with gavelctl "  \
     "exec, or set --require-app never"
 
-#define BOARD_OTHER_PROGRAM_TEXT "the holder is another program that shares the lock of --pg-key"
+#define BOARD_OTHER_PROGRAM_TEXT "the holder is another program that shares the advisory lock"
 
 #define BOARD_NO_ELECTION_TEXT "this sidecar has no elections: it runs with " RELEASED_NO_ELECTION
 
