@@ -6,6 +6,7 @@ in a copy of the source, without the test tools. `long` takes hours as printed, 
 of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `kubernetes`
 (deploy/test_kubernetes.py) and `cluster` (deploy/test_guide.py and test_lease.py). test_recipes.py runs `recipe`.
 test_frameworks.py and test_shutdown.py run `framework`. `install` needs a machine of its own (deploy/test_machines.py).
+test_migrating.py runs `migration`.
 """
 
 import os
@@ -23,7 +24,8 @@ from kit.ports import free_port
 from kit.readme import PAGES, README, ROOT, as_one_script, assert_each_prints, blocks_in, commands, sections_of, text_of
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
-KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework"}
+KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework",
+         "migration"}
 # What the README has started by the time a reader opens another page.
 STARTED = """gavel run --store "local:$HOME/gavel-demo" --election billing --mode efficiency \\
     --http localhost:4040 --health :4041 &
@@ -47,7 +49,8 @@ def test_every_link_leads_somewhere():
                 assert anchor in anchors, f"{page}: {target}#{anchor}"
 
 
-@pytest.mark.parametrize("page", ["deploy/recipes.md", "deploy/frameworks.md", "deploy/troubleshooting.md"])
+@pytest.mark.parametrize("page", ["deploy/recipes.md", "deploy/frameworks.md", "deploy/troubleshooting.md",
+                                  "deploy/migrating.md"])
 def test_a_page_lists_its_sections(page: str) -> None:
     assert re.findall(r"^- \[(.*)\]\(#", text_of(page), re.MULTILINE) == list(sections_of(page))
 
