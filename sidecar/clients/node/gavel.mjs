@@ -46,6 +46,7 @@ const NESTED_MS = 3000 // how long a call that may be nested waits before a warn
 const NESTED_REPEAT_MS = 60_000 // between such warnings, because slow work causes them too
 const JUMP_MS = 50 // if the wall clock gains more than this, the machine may have been paused
 const MAX_LINE = 4096
+const READ_BYTES = 65536
 const LOCK_NAME = /^[^\p{Cc}\p{Cs}]+$/u
 const JOB_NAME = /^(?!-)[^ \p{Cc}\p{Cs}]+$/u
 // Released sidecars have no codes for these cases, so their words must be matched.
@@ -380,13 +381,20 @@ function graceMs (ttlMs) {
 const destroy = (socket) => socket.destroy()
 const unref = (timer) => timer.unref?.() // a test's timers may be numbers
 
+/** As connect(), but input bypasses the stream and its allocations, which would be much of a lock's cost. */
+function connectUnbuffered (path) {
+  const callback = (length, bytes) => { socket.emit('data', bytes.toString('latin1', 0, length)) }
+  const socket = connect({ path, onread: { buffer: Buffer.allocUnsafe(READ_BYTES), callback } })
+  return socket
+}
+
 /** Returns { socket, refusal }. If there is a refusal, a problem's code, the socket is about to close. */
-function connectTo (path) {
+function connectTo (path, dial) {
   if (isFake(path)) return { socket: path(() => bootMs(now())) }
   if (needsLinux()) return { socket: new Socket().destroy(), refusal: 'needs-linux' }
   const sockets = path ? [path] : findSockets()
   if (sockets.length > 1) return { socket: new Socket().destroy(), refusal: 'several-sockets' }
-  return { socket: connect(sockets[0]) }
+  return { socket: dial(sockets[0]) }
 }
 
 const beingRead = new WeakSet() // sockets whose lines are being handled
@@ -400,7 +408,7 @@ const beingRead = new WeakSet() // sockets whose lines are being handled
 function catchUp (socket) {
   const fd = socket?._handle?.fd
   if (!(fd >= 0) || beingRead.has(socket) || socket.readableLength !== 0) return
-  const bytes = Buffer.allocUnsafe(65536)
+  const bytes = Buffer.allocUnsafe(READ_BYTES)
   for (let length = bytes.length; length === bytes.length && !socket.isPaused() && !socket.destroyed;) {
     try {
       if (!fstatSync(fd).isSocket()) return
@@ -417,8 +425,8 @@ function catchUp (socket) {
  * send, onEnd when the sidecar has stopped sending, and finally onClose once, with the problem if no line has
  * arrived: { code, error }.
  */
-function open (path, request, onLine, onClose, onTooLong = destroy, onEnd = destroy) {
-  const { socket, refusal } = connectTo(path)
+function open (path, request, onLine, onClose, onTooLong = destroy, onEnd = destroy, dial = connect) {
+  const { socket, refusal } = connectTo(path, dial)
   socket.allowHalfOpen = true
   let text = ''
   let answered = false
@@ -747,7 +755,8 @@ class Locks {
         socket.pause()
         broken({ code: 'no-reply', error: 'unexpected reply' })
       },
-      () => broken({ code: 'no-reply', error: 'closed without a reply' }))
+      () => broken({ code: 'no-reply', error: 'closed without a reply' }),
+      connectUnbuffered)
     link.socket.unref()
     return link
   }

@@ -16,7 +16,10 @@ Socket.prototype.connect = function (...options) {
 
 /** Leaves one line in the stream's buffer, and later ones in the kernel, until the lease has expired. */
 async function stallWithBufferedLine () {
-  socket.pause()
+  socket.emit = (_, text) => { // like a runtime that ignores the option `onread`
+    delete socket.emit
+    socket.pause().push(text)
+  }
   while (socket.readableLength === 0) await new Promise((resolve) => setTimeout(resolve, 1))
   say('buffered')
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1100)
