@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 const { FakeGavel } = await import(`${process.env.GAVEL_CLIENTS}/node/gavel_fake.mjs`)
 const forever = () => new Promise(() => {})
 let nowMs = 0
-performance.now = () => nowMs
+Object.defineProperty(performance, 'now', { value: () => nowMs })
 process.on('warning', ({ name, code, message }) => console.log(nowMs, name, code, message))
 
 /** Moves the clock, and lets the clients' shorter timers fire. */
