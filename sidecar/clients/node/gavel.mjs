@@ -963,7 +963,7 @@ export class Gavel {
   }
 
   /**
-   * Asks the sidecar who holds the lock, so that a follower can redirect or forward: { identity, address,
+   * Asks the sidecar who holds the lease, so that a follower can redirect or forward: { identity, address,
    * isSelf }, or null if that is unknown. The address may be null. The answer may be outdated at once: check
    * isLeader() before an effect.
    */
