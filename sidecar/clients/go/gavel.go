@@ -141,7 +141,7 @@ type Problem struct {
 // Error returns the text.
 func (p *Problem) Error() string { return "gavel: " + p.Text }
 
-// Holder is the replica that holds the lock.
+// Holder is the replica that holds the lease.
 type Holder struct {
 	Identity string
 	Address  string // its --address; "" if that is unknown
@@ -587,7 +587,7 @@ func (g *Gavel) Token() uint64 {
 	return valid.token
 }
 
-// Holder asks the sidecar who holds the lock, so that a follower can redirect or forward. It returns nil if
+// Holder asks the sidecar who holds the lease, so that a follower can redirect or forward. It returns nil if
 // that is unknown. The answer may be outdated at once: check IsLeader before an effect.
 func (g *Gavel) Holder() *Holder {
 	var status struct {

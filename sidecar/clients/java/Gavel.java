@@ -257,7 +257,7 @@ public class Gavel implements Closeable {
     public record Problem(Reason reason, String text) {
     }
 
-    /** The replica that holds the lock. The address is its --address, if that is known. */
+    /** The replica that holds the lease. The address is its --address, if that is known. */
     public record Holder(String identity, Optional<String> address, boolean isSelf) {
     }
 
@@ -531,7 +531,7 @@ public class Gavel implements Closeable {
     }
 
     /**
-     * Asks the sidecar who holds the lock, so that a follower can redirect or forward. Empty if
+     * Asks the sidecar who holds the lease, so that a follower can redirect or forward. Empty if
      * that is unknown. The answer may be outdated at once: check isLeader() before an effect.
      */
     public Optional<Holder> holder() {

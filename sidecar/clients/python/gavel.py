@@ -150,7 +150,7 @@ class Problem(NamedTuple):
 
 
 class Holder(NamedTuple):
-    """The replica that holds the lock. The address is its --address, or None if that is unknown."""
+    """The replica that holds the lease. The address is its --address, or None if that is unknown."""
 
     identity: str
     address: str | None
@@ -1284,7 +1284,7 @@ class Gavel:
         return self._valid_token(validity)
 
     def holder(self) -> Holder | None:
-        """Asks the sidecar who holds the lock, so that a follower can redirect or forward. None if that
+        """Asks the sidecar who holds the lease, so that a follower can redirect or forward. None if that
         is unknown. The answer may be outdated at once: check is_leader() before an effect."""
         line = self._request("status")
         if line is None:
