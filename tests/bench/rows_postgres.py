@@ -1,11 +1,14 @@
-"""What a follower's poll costs a PostgreSQL server, compared with `SELECT 1` at the same pace."""
+"""What a follower's poll costs a PostgreSQL server, compared with `SELECT 1` at the same pace, and whether named locks
+of many sidecars share its slow commits."""
 
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
-from bench.figures import Row, at_most, number
+from bench.figures import Row, at_least, at_most, median, number, ratios
 from bench.testbed import Testbed, cpu_ns, need
 from kit.clock import wait_until
+from kit.locker import Locker
 from kit.pg_wire import PgWire
 from kit.postgres_server import Postgres
 from kit.relay import Relay
@@ -13,6 +16,8 @@ from kit.relay import Relay
 FOREIGN_LOCKS = 10_000
 POLL_S = 0.25
 WINDOW_POLLS = 44  # long enough to include the dearer poll that comes every ten seconds
+COMMIT_MS = 10
+SIDECARS = 16
 
 Backend = tuple[int, Relay]  # its pid, and the relay that counts its requests
 
@@ -53,4 +58,31 @@ def poll_cost(testbed: Testbed) -> Iterator[Row]:
                           f"{number(cost)} µs", f"SELECT 1 {number(bare)} µs", cost / bare, 2)
 
 
-GROUPS = [("postgres", poll_cost)]
+def lock_rate(lockers: list[Locker], seconds: float) -> float:
+    """Each caller locks a new name, and waits until its release is confirmed."""
+    def run(index: int) -> int:
+        count = 0
+        while time.monotonic() < start + seconds:
+            lockers[index].release(lockers[index].lock(f"{index}:{count}").call)
+            count += 1
+        return count
+    start = time.monotonic()
+    with ThreadPoolExecutor(len(lockers)) as threads:
+        return sum(threads.map(run, range(len(lockers)))) / (time.monotonic() - start)
+
+
+def slow_commits(testbed: Testbed) -> Iterator[Row]:
+    """commit_delay plays the slow disk: the server sleeps before each flush of its WAL."""
+    need("psql", "postgresql")
+    postgres = testbed.closing(Postgres(testbed.folder + "/slow",
+                                        ["fsync=on", f"commit_delay={COMMIT_MS * 1000}", "commit_siblings=0"]))
+    sidecars = [testbed.sidecar("--no-election", store=postgres.url, elections=()) for _ in range(SIDECARS)]
+    lockers = [testbed.closing(Locker(sidecar.socket_path)) for sidecar in sidecars]
+    lock_rate(lockers, 1)  # until the table is open
+    one, many = zip(*((lock_rate(lockers[:1], 2), lock_rate(lockers, 2)) for _ in range(testbed.rounds(5, 1))))
+    yield at_least(f"locks on PostgreSQL with commits of {COMMIT_MS} ms: {SIDECARS} sidecars, different names",
+                   f"{number(median(many))} /s", f"{number(median(one))} /s, one sidecar",
+                   median(ratios(many, one)), 4)
+
+
+GROUPS = [("postgres", poll_cost), ("postgres/commits", slow_commits)]

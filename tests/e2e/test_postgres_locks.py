@@ -280,15 +280,12 @@ def test_a_silent_connection_is_replaced(locker, postgres, closing) -> None:
 
 def test_an_unusual_database(locker, postgres) -> None:
     postgres.sql("CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
-    postgres.sql("CREATE SCHEMA \"o'$T\" AUTHORIZATION app; ALTER ROLE app SET synchronous_commit = off;"
+    postgres.sql("CREATE SCHEMA \"o'$T\" AUTHORIZATION app;"
                  " ALTER ROLE app SET default_transaction_isolation = serializable;"
                  " REVOKE EXECUTE ON FUNCTION pg_postmaster_start_time() FROM PUBLIC", database="latin")
     options = (postgres.url_of("app", "latin"), "--pg-schema", "o'$T")
     a = locker("a", *options, *EAGER)
     a.lock("\N{LOCK} '; --")
-    postgres.sql("ALTER TABLE \"o'$T\".gavel_lock ADD CHECK (current_setting('synchronous_commit') = 'on')",
-                 database="latin")
-    a.lock("\N{KEY} '; --")
     answer = locker("b", *options).attempt("x")  # it can't notice a failover
     assert answer.startswith("failed unsupported") and "EXECUTE on pg_postmaster_start_time()" in answer
     assert postgres.sql(BACKENDS) == "2"

@@ -171,8 +171,9 @@ static void format_message(struct pg_named_locks *named, struct pg_named_request
 
 static void disconnect(struct pg_named_locks *named) {
     struct pg_link *link = named->connection.link;
-    if (link->state == PG_LINK_BUSY && named->params->options->synchronous) {
-        pg_link_cancel(link); /* it may wait for a standby, with the header locked */
+    bool may_wait = named->peer.has_standbys || named->params->options->synchronous;
+    if (link->state == PG_LINK_BUSY && may_wait) {
+        pg_link_cancel(link); /* or each attempt would leave a backend that waits for a standby */
     }
     pg_link_close(link);
 }
@@ -295,6 +296,8 @@ static void after_work(struct pg_named_locks *named, struct pg_named_request *re
     }
     if (verdict != NULL && PQntuples(verdict) == 0) {
         request->needs_epoch = true;
+    } else if (!pg_is_true(pg_value(pg_find_result(reply, "flushed"), 0, "flushed"))) {
+        fail(named, request, PG_FAILURE_OTHER, unexpected);
     } else if (!pg_named_read_verdict(step, verdict)) {
         fail(named, request, PG_FAILURE_OTHER, unexpected);
     } else if (step->survey) {
@@ -419,7 +422,8 @@ static void use_new_connection(struct pg_named_locks *named, const PGresult *fac
     bool direct =
         PQbackendPID(named->connection.link->conn) == strtol(pg_value(facts, 0, "pid"), NULL, 10);
     named->peer =
-        (struct pg_named_peer){.dedicated = direct || named->params->options->session_pooler};
+        (struct pg_named_peer){.dedicated = direct || named->params->options->session_pooler,
+                               .has_standbys = pg_value(facts, 0, "standby_names")[0] != '\0'};
     pg_copy_line(named->peer.server, sizeof named->peer.server, pg_value(facts, 0, "server"));
     named->connected_before = true;
     named->running = NULL;

@@ -5,6 +5,7 @@
 #include "base/hash.h"
 #include "base/minmax.h"
 #include "base/parse.h"
+#include "base/random.h"
 #include "store/lock_text.h"
 #include "store/postgres/failure.h"
 #include "store/postgres/sql_parts.h"
@@ -249,8 +250,8 @@ static const char *const work_pieces[] = {
     "  (SELECT string_agg(concat(result, ' ', held, ' ', slots, ' ',"
     "   CASE WHEN $suspects IS NULL OR damaged THEN 0 ELSE (SELECT count(*) FROM"
     "    unnest(users[1 : coalesce(array_position(users, $session) - 1, cardinality(users))]) word"
-    "    WHERE word !~ $suspects) END, ' '), '' ORDER BY number) FROM changed) AS changes, " WAKE
-    "  FROM outcome",
+    "    WHERE strpos($suspects, coalesce(nullif(split_part(word, ':', 2), ''), word)) = 0)"
+    "   END, ' '), '' ORDER BY number) FROM changed) AS changes, " WAKE "  FROM outcome",
     NULL};
 
 /* A step, apart from its removals. Parameters without a comment are members of lock_step. */
@@ -269,7 +270,7 @@ static const struct statement work = {
         {"leave", "bool"},
         {"even_if_closed", "bool"},
         {"seen_token", "int8"},
-        {"suspects", "text"}, /* their IDs as a regular expression, or NULL */
+        {"suspects", "text"}, /* their IDs with | between them, or NULL */
         /* These have one element for each change. */
         {"lock_parts", "int4[]"},
         {"keys", "text[]"},
@@ -280,6 +281,14 @@ static const struct statement work = {
         {"returns", "int4[]"}, /* 0 or 1 */
     },
     work_pieces};
+
+/* A commit only waits for the disk and the standbys if its transaction has written to the WAL.
+ * Locking a row does that, and this kind of lock blocks no step. */
+static const struct statement flush = {"flush",
+                                       {{"part", "int4"}},
+                                       (const char *const[]){"SELECT true AS flushed FROM " ROWS
+                                                             " AND part = $part FOR KEY SHARE",
+                                                             NULL}};
 
 static const char *const epoch_pieces[] = {
     /* Creates the header or locks it. */
@@ -603,12 +612,21 @@ static void add_removals(struct pg_sql *sql, const struct pg_named_message *mess
     add_statement(sql, message, &arguments);
 }
 
+/* The row is random, because transactions that share one cost the server a multixact. */
+static void add_flush(struct pg_sql *sql, const struct pg_named_message *message) {
+    struct arguments arguments = {.statement = &flush};
+    uint16_t random;
+    random_bytes(&random, sizeof random);
+    set_number(&arguments, "part", PG_SESSION_PARTS + 1 + (unsigned)random % LOCK_PARTS);
+    add_statement(sql, message, &arguments);
+}
+
 /* --- Messages --------------------------------------------------------------------------------- */
 
 void pg_sql_step_facts(struct pg_sql *sql, bool with_server) {
-    pg_sql_add(sql,
-               "SELECT pg_catalog.pg_backend_pid() AS pid, pg_catalog.pg_is_in_recovery() AS"
-               " recovery, pg_catalog.current_setting('transaction_read_only') AS read_only, ");
+    pg_sql_add(sql, "SELECT pg_catalog.pg_backend_pid() AS pid, pg_catalog.pg_is_in_recovery() AS"
+                    " recovery, pg_catalog.current_setting('transaction_read_only') AS read_only,"
+                    " pg_catalog.current_setting('synchronous_standby_names') AS standby_names, ");
     add_server(sql, with_server);
     pg_sql_add(sql, " AS server");
 }
@@ -627,6 +645,7 @@ void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *mess
     pg_sql_add(sql, "SET idle_session_timeout = %d;", IDLE_MS);
     add_prepare(sql, message, prefix, &lock_header);
     add_prepare(sql, message, prefix, &work);
+    add_prepare(sql, message, prefix, &flush);
     pg_sql_add(sql, "COMMIT");
 }
 
@@ -646,11 +665,14 @@ void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, boo
     if (step->survey) {
         add_statement(sql, message, &(struct arguments){.statement = &save_survey});
     }
-    commit(sql, message);
+    /* This frees the header at once. The second commit makes both durable. */
+    pg_sql_add(sql, "SET LOCAL synchronous_commit = off;COMMIT;");
+    begin(sql, message);
     if (step->survey) {
-        pg_sql_begin(sql, message->params);
-        pg_sql_add(sql, SEND_SURVEY "COMMIT");
+        pg_sql_add(sql, SEND_SURVEY);
     }
+    add_flush(sql, message);
+    commit(sql, message);
 }
 
 void pg_sql_step_look(struct pg_sql *sql, const struct pg_named_message *message) {

@@ -12,6 +12,7 @@
 struct pg_named_peer {
     char server[SERVER_ID_MAX]; /* empty: hidden */
     bool dedicated;             /* no pooler shares it, so it can prepare and listen */
+    bool has_standbys;          /* its commits wait for a synchronous standby */
     char prepared[32];          /* the prefix of its prepared statements; empty: it has none */
     uint64_t listening;         /* for the turns of this session; 0: none */
 };
@@ -23,7 +24,7 @@ struct pg_named_message {
     int64_t timeout_ms;
 };
 
-/* Returns pid, recovery, read_only and server. */
+/* Returns pid, recovery, read_only, standby_names and server. */
 void pg_sql_step_facts(struct pg_sql *sql, bool with_server);
 /* Returns pg_sql_table(), pg_sql_exposed() and role. */
 void pg_sql_step_check(struct pg_sql *sql, const struct pg_named_message *message);
@@ -31,7 +32,7 @@ void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *mess
                          const char *prefix);
 /* Returns verdict(open, token, server, changes), and item(part, text) for a survey. `changes` has
  * "RESULT HELD SLOTS AHEAD " for each. There is no row if the step needs pg_sql_step_epoch()
- * instead. */
+ * instead. The step is only known to be durable if the result `flushed` has a row. */
 void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, bool listen);
 /* Only reads, and locks nothing. Returns item(part, text) with the header, the locks of the
  * changes, and the step's session. It has all sessions if that one is not confirmed, or a change
