@@ -18,7 +18,7 @@
  */
 enum pg_link_state { PG_LINK_DOWN, PG_LINK_CONNECTING, PG_LINK_READY, PG_LINK_BUSY };
 
-#define PG_RESULTS_MAX 24
+#define PG_RESULTS_MAX 32
 #define PG_MARK_MAX 20
 
 /* The reply to one message. Valid only during the event. */

@@ -486,8 +486,8 @@ static const char *returned_standbys(const struct pg_params *params) {
 }
 
 /*
- * Begins a transaction with the settings it depends on. They are set inside it, so that no pooler,
- * URL or default can change them.
+ * The settings that a transaction depends on. They are set inside it, so that no pooler, URL or
+ * default can change them.
  *
  * - synchronous_commit: with a role's default of off, a crash could forge the token and the mark.
  * - client_min_messages: with error, the server would not warn about an unconfirmed commit.
@@ -495,9 +495,8 @@ static const char *returned_standbys(const struct pg_params *params) {
  *   release the lock.
  * - statement_timeout: leaves time for the slow first statement of a new backend.
  */
-void pg_sql_begin(struct pg_sql *sql, const struct pg_params *params) {
+void pg_sql_transaction_settings(struct pg_sql *sql, const struct pg_params *params) {
     pg_sql_add(sql,
-               "BEGIN ISOLATION LEVEL READ COMMITTED;"
                "SELECT pg_catalog.set_config('search_path', 'pg_catalog', true) AS path,"
                " pg_catalog.set_config('lock_timeout', '%" PRId64 "', true),"
                " pg_catalog.set_config('statement_timeout', '%" PRId64 "', true),"
@@ -508,6 +507,11 @@ void pg_sql_begin(struct pg_sql *sql, const struct pg_params *params) {
                " 'remote_apply' ELSE 'on' END, true)",
                params->attempt_ms / 2, params->statement_ms + STATEMENT_EXTRA_MS, params->lease_ms);
     add_no_transaction_timeout(sql, true);
+}
+
+void pg_sql_begin(struct pg_sql *sql, const struct pg_params *params) {
+    pg_sql_add(sql, BEGIN_TRANSACTION);
+    pg_sql_transaction_settings(sql, params);
     pg_sql_add(sql, ";");
 }
 

@@ -5,6 +5,7 @@
 
 /* Shared by the files that implement sql.h. */
 
+#define BEGIN_TRANSACTION "BEGIN ISOLATION LEVEL READ COMMITTED;"
 /* Whether a standby confirms the write. */
 #define STANDBYS "current_setting('synchronous_standby_names') <> ''"
 #define RETURNED_STANDBYS STANDBYS " AS standbys, current_setting('synchronous_commit') AS commit"
@@ -22,6 +23,8 @@ void pg_sql_server_is(struct pg_sql *sql, const struct pg_peer *peer, const char
 void pg_sql_stamp(struct pg_sql *sql, const struct pg_peer *peer, bool watch);
 /* The statement for the result `fact`. */
 void pg_sql_fact(struct pg_sql *sql, const char *nonce, unsigned refused);
+/* The SELECT of pg_sql_begin(), to which the caller may add columns. */
+void pg_sql_transaction_settings(struct pg_sql *sql, const struct pg_params *params);
 /* Begins a transaction on the second connection. */
 void pg_sql_begin(struct pg_sql *sql, const struct pg_params *params);
 /* The statement for the result other_key(holder). It has a row if a replica holds this election's

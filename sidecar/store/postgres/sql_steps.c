@@ -464,14 +464,25 @@ static void add_statement(struct pg_sql *sql, const struct pg_named_message *mes
 }
 
 /* Every plan is to use the primary key, however small the table looks. */
+static void add_settings(struct pg_sql *sql, const struct pg_params *params) {
+    pg_sql_transaction_settings(sql, params);
+    pg_sql_add(sql, ", pg_catalog.set_config('plan_cache_mode', 'force_generic_plan', true),"
+                    " pg_catalog.set_config('enable_seqscan', 'off', true),"
+                    " pg_catalog.set_config('enable_bitmapscan', 'off', true),"
+                    " pg_catalog.set_config('jit', 'off', true);");
+}
+
+/* The settings are prepared too, because parsing and planning them costs more than running them. */
 static void begin(struct pg_sql *sql, const struct pg_named_message *message) {
-    pg_sql_begin(sql, message->params);
-    pg_sql_add(sql,
-               "SELECT set_config('lock_timeout', '0', true),"
-               " set_config('statement_timeout', '%" PRId64 "', true),"
-               " set_config('plan_cache_mode', 'force_generic_plan', true),"
-               " set_config('enable_seqscan', 'off', true),"
-               " set_config('enable_bitmapscan', 'off', true), set_config('jit', 'off', true);",
+    pg_sql_add(sql, BEGIN_TRANSACTION);
+    if (message->peer->prepared[0] != '\0') {
+        /* A statement that changes its own search_path would be planned again each time. */
+        pg_sql_add(sql, "SET LOCAL search_path = pg_catalog;EXECUTE %s_settings;",
+                   message->peer->prepared);
+    } else {
+        add_settings(sql, message->params);
+    }
+    pg_sql_add(sql, "SET LOCAL lock_timeout = 0;SET LOCAL statement_timeout = %" PRId64 ";",
                max_i64(1, message->timeout_ms));
 }
 
@@ -643,6 +654,8 @@ void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *mess
     begin(sql, message);
     /* The server ends the session of a sidecar that has vanished. */
     pg_sql_add(sql, "SET idle_session_timeout = %d;", IDLE_MS);
+    pg_sql_add(sql, "PREPARE %s_settings AS ", prefix);
+    add_settings(sql, message->params);
     add_prepare(sql, message, prefix, &lock_header);
     add_prepare(sql, message, prefix, &work);
     add_prepare(sql, message, prefix, &flush);
