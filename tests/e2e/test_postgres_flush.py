@@ -181,6 +181,7 @@ def test_a_flush_that_finds_no_row_grants_nothing(sidecar, postgres, closing) ->
 @pytest.mark.parametrize("options", [("--pg-synchronous",), ()], ids=["synchronous", "default"])
 def test_nothing_is_granted_while_the_standby_is_away(sidecar, postgres, folder, closing, options) -> None:
     def stuck() -> set[str]:
+        assert not locker.has(call, "locked")
         return set(postgres.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'").split())
 
     standby = closing(standby_of(postgres, folder + "/standby"))
@@ -192,12 +193,11 @@ def test_nothing_is_granted_while_the_standby_is_away(sidecar, postgres, folder,
     call = locker.ask("x")
     wait_until(lambda: "x" in stored_names(postgres), 30, "the first commit is done")
     # After a cancelled wait, COMMIT succeeds with a warning.
-    wait_until(lambda: postgres.sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"),
-               30, "the second commit waits")
+    for pid in wait_until(stuck, 30, "the second commit waits"):
+        postgres.sql(f"SELECT pg_cancel_backend({pid})")
     for _ in range(2):
         backends = wait_until(stuck, 30, "it tries again")
         wait_until(lambda: not backends & stuck(), 30, "an attempt that it gives up leaves no backend")
-    assert not locker.has(call, "locked")
     standby.start()
     locker.granted(call)
 
