@@ -191,7 +191,7 @@ def rate_rows(store: Store, users: Users, callers: int, what: str, goal: float) 
         peer = max(LIBRARIES, key=lambda name: median(rates[name]))
         yield without_goal(f"where the time for a lock goes: {what}", time_spent(rates["gavel"], costs["gavel"]),
                            f"{time_spent(rates[peer], costs[peer])}; {peer}",
-                           f"the goal allows {number(1000 / median(rates[peer]) / goal)} µs")
+                           f"the goal allows {number(1000 / median(rates['gavel']) / row.share)} µs")
 
 
 def await_row(site: Site) -> Row:
