@@ -76,8 +76,11 @@ static int64_t due_ns(const struct caller *caller) {
                : sim_clock_reach(&caller->host->boot, caller->made_boot_ns + caller->call.wait_ns);
 }
 
+/* A clock that stands still in a pause is set back at its start, and is right only at its end. */
 static bool has_waited(const struct caller *caller) {
-    return host_now(caller->host).boot_ns - caller->made_boot_ns >= caller->call.wait_ns;
+    const struct host *host = caller->host;
+    int64_t boot_ns = sim_clock_read(&host->boot, latest(world.now_ns, host->paused_ns));
+    return boot_ns - caller->made_boot_ns >= caller->call.wait_ns;
 }
 
 /* --- Requests --------------------------------------------------------------------------------- */
