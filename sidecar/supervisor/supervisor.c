@@ -109,8 +109,12 @@ static void stop_probing(struct supervisor *supervisor) {
 }
 
 void supervisor_start_probing(struct supervisor *supervisor) {
-    supervisor->probe_ns =
-        gavel_deadline_ns(supervisor->notice.terminal ? PROBE_TERMINAL_NS : PROBE_FIRST_NS);
+    int64_t first_ns = supervisor->notice.terminal ? PROBE_TERMINAL_NS : PROBE_FIRST_NS;
+    if (timeout_applies(supervisor)) {
+        /* Without a reply by then, a silent store would look like a sidecar that hangs. */
+        first_ns = min_i64(first_ns, supervisor->timeout_ns / 4);
+    }
+    supervisor->probe_ns = gavel_deadline_ns(first_ns);
 }
 
 static void send_probe(struct supervisor *supervisor) {

@@ -80,6 +80,16 @@ def test_a_store_that_fails(fault: str, private: bool, calls: Calls, relay: Rela
     in_time(time.monotonic() - verdicts < 1.2)
 
 
+def test_a_short_timeout_does_not_blame_the_sidecar_for_its_store(calls: Calls, relay: Relay, start: Start) -> None:
+    options = "--socket", start("a", *AT_ONCE, store=relay.url).socket_path
+    expect_runs(calls(*options, which=CALLS[1:]))
+    relay.freeze()
+    for command in calls(*options, "--timeout", "1s", which=CALLS[1:]):
+        status, error = command.end()
+        assert status == 125
+        in_time("the store" in error and "restart it" not in error, error)
+
+
 def test_a_store_that_falls_silent_after_use(calls: Calls, relay: Relay, start: Start) -> None:
     options = "--socket", start("a", *AT_ONCE, store=relay.url).socket_path
     expect_runs(calls(*options, which=CALLS[1:]))
