@@ -3,9 +3,9 @@
 #include "base/memory.h"
 #include "base/minmax.h"
 
-#define CLOSED_NS (LOCK_LEASE_MAX_MS * NS_PER_MS)
 #include <string.h>
 
+#define CLOSED_NS (LOCK_LEASE_MAX_MS * NS_PER_MS)
 #define TELLS_MAX 3 /* between two steps, in case a node refuses them all */
 
 unsigned voters_open(const struct voters *voters) {
