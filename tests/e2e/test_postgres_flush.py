@@ -15,6 +15,7 @@ from e2e.test_postgres_standby import set_standbys
 from kit.builds import OLD, V0_3, Build, require
 from kit.clock import wait_until
 from kit.locker import Grant, Locker
+from kit.pgbouncer import PgBouncer
 from kit.postgres_server import Postgres, standby_of
 from kit.sidecar import Sidecar
 
@@ -32,8 +33,8 @@ def postgres(folder, closing) -> Postgres:
 
 @pytest.fixture
 def sidecar(start, postgres):
-    return lambda identity, *options, **kwargs: start(identity, "--no-election", *EAGER, *options,
-                                                      store=postgres.url, elections=(), **kwargs)
+    return lambda identity, *options, store=postgres.url, **kwargs: start(
+        identity, "--no-election", *EAGER, *options, store=store, elections=(), **kwargs)
 
 
 def stored_names(postgres: Postgres) -> set[str]:
@@ -178,8 +179,9 @@ def test_a_flush_that_finds_no_row_grants_nothing(sidecar, postgres, closing) ->
     locker.granted(call)
 
 
-@pytest.mark.parametrize("options", [("--pg-synchronous",), ()], ids=["synchronous", "default"])
-def test_nothing_is_granted_while_the_standby_is_away(sidecar, postgres, folder, closing, options) -> None:
+@pytest.mark.parametrize("options, pooled", [(("--pg-synchronous",), False), ((), False), ((), True)],
+                         ids=["synchronous", "default", "pgbouncer"])
+def test_nothing_is_granted_while_the_standby_is_away(sidecar, postgres, folder, closing, options, pooled) -> None:
     def stuck() -> set[str]:
         assert not locker.has(call, "locked")
         return set(postgres.sql("SELECT pid FROM pg_stat_activity WHERE wait_event = 'SyncRep'").split())
@@ -187,7 +189,8 @@ def test_nothing_is_granted_while_the_standby_is_away(sidecar, postgres, folder,
     standby = closing(standby_of(postgres, folder + "/standby"))
     set_standbys(postgres, "s1")
     postgres.sql("ALTER ROLE app SET client_min_messages = error")
-    locker = closing(Locker(sidecar("a", "--ttl", "3s", *options).socket_path))
+    url = closing(PgBouncer(folder + "/pooler", postgres)).url if pooled else postgres.url
+    locker = closing(Locker(sidecar("a", "--ttl", "3s", *options, store=url).socket_path))
     locker.lock("first")
     standby.stop()
     call = locker.ask("x")

@@ -419,6 +419,7 @@ struct pg_cancel {
     uv_work_t work;
     struct pg_link *link;
     PGcancel *cancel;
+    PGconn *conn; /* stays open, because PgBouncer drops the request of a client that has left */
 };
 
 /* Runs in a thread: PQcancel() connects and blocks. It resolves no name and uses none of our
@@ -435,6 +436,7 @@ static void on_cancel_done(uv_work_t *work, int status) {
     (void)status;
     cancel->link->cancel = NULL;
     PQfreeCancel(cancel->cancel);
+    PQfinish(cancel->conn);
     free(cancel);
     handles_remove(handles);
 }
@@ -453,6 +455,8 @@ void pg_link_cancel(struct pg_link *link) {
     cancel->work.data = cancel;
     cancel->link = link;
     cancel->cancel = handle;
+    cancel->conn = link->conn;
+    link->conn = NULL;
     link->cancel = cancel;
     handles_add(link->handles);
     if (uv_queue_work(link->loop, &cancel->work, on_cancel, on_cancel_done) != 0) {
