@@ -287,6 +287,7 @@ static void after_look(struct pg_named_locks *named, struct pg_named_request *re
 static void after_work(struct pg_named_locks *named, struct pg_named_request *request,
                        const struct pg_reply *reply) {
     const PGresult *verdict = pg_find_result(reply, "verdict");
+    bool flushed = pg_is_true(pg_value(pg_find_result(reply, "flushed"), 0, "flushed"));
     struct lock_step *step = request->step;
     if (must_listen(named, step)) {
         named->peer.listening = step->session;
@@ -296,9 +297,7 @@ static void after_work(struct pg_named_locks *named, struct pg_named_request *re
     }
     if (verdict != NULL && PQntuples(verdict) == 0) {
         request->needs_epoch = true;
-    } else if (!pg_is_true(pg_value(pg_find_result(reply, "flushed"), 0, "flushed"))) {
-        fail(named, request, PG_FAILURE_OTHER, unexpected);
-    } else if (!pg_named_read_verdict(step, verdict)) {
+    } else if (!flushed || !pg_named_read_verdict(step, verdict)) {
         fail(named, request, PG_FAILURE_OTHER, unexpected);
     } else if (step->survey) {
         succeed_with_items(named, request, pg_value(verdict, 0, "server"), reply);
