@@ -1,7 +1,7 @@
 name: release
 on:
   push:
-    tags: ["v*"]
+    tags: ["v[0-9]*"] # those that release.sh compares with the version
   workflow_dispatch:
 permissions:
   contents: read
