@@ -101,7 +101,6 @@ class Reader:
 
     def start_prometheus(self) -> PrometheusServer:
         config = yaml.safe_load(block_with("scrape_configs", PAGE))
-        config["global"] = {"evaluation_interval": "5s"}
         config["scrape_configs"][0]["kubernetes_sd_configs"][0].update(
             kubeconfig_file=self._cluster.kubeconfig, namespaces={"names": [self._kind]})
         (self._folder / "prometheus.yml").write_text(yaml.safe_dump(config))
@@ -146,7 +145,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         stack.callback(cluster.call, "DELETE", f"/api/v1/namespaces/{kind}")
         reader.follow("create secret")
         reader.follow("startupProbe")
-        reader.follow("gavelctl members")
+        reader.follow("rollout status")
         if isinstance(store.server, Postgres):
             store.server.sql("CREATE TABLE charge (id serial, token bigint)", role="app")
             reader.follow("postgres.sql")
@@ -154,6 +153,8 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         frozen, token = reader.next_leader(prometheus, 0)
         assert len(prometheus.query(f'up{{job="billing",namespace="{kind}"}}')) == REPLICAS
 
+        find_leader = block_with("LEADER=", PAGE) + 'printf %s "$LEADER"'
+        wait_until(lambda: reader.sh(find_leader) == frozen, 60, "the page's command finds the leader", poll=1)
         reader.follow("touch", frozen)
         crashed, token = reader.next_leader(prometheus, token)
         assert crashed != frozen
@@ -171,7 +172,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         assert "not-asked" in reader.follow("gavelctl history", crashed)
 
         reader.follow("GAVEL_VALID_FOR")
-        reader.follow("gavelctl members")
+        reader.follow("rollout status")
         reader.next_leader(prometheus, token)
         if isinstance(store.server, Postgres):
             tokens = [int(row) for row in store.server.sql("SELECT token FROM charge ORDER BY id").split()]
