@@ -85,7 +85,9 @@ class Postgres(Daemon):
         self.port = free_port()
         self.options = list(options)
         os.makedirs(self.folder, exist_ok=True)
-        os.chmod(os.path.dirname(self.folder), 0o755)
+        parent = os.path.dirname(self.folder)
+        if not os.stat(parent).st_mode & 0o001:  # a folder such as /tmp keeps its mode
+            os.chmod(parent, 0o755)
         self.data = data or os.path.join(self.folder, "data")
         if data is None:
             subprocess.run(["cp", "-R", template(cluster), self.data], check=True)
