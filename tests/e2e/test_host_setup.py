@@ -9,8 +9,9 @@ import pytest
 from kit.clock import wait_until
 from kit.ports import free_port
 from kit.postgres_server import Postgres
-from kit.sidecar import GAVEL, Sidecar, run
+from kit.sidecar import BUILD, GAVEL, Sidecar, run
 
+DYNAMIC = f"{BUILD}/gavel"  # the static file ignores openssl.cnf, as deploy/test_static.py checks
 MISSING_PROVIDER = """\
 openssl_conf = init
 [init]
@@ -35,7 +36,7 @@ def wait_detail(pod: Sidecar, words: str) -> None:
 
 @pytest.mark.parametrize("command", ["config", "run", "status"])
 def test_tls_without_a_provider_names_the_file(command: str, no_provider: dict[str, str]) -> None:
-    done = run(GAVEL, command, "--store", f"rediss://127.0.0.1:{free_port()}", "--election", "a", env=no_provider)
+    done = run(DYNAMIC, command, "--store", f"rediss://127.0.0.1:{free_port()}", "--election", "a", env=no_provider)
     assert done.returncode == 78 and no_provider["OPENSSL_CONF"] in done.stderr, done
 
 
@@ -49,7 +50,7 @@ def test_postgres_without_a_provider(no_provider: dict[str, str], postgres: Post
                                      start: Callable[..., Sidecar]) -> None:
     Path(postgres.data, "pg_hba.conf").write_text("host all super all trust\nhost all all all scram-sha-256\n")
     postgres.sql("ALTER ROLE app PASSWORD 'Qzxv'; SELECT pg_reload_conf()")
-    wait_detail(start(store=postgres.url, env={**no_provider, "PGPASSWORD": "Qzxv"}), "openssl.cnf")
+    wait_detail(start(binary=DYNAMIC, store=postgres.url, env={**no_provider, "PGPASSWORD": "Qzxv"}), "openssl.cnf")
 
 
 def test_names_are_hashed_without_a_provider(no_provider: dict[str, str], folder: str) -> None:
