@@ -23,10 +23,12 @@ triplet=$(triplet_of "$architecture")
 work=$PWD/build/static-$architecture
 out=$work/out
 
+# Our code never unwinds the stack, so it omits the tables for that. A debugger finds its own in $work/objects/gavel.
 compile() {
+    smaller='-ffunction-sections -fdata-sections -fno-asynchronous-unwind-tables -fno-unwind-tables'
     cmake -B "$work/objects" --toolchain "$work/sysroot/toolchain.cmake" -DGAVEL_REVISION="${REVISION-}" \
         -DGAVEL_STATIC_LIBRARIES="$(awk '{ printf "%s%s %s", (NR > 1 ? ", " : ""), $2, $3 }' "$work/libraries")" \
-        -DCMAKE_C_FLAGS="-ffunction-sections -fdata-sections -ffile-prefix-map='$PWD'=." &&
+        -DCMAKE_C_FLAGS="$smaller -ffile-prefix-map='$PWD'=." &&
         cmake --build "$work/objects" -j "$(nproc)" --target gavel gavelctl
 }
 
