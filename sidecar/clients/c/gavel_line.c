@@ -17,6 +17,7 @@
 #pragma weak gavel_find_socket
 #pragma weak gavel_format_held
 #pragma weak gavel_has_feature
+#pragma weak gavel_is_below_lock_command
 #pragma weak gavel_is_held_above
 #pragma weak gavel_is_on_time
 #pragma weak gavel_lease_can_catch_up
@@ -26,6 +27,7 @@
 #pragma weak gavel_lease_update
 #pragma weak gavel_left_ns
 #pragma weak gavel_line_problem
+#pragma weak gavel_name_self
 #pragma weak gavel_nap
 #pragma weak gavel_now
 #pragma weak gavel_now_ns
