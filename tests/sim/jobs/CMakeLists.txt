@@ -9,9 +9,11 @@ if(GAVEL_SANITIZE)
     set(jobs_seeds 100)
 endif()
 add_test(NAME sim.jobs COMMAND jobs --seeds 1 ${jobs_seeds})
-set_tests_properties(sim.jobs PROPERTIES LABELS sim TIMEOUT 300)
+# A rare schedule: the store loses a token that is ahead of the clock, just before the next due time.
+add_test(NAME sim.jobs.floor COMMAND jobs --seeds 22170 1)
+set_tests_properties(sim.jobs sim.jobs.floor PROPERTIES LABELS sim TIMEOUT 300)
 
 if(NOT GAVEL_SANITIZE)
-    add_test(NAME sim.jobs.long COMMAND jobs --seeds 1 15000)
+    add_test(NAME sim.jobs.long COMMAND jobs --seeds 1 30000)
     set_tests_properties(sim.jobs.long PROPERTIES LABELS "sim;long" TIMEOUT 7200)
 endif()
