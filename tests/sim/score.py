@@ -155,7 +155,7 @@ class Score:
     def __init__(self, folder, pool, seeds):
         self.folder = folder
         self.pool = pool
-        self.seeds = {'sim': seeds, 'votes': seeds // 3, 'jobs': seeds * 2, 'locks': seeds * 5}
+        self.seeds = {'sim': seeds, 'votes': seeds // 3, 'jobs': seeds * 5, 'locks': seeds * 5}
         self.max_s = dict.fromkeys([*PARTS, 'members', 'kv', 'unit'], 3600)
         self.objects = self.compile_all(SOURCES)
         self.unit = {}
