@@ -76,9 +76,11 @@ class Shell:
 
 
 def result_of(process: "subprocess.Popen[str]") -> tuple[int, str, str]:
-    """Reaps the process first, because `later` waits for that. Leaves out the lines that a slow start causes."""
+    """Reaps the process first, because `later` waits for that. Leaves out the lines that a slow start causes,
+    and those of a coverage build that can't save its counters as another user."""
     status = process.wait(PATIENCE_S)
-    out, errors = ("".join(line for line in text.splitlines(keepends=True) if ": waiting: " not in line)
+    out, errors = ("".join(line for line in text.splitlines(keepends=True)
+                           if ": waiting: " not in line and not line.startswith("profiling:"))
                    for text in process.communicate(timeout=PATIENCE_S))
     return status, out, errors
 
