@@ -3,6 +3,7 @@
 import os
 import shutil
 import tempfile
+from pathlib import Path
 
 import pytest
 
@@ -94,6 +95,9 @@ def test_frozen_holder_keeps_the_lock(start, sample, quick_store):
     sampler = sample(pods)
     leader, first = wait_leader(pods, sampler)
     leader.freeze()
+    os.waitid(os.P_PID, leader.process.pid, os.WSTOPPED | os.WNOWAIT)
+    descriptors = Path(f"/proc/{leader.process.pid}/fdinfo").iterdir()
+    in_time(any("OFDLCK" in info.read_text() for info in descriptors), "its lease ended before the freeze")
     since = boottime_ns()
     wait_until(lambda: boottime_ns() - since > 3 * S)
     assert sampler.leaders_since(since, besides=(leader.identity,)) == []
