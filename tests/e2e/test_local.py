@@ -90,14 +90,20 @@ def test_planned_handovers(start, sample, quick_store, timely):
     sampler.stop()
 
 
+def holds_file_lock(pid: int, store: str) -> bool:
+    """Asks the kernel. The process must be stopped. The lock on its shared page doesn't count."""
+    folder = Path(store.removeprefix("local:")).resolve()
+    numbers = [fd.name for fd in Path(f"/proc/{pid}/fd").iterdir() if fd.readlink().is_relative_to(folder)]
+    return any("OFDLCK" in Path(f"/proc/{pid}/fdinfo/{number}").read_text() for number in numbers)
+
+
 def test_frozen_holder_keeps_the_lock(start, sample, quick_store):
     pods = start_three(start, quick_store, "--ttl", "1s", "--mode", "efficiency")
     sampler = sample(pods)
     leader, first = wait_leader(pods, sampler)
     leader.freeze()
     os.waitid(os.P_PID, leader.process.pid, os.WSTOPPED | os.WNOWAIT)
-    descriptors = Path(f"/proc/{leader.process.pid}/fdinfo").iterdir()
-    in_time(any("OFDLCK" in info.read_text() for info in descriptors), "its lease ended before the freeze")
+    in_time(holds_file_lock(leader.process.pid, quick_store), "its lease ended before the freeze")
     since = boottime_ns()
     wait_until(lambda: boottime_ns() - since > 3 * S)
     assert sampler.leaders_since(since, besides=(leader.identity,)) == []
