@@ -60,7 +60,7 @@ def application(kind: str) -> str:
 
 
 class Reader:
-    """Someone who has a store and a Deployment, in a namespace that is named after the kind of store."""
+    """A user with a store and a Deployment. Each kind of store gets its own namespace."""
 
     def __init__(self, cluster: Cluster, kind: str, store: NodeStore, folder: Path) -> None:
         self._cluster, self._kind, self._server, self._folder = cluster, kind, store.server, folder
