@@ -9,7 +9,7 @@
 #   --dynamic  measures the build with shared libraries instead; must come first
 #   --quick    few rounds, only to check that the benchmark works
 #   GROUP      only groups whose name contains one of these words
-#   scale      many elections, replicas and jobs on each store, 35 minutes more; or scale/STORE
+#   scale      many elections, replicas and jobs on each store, 30 minutes more; or scale/STORE
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh

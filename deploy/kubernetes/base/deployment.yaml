@@ -83,7 +83,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 2
             failureThreshold: 3
-          # Measured: 1 ms of CPU per second, 15 MB with libraries. There is no CPU limit, because throttling
+          # tests/bench/README.md has a sidecar's CPU and memory use. There is no CPU limit, because throttling
           # delays renewals.
           resources:
             requests:
