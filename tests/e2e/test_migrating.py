@@ -22,9 +22,12 @@ from kit.etcd import encode
 from kit.kubernetes import lease_path
 from kit.locker import Locker
 from kit.pg_wire import PgWire
-from kit.postgres_server import psql_program
+from kit.pgpool import Pgpool
+from kit.postgres_server import psql_program, standby_of
 from kit.readme import commands, text_of
+from kit.redis_cluster import RedisCluster
 from kit.redis_server import Redis
+from kit.sentinel import SentinelSetup
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, clean_env, run
 
 long = pytest.mark.long
@@ -47,10 +50,13 @@ class Site:
     def contents(self) -> set[str]:
         raise NotImplementedError
 
+    def shells_for(self, words: str) -> Sequence[str]:
+        return self.shells
+
     def follow(self, words: str, lines: slice = slice(None)) -> None:
         """Runs the page's block that has these words."""
         (block,) = [text for _, text in commands("deploy/migrating.md") if words in text]
-        for shell in self.shells:
+        for shell in self.shells_for(words):
             script = "\n".join([shell, "NS=shop NAME=billing", *block.splitlines()[lines]])
             subprocess.run(["bash", "-euc", script], env=clean_env(), check=True, timeout=60)
 
@@ -60,18 +66,25 @@ class RedisSite(Site):
     nodes = 1
 
     def __init__(self, rig: "Rig") -> None:
-        self.servers = [rig.closing(Redis(f"{rig.folder}/redis{i}")) for i in range(self.nodes)]
+        url, self.servers = self.start_servers(rig)
         (rights,) = re.findall("ACL SETUSER gavel on .*", text_of("deploy/stores.md"))
         for server in self.servers:
             server.cli(*rights.split())
-        url = ("redlock:" if self.nodes > 1 else "") + ",".join(server.url for server in self.servers)
         super().__init__(url, *(f'redis-cli() {{ command redis-cli -e -p {s.port} "$@"; }}' for s in self.servers))
+
+    def start_servers(self, rig: "Rig") -> tuple[str, list[Redis]]:
+        servers = [rig.closing(Redis(f"{rig.folder}/redis{i}")) for i in range(self.nodes)]
+        return ("redlock:" if self.nodes > 1 else "") + ",".join(server.url for server in servers), servers
 
     def env(self, namespace: str) -> dict[str, str]:
         return {"GAVEL_STORE_USER": "gavel", "GAVEL_STORE_PASSWORD": "PASSWORD"}
 
     def contents(self) -> set[str]:
         return {key for server in self.servers for key in server.cli("KEYS", "*")}
+
+    def restore_login(self) -> None:
+        for server in self.servers:
+            server.cli("ACL", "SETUSER", "gavel", "on")
 
     def library(self) -> RedisLibrary:
         return RedisLibrary(self.servers[0].port)
@@ -81,14 +94,37 @@ class RedlockSite(RedisSite):
     nodes = 3
 
 
+class SentinelSite(RedisSite):
+    def start_servers(self, rig: "Rig") -> tuple[str, list[Redis]]:
+        setup = rig.closing(SentinelSetup(f"{rig.folder}/sentinel", replicas=1, sentinels=1))
+        for server in setup.servers:
+            server.cli("ACL", "DELUSER", "gavel")  # it has more rights than the manual gives
+        return setup.url, setup.servers
+
+
+class ClusterSite(RedisSite):
+    def start_servers(self, rig: "Rig") -> tuple[str, list[Redis]]:
+        cluster = rig.closing(RedisCluster(f"{rig.folder}/cluster", replicas=0))
+        return cluster.url, cluster.nodes
+
+    def shells_for(self, words: str) -> Sequence[str]:
+        if words == self.removal:
+            return self.shells[:1]  # redis-cli must find the node that has the key
+        return self.shells
+
+
+def psql_shell(url: str) -> str:
+    return f'psql() {{ {psql_program()} -X -d {url} "$@"; }}'
+
+
 class PostgresSite(Site):
-    cut_off, removal = "NOLOGIN", "DELETE FROM"
+    cut_off, removal = "pg_terminate_backend(pid", "DELETE FROM"
 
     def __init__(self, rig: "Rig") -> None:
         self.server = rig.fixture("postgres")
         self.server.sql("CREATE ROLE gavel LOGIN IN ROLE app")
         admin_url = self.server.url_of("super")
-        super().__init__(self.server.url_of("gavel"), f'psql() {{ {psql_program()} -X -d {admin_url} "$@"; }}')
+        super().__init__(self.server.url_of("gavel"), psql_shell(admin_url))
         self.admin_url = admin_url
 
     def contents(self) -> set[str]:
@@ -96,8 +132,22 @@ class PostgresSite(Site):
                                    "SELECT 'job', namespace, election FROM gavel_job UNION "
                                    "SELECT 'locks', namespace, '' FROM gavel_lock").splitlines())
 
+    def restore_login(self) -> None:
+        self.server.sql("ALTER ROLE gavel LOGIN")
+
     def library(self) -> AdvisoryLibrary:
         return AdvisoryLibrary(self.server.port)
+
+
+class PgpoolSite(PostgresSite):
+    cut_off = "gexec"
+
+    def __init__(self, rig: "Rig") -> None:
+        super().__init__(rig)
+        standby = rig.closing(standby_of(self.server, f"{rig.folder}/standby"))
+        self.pool = rig.closing(Pgpool(f"{rig.folder}/pgpool", self.server, standby))
+        self.url = self.pool.url.replace("app@", "gavel@")
+        self.shells = (psql_shell(self.pool.url.replace("app@", "super@")),)
 
 
 class EtcdSite(Site):
@@ -155,7 +205,8 @@ class Rig:
     def site(self, store: str) -> Site:
         sites: dict[str, Callable[[Rig], Site]] = {
             "redis": RedisSite, "redlock": RedlockSite, "postgres": PostgresSite, "etcd": EtcdSite,
-            "kubernetes": KubernetesSite, "local": LocalSite}
+            "kubernetes": KubernetesSite, "local": LocalSite, "sentinel": SentinelSite, "cluster": ClusterSite,
+            "pgpool": PgpoolSite}
         return sites[store](self)
 
     def sidecar(self, site: Site, *options: str, ttl_s: int = 2, namespace: str = "default",
@@ -300,9 +351,11 @@ def begin_move(rig: Rig, source: Site, target: Site, without: str = "",
 @pytest.mark.parametrize("source,target,floor", [
     ("redis", "postgres", 0), *(pytest.param(*case, marks=long) for case in [
         ("postgres", "redis", 0), ("etcd", "redlock", 0), ("redlock", "kubernetes", 0), ("kubernetes", "etcd", 0),
+        ("sentinel", "cluster", 0), ("cluster", "sentinel", 0), ("pgpool", "redis", 0),
         ("postgres", "redis", 10**13)])])
 def test_to_another_store(rig: Rig, source: str, target: str, floor: int) -> None:
-    old, new = begin_move(rig, rig.site(source), rig.site(target), floor=floor)
+    site = rig.site(source)
+    old, new = begin_move(rig, site, rig.site(target), floor=floor)
     wait_until(lambda: old[-1].sidecar.status()["reason"] == "store-refused", 60, "the replacement is refused")
     rig.wait_for_all_work(new)
     for replica in old:
@@ -310,6 +363,8 @@ def test_to_another_store(rig: Rig, source: str, target: str, floor: int) -> Non
         replica.close()
     new[0].close()
     assert rig.journal.faults() == set()
+    if isinstance(site, PgpoolSite):
+        assert "degeneration" not in site.pool.log()  # its word for detaching a server
     if not floor:
         multiples_of_the_clock = {p.kind: round(p.token / 1000 / time.time()) for p in rig.journal.pieces}
         assert multiples_of_the_clock == {"leader": 1, "job": 1, "lock": 10}
@@ -326,10 +381,37 @@ def test_to_another_store_without_a_step(rig: Rig, source: str, without: str, fa
     wait_until(lambda: fault in rig.journal.faults(), 60, fault, poll=1)
 
 
+@long
+@pytest.mark.parametrize("store", [RedisSite, PostgresSite])
+def test_giving_up_the_move_to_another_store(rig: Rig, store: type[RedisSite | PostgresSite]) -> None:
+    site = store(rig)
+    replicas = [rig.busy_replica(rig.sidecar(site, ttl_s=3)) for _ in range(2)]
+    rig.wait_for_all_work(replicas)
+    cut_off(site, replicas, "")
+    wait_until(lambda: all(replica.sidecar.status()["reason"] == "store-refused" for replica in replicas), 60,
+               "both are refused")
+    time.sleep(3)  # the page's wait for the ttl
+    site.restore_login()
+    rig.wait_for_all_work(replicas)
+    for replica in replicas:
+        replica.close()
+    assert rig.journal.faults() == set()
+
+
+@long
+def test_to_another_store_from_one_without_a_login(rig: Rig) -> None:
+    for site in (LocalSite(rig), RedisSite(rig)):
+        replicas = [rig.busy_replica(rig.sidecar(site, ttl_s=3)) for _ in range(2)]
+        rig.wait_for_all_work(replicas)
+        for replica in replicas:
+            replica.close()
+    assert rig.journal.faults() == set()
+
+
 # --- Removing gavel's data
 
-@pytest.mark.parametrize("store", ["redis", "postgres", "local",
-                                   *(pytest.param(store, marks=long) for store in ("redlock", "etcd", "kubernetes"))])
+@pytest.mark.parametrize("store", ["redis", "postgres", "local", *(
+    pytest.param(store, marks=long) for store in ("redlock", "cluster", "etcd", "kubernetes"))])
 def test_removing_one_applications_data(rig: Rig, store: str) -> None:
     """The names of the two other applications begin with those of ours."""
     site = rig.site(store)
