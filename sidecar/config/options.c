@@ -256,9 +256,9 @@ const struct option options[OPTION_COUNT] = {
                             .topic = TOPIC_ELECTIONS,
                             .value = "NUMBER",
                             .default_text = "0",
-                            .help = "the least fencing token, the number that rises with each "
-                                    "new leader. Set it if the protected resource has already "
-                                    "seen greater tokens",
+                            .help = "the minimum fencing token of elections, jobs and locks. "
+                                    "Rarely needed, because tokens follow the clock. Don't base "
+                                    "it on a lock's token, which is ten times the others",
                             .parse = parse_floor,
                             .print = print_floor,
                             .offset = AT(token_floor)},

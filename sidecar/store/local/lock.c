@@ -143,7 +143,7 @@ static enum lock_file_state inspect(const struct directory_files *files, const c
     }
     *id = id_of(&status);
     if (fcntl(fd, F_OFD_GETLK, &lock) != 0) {
-        problem_set_errno(problem, "cannot read the lock of", files->folder, name, errno);
+        problem_set_errno(problem, "cannot check the lock on", files->folder, name, errno);
         return LOCK_FILE_UNREADABLE;
     }
     return lock.l_type == F_UNLCK ? LOCK_FILE_FREE : LOCK_FILE_HELD;

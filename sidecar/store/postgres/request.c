@@ -319,7 +319,7 @@ static void report_foreign_holder(struct pg_election *election, int pid, const c
     event->reply.reason = REASON_FOREIGN_VALUE;
     name_session(&event->reply, pid);
     (void)snprintf(event->text, sizeof event->text,
-                   "lock %s is held by backend %d (%.16s), not a sidecar of this "
+                   "advisory lock %s is held by backend %d (%.16s), not a sidecar of this "
                    "election: SELECT pg_terminate_backend(%d); if you use Pgpool, only through it",
                    election->name.key.text, pid, application[0] != '\0' ? application : "unknown",
                    pid);
