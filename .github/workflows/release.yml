@@ -25,7 +25,7 @@ jobs:
           name: gavel
           path: build/dist
   publish:
-    if: github.ref_type == 'tag'
+    if: github.event_name == 'push' # a manual run only builds
     needs: release
     runs-on: ubuntu-latest
     permissions:
