@@ -6,7 +6,7 @@ import http.client
 import subprocess
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from kit.clock import MS, S, boottime_ns, wait_until
@@ -78,30 +78,33 @@ class AdvisoryLibrary:
 
 
 class Replica:
-    """Does a leader's work while both its sidecar and its library allow that, as far as it has them. With `draw`, it
-    sends numbers from that function instead of gavel's tokens."""
+    """Does these kinds of work while both its sidecar and its library allow that, as far as it has them. With `draw`,
+    a leader sends numbers from that function instead of gavel's tokens."""
 
-    def __init__(self, journal: Journal, name: str, sidecar: Sidecar | None,
+    def __init__(self, journal: Journal, name: str, sidecar: Sidecar | None, kinds: Sequence[str],
                  library: RedisLibrary | AdvisoryLibrary | None = None, draw: Callable[[], int] | None = None) -> None:
+        assert library is None or len(kinds) == 1  # it has only one lock
         self.name = name
         self.prolongs_job = False  # a run doesn't end while this is set
         self.in_long_job = False
         self._journal, self._sidecar, self._library, self._draw = journal, sidecar, library, draw
-        self._has_library_lock = False
+        self._has_library_lock = self._sidecar_stopped = False
         self._drawn: dict[int, int] = {}  # by gavel's token
         self._stopping = threading.Event()
         self._threads = ThreadPoolExecutor(3)
         self._loops: list[Future[None]] = []
-        self._repeat(self._lead)
+        for kind in kinds:
+            self._repeat({"leader": self._lead, "lock": self._lock, "job": self._job}[kind])
 
     @property
     def sidecar(self) -> Sidecar:
         assert self._sidecar
         return self._sidecar
 
-    def use_locks_and_jobs(self) -> None:
-        self._repeat(self._lock)
-        self._repeat(self._job)
+    def stop_sidecar(self) -> None:
+        """The application keeps running."""
+        self._sidecar_stopped = True
+        self.sidecar.stop()
 
     def _repeat(self, attempt: Callable[[], bool]) -> None:
         def loop() -> None:
@@ -153,27 +156,51 @@ class Replica:
         self._work("leader", self._drawn.get(token, token), until_ns)
         return True
 
+    def _critical_section(self, kind: str, token: int, until_ns: Callable[[], int] = lambda: FOREVER_NS) -> bool:
+        if self._library and not self._library.take():
+            return False
+        for _ in range(4):
+            self._work(kind, token, until_ns())
+        if self._library:
+            self._library.release()
+        return True
+
     def _lock(self) -> bool:
+        if self._sidecar is None:
+            return self._critical_section("lock", 0)
+        try:
+            return self._call_lock()
+        except (OSError, AssertionError):  # the socket is gone, or it closed without an answer
+            if not self._sidecar_stopped:
+                raise
+            return False
+
+    def _call_lock(self) -> bool:
         with contextlib.closing(Locker(self.sidecar.socket_path)) as locker:
             call = locker.ask("invoice", wait_s=1)
             if not locker.told(call).startswith("locked"):
                 return False
-            for _ in range(4):
-                self._work("lock", locker.granted(call).token, locker.deadline_ns)
+            worked = self._critical_section("lock", locker.granted(call).token, lambda: locker.deadline_ns)
             locker.unlock(call)
-        return True
+        return worked
 
     def _job(self) -> bool:
+        if self._sidecar is None:
+            self._critical_section("job", 0)
+        else:
+            self._call_job()
+        self._stopping.wait(1 - boottime_ns() % S / S)
+        return True
+
+    def _call_job(self) -> None:
         command = [GAVELCTL, "job", "import", "--socket", self.sidecar.socket_path, "--once-per", "1s",
                    "--timeout", "1s", "--", "sh", "-c", "echo $GAVEL_TOKEN; cat"]
         with subprocess.Popen(command, env=clean_env(), stdin=subprocess.PIPE, stdout=subprocess.PIPE) as call:
             assert call.stdout
             token = call.stdout.readline()
             if token:
-                self._work("job", int(token), FOREVER_NS)
+                self._critical_section("job", int(token))
                 self.in_long_job = False
-        self._stopping.wait(1 - boottime_ns() % S / S)
-        return True
 
     def close(self) -> None:
         """Like a pod: first the application ends, and then its sidecar."""
@@ -185,4 +212,4 @@ class Replica:
             loop.result()
         self._release_library()
         if self._sidecar:
-            self._sidecar.stop()
+            self.stop_sidecar()

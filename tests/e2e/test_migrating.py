@@ -33,11 +33,13 @@ from kit.sidecar import GAVEL, GAVELCTL, Sidecar, clean_env, run
 long = pytest.mark.long
 AT_ONCE = ("--mode", "efficiency")  # gavel's own wait on a new store would hide a missing step
 KINDS = ("leader", "lock", "job")
+TTL_S = 3
 
 
 class Site:
     """A store, with the sidecars' login and an administrator's shell."""
     cut_off = removal = ""  # words that identify its blocks on the page
+    namespace = "shop"
 
     def __init__(self, url: str, *shells: str) -> None:
         """Each of `shells` points the page's commands to one server."""
@@ -61,15 +63,19 @@ class Site:
             subprocess.run(["bash", "-euc", script], env=clean_env(), check=True, timeout=60)
 
 
+def add_redis_user(server: Redis, name: str) -> None:
+    (rights,) = re.findall("ACL SETUSER gavel on (.*)", text_of("deploy/stores.md"))
+    server.cli("ACL", "SETUSER", name, "on", *rights.split())
+
+
 class RedisSite(Site):
     cut_off, removal = "ACL SETUSER", "redis-cli -c DEL"
     nodes = 1
 
     def __init__(self, rig: "Rig") -> None:
         url, self.servers = self.start_servers(rig)
-        (rights,) = re.findall("ACL SETUSER gavel on .*", text_of("deploy/stores.md"))
         for server in self.servers:
-            server.cli(*rights.split())
+            add_redis_user(server, "gavel")
         super().__init__(url, *(f'redis-cli() {{ command redis-cli -e -p {s.port} "$@"; }}' for s in self.servers))
 
     def start_servers(self, rig: "Rig") -> tuple[str, list[Redis]]:
@@ -88,6 +94,34 @@ class RedisSite(Site):
 
     def library(self) -> RedisLibrary:
         return RedisLibrary(self.servers[0].port)
+
+
+class SecretSite(RedisSite):
+    """Its sidecars read the URL and the login from a file, as from a mounted Secret."""
+
+    def __init__(self, rig: "Rig") -> None:
+        super().__init__(rig)
+        self.url, self.secret = "", Path(rig.folder, "secret")
+        self.write_secret("gavel")
+
+    def write_secret(self, user: str) -> None:
+        self.secret.write_text(f"redis://{user}:PASSWORD@127.0.0.1:{self.servers[0].port}")
+
+    def env(self, namespace: str) -> dict[str, str]:
+        return {"GAVEL_STORE_FILE": str(self.secret)}
+
+
+class SameServerSite(Site):
+    """The first server of the old site, with a login of its own."""
+    user = "gavel2"
+
+    def __init__(self, old: RedisSite, namespace: str) -> None:
+        add_redis_user(old.servers[0], self.user)
+        super().__init__(old.servers[0].url)
+        self.namespace = namespace
+
+    def env(self, namespace: str) -> dict[str, str]:
+        return {"GAVEL_STORE_USER": self.user, "GAVEL_STORE_PASSWORD": "PASSWORD"}
 
 
 class RedlockSite(RedisSite):
@@ -166,6 +200,7 @@ class EtcdSite(Site):
 
 class KubernetesSite(Site):
     cut_off, removal = "delete rolebinding", "delete lease"
+    namespace = "default"  # kubectl's, in which the page deletes the binding
 
     def __init__(self, rig: "Rig") -> None:
         kubectl = shutil.which(KUBECTL) or shutil.which("kubectl") or pytest.skip("kubectl is not installed")
@@ -209,17 +244,17 @@ class Rig:
             "pgpool": PgpoolSite}
         return sites[store](self)
 
-    def sidecar(self, site: Site, *options: str, ttl_s: int = 2, namespace: str = "default",
+    def sidecar(self, site: Site, *options: str, ttl_s: int = 2, namespace: str = "",
                 election: str = "billing") -> Sidecar:
+        namespace = namespace or site.namespace
         sidecar = Sidecar(self.folder, site.url, next(self.names), [election],
                           ["--ttl", f"{ttl_s}s", "--namespace", namespace, *options], site.env(namespace))
         self.closing(sidecar)
         return sidecar
 
     def busy_replica(self, sidecar: Sidecar) -> Replica:
-        replica = Replica(self.journal, sidecar.identity, sidecar)
+        replica = Replica(self.journal, sidecar.identity, sidecar, KINDS)
         self.closing(replica)
-        replica.use_locks_and_jobs()
         return replica
 
     def wait_for_all_work(self, replicas: list[Replica]) -> None:
@@ -235,7 +270,7 @@ def rig(request: pytest.FixtureRequest, folder: str, closing: Closing) -> Rig:
 # --- From a lock library, and back
 
 def start_release(rig: Rig, site: RedisSite | PostgresSite, release: str, options: Sequence[str],
-                  draws: bool) -> Replica:
+                  kind: str, draws: bool) -> Replica:
     sidecar = rig.sidecar(site, *options) if release != "1" else None
     library = None
     if release != "3":
@@ -246,7 +281,7 @@ def start_release(rig: Rig, site: RedisSite | PostgresSite, release: str, option
     def draw() -> int:
         with contextlib.closing(PgWire(port, "super", "app")) as database:
             return int(database.ask("SELECT nextval('public.fence')"))
-    replica = Replica(rig.journal, next(rig.names), sidecar, library, draw if draws else None)
+    replica = Replica(rig.journal, next(rig.names), sidecar, [kind], library, draw if draws else None)
     rig.closing(replica)
     if sidecar:
         wait_until(lambda: sidecar.leads() or sidecar.status()["holder"] not in (None, "", sidecar.identity), 60,
@@ -254,17 +289,18 @@ def start_release(rig: Rig, site: RedisSite | PostgresSite, release: str, option
     return replica
 
 
-def roll_out(rig: Rig, site: RedisSite | PostgresSite, releases: str, *options: str, drawing: str = "") -> set[str]:
+def roll_out(rig: Rig, site: RedisSite | PostgresSite, releases: str, *options: str, kind: str = "leader",
+             drawing: str = "") -> set[str]:
     """Takes two replicas through these releases, one replica at a time, and stops them. The releases in `drawing` send
     numbers from the sequence. Returns the faults."""
     running: list[Replica] = []
     for release in releases:
         for _ in range(2):
-            running.append(start_release(rig, site, release, options, release in drawing))
-            rig.journal.wait_for("leader", running)
+            running.append(start_release(rig, site, release, options, kind, release in drawing))
+            rig.journal.wait_for(kind, running)
             if len(running) > 2:
                 running.pop(0).close()
-                rig.journal.wait_for("leader", running)
+                rig.journal.wait_for(kind, running)
     for replica in running:
         replica.close()
     return rig.journal.faults()
@@ -279,6 +315,16 @@ def test_from_a_library_and_back(rig: Rig, site: type[RedisSite | PostgresSite])
 @pytest.mark.parametrize("site,releases", [(RedisSite, "13"), (PostgresSite, "31")])
 def test_without_the_release_that_takes_both(rig: Rig, site: type[RedisSite | PostgresSite], releases: str) -> None:
     assert "leader overlap" in roll_out(rig, site(rig), releases)
+
+
+@long
+@pytest.mark.parametrize("kind", ["lock", "job"])
+def test_locks_and_jobs_from_a_library_and_back(rig: Rig, kind: str) -> None:
+    site = RedisSite(rig)
+    assert roll_out(rig, site, "12321", *AT_ONCE, kind=kind) == set()
+    for release in "13":
+        start_release(rig, site, release, AT_ONCE, kind, draws=False)
+    wait_until(lambda: f"{kind} overlap" in rig.journal.faults(), 60, "releases 1 and 3 overlap", poll=1)
 
 
 @long
@@ -311,33 +357,59 @@ def cut_off(site: Site, replicas: list[Replica], without: str) -> None:
         for replica in replicas:
             assert run(GAVELCTL, "pause", "--force", "--socket", replica.sidecar.socket_path).returncode == 0
         return
+    if isinstance(site, LocalSite):
+        for replica in replicas:
+            replica.stop_sidecar()
+        return
     lines = {"revoking": slice(1, None), "ending connections": slice(1)}.get(without, slice(None))
     site.follow(site.cut_off, lines)
     if isinstance(site, PostgresSite) and without != "ending connections":
         site.follow(site.cut_off, slice(1, None))  # a login may have been under way
 
 
+def running_jobs(site: Site) -> str:
+    (command,) = re.findall("`gavel (jobs --store .*?)`", text_of("deploy/migrating.md"))
+    values = {"OLD_URL": site.admin_url, "NS": site.namespace, "NAME": "billing"}
+    return str(run(GAVEL, *(values.get(word, word) for word in command.split())).stdout)
+
+
+def leave(rig: Rig, site: Site, replicas: list[Replica], without: str = "") -> None:
+    """Follows steps 2 to 4, in the middle of a job's run."""
+    rig.wait_for_all_work(replicas)
+    for replica in replicas:
+        replica.prolongs_job = True
+    runner = wait_until(lambda: next((replica for replica in replicas if replica.in_long_job), None), 60, "a long run")
+    cut_off(site, replicas, without)
+    if without != "waiting for the lease":
+        time.sleep(TTL_S)
+    if site.admin_url:
+        assert runner.name in running_jobs(site)
+    if without != "waiting for jobs":
+        for replica in replicas:
+            replica.prolongs_job = False
+        wait_until(lambda: not runner.in_long_job, 60, "the run ends")
+
+
+def start_two(rig: Rig, site: Site, *options: str) -> list[Replica]:
+    return [rig.busy_replica(rig.sidecar(site, *options, ttl_s=TTL_S)) for _ in range(2)]
+
+
+def faults_at_the_end(rig: Rig, replicas: list[Replica]) -> set[str]:
+    rig.wait_for_all_work(replicas)
+    for replica in replicas:
+        replica.close()
+    return rig.journal.faults()
+
+
 def begin_move(rig: Rig, source: Site, target: Site, without: str = "",
                floor: int = 0) -> tuple[list[Replica], list[Replica]]:
     """Follows the steps until the first new replica works. Returns the old and the new replicas."""
-    ttl_s = 20 if without == "waiting for the lease" else 3
+    ttl_s = 20 if without == "waiting for the lease" else TTL_S
 
     def start_old() -> Replica:
         return rig.busy_replica(rig.sidecar(source, "--token-floor", str(floor), ttl_s=ttl_s))
     old = [start_old(), start_old()]
-    rig.wait_for_all_work(old)
-    for replica in old:
-        replica.prolongs_job = True
-    runner = wait_until(lambda: next((replica for replica in old if replica.in_long_job), None), 60, "a long run")
-    cut_off(source, old, without)
-    if without != "waiting for the lease":
-        time.sleep(ttl_s)
-    if source.admin_url:
-        assert runner.name in run(GAVEL, "jobs", "--store", source.admin_url, "--election", "billing").stdout
-    if without != "waiting for jobs":
-        for replica in old:
-            replica.prolongs_job = False
-        wait_until(lambda: not runner.in_long_job, 60, "the run ends")
+    leave(rig, source, old, without)
     options = list(AT_ONCE)
     if floor and without != "a new floor":
         options += ["--token-floor", str(max(p.token for p in rig.journal.pieces if p.kind != "lock") + 10**6)]
@@ -385,27 +457,51 @@ def test_to_another_store_without_a_step(rig: Rig, source: str, without: str, fa
 @pytest.mark.parametrize("store", [RedisSite, PostgresSite])
 def test_giving_up_the_move_to_another_store(rig: Rig, store: type[RedisSite | PostgresSite]) -> None:
     site = store(rig)
-    replicas = [rig.busy_replica(rig.sidecar(site, ttl_s=3)) for _ in range(2)]
-    rig.wait_for_all_work(replicas)
-    cut_off(site, replicas, "")
+    replicas = start_two(rig, site)
+    leave(rig, site, replicas)
     wait_until(lambda: all(replica.sidecar.status()["reason"] == "store-refused" for replica in replicas), 60,
                "both are refused")
-    time.sleep(3)  # the page's wait for the ttl
     site.restore_login()
-    rig.wait_for_all_work(replicas)
-    for replica in replicas:
-        replica.close()
-    assert rig.journal.faults() == set()
+    assert faults_at_the_end(rig, replicas) == set()
+
+
+@long
+def test_going_back_from_another_store_while_old_replicas_run(rig: Rig) -> None:
+    source, target = RedisSite(rig), PostgresSite(rig)
+    old = start_two(rig, source)
+    leave(rig, source, old)
+    leave(rig, target, start_two(rig, target, *AT_ONCE))
+    source.restore_login()
+    assert faults_at_the_end(rig, old) == set()
+
+
+@long
+@pytest.mark.parametrize("edited", [False, True], ids=["new Secret", "edited Secret"])
+def test_a_new_namespace_as_another_store(rig: Rig, edited: bool) -> None:
+    source = SecretSite(rig)
+    target = SameServerSite(source, "shop-eu")
+    leave(rig, source, start_two(rig, source))
+    new = start_two(rig, target, *AT_ONCE)
+    if edited:
+        source.write_secret(target.user)
+        wait_until(lambda: "leader overlap" in rig.journal.faults(), 60, "an old replica leads again", poll=1)
+    else:
+        assert faults_at_the_end(rig, new) == set()
+
+
+@long
+def test_a_server_of_redlock_as_another_store(rig: Rig) -> None:
+    source = RedlockSite(rig)
+    leave(rig, source, start_two(rig, source))
+    source.follow(source.removal)
+    assert faults_at_the_end(rig, start_two(rig, SameServerSite(source, source.namespace), *AT_ONCE)) == set()
 
 
 @long
 def test_to_another_store_from_one_without_a_login(rig: Rig) -> None:
-    for site in (LocalSite(rig), RedisSite(rig)):
-        replicas = [rig.busy_replica(rig.sidecar(site, ttl_s=3)) for _ in range(2)]
-        rig.wait_for_all_work(replicas)
-        for replica in replicas:
-            replica.close()
-    assert rig.journal.faults() == set()
+    source = LocalSite(rig)
+    leave(rig, source, start_two(rig, source))
+    assert faults_at_the_end(rig, start_two(rig, RedisSite(rig), *AT_ONCE)) == set()
 
 
 # --- Removing gavel's data
