@@ -257,8 +257,8 @@ const struct option options[OPTION_COUNT] = {
                             .value = "NUMBER",
                             .default_text = "0",
                             .help = "the minimum fencing token of elections, jobs and locks. "
-                                    "Rarely needed, because tokens follow the clock. Don't base "
-                                    "it on a lock's token, which is ten times the others",
+                                    "Rarely needed, because tokens follow the clock. Read "
+                                    "\"When to set a token floor\" in the manual first",
                             .parse = parse_floor,
                             .print = print_floor,
                             .offset = AT(token_floor)},
