@@ -128,6 +128,8 @@ class Replica:
         """The token, and the end of its validity."""
         if self._sidecar is None:
             return 0, FOREVER_NS
+        if self._sidecar.process.poll() is not None:
+            return None  # another sidecar may have its port by now
         sent_ns = boottime_ns()
         with contextlib.suppress(OSError, http.client.HTTPException):
             answer = self._sidecar.request("/v1/leader").json()

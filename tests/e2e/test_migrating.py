@@ -468,11 +468,10 @@ def test_giving_up_the_move_to_another_store(rig: Rig, store: type[RedisSite | P
 @long
 def test_going_back_from_another_store_while_old_replicas_run(rig: Rig) -> None:
     source, target = RedisSite(rig), PostgresSite(rig)
-    old = start_two(rig, source)
-    leave(rig, source, old)
+    leave(rig, source, start_two(rig, source))
+    way_back = SameServerSite(source, source.namespace)
     leave(rig, target, start_two(rig, target, *AT_ONCE))
-    source.restore_login()
-    assert faults_at_the_end(rig, old) == set()
+    assert faults_at_the_end(rig, start_two(rig, way_back, *AT_ONCE)) == set()
 
 
 @long
