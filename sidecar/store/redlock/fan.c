@@ -132,6 +132,13 @@ void fan_pause(struct fan_task *task, int64_t pause_ns) {
     task->due_ns = min_i64(task->fan->now_ns + pause_ns, task->deadline_ns);
 }
 
+/* If a suspend was missing from BOOTTIME, the wall time ends up too early, which is safe. */
+void fan_count_from_now(struct fan_task *task) {
+    struct instant *called = &task->caller.called;
+    called->real_ns += task->fan->now_ns - called->boot_ns;
+    called->boot_ns = task->fan->now_ns;
+}
+
 bool fan_is_majority(const struct fan_task *task, unsigned set) {
     unsigned named = set & task->answered & ~task->hidden;
     FAN_EACH (node, named) {

@@ -7,6 +7,8 @@ CHANGES: list[tuple[str, str, str, str]] = [
     ('one-node-renews', 'votes.c', 'bool has_time = vote',
      'if (turnout->done != 0 && vote->step->change_count == 0) { answer(vote, turnout, LOCK_STEP_DONE); return; }'
      'bool has_time = vote'),
+    ('lease-from-the-reply', 'votes.c', '    voters_end_step(vote->voters);',
+     'voters_end_step(vote->voters); fan_count_from_now(&vote->task);'),
     ('slots-may-differ', 'votes.lua', 'elseif other then', 'elseif false then'),
     # restarts
     ('restart-unnoticed', 'table.lua', "(state.server ~= '' and state.server ~= server)", 'false'),
