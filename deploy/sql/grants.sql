@@ -4,6 +4,11 @@
 --
 -- For another schema (--pg-schema) replace "public". The functions and views that gavel uses
 -- (pg_try_advisory_lock, pg_locks, pg_control_system, ...) are available to everyone by default.
+\if :{?role}
+\else
+DO $$ BEGIN RAISE 'nothing was granted: name the role of the sidecars with psql -v role=NAME'; END $$;
+\quit
+\endif
 GRANT USAGE ON SCHEMA public TO :"role";
 SELECT format('GRANT SELECT, INSERT, UPDATE ON public.gavel_election TO %I', :'role')
 WHERE to_regclass('public.gavel_election') IS NOT NULL

@@ -143,14 +143,17 @@ def test_holders_query(pods, postgres):
     wait_until(lambda: postgres.sql(sql("holders")) == "", 10)  # until the backend has exited
 
 
-def test_errors_name_the_missing_step(pods, postgres):
+def test_errors_name_the_missing_step(pods, postgres, capfd):
     postgres.sql("REVOKE CREATE ON SCHEMA public FROM app")
     pod, = pods("a")
-    wait_until(lambda: "deploy/sql/gavel_election.sql" in pod.log(), 30)
+    wait_until(lambda: "CREATE on the schema, or run deploy/sql/gavel_election.sql" in pod.log(), 30)
     create, grant = [line for mark, text in commands() if mark == "operator"
                      for line in text.strip().splitlines()]
     run_as_operator(postgres, create)
     wait_until(lambda: "deploy/sql/grants.sql" in pod.log(), 30)
+    with pytest.raises(subprocess.CalledProcessError):
+        run_as_operator(postgres, grant.replace("-v role=app", ""))
+    assert "-v role=NAME" in capfd.readouterr().err
     run_as_operator(postgres, grant)
     pod.wait_leader(60)
     pod.stop()
