@@ -54,8 +54,10 @@ def crashed(postgres: Postgres, pods: list[Sidecar], whole: bool) -> Iterator[No
     if whole:
         postgres.stop("immediate")
     else:
-        backend = wait_until(lambda: postgres.sql("SELECT min(pid) FROM pg_stat_activity WHERE usename = 'app'"), 30)
-        os.kill(int(backend), signal.SIGKILL)
+        # A sidecar's backend may be exiting, and then its death would not count as a crash.
+        with contextlib.closing(postgres.session()) as session:
+            (backend,) = session.ask("SELECT pg_backend_pid()")
+            os.kill(int(backend), signal.SIGKILL)
     for pod in pods:
         pod.process.send_signal(signal.SIGSTOP)
     try:
