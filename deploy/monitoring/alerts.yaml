@@ -192,7 +192,8 @@ groups:
           summary: No replica of {{ $labels.job }}{{ with $labels.election_namespace }} ({{ . }}){{ end }} can reach the store
           description: Leadership ends with the current lease. It recovers by itself when the store is back.
           runbook: >-
-            Restore the store. Restarting gavel does not help. See GavelStoreDownForAll in operations.md.
+            Run gavelctl status on any replica. If the store refuses the login or a request, fix that.
+            Otherwise restore the store. See GavelStoreDownForAll in operations.md.
 
       - alert: GavelStoreNodesDown
         expr: max by (namespace, election_namespace, job) (gavel_store_nodes_down) > 0

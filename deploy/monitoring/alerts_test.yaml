@@ -66,7 +66,8 @@ tests:
               summary: No replica of app (production) can reach the store
               description: Leadership ends with the current lease. It recovers by itself when the store is back.
               runbook: >-
-                Restore the store. Restarting gavel does not help. See GavelStoreDownForAll in operations.md.
+                Run gavelctl status on any replica. If the store refuses the login or a request, fix that.
+                Otherwise restore the store. See GavelStoreDownForAll in operations.md.
 
   - name: queries that do not know the label election_namespace still match
     interval: 15s
