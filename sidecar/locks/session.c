@@ -34,8 +34,8 @@ static int64_t good_for_ns(const struct session *session) {
     return session->lease_ns - session->lease_ns / 5;
 }
 
-/* The lease runs from the first attempt, so that no later one can create the session again after
- * others have removed it. */
+/* Until a step is confirmed, the lease runs from the first attempt, so that no later one can create
+ * the session again after others have removed it. */
 static void begin_session(struct session *session, struct instant now) {
     do {
         session->id = next_random(session);

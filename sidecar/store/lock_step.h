@@ -83,6 +83,8 @@ struct lock_table;
  * With OUTCOME_YES the results are set, and reply.sent and reply.server. With OUTCOME_UNSURE the
  * step may have been made, or may still be. reply.denied then says that repeating it won't help
  * until somebody acts, and event.text names the cure.
+ *
+ * The lease counts from reply.sent, which must precede any request that can store this step's beat.
  */
 struct lock_step {
     int64_t timeout_ns, patience_ns; /* as in store_request */

@@ -57,7 +57,7 @@ struct fan {
 
 /* Who waits for a task. `done` may start another one. */
 struct fan_caller {
-    struct instant called;
+    struct instant called; /* becomes reply.sent */
     void (*done)(void *context, struct store_event *event);
     void *context;
 };
@@ -108,7 +108,7 @@ void *fan_start(struct fan *fan, size_t size, const struct fan_caller *caller, i
 void fan_begin_round(struct fan_task *task);
 /* The same, and `advance` is called after this time, or at the deadline. */
 void fan_pause(struct fan_task *task, int64_t pause_ns);
-/* Moves `caller.called`, and so reply.sent, to the present. The deadline stays. */
+/* Moves `caller.called` to the present. The deadline stays. */
 void fan_count_from_now(struct fan_task *task);
 /* Returns a zeroed request, or NULL if the node is too far behind to get another. */
 struct fan_request *fan_prepare(struct fan *fan, size_t node);

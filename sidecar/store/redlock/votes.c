@@ -395,11 +395,6 @@ static void yield_to_strangers(struct vote *vote, unsigned nodes) {
 static void send_round(struct vote *vote) {
     struct voters *voters = vote->voters;
     fan_begin_round(&vote->task);
-    /* This is the step's first round with the session, so no node has seen its beat yet. If the
-     * lease included the look, a slow network would leave no time for the first renewal. */
-    if (vote->round == VOTERS_LOOK) {
-        fan_count_from_now(&vote->task);
-    }
     bool has_strangers = voters_with_strangers(voters) != 0;
     bool may_win = vote->step->even_if_closed || is_majority(vote, voters_open(voters));
     vote->round = may_win && !has_strangers ? VOTERS_ASK : VOTERS_TELL;
@@ -482,6 +477,9 @@ static void advance(struct fan_task *task) {
     } else if (strangers != 0 && (vote->round == VOTERS_LOOK || hold_back_claims(vote))) {
         yield_to_strangers(vote, strangers);
     } else if (vote->round == VOTERS_LOOK) {
+        /* No node has seen this step's beat yet, so the lease may count from here. If it included
+         * the look, a slow network would leave no time for the first renewal. */
+        fan_count_from_now(task);
         send_round(vote);
     } else {
         with_majority(vote, &turnout, clear);
@@ -495,10 +493,10 @@ void votes_start(struct voters *voters, struct lock_step *step, const struct fan
     vote->voters = voters;
     vote->step = step;
     step->result = (struct lock_step_result){.unsent = false};
-    vote->round = VOTERS_LOOK; /* until a round with the session is sent */
     voters_begin_step(voters, step);
     voters->model.survey |= is_new || step->removal_count > 0;
     if (is_new) { /* it needs the epochs, the counters for its tickets, and to know of strangers */
+        vote->round = VOTERS_LOOK;
         fan_begin_round(&vote->task);
         voters_send(voters, &vote->task, VOTERS_LOOK);
     } else {
