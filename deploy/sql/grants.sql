@@ -6,8 +6,8 @@
 -- (pg_try_advisory_lock, pg_locks, pg_control_system, ...) are available to everyone by default.
 \if :{?role}
 \else
+\set ON_ERROR_STOP on
 DO $$ BEGIN RAISE 'nothing was granted: name the role of the sidecars with psql -v role=NAME'; END $$;
-\quit
 \endif
 GRANT USAGE ON SCHEMA public TO :"role";
 SELECT format('GRANT SELECT, INSERT, UPDATE ON public.gavel_election TO %I', :'role')

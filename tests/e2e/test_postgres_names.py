@@ -125,9 +125,9 @@ def test_namespaces_and_schemas(pods, start, postgres):
     assert c.status()["lock_space"].endswith("@My Own")
 
 
-def run_as_operator(postgres, command):
+def run_as_operator(postgres, command, options="-v ON_ERROR_STOP=1"):
     env = {**os.environ, "PGHOST": "127.0.0.1", "PGPORT": str(postgres.port), "PGUSER": "super"}
-    subprocess.run(["sh", "-c", command + " -X -q -v ON_ERROR_STOP=1"], cwd=ROOT, env=env,
+    subprocess.run(["sh", "-c", f"{command} -X -q {options}"], cwd=ROOT, env=env,
                    check=True, timeout=30)
 
 
@@ -152,7 +152,7 @@ def test_errors_name_the_missing_step(pods, postgres, capfd):
     run_as_operator(postgres, create)
     wait_until(lambda: "deploy/sql/grants.sql" in pod.log(), 30)
     with pytest.raises(subprocess.CalledProcessError):
-        run_as_operator(postgres, grant.replace("-v role=app", ""))
+        run_as_operator(postgres, grant.replace("-v role=app", ""), options="")
     assert "-v role=NAME" in capfd.readouterr().err
     run_as_operator(postgres, grant)
     pod.wait_leader(60)
