@@ -11,7 +11,7 @@
 static void explain_missing(const struct pg_table *table, const char *schema, const char *role,
                             char text[PG_TEXT_MAX]) {
     (void)snprintf(text, PG_TEXT_MAX,
-                   "table %.24s.%s is missing, and role %.24s may not create it: grant it CREATE "
+                   "table %.24s.%s is missing, and role %.24s may not create it: grant CREATE "
                    "on the schema, or run deploy/sql/%s.sql and grants.sql",
                    schema, table->name, role, table->name);
 }

@@ -132,8 +132,8 @@ void fan_pause(struct fan_task *task, int64_t pause_ns) {
     task->due_ns = min_i64(task->fan->now_ns + pause_ns, task->deadline_ns);
 }
 
-/* This file reads no clock, so the wall time advances by the elapsed BOOTTIME. If that has missed a
- * pause, the result is too early, which only shortens a lease. */
+/* This file reads no clock, so the wall time advances by the elapsed BOOTTIME. If BOOTTIME stood
+ * still while a VM was paused, the result is too early, which only shortens a lease. */
 void fan_count_from_now(struct fan_task *task) {
     struct instant *called = &task->caller.called;
     called->real_ns += task->fan->now_ns - called->boot_ns;
