@@ -115,7 +115,9 @@ def test_a_release_on_lock_files_wakes_only_the_next_waiter(version: str, folder
         holder, waiter, grant = waiter, holder, waiter.granted(call)
     in_time(boottime_ns() - began_ns < 10 * S, "nobody has waited for a renewal")
     assert version == "old" or requests(pods[2], "locks", "yes") < 10
-    assert not [name for name in os.listdir(folder + "/locks/default") if name.endswith(".wake")]
+    # Creating the file wakes the waiter, which can get the lock before the file is deleted.
+    wait_until(lambda: not [name for name in os.listdir(folder + "/locks/default") if name.endswith(".wake")],
+               PATIENCE_S, "no wake file is left")
 
 
 def test_a_slow_writer_of_the_lock_file_gets_time_and_a_stopped_one_is_passed(folder: str, closing: Closing) -> None:
