@@ -72,7 +72,7 @@ static void show_trouble(struct members *members) {
     if (troubled && !members->troubled) {
         log_event(needs_records(members) ? LOG_WARN : level, "members",
                   LOG_TEXT("problem", beat->problem.text),
-                  LOG_TEXT("detail", "the election works without the members' records"));
+                  LOG_TEXT("detail", "an election doesn't need the members' records"));
     } else if (!troubled && members->troubled) {
         log_event(needs_records(members) ? LOG_INFO : LOG_DEBUG, "members",
                   LOG_TEXT("detail", "the members' records work again"));
