@@ -147,7 +147,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         reader.follow("startupProbe")
         reader.follow("rollout status")
         if isinstance(store.server, Postgres):
-            store.server.sql("CREATE TABLE charge (id serial, token bigint)", role="app")
+            store.server.sql("CREATE TABLE charge (id serial, number int, token bigint)", role="app")
             reader.follow("postgres.sql")
         prometheus = stack.enter_context(closing(reader.start_prometheus()))
         frozen, token = reader.next_leader(prometheus, 0)
