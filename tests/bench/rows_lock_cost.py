@@ -19,7 +19,7 @@ from kit.redis_server import Redis
 from kit.sidecar import GAVEL, run
 
 OLD_VERSION = "0.4.0"
-OLD_GAVEL = os.path.join(os.environ.get("GAVEL_OLD_BIN") or f"{ROOT}/build/old", "gavel")
+OLD_GAVEL = f"{ROOT}/build/{OLD_VERSION}/gavel"
 
 
 class TimedRedis(Redis):

@@ -15,7 +15,7 @@ from clients.languages import BUILT, JAVA, LANGUAGES, Program, build, build_go, 
 from e2e.crew import PATIENCE_S, Crew
 from e2e.mixed_members import wait_member
 from e2e.replicas import Closing
-from kit.builds import NEW, OLD, V0_2, V0_3, Build, require
+from kit.builds import NEW, OLD, V0_2, Build, require
 from kit.clock import S, wait_until
 from kit.locker import Locker
 from kit.page import PageReader
@@ -24,8 +24,7 @@ from kit.sidecar import Sidecar, clean_env, run
 C_FILES = ("gavel.c", "gavel_lock.c", "page.c", "page_read.c", "protocol.c")
 LOCK_LEASE_S = 2
 CURRENT = {"old-clients": (OLD, NEW), "old-sidecar": (NEW, OLD)}
-ALL = {**CURRENT, "clients-of-0.3.0": (V0_3, NEW), "sidecar-of-0.3.0": (NEW, V0_3),
-       "clients-of-0.2.0": (V0_2, NEW), "sidecar-of-0.2.0": (NEW, V0_2)}
+ALL = {**CURRENT, "clients-of-0.2.0": (V0_2, NEW), "sidecar-of-0.2.0": (NEW, V0_2)}
 
 
 @functools.cache

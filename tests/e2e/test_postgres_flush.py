@@ -12,7 +12,7 @@ import pytest
 
 from e2e.test_postgres_locks import BACKENDS, EAGER, HEADER, wait_for_waiter
 from e2e.test_postgres_standby import set_standbys
-from kit.builds import OLD, V0_3, Build, require
+from kit.builds import V0_3, require
 from kit.clock import wait_until
 from kit.locker import Grant, Locker
 from kit.pgbouncer import PgBouncer
@@ -151,12 +151,9 @@ def test_a_crash_loses_no_grant(sidecar, postgres, rounds: int) -> None:
     assert undone > 0 or rounds < 100, "the crashes lose nothing, so they prove nothing"
 
 
-@pytest.mark.parametrize("build", [OLD, pytest.param(V0_3, marks=pytest.mark.long)], ids=["previous", "0.3.0"])
-def test_an_older_sidecar_flushes_the_release_that_it_has_seen(sidecar, postgres, closing, build: Build) -> None:
-    require(build)
-    if not build.is_at_least(0, 3) or build.is_at_least(0, 5):
-        pytest.skip(f"GAVEL_OLD_BIN names {build.version}, which does not have this")
-    pods = [sidecar("new"), sidecar("old", binary=build.gavel)]
+def test_an_older_sidecar_flushes_the_release_that_it_has_seen(sidecar, postgres, closing) -> None:
+    require(V0_3)
+    pods = [sidecar("new"), sidecar("old", binary=V0_3.gavel)]
     new, old = (closing(Locker(pod.socket_path)) for pod in pods)
     first, call = new.lock("x"), old.ask("x")
     wait_for_waiter(postgres)

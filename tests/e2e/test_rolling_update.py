@@ -19,7 +19,7 @@ from e2e.replicas import Closing
 from e2e.test_job_records import Start, forget, now_ms, read_now, remembered
 from e2e.test_locks_stores import crew_of
 from e2e.test_members import assert_refused
-from kit.builds import NEW, OLD, V0_2, V0_3, Build, require
+from kit.builds import NEW, OLD, V0_2, Build, require
 from kit.clock import wait_until
 from kit.many_jobs import HOUR_MS, run_all
 from kit.sampler import Sampler
@@ -150,8 +150,6 @@ CASES: dict[str, tuple[Scenario, str, Build, Build]] = {
     **{f"update-{store}": (replace_replicas, store, OLD, NEW) for store in STORES},
     **{f"rollback-{store}": (replace_replicas, store, NEW, OLD) for store in STORES},
     "spread": (share_elections, "redis", OLD, NEW),
-    "update-from-0.3.0": (replace_replicas, "redis", V0_3, NEW),
-    "rollback-to-0.3.0": (replace_replicas, "redis", NEW, V0_3),
     "update-from-0.2.0": (replace_replicas, "redis", V0_2, NEW),
     "rollback-to-0.2.0": (replace_replicas, "redis", NEW, V0_2),
 }

@@ -42,7 +42,7 @@ class Build:
 
 NEW = Build(BIN)
 OLD = Build(os.path.abspath(os.environ.get("GAVEL_OLD_BIN") or f"{ROOT}/build/old"))
-V0_3 = Build(f"{ROOT}/build/0.3.0")
+V0_3 = Build(f"{ROOT}/build/0.3.0")  # only for formats that later versions have extended
 V0_2 = Build(f"{ROOT}/build/0.2.0")  # the last version without members and locks
 
 

@@ -3,7 +3,7 @@
 # build/old, and earlier ones in build/VERSION. Each folder gets gavel, gavelctl, and the source of the clients
 # and their test programs. In a clone without history these tests are skipped.
 # A released version never changes, so its programs are kept in the cache of tests/setup/cache.sh.
-# With --previous, it builds only build/old.
+# With --bench, it builds only the version that the benchmark compares with.
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/cache.sh
@@ -42,7 +42,10 @@ build() (
     touch "$commit"
 )
 
+if [ "${1-}" = --bench ]; then
+    build 64401fb952d7de882ce64f5add0b6a0b7fa1ad1a 0.4.0
+    exit
+fi
 build "$(cat tests/setup/old_commit)" old
-[ "${1-}" != --previous ] || exit 0
 build 375d210f414ca12a2b01ee49e8bee81939bee3d3 0.3.0
 build e8b2c042b08b9ebf5aef89e90eac904aae3fca07 0.2.0
