@@ -1,5 +1,5 @@
-# The gavel image: the static gavel and gavelctl, and the CAs. It has no shell and no package manager, and runs as
-# user 65532 with a read-only root.
+# The gavel image: the static gavel and gavelctl, the CAs and the guards. It has no shell and no package manager, and
+# runs as user 65532 with a read-only root.
 #
 #   docker build -f docker/Dockerfile -t gavel:0.5.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #

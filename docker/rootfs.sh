@@ -71,6 +71,9 @@ else
     install_static
 fi
 
+# For users who have only the image. The Debian package has them in the same place.
+install -D -m 0644 -t "$root/usr/share/gavel/clients/guards" "$(dirname "$0")"/../sidecar/clients/guards/*.*
+
 # Scanners match the packages against the advisories of this release.
 install -D -m 0644 /usr/lib/os-release "$root/usr/lib/os-release"
 install -D -m 0644 /etc/debian_version "$root/etc/debian_version"
