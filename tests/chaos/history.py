@@ -192,8 +192,9 @@ class Application:
 
     def __init__(self, history, replica, generation, spec, prefix=(), env=None):
         self.history, self.replica, self.generation = history, replica, generation
+        module = spec.get("module", "chaos.application")
         self.process = subprocess.Popen(
-            [*prefix, sys.executable, "-m", "chaos.application", json.dumps(spec)], cwd=TESTS,
+            [*prefix, sys.executable, "-m", module, json.dumps(spec)], cwd=TESTS,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1,
             env={**os.environ, "PYTHONDONTWRITEBYTECODE": "1", **(env or {})})
         self._thread = threading.Thread(target=self._read, daemon=True)
