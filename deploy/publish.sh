@@ -3,8 +3,9 @@
 #
 # Pushes the release that deploy/release.sh has built in build/dist to a container registry:
 #
-#   REGISTRY/PATH:VERSION               the image, for amd64 and arm64
-#   REGISTRY/PATH/charts/gavel:VERSION  the Helm chart, which uses that image by default
+#   REGISTRY/PATH:VERSION                       the image, for amd64 and arm64
+#   REGISTRY/PATH/charts/gavel:VERSION          the Helm chart, which uses that image by default
+#   REGISTRY/PATH/charts/gavel-sidecar:VERSION  the library chart, likewise
 #
 # Log in first, with `buildah login` and `helm registry login`. If a push fails, run the script again.
 set -eu
@@ -26,7 +27,8 @@ check_repository() {
 }
 
 check_release() {
-    for file in "gavel-$version-image-amd64.tar.gz" "gavel-$version-image-arm64.tar.gz" "gavel-$version.tgz"; do
+    for file in "gavel-$version-image-amd64.tar.gz" "gavel-$version-image-arm64.tar.gz" "gavel-$version.tgz" \
+        "gavel-sidecar-$version.tgz"; do
         [ -f "$dist/$file" ] || fail "$dist/$file is missing; run sh deploy/release.sh, without --no-image"
     done
     (cd $dist && sha256sum --check --quiet SHA256SUMS) || fail "$dist is damaged; run sh deploy/release.sh again"
@@ -47,16 +49,17 @@ make_index() {
     done
 }
 
+# make_chart NAME
 make_chart() {
-    tar -xzf "$dist/gavel-$version.tgz" -C "$work"
-    sed -i "s,^    repository: gavel\$,    repository: $repository," "$work/gavel/values.yaml"
-    helm template "$work/gavel" | grep -qF "image: \"$repository:$version\"" ||
-        fail "cannot set gavel.image.repository in the chart; adapt make_chart() to its values.yaml"
-    helm package "$work/gavel" --destination "$work" >/dev/null
+    tar -xzf "$dist/$1-$version.tgz" -C "$work"
+    sed -i "s,^\( *repository:\) gavel\$,\1 $repository," "$work/$1/values.yaml"
+    grep -qF " repository: $repository" "$work/$1/values.yaml" ||
+        fail "cannot set the image's repository in the chart $1; adapt make_chart() to its values.yaml"
+    helm package "$work/$1" --destination "$work" >/dev/null
 }
 
 case $* in
--h | --help) sed -n '2,9s/^# \{0,1\}//p' "$0"; exit 0 ;;
+-h | --help) sed -n '2,10s/^# \{0,1\}//p' "$0"; exit 0 ;;
 esac
 # Registries accept only lower case, but the name of a git repository may have capitals.
 repository=$(printf '%s' "$*" | tr '[:upper:]' '[:lower:]')
@@ -74,8 +77,10 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' HUP INT TERM
 make_index
-make_chart
+make_chart gavel
+make_chart gavel-sidecar
 # The image goes first, so that no chart points to a missing one.
 private_buildah manifest push --quiet --all --format v2s2 index "docker://$repository:$version"
 echo "Pushed: $repository:$version"
 helm push "$work/gavel-$version.tgz" "oci://$repository/charts"
+helm push "$work/gavel-sidecar-$version.tgz" "oci://$repository/charts"

@@ -119,6 +119,7 @@ build_static() {
 
 build_sources() {
     pack "gavel-$version.tgz" deploy/helm/gavel
+    pack "gavel-sidecar-$version.tgz" deploy/helm/gavel/charts/gavel-sidecar
     git archive --prefix "gavel-$version/" --output "$out/gavel-$version-source.tar.gz" HEAD
 }
 

@@ -49,6 +49,7 @@ def normalized(manifest: Json) -> Json:
     pod past Istio, since only the chart can change its startup probe: users' overlays may patch that of the base."""
     if manifest["kind"] == "Deployment":
         pod = manifest["spec"]["template"]["spec"]
+        assert pod.pop("serviceAccount", None) in (None, pod["serviceAccountName"])  # an alias, for `helm rollback`
         containers = pod.get("initContainers", []) + pod["containers"]
         for items in (pod["volumes"], *(c.get(key, []) for c in containers for key in ("env", "volumeMounts"))):
             items.sort(key=lambda item: item["name"])
@@ -118,7 +119,8 @@ def test_missing_values_mean_their_defaults() -> None:
     newer = ("podSecurityContext openShift serviceAccount networkPolicy.dnsTo gavel.image.pullPolicy gavel.followPod "
              "gavel.appCheck gavel.requireApp gavel.securityContext gavel.env podLabels affinity "
              "topologySpreadConstraints priorityClassName initContainers extraContainers strategy prometheusRule "
-             "podMonitor.labels store.proxy gavel.followPort gavel.askTimeout gavel.waitForStore")
+             "podMonitor.labels store.proxy gavel.followPort gavel.askTimeout gavel.waitForStore "
+             "gavel.allowMoveInRevision")
     assert render(",".join(f"{key}=null" for key in newer.split())) == render()
 
 

@@ -46,7 +46,7 @@ def test_the_sidecar_follows_the_probed_port(liveness: Json | None, port: str) -
     ("gavel.followPort=null", "8080", False),
     ("gavel.appCheck=off", "8080", False),
     ("gavel.followPort=81,gavel.followPod=true", "81", False),
-    ("gavel.followPod=true", None, False),
+    ("gavel.followPod=true", "8080", False),
     ("gavel.appCheck=http://localhost/up", None, False),
     ("gavel.requireApp=true", None, False),
     ("gavel.args={--require-app,--spread}", None, False),
@@ -62,6 +62,20 @@ def test_the_sidecar_follows_the_probed_port(liveness: Json | None, port: str) -
 def test_the_notes_warn_unless_something_guards_the_application(settings: str, port: str | None, warns: bool) -> None:
     assert settings_of(render(f"{PROBED},{settings}")).get("GAVEL_FOLLOW_PORT") == port
     assert ("Set gavel.askTimeout" in notes(f"{PROBED},{settings}")) == warns
+
+
+@pytest.mark.parametrize("settings, warns", [
+    (PROBED, True), (PROBED + ",gavel.followPod=true", False), ("store.url=kubernetes", False),
+    ("gavel.args={--members,off}", True)])
+def test_the_notes_warn_if_an_unready_leader_would_empty_its_service(settings: str, warns: bool) -> None:
+    assert ("fails its readiness probe" in notes(settings + ",leaderLabel=role=leader")) == warns
+
+
+def test_only_a_plain_sidecars_hook_waits_for_announced_work() -> None:
+    native = pod_of(render("terminationGracePeriodSeconds=90"))["initContainers"][0]
+    plain = pod_of(render("terminationGracePeriodSeconds=90,gavel.nativeSidecar=false"))["containers"][0]
+    assert native["lifecycle"]["preStop"]["exec"]["command"][1:] == ["resign", "--leaving"]
+    assert plain["lifecycle"]["preStop"]["exec"]["command"][1:] == ["resign", "--leaving", "--timeout", "90s"]
 
 
 def test_the_ask_timeout_and_the_wait_for_the_store() -> None:

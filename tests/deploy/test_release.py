@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from deploy import containers
+from deploy import containers, own_chart
 from deploy.machine import output
 from deploy.registry import PASSWORD, USER, Registry
 from deploy.test_static import SIZE_MAX
@@ -87,7 +87,7 @@ def version() -> str:
 
 @pytest.mark.long
 def test_a_release_is_complete_and_has_one_version(dist: Path, version: str) -> None:
-    expected = {f"gavel-{version}.tgz", f"gavel-{version}-source.tar.gz",
+    expected = {f"gavel-{version}.tgz", f"gavel-sidecar-{version}.tgz", f"gavel-{version}-source.tar.gz",
                 f"gavel_sidecar_client-{version}-py3-none-any.whl", f"gavel_sidecar_client-{version}.tar.gz",
                 f"gavel-sidecar-client-{version}.tgz", f"gavel-sidecar-client-{version}.jar"}
     for architecture in PROCESSORS:
@@ -178,8 +178,8 @@ def test_the_image_is_labelled_and_has_the_static_file(dist: Path, version: str,
 
 
 @pytest.mark.long
-def test_the_workflow_pushes_both_images_and_a_chart_that_uses_them(dist: Path, version: str, folder: str,  # noqa: F811
-                                                                    tmp_path: Path) -> None:
+def test_the_workflow_pushes_both_images_and_charts_that_use_them(dist: Path, version: str, folder: str,  # noqa: F811
+                                                                  tmp_path: Path) -> None:
     if containers.skip_reason():
         pytest.skip(f"the image of the release: {containers.skip_reason()}")
     helm = find_program("helm") or pytest.skip("helm is not in PATH")
@@ -196,6 +196,8 @@ def test_the_workflow_pushes_both_images_and_a_chart_that_uses_them(dist: Path, 
         repository = f"{registry.address}/team/gavel"
         rendered = output(helm, "template", f"oci://{repository}/charts/gavel", "--version", version, env=env)
         assert set(re.findall(r'image: "?([^"\s]+)', rendered)) == {f"{repository}:{version}"}
+        mine = own_chart.create(tmp_path, f"oci://{repository}/charts", env)
+        assert f'image: "{repository}:{version}"' in output(helm, "template", mine)
         buildah = ["buildah", "--root", f"{folder}/storage", "--runroot", f"{folder}/run", "--storage-driver", "vfs"]
         for architecture in PROCESSORS:
             container = output(*buildah, "from", "--pull-always", "--arch", architecture, f"{repository}:{version}",

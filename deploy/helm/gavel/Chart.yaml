@@ -4,3 +4,6 @@ description: An application whose replicas elect a leader, with gavel as their s
 type: application
 version: 0.5.0
 appVersion: "0.5.0"
+dependencies:
+  # Its source is in charts/, so there is nothing to download.
+  - {name: gavel-sidecar, version: "*"}

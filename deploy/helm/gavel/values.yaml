@@ -6,6 +6,7 @@ strategy: {}
 election: ""
 # true: no election; the sidecar serves only named locks.
 noElection: false
+# It must cover the application's longest piece of work.
 terminationGracePeriodSeconds: 30
 imagePullSecrets: []
 podLabels: {}
@@ -23,7 +24,8 @@ podSecurityContext: {}
 openShift: auto
 
 serviceAccount:
-  # false: use an existing one. The chart still binds its Role to it.
+  # false: use an existing one. The chart still binds its Role to it. Helm deletes an account that the chart has
+  # created before, so name another one.
   create: true
   # Default: the name of the release.
   name: ""
@@ -62,10 +64,10 @@ gavel:
   # Prefers a ready pod as the leader. Lets the pods read all pods of the namespace. auto: true with a Lease.
   followPod: auto
   # Prefers a leader whose application listens on this TCP port. false: none. auto: the port of the application's
-  # liveness or readiness probe, unless followPod, appCheck or requireApp is in effect.
+  # liveness or readiness probe, unless appCheck or requireApp is in effect.
   followPort: auto
   # A time such as 10s. Replaces a leader whose application has not asked for that long. It must be longer than the
-  # time between two requests, work included, or another replica starts while this one still works.
+  # time between two requests. Work that the application has announced with ?work= does not count.
   askTimeout: ""
   # true: a new pod is ready only once the store has accepted its sidecar, so a wrong password stops a rollout.
   # Pods that are created during an outage of the store stay unready until it ends.
@@ -75,6 +77,9 @@ gavel:
   # true: a replica competes only while its application is attached. false: only after one has attached once.
   # never: it competes without one.
   requireApp: false
+  # An upgrade is refused if old and new pods could each elect a leader, as on two stores. This allows it for the one
+  # revision of the release that has this number.
+  allowMoveInRevision: 0
   # More options of `gavel run`, such as [--ttl, 30s].
   args: []
   # More variables, as in a container's env. For example POD_IP from status.podIP, then GAVEL_ADDRESS.
@@ -83,7 +88,7 @@ gavel:
   volumeMounts: []
   # Fields that replace or extend the default, which has user 65532, a read-only root and no capabilities.
   securityContext: {}
-  # There is no CPU limit, because throttling delays renewals.
+  # There is no CPU limit, because throttling delays renewals. If a quota demands one, set limits.cpu to 100m.
   resources:
     requests:
       cpu: 10m
@@ -108,6 +113,7 @@ store:
   proxy: {}
 
 # KEY=VALUE, such as role=leader. Labels the leader's pod, and adds the Service RELEASE-leader that selects it.
+# Also set gavel.followPod, or that Service is empty for as long as the leader is unready.
 leaderLabel: ""
 
 # Allows the application's port and metrics in, and DNS and the store out.

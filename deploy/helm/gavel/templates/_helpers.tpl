@@ -17,74 +17,40 @@ labels:
 {{- end }}
 
 {{/*
-What an option of `gavel run` is set to. Takes the chart's context, the option's name, and the value that it has unless
-gavel.args or gavel.env set it. A flag without a value is "true".
+The sidecar's settings as JSON; charts/gavel-sidecar/templates/_settings.tpl describes them. Users' monitors and mounts
+refer to the names of the port and the volumes, so those differ from the library's own.
 */}}
-{{- define "gavel.option" -}}
-{{- $gavel := (first .).Values.gavel }}
-{{- $flag := print "--" (index . 1) }}
-{{- $variable := print "GAVEL_" (index . 1 | upper | replace "-" "_") }}
-{{- $value := last . | default "" }}
-{{- range $gavel.env }}
-  {{- if eq .name $variable }}{{ $value = .value | default "" }}{{ end }}
+{{- define "gavel.settings" -}}
+{{- $values := pick .Values "election" "noElection" "store" "leaderLabel" "terminationGracePeriodSeconds" }}
+{{- $settings := merge (deepCopy $values) (omit .Values.gavel "nativeSidecar") (dict
+      "nativeSidecar" (include "gavel.native" .) "openShift" (include "gavel.openShift" .)
+      "key" "gavel" "name" .Release.Name "version" .Chart.AppVersion "probedPort" (include "gavel.probedPort" .)
+      "portName" "health" "volumePrefix" "" "secretMode" "0440") }}
+{{- toJson $settings }}
 {{- end }}
-{{- $previous := "" }}
-{{- range $gavel.args }}
-  {{- if eq . $flag }}{{ $value = "true" }}
-  {{- else if hasPrefix (print $flag "=") . }}{{ $value = trimPrefix (print $flag "=") . }}
-  {{- else if and (eq $previous $flag) (not (hasPrefix "--" .)) }}{{ $value = . }}
+
+{{/* The port of the application's liveness probe, or else of its readiness probe. */}}
+{{- define "gavel.probedPort" -}}
+{{- $ports := list }}
+{{- range compact (list .Values.app.livenessProbe .Values.app.readinessProbe) }}
+  {{- $target := or .httpGet .tcpSocket .grpc dict }}
+  {{- $port := $target.port }}
+  {{- range $.Values.app.ports }}
+    {{- if and .name (eq (toString .name) (toString $target.port)) }}{{ $port = .containerPort }}{{ end }}
   {{- end }}
-  {{- $previous = . }}
+  {{- /* A name that no port has becomes 0. The other two ports are the sidecar's own. */}}
+  {{- if not (or $target.host (has (int $port) (list 0 4040 4041))) }}{{ $ports = append $ports (int $port) }}{{ end }}
 {{- end }}
-{{- $value }}
-{{- end }}
-
-{{- define "gavel.image" -}}
-{{- $tag := .Values.gavel.image.tag }}
-{{- if kindIs "float64" $tag }}{{ $tag = int64 $tag }}{{ end }}
-{{- if kindIs "int64" $tag }}{{ $tag = toString $tag }}{{ end -}}
-{{ .Values.gavel.image.repository }}:{{ $tag | default .Chart.AppVersion }}
+{{- with $ports }}{{ first . }}{{ end }}
 {{- end }}
 
-{{- define "gavel.elections" -}}
-{{ if not .Values.noElection }}{{ .Values.election | default .Release.Name }}{{ end }}
-{{- end }}
-
-{{/*
-With --reuse-values, a release from an older chart lacks the newer values. So a missing value means its default.
-
-The helpers from here to "gavel.createsAccount" are empty for false. This one takes a value and what "auto" means.
-*/}}
-{{- define "gavel.switch" -}}
-{{ if ternary (first .) (last .) (kindIs "bool" (first .)) }}true{{ end }}
-{{- end }}
-
+{{/* These three are empty for false. */}}
 {{- define "gavel.native" -}}
-{{ include "gavel.switch" (list .Values.gavel.nativeSidecar (semverCompare ">=1.29-0" .Capabilities.KubeVersion.Version)) }}
+{{ include "gavel-sidecar.switch" (list .Values.gavel.nativeSidecar (semverCompare ">=1.29-0" .Capabilities.KubeVersion.Version)) }}
 {{- end }}
 
 {{- define "gavel.openShift" -}}
-{{ include "gavel.switch" (list .Values.openShift (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
-{{- end }}
-
-{{- define "gavel.usesLease" -}}
-{{ if and (eq .Values.store.url "kubernetes") (not .Values.store.urlSecret) }}true{{ end }}
-{{- end }}
-
-{{- define "gavel.followsPod" -}}
-{{ include "gavel.switch" (list .Values.gavel.followPod (and (include "gavel.usesLease" .) (not .Values.noElection))) }}
-{{- end }}
-
-{{- define "gavel.lacksMembers" -}}
-{{ if eq (include "gavel.option" (list . "members" "")) "off" }}true{{ end }}
-{{- end }}
-
-{{- define "gavel.changesSocket" -}}
-{{ if or (include "gavel.option" (list . "socket" "")) (contains `"GAVEL_SOCKET"` (toJson .Values.gavel.env)) }}true{{ end }}
-{{- end }}
-
-{{- define "gavel.usesApi" -}}
-{{ if or (include "gavel.usesLease" .) (include "gavel.followsPod" .) .Values.leaderLabel }}true{{ end }}
+{{ include "gavel-sidecar.switch" (list .Values.openShift (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
 {{- end }}
 
 {{- define "gavel.createsAccount" -}}
@@ -93,16 +59,9 @@ The helpers from here to "gavel.createsAccount" are empty for false. This one ta
 
 {{/* Empty if the pods need none. */}}
 {{- define "gavel.account" -}}
+{{- $sidecar := include "gavel.settings" . | fromJson }}
 {{- $account := .Values.serviceAccount | default dict -}}
-{{ if $account.name }}{{ $account.name }}{{ else if or (include "gavel.usesApi" .) $account.annotations }}{{ .Release.Name }}{{ end }}
-{{- end }}
-
-{{/* Takes the chart's context, a default security context, and the user's fields. */}}
-{{- define "gavel.securityContext" -}}
-{{- $context := index . 1 }}
-{{- if include "gavel.openShift" (first .) }}{{ $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}{{ end }}
-{{- range $key, $value := last . }}{{ $context = set $context $key $value }}{{ end }}
-{{- toYaml $context }}
+{{ if $account.name }}{{ $account.name }}{{ else if or (include "gavel-sidecar.usesApi" $sidecar) $account.annotations }}{{ .Release.Name }}{{ end }}
 {{- end }}
 
 {{/* The ports of a store other than a Lease, as a JSON array. */}}

@@ -1,3 +1,4 @@
+{{- $sidecar := include "gavel.settings" . | fromJson -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -22,12 +23,18 @@ spec:
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
+      {{- /*
+      Kubernetes copies this name to the older field serviceAccount, and restores a missing name from there, although Helm
+      has deleted that account. So there is always a name. Revisions of older charts may have none. A rollback to those
+      works only if Helm knows of both fields, and so removes both.
+      */}}
+      serviceAccountName: {{ include "gavel.account" . | default "default" | quote }}
       {{- with include "gavel.account" . }}
-      serviceAccountName: {{ quote . }}
+      serviceAccount: {{ quote . }}
       {{- end }}
       {{- /* If only the application needs the account, that decides whether it gets a token. */}}
-      {{- if or (include "gavel.usesApi" .) (not (include "gavel.account" .)) }}
-      automountServiceAccountToken: {{ include "gavel.usesApi" . | default "false" }}
+      {{- if or (include "gavel-sidecar.usesApi" $sidecar) (not (include "gavel.account" .)) }}
+      automountServiceAccountToken: {{ include "gavel-sidecar.usesApi" $sidecar | default "false" }}
       {{- end }}
       enableServiceLinks: false
       terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds }}
@@ -37,7 +44,7 @@ spec:
       {{- end }}
       {{- end }}
       {{- $context := dict "runAsNonRoot" true "fsGroup" 65532 "seccompProfile" (dict "type" "RuntimeDefault") }}
-      securityContext: {{- include "gavel.securityContext" (list . $context .Values.podSecurityContext) | nindent 8 }}
+      securityContext: {{- include "gavel-sidecar.securityContext" (list $sidecar.openShift $context .Values.podSecurityContext) | nindent 8 }}
       {{- $spread := dict "maxSkew" 1 "topologyKey" "kubernetes.io/hostname" "whenUnsatisfiable" "ScheduleAnyway" }}
       {{- $ours := dict "matchLabels" (include "gavel.selector" . | fromYaml) }}
       topologySpreadConstraints:
@@ -45,7 +52,7 @@ spec:
         - {{ set (deepCopy .) "labelSelector" (.labelSelector | default $ours) | toYaml | indent 10 | trim }}
         {{- end }}
       {{- /* The kubelet stops native sidecars in reverse order, and gavel needs the proxy to release its lease. */}}
-      {{- $sidecars := list (include "gavel.sidecar" .) }}
+      {{- $sidecars := list (include "gavel-sidecar.containerOf" $sidecar) }}
       {{- if .Values.store.proxy }}{{ $sidecars = prepend $sidecars (include "gavel.storeProxy" .) }}{{ end }}
       {{- $native := include "gavel.native" . }}
       {{- if or $native .Values.initContainers }}
@@ -69,21 +76,5 @@ spec:
         {{- range .Values.extraContainers }}
         - {{ include "gavel.container" (list $ . false) | indent 10 | trim }}
         {{- end }}
-      volumes:
-        - name: gavel
-          emptyDir: {medium: Memory, sizeLimit: 4Mi}
-        {{- with or .Values.store.urlSecret .Values.store.passwordSecret }}
-        - name: store
-          secret:
-            secretName: {{ quote . }}
-            defaultMode: 0440
-            optional: false
-        {{- end }}
-        {{- with .Values.store.sentinelPasswordSecret }}
-        - name: sentinel
-          secret:
-            secretName: {{ quote . }}
-            defaultMode: 0440
-            optional: false
-        {{- end }}
+      volumes: {{- include "gavel-sidecar.volumesOf" $sidecar | nindent 8 }}
         {{- with .Values.volumes }}{{ toYaml . | nindent 8 }}{{ end }}

@@ -1,3 +1,4 @@
+{{- $sidecar := include "gavel.settings" . | fromJson }}
 {{- if .Values.networkPolicy.enabled }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -26,13 +27,13 @@ spec:
       {{- with .Values.networkPolicy.dnsTo }}
       to: {{- toYaml . | nindent 8 }}
       {{- end }}
-    {{- if not (include "gavel.usesLease" .) }}
+    {{- if not (include "gavel-sidecar.usesLease" $sidecar) }}
     - ports:
         {{- range include "gavel.storePorts" . | fromJsonArray }}
         - {port: {{ . }}, protocol: TCP}
         {{- end }}
     {{- end }}
-    {{- if include "gavel.usesApi" . }}
+    {{- if include "gavel-sidecar.usesApi" $sidecar }}
     - ports:
         {{- range .Values.networkPolicy.apiServerPorts }}
         - {port: {{ . }}, protocol: TCP}

@@ -1,0 +1,101 @@
+{{/*
+The templates outside _public.tpl take the "settings": the keys of values.yaml, with openShift decided, and these:
+
+  key           where the user writes the values, for messages
+  name          the default election
+  version       the default tag of the image
+  probedPort    the port to follow unless followPort names one; may be empty
+  portName      the name of port 4041
+  volumePrefix  for the names of the Secrets' volumes
+  secretMode    the mode of their files
+
+The chart "gavel" makes its own settings. This template makes them for any other chart, as JSON.
+*/}}
+{{- define "gavel-sidecar.settings" -}}
+{{- $library := get .Subcharts "gavel-sidecar" | default . }}
+{{- if ne $library.Chart.Type "library" }}
+  {{- fail "gavel-sidecar is not a dependency of this chart under that name; if it has an alias, pass .Subcharts.ALIAS to its templates" }}
+{{- end }}
+{{- $values := $library.Values }}
+{{- /* The chart's name keeps the subcharts of one release apart. */}}
+{{- $name := .Release.Name }}
+{{- if not (contains .Chart.Name $name) }}{{ $name = printf "%s-%s" $name (lower .Chart.Name) }}{{ end }}
+{{- $openShift := include "gavel-sidecar.switch" (list $values.openShift (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
+{{- /* The pod may have no fsGroup, so the Secrets' files are readable without one. Only the sidecar mounts them. */}}
+{{- $settings := merge (omit $values "openShift" "global") (dict
+      "openShift" $openShift "key" $library.Chart.Name "name" $name "version" $library.Chart.AppVersion "probedPort" ""
+      "portName" "gavel" "volumePrefix" "gavel-" "secretMode" "0444") }}
+{{- if and $values.leaderLabel (not (kindIs "bool" $values.followPod)) }}{{ $_ := set $settings "followPod" true }}{{ end }}
+{{- toJson $settings }}
+{{- end }}
+
+{{/*
+What an option of `gavel run` is set to. Takes the settings or a container, the option's name, and the value that it has
+unless args or env set it. A flag without a value is "true".
+*/}}
+{{- define "gavel-sidecar.option" -}}
+{{- $gavel := first . }}
+{{- $flag := print "--" (index . 1) }}
+{{- $variable := print "GAVEL_" (index . 1 | upper | replace "-" "_") }}
+{{- $value := last . | default "" }}
+{{- range $gavel.env }}
+  {{- if eq .name $variable }}{{ $value = .value | default "" }}{{ end }}
+{{- end }}
+{{- $previous := "" }}
+{{- range $gavel.args }}
+  {{- if eq . $flag }}{{ $value = "true" }}
+  {{- else if hasPrefix (print $flag "=") . }}{{ $value = trimPrefix (print $flag "=") . }}
+  {{- else if and (eq $previous $flag) (not (hasPrefix "--" .)) }}{{ $value = . }}
+  {{- end }}
+  {{- $previous = . }}
+{{- end }}
+{{- $value }}
+{{- end }}
+
+{{- define "gavel-sidecar.image" -}}
+{{- $tag := .image.tag }}
+{{- if kindIs "float64" $tag }}{{ $tag = int64 $tag }}{{ end }}
+{{- if kindIs "int64" $tag }}{{ $tag = toString $tag }}{{ end -}}
+{{ .image.repository }}:{{ $tag | default .version }}
+{{- end }}
+
+{{- define "gavel-sidecar.elections" -}}
+{{ if not .noElection }}{{ .election | default .name }}{{ end }}
+{{- end }}
+
+{{/*
+With --reuse-values, a release from an older chart lacks the newer values. So a missing value means its default.
+
+The helpers from here to "gavel-sidecar.usesApi" are empty for false. This one takes a value and what "auto" means.
+*/}}
+{{- define "gavel-sidecar.switch" -}}
+{{ if ternary (first .) (last .) (kindIs "bool" (first .)) }}true{{ end }}
+{{- end }}
+
+{{- define "gavel-sidecar.usesLease" -}}
+{{ if and (eq .store.url "kubernetes") (not .store.urlSecret) }}true{{ end }}
+{{- end }}
+
+{{- define "gavel-sidecar.followsPod" -}}
+{{ include "gavel-sidecar.switch" (list .followPod (and (include "gavel-sidecar.usesLease" .) (not .noElection))) }}
+{{- end }}
+
+{{- define "gavel-sidecar.lacksMembers" -}}
+{{ if eq (include "gavel-sidecar.option" (list . "members" "")) "off" }}true{{ end }}
+{{- end }}
+
+{{- define "gavel-sidecar.changesSocket" -}}
+{{ if or (include "gavel-sidecar.option" (list . "socket" "")) (contains `"GAVEL_SOCKET"` (toJson .env)) }}true{{ end }}
+{{- end }}
+
+{{- define "gavel-sidecar.usesApi" -}}
+{{ if or (include "gavel-sidecar.usesLease" .) (include "gavel-sidecar.followsPod" .) .leaderLabel }}true{{ end }}
+{{- end }}
+
+{{/* Takes whether this is OpenShift, a default security context, and the user's fields. */}}
+{{- define "gavel-sidecar.securityContext" -}}
+{{- $context := index . 1 }}
+{{- if first . }}{{ $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}{{ end }}
+{{- range $key, $value := last . }}{{ $context = set $context $key $value }}{{ end }}
+{{- toYaml $context }}
+{{- end }}

@@ -1,0 +1,61 @@
+# In your chart, these go under the key gavel-sidecar.
+
+# One name, or several with commas. Default: RELEASE-CHART, or RELEASE if that contains the name of your chart.
+election: ""
+# true: only named locks.
+noElection: false
+
+store:
+  # A URL without a password, or "kubernetes" for a Lease.
+  url: kubernetes
+  # The name of a Secret that has the key "password".
+  passwordSecret: ""
+  # Or, instead of those two, of a Secret that has the key "url".
+  urlSecret: ""
+  # The login of Redis Sentinels. The Secret has the key "password".
+  sentinelUser: ""
+  sentinelPasswordSecret: ""
+  # --tls-verify: full (the default), ca or none.
+  tlsVerify: ""
+# The number of the one revision in which gavel-sidecar.checkUpgrade accepts another store or election.
+allowMoveInRevision: 0
+
+# The application's TCP port. A leader is replaced when it closes.
+followPort: false
+# true: an unready leader is replaced. The pods may then read all pods of the namespace. auto: true with a Lease or
+# with leaderLabel.
+followPod: auto
+# A time such as 10s. A leader is replaced when its application has not asked for that long, outside announced work.
+askTimeout: ""
+# --app-check: a URL that must answer for the replica to compete.
+appCheck: ""
+# --require-app: true, false or never.
+requireApp: false
+# true: a new pod stays unready until the store has accepted its sidecar, also during an outage of the store.
+waitForStore: false
+# A label for the leader's pod, such as role=leader, which a Service of yours can select.
+leaderLabel: ""
+
+image:
+  repository: gavel
+  # Default: the version of this library.
+  tag: ""
+  pullPolicy: ""
+# false: you include the container under `containers`, as you must before Kubernetes 1.29.
+nativeSidecar: true
+# That of your pod. Only a sidecar that is not native needs to know it.
+terminationGracePeriodSeconds: 30
+# true: OpenShift chooses the user and the group. auto: true if the cluster has OpenShift's API.
+openShift: auto
+
+# These are added to the container's own. args takes options of `gavel run`, such as [--ttl, 30s].
+args: []
+env: []
+volumeMounts: []
+securityContext:
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+# If a quota demands a CPU limit, use 100m.
+resources:
+  requests: {cpu: 10m, memory: 24Mi}
+  limits: {memory: 64Mi}
