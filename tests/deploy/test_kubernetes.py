@@ -79,7 +79,7 @@ def test_pods_meet_the_restricted_security_standard(rendered, name):
     pod = pod_of(rendered[name])
     assert pod["securityContext"]["runAsNonRoot"] is True
     assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
-    assert pod["automountServiceAccountToken"] == ("serviceAccountName" in pod) == (name == "lease")
+    assert pod["automountServiceAccountToken"] == (pod["serviceAccountName"] != "default") == (name == "lease")
     assert pod["enableServiceLinks"] is False
     assert not {"hostNetwork", "hostPID", "hostIPC"} & set(pod)
     assert {tuple(set(v) - {"name"})[0] for v in pod["volumes"]} <= {"emptyDir", "secret"}
@@ -114,8 +114,10 @@ def test_sidecars_drain_within_the_grace_period(rendered):
         options = dict(zip(gavel["args"][1::2], gavel["args"][2::2]))
         drain = options.get("--drain", environment(rendered[name]).get("GAVEL_DRAIN", "10s"))
         assert int(re.fullmatch(r"(\d+)s", drain).group(1)) < pod["terminationGracePeriodSeconds"]
-        assert gavel["lifecycle"]["preStop"]["exec"]["command"] == ["/usr/bin/gavelctl", "resign", "--leaving"]
+        hook = gavel["lifecycle"]["preStop"]["exec"]["command"]
+        assert hook[:3] == ["/usr/bin/gavelctl", "resign", "--leaving"]
         if name == "two-containers":
+            assert hook[3:] == ["--timeout", f"{pod['terminationGracePeriodSeconds']}s"]
             assert "initContainers" not in pod and [c["name"] for c in pod["containers"]] == \
                 ["gavel", "app"]
             assert gavel["lifecycle"]["postStart"]["exec"]["command"][:4] == \
@@ -123,7 +125,7 @@ def test_sidecars_drain_within_the_grace_period(rendered):
             assert "restartPolicy" not in gavel
         else:
             assert gavel["restartPolicy"] == "Always" and gavel in pod["initContainers"]
-            assert "postStart" not in gavel["lifecycle"]
+            assert "postStart" not in gavel["lifecycle"] and hook[3:] == []
 
 
 @pytest.mark.parametrize("name", OVERLAYS)

@@ -24,6 +24,8 @@ spec:
         # Istio sends gavel's probes through its proxy, so that must start first. Without Istio this has no effect.
         sidecar.istio.io/nativeSidecar: "true"
     spec:
+      # If the name were left out, Kubernetes would keep the account of a component that you have removed.
+      serviceAccountName: default
       # Only the Lease store, --follow-pod and the leader label use the Kubernetes API.
       automountServiceAccountToken: false
       # A Service named gavel would set variables like GAVEL_PORT.

@@ -18,6 +18,11 @@ patches:
       - op: replace
         path: /spec/template/spec/containers/0/args
         value: ["run", "--drain", "20s"]
+      # SIGTERM follows the hook at once, so the hook has to wait for announced work. For longer work, raise this
+      # timeout together with terminationGracePeriodSeconds.
+      - op: replace
+        path: /spec/template/spec/containers/0/lifecycle/preStop/exec/command
+        value: ["/usr/bin/gavelctl", "resign", "--leaving", "--timeout", "30s"]
       # The application starts when the sidecar is ready, whatever its role.
       - op: add
         path: /spec/template/spec/containers/0/lifecycle/postStart
