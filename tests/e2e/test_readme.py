@@ -50,7 +50,7 @@ def test_every_link_leads_somewhere():
 
 
 @pytest.mark.parametrize("page", ["deploy/recipes.md", "deploy/frameworks.md", "deploy/troubleshooting.md",
-                                  "deploy/migrating.md"])
+                                  "deploy/migrating.md", "deploy/fencing.md"])
 def test_a_page_lists_its_sections(page: str) -> None:
     assert re.findall(r"^- \[(.*)\]\(#", text_of(page), re.MULTILINE) == list(sections_of(page))
 
@@ -67,6 +67,7 @@ def test_no_guide_calls_a_program_in_the_build_folder() -> None:
 
 def test_troubleshooting_quotes_real_messages() -> None:
     source = "".join(path.read_text() for path in Path(ROOT, "sidecar").rglob("*.c"))
+    source += text_of("sidecar/clients/guards/postgres.sql").replace("''", "'")
     for name, words in re.findall(r'#define (\w+) (".*")', text_of("sidecar/base/released.h")):
         source = source.replace(name, words)
     source = re.sub(r'"\s+"', "", source).replace("%zu process%s", "N processes")

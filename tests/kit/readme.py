@@ -12,7 +12,8 @@ README = os.path.join(ROOT, "README.md")
 PAGES = ("README.md", "deploy/install.md", "deploy/stores.md", "deploy/jobs.md", "deploy/operations.md",
          "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/members.md",
          "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md", "deploy/README.md",
-         "deploy/frameworks.md", "deploy/troubleshooting.md", "deploy/upgrading.md", "deploy/migrating.md")
+         "deploy/frameworks.md", "deploy/troubleshooting.md", "deploy/upgrading.md", "deploy/migrating.md",
+         "deploy/fencing.md")
 
 
 def text_of(page: str) -> str:
