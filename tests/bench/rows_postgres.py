@@ -1,6 +1,8 @@
-"""What a follower's poll costs a PostgreSQL server, compared with `SELECT 1` at the same pace, and whether named locks
-of many sidecars share its slow commits."""
+"""What a follower's poll costs a PostgreSQL server, compared with `SELECT 1` at the same pace, whether named locks
+of many sidecars share its slow commits, and what the guard costs."""
 
+import re
+import subprocess
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -10,7 +12,8 @@ from bench.testbed import Testbed, cpu_ns, need
 from kit.clock import wait_until
 from kit.locker import Locker
 from kit.pg_wire import PgWire
-from kit.postgres_server import Postgres
+from kit.postgres_server import Postgres, postgres_bin
+from kit.readme import text_of
 from kit.relay import Relay
 
 FOREIGN_LOCKS = 10_000
@@ -85,4 +88,31 @@ def slow_commits(testbed: Testbed) -> Iterator[Row]:
                    median(ratios(many, one)), 4)
 
 
-GROUPS = [("postgres", poll_cost), ("postgres/commits", slow_commits)]
+def insert_rate(postgres: Postgres, call: str) -> float:
+    """Runs the transaction of deploy/fencing.md with this call for a second, on one connection."""
+    script = f"""BEGIN;
+        SET LOCAL idle_in_transaction_session_timeout = '5s';
+        {call};
+        INSERT INTO charge (token) VALUES (:token);
+        COMMIT;"""
+    done = subprocess.run([postgres_bin() + "/pgbench", "--no-vacuum", "--time=1", "--protocol=extended", "--file=-",
+                           "--define=token=1798459200000", postgres.url],
+                          input=script, text=True, capture_output=True, check=True, timeout=60)
+    return float(re.findall(r"tps = ([\d.]+)", done.stdout)[0])
+
+
+def guard_cost(testbed: Testbed) -> Iterator[Row]:
+    """Commits are not flushed, because the disk's time would hide the difference."""
+    need("psql", "postgresql")
+    postgres = testbed.closing(Postgres(testbed.folder + "/guarded"))
+    postgres.sql(text_of("sidecar/clients/guards/postgres.sql") + "CREATE TABLE charge (token bigint)", role="app")
+    guard, fence = [], []
+    for _ in range(testbed.rounds(11, 1)):
+        guard.append(insert_rate(postgres, "CALL gavel_guard('billing', :token, evict_after => '1s')"))
+        fence.append(insert_rate(postgres, "SELECT gavel_fence('billing', :token)"))
+    yield at_least("inserts through gavel_guard with evict_after, one connection, no fsync",
+                   f"{number(median(guard))} /s", f"{number(median(fence))} /s, gavel_fence",
+                   median(ratios(guard, fence)), 0.5)
+
+
+GROUPS = [("postgres", poll_cost), ("postgres/commits", slow_commits), ("postgres/guard", guard_cost)]

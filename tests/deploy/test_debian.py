@@ -34,6 +34,8 @@ def test_files_and_their_owners(package):
                  "share/bash-completion/completions/gavelctl", "share/zsh/vendor-completions/_gavel",
                  "share/gavel/sql/gavel_job.sql"):
         assert "./usr/" + name in files, name
+    for name in set(os.listdir(f"{ROOT}/sidecar/clients/guards")) - {"__pycache__"}:
+        assert "./usr/share/gavel/clients/guards/" + name in files, name
 
 
 def test_control_files(package, tmp_path):

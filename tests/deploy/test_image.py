@@ -77,6 +77,16 @@ def test_it_has_the_static_file_and_the_cas(root: str, files: dict[str, int]) ->
     assert files["etc/ssl/certs/ca-certificates.crt"] > 100_000
 
 
+def test_the_guards_can_be_copied_out(image: str, tmp_path: Path) -> None:
+    container = output("create", image)
+    try:
+        podman("cp", f"{container}:/usr/share/gavel/clients/guards", str(tmp_path))
+    finally:
+        podman("rm", container)
+    guards = set(os.listdir(f"{ROOT}/sidecar/clients/guards")) - {"__pycache__"}
+    assert set(os.listdir(tmp_path / "guards")) == guards
+
+
 def test_each_library_has_its_license_and_one_version(root: str, image: str) -> None:
     doc = Path(root, "usr/share/doc/gavel")
     shown = re.search(r"^against (.*)\n.*without Kerberos and LDAP$", output("run", "--rm", image, "--version"), re.M)

@@ -11,6 +11,7 @@ class PgError(Exception):
 class PgWire:
     def __init__(self, port, role, database, timeout=30.0):
         self._socket = socket.create_connection(("127.0.0.1", port), timeout=timeout)
+        self.notices: list[str] = []
         self._file = self._socket.makefile("rb")
         words = b"".join(w.encode() + b"\0" for w in ("user", role, "database", database))
         body = struct.pack("!i", 196608) + words + b"\0"
@@ -19,9 +20,13 @@ class PgWire:
 
     def ask(self, sql):
         """Returns the first column of the last row as text, or None without a row."""
+        self.send(sql)
+        return self._until_ready()
+
+    def send(self, sql: str) -> None:
+        """Does not read the reply, like a client that freezes."""
         body = sql.encode() + b"\0"
         self._socket.sendall(b"Q" + struct.pack("!i", len(body) + 4) + body)
-        return self._until_ready()
 
     def _until_ready(self):
         value, error = None, None
@@ -37,6 +42,8 @@ class PgWire:
             elif kind == b"E":
                 fields = {f[:1]: f[1:].decode() for f in body.split(b"\0") if f}
                 error = PgError(f"{fields[b'C']} {fields[b'M']}")
+            elif kind == b"N":
+                self.notices += [f[1:].decode() for f in body.split(b"\0") if f.startswith(b"M")]
             elif kind == b"Z":
                 if error:
                     raise error

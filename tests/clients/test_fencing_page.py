@@ -1,0 +1,200 @@
+"""Runs the code of deploy/fencing.md as it is printed there, with the real drivers."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import pytest
+
+from clients.fences import read_guard
+from clients.languages import CLIENTS
+from e2e.replicas import Closing
+from kit.clock import wait_until
+from kit.pg_wire import PgWire
+from kit.postgres_server import Postgres
+from kit.readme import block_with
+from kit.sidecar import Sidecar
+
+PAGE = "deploy/fencing.md"
+TOKEN = 1_798_459_200_000
+NODE_PG = "pg@8.23.1"
+
+# Each program passes the tokens on its input to the page's save(), and prints the result or the error in one line.
+PYTHON_LOOP = """
+FROM_THE_PAGE
+import sys
+for line in sys.stdin:
+    try:
+        print(str(save(int(line))).lower(), flush=True)
+    except Exception as error:
+        print("error", repr(error), flush=True)
+"""
+DJANGO = """
+import django
+from django.conf import settings
+from django.db import models
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.postgresql", "NAME": "app"}})
+django.setup()
+class Charge(models.Model):
+    token = models.BigIntegerField()
+    class Meta:
+        app_label, db_table = "billing", "charge"
+""" + PYTHON_LOOP
+SQLALCHEMY = """
+from sqlalchemy import BigInteger, Column, Integer, orm
+class Charge(orm.declarative_base()):
+    __tablename__ = "charge"
+    id = Column(Integer, primary_key=True)
+    token = Column(BigInteger)
+""" + PYTHON_LOOP
+NODE = """
+import { createInterface } from 'node:readline'
+FROM_THE_PAGE
+for await (const line of createInterface({ input: process.stdin })) {
+  console.log(await save(Number(line)).then(String, error => `error ${error.message}`))
+}
+"""
+JAVA = """
+import java.sql.*;
+import javax.sql.DataSource;
+class Save {
+    FROM_THE_PAGE
+    public static void main(String[] arguments) {
+        var source = new org.postgresql.ds.PGSimpleDataSource();
+        source.setUrl("jdbc:postgresql://127.0.0.1:" + System.getenv("PGPORT") + "/app?user=app");
+        for (var input = new java.util.Scanner(System.in); input.hasNextLong();) {
+            try {
+                System.out.println(save(source, input.nextLong()));
+            } catch (SQLException error) {
+                System.out.println("error " + error.getMessage().replace('\\n', ' '));
+            }
+        }
+    }
+}
+"""
+
+
+class Driver(NamedTuple):
+    command: list[str]  # ends with the program's file
+    program: str
+    transaction: str  # the words on the page that make it a transaction
+    autocommit: str = ""  # what replaces them for autocommit
+
+
+DRIVERS = {
+    "django": Driver([sys.executable, "save.py"], DJANGO, "transaction.atomic(), "),
+    "sqlalchemy": Driver([sys.executable, "save.py"], SQLALCHEMY, "Session(engine)",
+                         "Session(engine.execution_options(isolation_level='AUTOCOMMIT'))"),
+    "pg": Driver(["node", "save.mjs"], NODE, "await client.query('BEGIN')"),
+    "jdbc": Driver(["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/postgresql.jar", "Save.java"], JAVA,
+                   "db.setAutoCommit(false);"),
+}
+
+
+class Application:
+    def __init__(self, driver: Driver, lines: str, folder: str, postgres: Postgres) -> None:
+        Path(folder, driver.command[-1]).write_text(driver.program.replace("FROM_THE_PAGE", lines))
+        env = {**os.environ, "DATABASE_URL": postgres.url.replace("postgres:", "postgresql:"),
+               "PGHOST": "127.0.0.1", "PGPORT": str(postgres.port), "PGUSER": "app"}
+        self.process = subprocess.Popen(driver.command, cwd=folder, env=env, stdin=subprocess.PIPE,
+                                        stdout=subprocess.PIPE, text=True)
+
+    def send(self, token: int) -> None:
+        print(token, file=self.process.stdin, flush=True)
+
+    def result(self) -> str:
+        return self.process.stdout.readline().strip()
+
+    def save(self, token: int) -> str:
+        self.send(token)
+        return self.result()
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.communicate()
+
+
+@pytest.fixture(params=DRIVERS)
+def driver(request: pytest.FixtureRequest, folder: str) -> Driver:
+    if request.param == "pg":  # Debian's node-pg can't be installed beside a Node from elsewhere
+        done = subprocess.run(["npm", "install", "--prefix", folder, "--prefer-offline", "--ignore-scripts",
+                               "--no-audit", "--fetch-retries=1", NODE_PG], capture_output=True, text=True, timeout=150)
+        if done.returncode != 0:
+            pytest.skip(f"cannot download from npm: {done.stderr[:200]!r}")
+    return DRIVERS[request.param]
+
+
+@pytest.fixture
+def database(postgres: Postgres, closing: Closing) -> PgWire:
+    session = closing(PgWire(postgres.port, "app", "app"))
+    session.ask(read_guard("postgres.sql"))
+    session.ask("CREATE TABLE charge (id serial, invoice int, token bigint);"
+                "CREATE TABLE invoice AS SELECT generate_series(1, 2) AS id, false AS paid")
+    return session
+
+
+def wait_for_blocked(database: PgWire, count: int) -> None:
+    wait_until(lambda: database.ask("SELECT count(*) FROM pg_locks WHERE NOT granted") == str(count), 30,
+               f"{count} transactions wait for a lock")
+
+
+def test_a_late_write_is_refused(driver: Driver, database: PgWire, postgres: Postgres, folder: str,
+                                 closing: Closing) -> None:
+    application = closing(Application(driver, block_with(driver.transaction, PAGE), folder, postgres))
+    assert application.save(TOKEN) == "true"
+
+    # The application freezes after it has passed the guard, and its successor writes.
+    database.ask("BEGIN; LOCK charge")
+    application.send(TOKEN)
+    wait_for_blocked(database, 1)
+    application.process.send_signal(signal.SIGSTOP)
+    os.waitpid(application.process.pid, os.WUNTRACED)
+    database.ask("COMMIT")
+    database.ask(block_with("VALUES ($1);", PAGE).replace("$1", str(TOKEN + 1)))
+    application.process.send_signal(signal.SIGCONT)
+    assert application.result().startswith("error")
+
+    for _ in range(20):  # more often than a pool has connections
+        assert application.save(TOKEN) == "false"
+    assert application.save(TOKEN + 2) == "true"
+    assert postgres.sql(f"SELECT token - {TOKEN} FROM charge ORDER BY id").split() == ["0", "1", "2"]
+
+
+def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, postgres: Postgres, folder: str,
+                                              closing: Closing) -> None:
+    lines = block_with(driver.transaction, PAGE).replace(driver.transaction, driver.autocommit)
+    application = closing(Application(driver, lines, folder, postgres))
+    assert block_with("ERROR:  gavel_guard", PAGE).removeprefix("ERROR:").strip() in application.save(TOKEN)
+    assert database.ask("SELECT count(*) FROM charge") == "0"
+
+
+@pytest.mark.parametrize("row_lock, charges", [("FOR UPDATE", "1"), ("", "3")])
+def test_a_leader_a_job_and_a_lock_race(database: PgWire, postgres: Postgres, start: Callable[..., Sidecar],
+                                        monkeypatch: pytest.MonkeyPatch, row_lock: str, charges: str) -> None:
+    sidecar = start("pod-a", "--mode", "efficiency", store=postgres.url)
+    sidecar.wait_leader()
+    monkeypatch.setenv("GAVEL_SOCKET", sidecar.socket_path)
+    monkeypatch.setenv("DATABASE_URL", postgres.url)
+    monkeypatch.syspath_prepend(f"{CLIENTS}/python")
+    page: dict[str, Any] = {}
+    exec(block_with("def as_leader", PAGE).replace("FOR UPDATE", row_lock), page)
+
+    database.ask("BEGIN; LOCK charge")  # so that all three are past their guards before any of them charges
+    with ThreadPoolExecutor() as threads:
+        calls = [threads.submit(page["as_leader"], 1), threads.submit(page["as_job"], [1]),
+                 threads.submit(page["with_lock"], 1)]
+        try:
+            wait_for_blocked(database, 3)
+        finally:
+            database.ask("COMMIT")
+        for call in calls:
+            call.result()
+    assert database.ask("SELECT count(*) FROM charge") == charges
+
+    page["as_leader"](2)  # the other two have not locked the leader out
+    assert database.ask("SELECT count(*) FROM charge WHERE invoice = 2") == "1"
