@@ -145,6 +145,31 @@ static void write_transitions(struct page *page) {
     }
 }
 
+static uint64_t count_changes(const struct election_counters *counters, enum election_state to) {
+    uint64_t count = 0;
+    for (size_t i = 0; i < counters->transition_count; i++) {
+        if (counters->transitions[i].to == to) {
+            count += counters->transitions[i].count;
+        }
+    }
+    return count;
+}
+
+/* Prometheus's increase() misses the first change of a series that appears with the value 1. There
+ * are too many reasons to list each in advance, but these sums exist from the start. */
+static void write_state_changes(struct page *page) {
+    family(page, "gavel_state_changes_total", "counter",
+           "State changes, by new state; each series starts at 0.");
+    for (size_t i = 0; i < page->board->count; i++) {
+        for (enum election_state to = 0; to < STATE_COUNT; to++) {
+            fprintf(page->out,
+                    "gavel_state_changes_total{election=\"%s\",to=\"%s\"%s} %" PRIu64 "\n",
+                    page->board->entries[i].name, election_state_name(to), page->more,
+                    count_changes(&page->counters->elections[i], to));
+        }
+    }
+}
+
 static void write_last_renewals(struct page *page) {
     family(page, "gavel_last_renewal_timestamp_seconds", "gauge",
            "Wall-clock time at which the store last confirmed the lease; absent if never.");
@@ -242,6 +267,7 @@ static void write_elections(struct page *page) {
     per_election(page, "gavel_lease_remaining_seconds", "election",
                  "Remaining time of the lease; 0 if there is none.", remaining_value);
     write_transitions(page);
+    write_state_changes(page);
     per_election(page, "gavel_last_unplanned_change_time_seconds", "election",
                  "Wall-clock time at which a fault last changed the leader; 0 if none is known.",
                  unplanned_value);

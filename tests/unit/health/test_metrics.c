@@ -81,6 +81,8 @@ static const char *const samples[] = {
     "gavel_transitions_total{election=\"billing\",to=\"leader\",reason=\"acquired\"} 4",
     "gavel_transitions_total{election=\"billing\",to=\"unknown\",reason=\"deadline\"} 4",
     "gavel_transitions_total{election=\"billing\",to=\"unknown\",reason=\"store-unreachable\"} 1",
+    "gavel_state_changes_total{election=\"billing\",to=\"unknown\"} 5",
+    "gavel_state_changes_total{election=\"mail\",to=\"leader\"} 0",
     "gavel_last_renewal_timestamp_seconds{election=\"billing\"} 1796157414.879",
     "leader_election_master_status{name=\"billing\"} 1",
     "leader_election_master_status{name=\"mail\"} 0",
