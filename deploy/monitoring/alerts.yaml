@@ -38,7 +38,8 @@ groups:
             operations.md.
 
       - alert: GavelTwoLeaders
-        expr: sum by (namespace, election_namespace, job, election) (gavel_leader) > 1
+        # A sidecar that two PodMonitors find has two series, which differ in the label endpoint.
+        expr: sum by (namespace, election_namespace, job, election) (max without (endpoint) (gavel_leader)) > 1
         for: 45s
         labels:
           severity: critical
@@ -247,14 +248,14 @@ groups:
       - alert: GavelApplicationFails
         expr: |
           sum by (namespace, election_namespace, job, election, reason) (
-            increase(gavel_transitions_total{reason=~"app-.*"}[15m]) > 0
+            increase(gavel_transitions_total{reason=~"app-.*|unready"}[15m]) > 0
             # A series begins at 1, which is no increase. So count all that a young process reports,
-            or (gavel_transitions_total{reason=~"app-.*"}
+            or (gavel_transitions_total{reason=~"app-.*|unready"}
               and ignoring (election, to, reason) process_start_time_seconds > time() - 15 * 60)
             # and any new series, unless it was only missing because its process was not scraped.
-            or (gavel_transitions_total{reason=~"app-.*"}
-              unless gavel_transitions_total{reason=~"app-.*"} offset 15m
-              unless count_over_time(gavel_transitions_total{reason=~"app-.*"}[15m])
+            or (gavel_transitions_total{reason=~"app-.*|unready"}
+              unless gavel_transitions_total{reason=~"app-.*|unready"} offset 15m
+              unless count_over_time(gavel_transitions_total{reason=~"app-.*|unready"}[15m])
                 == ignoring (election, to, reason) group_left count_over_time(process_start_time_seconds[15m])))
         labels:
           severity: warning
@@ -262,7 +263,8 @@ groups:
           summary: The application lost {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} ({{ $labels.reason }})
           description: >-
             Within the last 15 minutes, a replica gave up leadership of {{ $labels.election }} because the application
-            exited, missed a beat or failed its health check.
+            exited, missed a beat or failed its health check. With the reason unready, it stopped asking, closed its port
+            or failed its readiness probe.
           runbook: >-
             This is not a problem of gavel. Check the application's log. See GavelApplicationFails in operations.md.
 
@@ -335,6 +337,26 @@ groups:
           description: The warning {{ $labels.code }} has been active for 15 minutes on at least one replica.
           runbook: >-
             See GavelWarning and the table of warnings in operations.md.
+
+      - alert: GavelSidecarsDown
+        expr: |
+          count by (namespace, job) (
+            # A target is a sidecar if its container is named gavel, or if it has had gavel's metrics in the last day.
+            max by (namespace, job, instance) (up{container="gavel"} == 0)
+            or (max by (namespace, job, instance) (up == 0)
+              and max by (namespace, job, instance) (last_over_time(gavel_build_info[1d]))))
+          unless count by (namespace, job) (gavel_build_info)
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: All sidecars of {{ with $labels.namespace }}{{ . }}/{{ end }}{{ $labels.job }} are down
+          description: >-
+            For 2 minutes, Prometheus has reached no sidecar of {{ $labels.job }}. Probably nobody leads, and no other
+            alert can fire for it.
+          runbook: >-
+            Read the log of one of the sidecars. If they run, check the network policy. See GavelSidecarsDown in
+            operations.md.
 
       - alert: GavelAbsent
         expr: absent(gavel_build_info)

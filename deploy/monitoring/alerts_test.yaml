@@ -384,6 +384,17 @@ tests:
           - {labels: 'ALERTS{alertname="GavelApplicationFails",alertstate="firing",severity="warning",job="app",election="billing",reason="app-hung"}', value: 1}
       - {expr: 'ALERTS{alertname="GavelApplicationFails"}', eval_time: 36m, exp_samples: []}
 
+  - name: an application that polls fails, and another is only rolled out
+    interval: 1m
+    input_series:
+      - {series: 'gavel_transitions_total{job="failed",instance="a",to="resigning",reason="unready"}', values: '_x18 1x5'}
+      - {series: 'gavel_transitions_total{job="rollout",instance="b",to="resigning",reason="leaving"}', values: '_x18 1x5'}
+    promql_expr_test:
+      - expr: ALERTS{alertname="GavelApplicationFails"}
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="GavelApplicationFails",alertstate="firing",severity="warning",job="failed",reason="unready"}', value: 1}
+
   - name: a failure counts after a rollout or restart, and an old one does not return after a gap in the scrapes
     interval: 1m
     input_series:
@@ -516,6 +527,38 @@ tests:
         eval_time: 20m
         exp_samples:
           - {labels: 'ALERTS{alertname="GavelWarning",alertstate="firing",severity="warning",job="app",code="eviction-policy"}', value: 1}
+
+  - name: all sidecars of an application are down
+    interval: 1m
+    input_series:
+      - {series: 'up{job="dead",instance="a"}', values: '1x10 0x120'}
+      - {series: 'gavel_build_info{job="dead",instance="a",election_namespace="shop"}', values: '1x10 stale'}
+      - {series: 'up{job="dead",instance="the application itself"}', values: '1x130'}
+      - {series: 'up{job="dead",namespace="staging",instance="b"}', values: '1x130'}
+      - {series: 'gavel_build_info{job="dead",namespace="staging",instance="b"}', values: '1x130'}
+      - {series: 'up{job="never-started",instance="c",container="gavel"}', values: '_x11 0x120'}
+      - {series: 'up{job="one-left",instance="d",container="gavel"}', values: '1x10 0x120'}
+      - {series: 'up{job="one-left",instance="e",container="gavel"}', values: '1x130'}
+      - {series: 'gavel_build_info{job="one-left",instance="e"}', values: '1x130'}
+      - {series: 'up{job="scaled-to-0",instance="f",container="gavel"}', values: '1x9 0 stale'}
+      - {series: 'gavel_build_info{job="scaled-to-0",instance="f"}', values: '1x9 stale'}
+      - {series: 'up{job="scaled-to-0",instance="no sidecar"}', values: '0x130'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing"}', eval_time: 12m, exp_samples: []}
+      - expr: ALERTS{alertname="GavelSidecarsDown"}
+        eval_time: 14m
+        exp_samples: &down
+          - {labels: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing",severity="critical",job="dead"}', value: 1}
+          - {labels: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing",severity="critical",job="never-started"}', value: 1}
+      - {expr: 'ALERTS{alertname="GavelSidecarsDown"}', eval_time: 2h, exp_samples: *down}
+
+  - name: a leader that two PodMonitors find is one leader
+    interval: 15s
+    input_series:
+      - {series: 'gavel_leader{job="app",election="billing",instance="a"}', values: '1x10'}
+      - {series: 'gavel_leader{job="app",election="billing",instance="a",endpoint="health"}', values: '1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="GavelTwoLeaders"}', eval_time: 2m, exp_samples: []}
 
   - name: nothing is scraped
     interval: 15s

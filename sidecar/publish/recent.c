@@ -95,7 +95,7 @@ void recent_observe(struct recent *recent, struct recent_election *election,
     election->leader = leader != 0 ? leader : election->leader;
     if (after->state != before->state &&
         (after->reason == REASON_APP_GONE || after->reason == REASON_APP_HUNG ||
-         after->reason == REASON_APP_UNHEALTHY)) {
+         after->reason == REASON_APP_UNHEALTHY || after->reason == REASON_UNREADY)) {
         recent_app_failed(election, election_reason_name(after->reason), now);
     }
     if (before->state == STATE_LEADER && after->state != STATE_LEADER &&

@@ -9,6 +9,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import yaml
 
 from kit.readme import ROOT
 
@@ -106,6 +107,15 @@ def test_each_alert_fires_in_a_test():
     for name in alerts():
         assert re.search(rf'alertname=~?"?{name}|alertname: {name}$|alertname="{name}"', tests, re.M) \
             or re.search(rf'ALERTS{{alertname="{name}",alertstate="firing"', tests), name
+
+
+def test_the_pod_monitor_has_the_rules_of_the_scrape_configuration() -> None:
+    """test_workloads.py runs those with a real Prometheus."""
+    (scrape,) = yaml.safe_load(text_of("deploy/monitoring/prometheus.yml").replace("_labels:", "Labels:")
+                               .replace("_label:", "Label:"))["scrape_configs"]
+    assert yaml.safe_load(text_of("deploy/monitoring/podmonitor.yaml"))["spec"] == {
+        "namespaceSelector": {"any": True}, "selector": {},
+        "podMetricsEndpoints": [{"interval": scrape["scrape_interval"], "relabelings": scrape["relabel_configs"]}]}
 
 
 def used_metrics(text):

@@ -220,7 +220,7 @@ ALERTS: dict[str, tuple[Callable[[Scene], Sidecar], str, str]] = {
     "GavelWarning": (warned, "warning", "warning"),
 }
 # These need the metrics of two sidecars, or of none.
-NOT_FROM_ONE_SIDECAR = {"GavelTwoLeaders", "GavelAbsent"}
+NOT_FROM_ONE_SIDECAR = {"GavelTwoLeaders", "GavelSidecarsDown", "GavelAbsent"}
 SITUATIONS = list(dict.fromkeys(situation for situation, _, _ in ALERTS.values()))
 
 
@@ -262,6 +262,14 @@ def test_what_raises_an_alert_is_not_well(situation: Callable[[Scene], Sidecar],
     verdict = shown_everywhere(pod)
     assert set(expected) <= {finding["code"] for finding in verdict["findings"]}
     assert verdict["level"] != "ok" and "all is well" not in verdict["text"]
+
+
+def test_a_failed_poller_is_a_finding_like_its_alert(start: Start, closing: Closing) -> None:
+    pod = start("pod-a", "--ttl", "4s", "--ask-timeout", "2s", *AT_ONCE)
+    pod.wait_leader(PATIENCE_S)
+    closing(Application(start("pod-b", "--ttl", "4s", *AT_ONCE)))
+    wait_until(lambda: total(pod, 'transitions.*"unready"') > 0, 60, "it steps down", poll=0.1)
+    assert "app-failed" in codes(pod)
 
 
 @pytest.mark.quick

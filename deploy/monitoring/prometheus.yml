@@ -1,0 +1,55 @@
+# Finds every gavel sidecar of a Kubernetes cluster. Merge this into your own prometheus.yml. With the Prometheus
+# operator, use podmonitor.yaml instead, which has the same rules.
+global:
+  evaluation_interval: 15s  # the default of 1m delays the alerts
+rule_files: [alerts.yaml]
+scrape_configs:
+  - job_name: gavel
+    scrape_interval: 15s
+    kubernetes_sd_configs: [{role: pod}]
+    relabel_configs:
+      # A sidecar is a container that is named gavel, or has a port of that name.
+      - source_labels: [__meta_kubernetes_pod_container_name, __meta_kubernetes_pod_container_port_name]
+        regex: gavel;.*|.*;gavel
+        action: keep
+      - source_labels: [__meta_kubernetes_pod_phase]
+        regex: Succeeded|Failed
+        action: drop
+
+      # Its port is the one named gavel or health, or else 4041. An IPv6 address needs brackets.
+      - {target_label: __tmp_port, replacement: "4041"}
+      - source_labels: [__meta_kubernetes_pod_container_port_name, __meta_kubernetes_pod_container_port_number]
+        regex: (?:gavel|health);(.+)
+        target_label: __tmp_port
+      - source_labels: [__meta_kubernetes_pod_ip, __tmp_port]
+        separator: ":"
+        target_label: __address__
+      - source_labels: [__meta_kubernetes_pod_ip, __tmp_port]
+        regex: (.*:.*);(.+)
+        replacement: "[$1]:$2"
+        target_label: __address__
+
+      - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
+      - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+      - {target_label: container, replacement: gavel}
+
+      # The label job names the application. The last rule that matches wins. First comes the pod's controller, without
+      # the suffix that changes with each rollout of a Deployment or run of a CronJob.
+      - source_labels: [__meta_kubernetes_pod_controller_name]
+        regex: (.+)
+        target_label: job
+      - source_labels: [__meta_kubernetes_pod_controller_kind, __meta_kubernetes_pod_controller_name]
+        regex: ReplicaSet;(.+)-\w+|Job;(.+)-\d+
+        replacement: $1$2
+        target_label: job
+      - source_labels: [__meta_kubernetes_pod_label_app]
+        regex: (.+)
+        target_label: job
+      - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_name]
+        regex: (.+)
+        target_label: job
+      # Two releases of one chart differ only in this label.
+      - source_labels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance, job]
+        regex: (.+);(.+)
+        replacement: $1/$2
+        target_label: job
