@@ -244,6 +244,9 @@ class RealKubernetes(Kubernetes):
             "--client-ca-file", self.authority.file, "--token-auth-file", tokens.name, "--authorization-mode=RBAC",
             "--service-account-issuer", ISSUER, "--service-account-key-file", self._key,
             "--service-account-signing-key-file", self._key, *self.flags(any_namespace),
+            # Kubernetes 1.36 has these policies by default.
+            "--feature-gates=MutatingAdmissionPolicy=true",
+            "--runtime-config=admissionregistration.k8s.io/v1beta1=true",
         ], self.folder + "/apiserver.log")
         try:
             self.start()

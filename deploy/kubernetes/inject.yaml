@@ -1,0 +1,217 @@
+# Makes the API server add gavel to each new pod that has the annotation gavel/election. It needs Kubernetes 1.36 or
+# later, and no webhook. See "With annotations" in README.md. base/deployment.yaml gives the reasons for the settings.
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicy
+metadata:
+  name: gavel
+spec:
+  failurePolicy: Fail
+  reinvocationPolicy: Never
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+  matchConditions:
+    - name: has-an-election
+      expression: object.metadata.?annotations['gavel/election'].hasValue()
+    # The second policy below refuses a pod without a store, and says why.
+    - name: has-a-store
+      expression: >-
+        ['gavel/store', 'gavel/store-secret'].exists(key, object.metadata.?annotations[key].orValue('') != '')
+    # A sidecar with another name is recognized by its image, unless that runs another command than `gavel run`.
+    - name: has-no-sidecar
+      expression: |
+        !(object.spec.?initContainers.orValue([]) + object.spec.containers).exists(container,
+          container.name == 'gavel' || (
+            container.?image.orValue('').matches('(^|/)gavel([:@][^/]*)?$') &&
+            (container.?command.orValue(['gavel']) + container.?args.orValue([])).join(' ')
+              .matches('^([^ ]*/)?gavel($| run| --)')))
+  variables:
+    # Put your registry's name for the image here.
+    - name: image
+      expression: "'gavel:0.5.0'"
+    - name: annotations
+      expression: object.metadata.annotations
+    - name: secret
+      expression: variables.annotations[?'gavel/store-secret'].orValue('')
+    - name: healthPort
+      expression: int('0' + variables.annotations[?'gavel/health'].orValue('').find('[0-9]{1,5}$'))
+    - name: port
+      expression: "variables.healthPort == 0 ? 4041 : variables.healthPort"
+    - name: sharesSocket
+      expression: object.spec.?volumes.orValue([]).exists(volume, volume.name == 'gavel')
+    # gavel/ask-timeout becomes GAVEL_ASK_TIMEOUT. Unlike flags, variables also reach the hook and the startup probe.
+    # Doubling each $ keeps the kubelet from expanding $(NAME).
+    - name: options
+      expression: |
+        variables.annotations
+          .filter(key, key.startsWith('gavel/') && key != 'gavel/store-secret' && variables.annotations[key] != '')
+          .map(key, {
+            'name': key.upperAscii().replace('/', '_').replace('-', '_'),
+            'value': variables.annotations[key].replace('$', '$$')})
+    # CEL wants one type for all values of a map, which is what each dyn() is for.
+    - name: podFields
+      expression: |
+        [{'name': dyn('GAVEL_NAMESPACE'), 'valueFrom': dyn({'fieldRef': {'fieldPath': 'metadata.namespace'}})},
+         {'name': dyn('GAVEL_IDENTITY'), 'valueFrom': dyn({'fieldRef': {'fieldPath': 'metadata.name'}})}]
+    - name: storeFile
+      expression: |
+        variables.secret == '' ? [] : [{'name': 'GAVEL_STORE_FILE', 'value': '/etc/gavel/store/url'}]
+    # Without an fsGroup, the containers have no group in common. Only those that mount the volume see the socket.
+    - name: socketMode
+      expression: |
+        variables.sharesSocket && !object.spec.?securityContext.fsGroup.hasValue()
+          ? [{'name': 'GAVEL_SOCKET_MODE', 'value': '0666'}] : []
+    - name: defaults
+      expression: |
+        (dyn(variables.podFields) + dyn(variables.storeFile) + dyn(variables.socketMode))
+          .filter(variable, !variables.options.exists(option, option.name == variable.name))
+    - name: container
+      expression: |
+        {
+          'name': dyn('gavel'),
+          'image': dyn(variables.image),
+          'restartPolicy': dyn('Always'),
+          'args': dyn(['run']),
+          'env': dyn(variables.defaults + variables.options),
+          'ports': dyn([{'name': dyn('gavel'), 'containerPort': dyn(variables.port)}]),
+          'lifecycle': dyn({'preStop': {'exec': {'command': ['/usr/bin/gavelctl', 'resign', '--leaving']}}}),
+          'startupProbe': dyn({
+            'exec': dyn({'command': ['/usr/bin/gavel', 'wait', '--for', 'ready', '--timeout', '2s']}),
+            'periodSeconds': dyn(1),
+            'timeoutSeconds': dyn(5),
+            'failureThreshold': dyn(30)}),
+          'livenessProbe': dyn({
+            'httpGet': dyn({'path': dyn('/livez'), 'port': dyn(variables.port)}),
+            'timeoutSeconds': dyn(2)}),
+          'resources': dyn({'requests': {'cpu': '10m', 'memory': '24Mi'}, 'limits': {'memory': '64Mi'}}),
+          'securityContext': dyn({
+            'runAsNonRoot': dyn(true),
+            'allowPrivilegeEscalation': dyn(false),
+            'readOnlyRootFilesystem': dyn(true),
+            'capabilities': dyn({'drop': ['ALL']}),
+            'seccompProfile': dyn({'type': 'RuntimeDefault'})}),
+          'volumeMounts': dyn([{'name': 'gavel', 'mountPath': '/run/gavel'}])
+        }
+    # After the leading native sidecars, since one may be the proxy to the store. Other init containers can use gavel.
+    - name: position
+      expression: |
+        (object.spec.?initContainers.orValue([]).map(container, container.?restartPolicy.orValue('') == 'Always')
+          + [false]).indexOf(false)
+    - name: path
+      expression: "'/spec/initContainers/' + string(variables.position)"
+  mutations:
+    - patchType: JSONPatch
+      jsonPatch:
+        expression: |
+          (has(object.spec.initContainers) ? [] : [JSONPatch{op: 'add', path: '/spec/initContainers', value: []}])
+          + [JSONPatch{op: 'add', path: variables.path, value: variables.container}]
+
+          // gavel runs as the user of the pod or else of its image, because OpenShift refuses others. But never as root.
+          + (object.spec.?securityContext.runAsUser.orValue(65532) != 0 ? [] : [
+            JSONPatch{op: 'add', path: variables.path + '/securityContext/runAsUser', value: 65532}])
+
+          + (has(object.spec.volumes) ? [] : [JSONPatch{op: 'add', path: '/spec/volumes', value: []}])
+          + (variables.sharesSocket ? [] : [
+            JSONPatch{op: 'add', path: '/spec/volumes/-', value: {
+              'name': dyn('gavel'), 'emptyDir': dyn({'medium': 'Memory', 'sizeLimit': '4Mi'})}}])
+
+          + (variables.secret == '' ? [] : [
+            JSONPatch{op: 'add', path: '/spec/volumes/-', value: {
+              'name': dyn('gavel-store'), 'secret': dyn({'secretName': variables.secret})}},
+            JSONPatch{op: 'add', path: variables.path + '/volumeMounts/-', value: {
+              'name': dyn('gavel-store'), 'mountPath': dyn('/etc/gavel/store'), 'readOnly': dyn(true)}}])
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: MutatingAdmissionPolicyBinding
+metadata:
+  name: gavel
+spec:
+  policyName: gavel
+---
+# Explains mistakes in the annotations. gavel itself checks the values of its options, when it starts.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: gavel
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+      - {apiGroups: [apps], apiVersions: [v1], resources: [deployments, statefulsets, daemonsets], operations: [CREATE, UPDATE]}
+      - {apiGroups: [batch], apiVersions: [v1], resources: [jobs, cronjobs], operations: [CREATE, UPDATE]}
+  matchConditions:
+    - name: is-no-other-pod
+      expression: request.kind.kind != 'Pod' || object.metadata.?annotations['gavel/election'].hasValue()
+  variables:
+    # The options of `gavel run`, except for passwords, which don't belong in an annotation.
+    - name: known
+      expression: |
+        ['address', 'app-check', 'app-timeout', 'ask-timeout', 'drain', 'election', 'follow-pod', 'follow-port', 'health',
+         'http', 'http-locks', 'identity', 'leader-label', 'log-format', 'log-level', 'margin', 'members', 'mode',
+         'namespace', 'no-election', 'on-renew-failure', 'page-dir', 'pg-key', 'pg-lock', 'pg-pooler', 'pg-schema',
+         'pg-synchronous', 'pg-token', 'preempt', 'priority', 'redis-wait-replicas', 'require-app',
+         'sentinel-password-file', 'sentinel-user', 'sentinel-user-file', 'socket', 'socket-mode', 'spread', 'store',
+         'store-password-file', 'store-secret', 'store-user', 'store-user-file', 'tls-ca', 'tls-cert',
+         'tls-key', 'tls-verify', 'token-floor', 'ttl', 'valid-for', 'wait'].map(name, 'gavel/' + name)
+    # The template of a CronJob, that of another workload, or the pod itself.
+    - name: pod
+      expression: dyn(object).spec.?jobTemplate.spec.template.or(dyn(object).spec.?template).orValue(dyn(object))
+    - name: annotations
+      expression: variables.pod.?metadata.?annotations.orValue({})
+    # An empty annotation counts as missing.
+    - name: given
+      expression: variables.annotations.filter(key, key.startsWith('gavel/') && variables.annotations[key] != '')
+    - name: unknown
+      expression: variables.given.filter(key, !(key in variables.known))
+    - name: stores
+      expression: variables.given.filter(key, key in ['gavel/store', 'gavel/store-secret'])
+    - name: wantsSidecar
+      expression: "'gavel/election' in variables.annotations"
+    - name: hasSidecar
+      expression: |
+        (variables.pod.spec.?initContainers.orValue([]) + variables.pod.spec.containers)
+          .exists(container, container.name == 'gavel')
+  validations:
+    - expression: |
+        !variables.given.exists(key, key.endsWith('-password')) &&
+        !variables.annotations[?'gavel/store'].orValue('').matches('(?i)://[^/@,]*:[^,]+@|password *=')
+      message: an annotation must not contain a password; put the URL into a Secret, and name that in gavel/store-secret
+    - expression: variables.unknown == []
+      messageExpression: |
+        'unknown annotation ' + string(variables.unknown[0]) + '; use gavel/store-secret, or an option of `gavel run --help`'
+    - expression: variables.wantsSidecar || (variables.given == [] && !object.metadata.?annotations['gavel/election'].hasValue())
+      message: the pods get no sidecar; add gavel/election to the annotations of the pod template
+    - expression: "!variables.wantsSidecar || 'gavel/election' in variables.given || 'gavel/no-election' in variables.given"
+      message: gavel/election is empty; set it to the name of the election
+    - expression: "!variables.wantsSidecar || variables.hasSidecar || variables.stores != []"
+      message: gavel/election needs a store; set gavel/store-secret to a Secret with the key url, or gavel/store to a URL
+    - expression: size(variables.stores) < 2
+      message: gavel/store and gavel/store-secret are both set; remove one of them
+    - expression: variables.annotations[?'gavel/health'].orValue('').matches(r'^((0\.0\.0\.0|\[::\])?:[1-9][0-9]{0,4})?$')
+      message: gavel/health must have the form :PORT, because the kubelet probes that port
+    - expression: variables.annotations[?'gavel/socket'].orValue('') != 'off'
+      message: gavel/socket is off, but the startup probe and the preStop hook need it; remove that annotation
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: gavel
+spec:
+  policyName: gavel
+  validationActions: [Deny]
+  matchResources:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], resources: [pods], operations: [CREATE]}
+---
+# A refused pod shows up only in the events of its controller, so kubectl and Helm also get a warning for the workload.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: gavel-workloads
+spec:
+  policyName: gavel
+  validationActions: [Warn]
+  matchResources:
+    resourceRules:
+      - {apiGroups: [apps, batch], apiVersions: [v1], resources: ["*"], operations: [CREATE, UPDATE]}
