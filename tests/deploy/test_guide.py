@@ -13,50 +13,56 @@ import pytest
 import yaml
 
 from deploy import strict
+from deploy.cluster_prometheus import ClusterPrometheus
 from deploy.helm_release import PATIENCE_S, load_gavel
+from deploy.injection import PAGE
 from deploy.node_store import PASSWORD, NodeStore
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
-from kit.daemon import TOOLS
-from kit.json_http import Json
 from kit.postgres_server import Postgres
 from kit.prometheus import PrometheusServer
 from kit.readme import ROOT, block_with, text_of
+from kit.redis_server import Redis
+from kit.sidecar import GAVEL, run
 
-PAGE = "deploy/kubernetes/README.md"
 ALERTS = "deploy/monitoring/alerts.yaml"
-PROMETHEUS = f"{TOOLS}/newest-prometheus/prometheus"  # Debian's can't discover pods
 REPLICAS = 3
-GUARDS = {"postgres": "gavel_fence", "redis": "guarded_set"}
-REFUSALS = {"postgres": "stale fencing token", "redis": "STALE a newer leader has written"}
+GUARDS = {"postgres": ("CALL gavel_guard", PAGE), "redis": ("guarded_set", "deploy/fencing.md")}
+# By the place of the freeze. On Redis, the guard and the write are one script.
+ERRORS = {"postgres": {"before-guard": "stale fencing token", "before-write": "(terminating|closed the) connection"},
+          "redis": {"before-guard": "STALE a newer leader has written"}}
 pytestmark = pytest.mark.skipif(strict.skip_reason() is not None, reason=str(strict.skip_reason()))
 
 
-def sidecar_of_the_page() -> Json:
-    patch = yaml.safe_load(block_with("startupProbe", PAGE).split("'")[1])
-    return dict(patch["spec"]["template"]["spec"]["initContainers"][0])
-
-
-def test_the_readme_shows_a_part_of_the_same_sidecar() -> None:
-    (short,) = yaml.safe_load(block_with("initContainers", "README.md"))["initContainers"]
-    full = sidecar_of_the_page()
-    full["env"] = [variable for variable in full["env"] if variable["name"] != "GAVEL_IDENTITY"]
-    assert short == {key: full[key] for key in short}
-
-
 def test_the_objects_for_the_operator(tmp_path: Path) -> None:
-    script = block_with("PodMonitor", PAGE).replace("kubectl apply -f -", "cat")
-    monitor, rules = yaml.safe_load_all(subprocess.check_output(["sh", "-euc", script], cwd=ROOT))
+    script = block_with("PrometheusRule", PAGE).replace("kubectl apply -f -", "cat")
+    env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path)}
+    monitor, rules = yaml.safe_load_all(subprocess.check_output(["sh", "-euc", script], cwd=ROOT, env=env))
     assert strict.problems([monitor, rules], str(tmp_path)) == []
     assert rules["spec"] == yaml.safe_load(text_of(ALERTS))
-    assert monitor["spec"]["podMetricsEndpoints"][0]["port"] == sidecar_of_the_page()["ports"][0]["name"]
+    assert monitor["metadata"]["labels"] == rules["metadata"]["labels"]
     assert set(re.findall(r"Gavel\w+", text_of(PAGE))) <= set(re.findall(r"alert: (\w+)", text_of(ALERTS)))
 
 
+def test_a_team_s_redis_user_reaches_only_its_namespace(tmp_path: Path) -> None:
+    (pattern,) = re.findall(r"`(\S+)` in place of `gavel:\*`", text_of(PAGE))
+    (rights,) = re.findall(r"ACL SETUSER gavel .*>PASSWORD.*", text_of("deploy/stores.md"))
+    with closing(Redis(str(tmp_path))) as redis:
+        redis.cli(*rights.replace("gavel:*", pattern).split())
+        env = {"GAVEL_STORE": f"redis://gavel:PASSWORD@127.0.0.1:{redis.port}", "GAVEL_MODE": "efficiency"}
+        for command in ("exec a", "lock a", "job j --election a --once-per 1h"):
+            done = run(GAVEL, *command.split(), "--namespace", "shop", "--", "echo", "ran", env=env)
+            assert done.stdout == "ran\n" and "NOPERM" not in done.stderr, done.stderr
+        assert "NOPERM" in run(GAVEL, "lock", "a", "--namespace", "shop2", "--", "true", env=env).stderr
+
+
 def application(kind: str) -> str:
-    head, body = block_with(GUARDS[kind], PAGE).split("-> None:\n")
-    save = head + "-> None:\n" + block_with("while os.path.exists", PAGE) + body
-    return block_with("while True:", "README.md").replace("while True:", save + "while True:")
+    """It opens the port that the page assumes."""
+    save = block_with(*GUARDS[kind]).replace("-> None:\n", '-> None:\n    freeze("before-guard")\n')
+    save = re.sub(r"(?m)^( +).*INSERT", r'\1freeze("before-write")\n\g<0>', save)
+    listen = 'import socket\nlistener = socket.create_server(("", 8080))\n'
+    additions = listen + block_with("def freeze", PAGE) + save
+    return block_with("while True:", "README.md").replace("while True:", additions + "while True:")
 
 
 class Reader:
@@ -89,23 +95,28 @@ class Reader:
         self._cluster.load(name, root, {"Entrypoint": ["python3", "app.py"], "User": "10001", "Env": ["PATH=/usr/bin"]})
         return name
 
-    def sh(self, script: str, leader: str = "") -> str:
-        done = subprocess.run(["sh", "-euc", script], cwd=ROOT, env={**self._env, "LEADER": leader},
+    def sh(self, script: str, leader: str = "", place: str = "") -> str:
+        done = subprocess.run(["sh", "-euc", script], cwd=ROOT, env={**self._env, "LEADER": leader, "PLACE": place},
                               stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=PATIENCE_S)
         print(script, done.stdout, done.stderr)
         assert done.returncode == 0
         return done.stdout
 
-    def follow(self, words: str, leader: str = "") -> str:
-        return self.sh(block_with(words, PAGE), leader)
+    def follow(self, words: str, leader: str = "", place: str = "") -> str:
+        return self.sh(block_with(words, PAGE), leader, place)
+
+    def wake(self, pod: str, place: str) -> str:
+        """Returns what the application has logged by the time it asks again."""
+        logs = f"kubectl logs {pod} -c billing"
+        before = self.sh(logs)
+        self.follow('rm "/dev', pod, place)
+        members = f"kubectl exec {pod} -c gavel -- gavelctl members"
+        wait_until(lambda: re.search(rf"(?m)^{pod} .* ready ", self.sh(members)), 60, "it asks again", poll=1)
+        return self.sh(logs).removeprefix(before)
 
     def start_prometheus(self) -> PrometheusServer:
-        config = yaml.safe_load(block_with("scrape_configs", PAGE))
-        config["scrape_configs"][0]["kubernetes_sd_configs"][0].update(
-            kubeconfig_file=self._cluster.kubeconfig, namespaces={"names": [self._kind]})
-        (self._folder / "prometheus.yml").write_text(yaml.safe_dump(config))
         shutil.copy(Path(ROOT, ALERTS), self._folder)
-        return PrometheusServer(self._folder / "prometheus.yml", REPLICAS, PROMETHEUS)
+        return ClusterPrometheus(self._folder, self._cluster.kubeconfig, REPLICAS, [self._kind])
 
     def last_token(self) -> int:
         """The token of the last write that was accepted, or 0."""
@@ -126,10 +137,8 @@ class Reader:
 
 @pytest.fixture(scope="module")
 def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    if reason := skip_reason():
+    if reason := skip_reason() or ClusterPrometheus.skip_reason():
         pytest.skip(reason)
-    if not os.path.exists(PROMETHEUS):
-        pytest.skip("conda-forge's Prometheus is missing: sh tests/run.sh --long installs it")
     request.getfixturevalue("own_network")
     with closing(Cluster(str(tmp_path_factory.mktemp("cluster")))) as started:
         load_gavel(started, tmp_path_factory.mktemp("images"))
@@ -150,26 +159,32 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
             store.server.sql("CREATE TABLE charge (id serial, number int, token bigint)", role="app")
             reader.follow("postgres.sql")
         prometheus = stack.enter_context(closing(reader.start_prometheus()))
-        frozen, token = reader.next_leader(prometheus, 0)
+        leader, token = reader.next_leader(prometheus, 0)
         assert len(prometheus.query(f'up{{job="billing",namespace="{kind}"}}')) == REPLICAS
 
         find_leader = block_with("LEADER=", PAGE) + 'printf %s "$LEADER"'
-        wait_until(lambda: reader.sh(find_leader) == frozen, 60, "the page's command finds the leader", poll=1)
-        reader.follow("touch", frozen)
-        crashed, token = reader.next_leader(prometheus, token)
-        assert crashed != frozen
-        reader.follow("rm /dev", frozen)
-        assert f"`{REFUSALS[kind]}`" in text_of(PAGE)
-        wait_until(lambda: REFUSALS[kind] in reader.sh(f"kubectl logs {frozen} -c billing --tail 5"), 60,
-                   "the late write is refused", poll=1)
+        failed = set()
+        for place, error in ERRORS[kind].items():
+            wait_until(lambda: reader.sh(find_leader) == leader, 60, "the page's command finds the leader", poll=1)
+            frozen = leader
+            reader.follow("touch", frozen, place)
+            leader, token = reader.next_leader(prometheus, token)
+            assert leader != frozen
+            failed.add(frozen)
+            logged = reader.wake(frozen, place)
+            if kind == "postgres":
+                assert reader.follow("HAVING") == "", f"a late write was stored after the freeze {place}"
+            assert re.search(error, logged)
+        prometheus.wait_firing("GavelApplicationFails")
 
+        crashed = leader
         reader.follow("set image", crashed)
-        successor, token = reader.next_leader(prometheus, token)
-        queries = re.findall(r"^\| `(gavel_.*?)`", text_of(PAGE), re.MULTILINE)
-        for query, pods in zip(queries, [{successor}, {successor}, {crashed}, {frozen, crashed}, set()], strict=True):
+        leader, token = reader.next_leader(prometheus, token)
+        queries = re.findall(r"^\| `(\S*gavel_.*?)`", text_of(PAGE), re.MULTILINE)
+        for query, pods in zip(queries, [{leader}, {leader}, {crashed}, {*failed, crashed}, set()], strict=True):
             wait_until(lambda: {series["pod"] for series in prometheus.query(query)} == pods, 60, query, poll=0.5)
         assert prometheus.query('ALERTS{alertstate="firing",severity="critical"}') == []
-        assert "not-asked" in reader.follow("gavelctl history", crashed)
+        assert "port-closed" in reader.follow("gavelctl history", crashed)
 
         reader.follow("GAVEL_VALID_FOR")
         reader.follow("rollout status")

@@ -1,4 +1,4 @@
-"""The overlay `lease` and the commands for a Lease in deploy/kubernetes/README.md. There is no kubelet, so the tests
+"""The overlay `lease` and the commands for a Lease in deploy/kubernetes/advanced.md. There is no kubelet, so the tests
 run the containers' commands as processes."""
 
 import base64
@@ -113,7 +113,7 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     cluster.write_kubeconfig(f"{tmp_path}/config")
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config",
            "STORE": "kubernetes"}
-    page = [block_with(words, "deploy/kubernetes/README.md") for words in (
+    page = [block_with(words, "deploy/kubernetes/README.md", "deploy/kubernetes/advanced.md") for words in (
         "overlays/lease", "RoleBinding", "create secret", "startupProbe", "FOLLOW_POD", "fsGroup", "LEADER_LABEL")]
     for text in ("kubectl create deployment billing --image billing:1", *page):
         subprocess.run(["sh", "-eu", "-c", text], cwd=ROOT, env=env, check=True, timeout=120)

@@ -17,6 +17,12 @@ from kit.sidecar import Sidecar
 PATIENCE_S = 60
 
 
+def write_hasty_alerts(folder: Path, wait: str) -> None:
+    """The shipped alerts.yaml, in which each alert that waits does so for this time."""
+    rules = Path(ROOT, "deploy/monitoring/alerts.yaml").read_text()
+    (folder / "alerts.yaml").write_text(re.sub(r"(?m)^( +for:) \w+$", rf"\1 {wait}", rules))
+
+
 class PrometheusServer(Daemon):
     def __init__(self, config: Path, targets: int, program: str = "prometheus") -> None:
         """Returns when it has scraped so many targets. Its data and log are beside `config`."""
@@ -57,8 +63,7 @@ class Prometheus(PrometheusServer):
     """It has the shipped alerts, and scrapes five times a second. No alert waits over a second."""
 
     def __init__(self, folder: str, pods: Sequence[Sidecar]) -> None:
-        rules = Path(ROOT, "deploy/monitoring/alerts.yaml").read_text()
-        Path(folder, "alerts.yaml").write_text(re.sub(r"(?m)^( +for:) \w+$", r"\1 1s", rules))
+        write_hasty_alerts(Path(folder), "1s")
         targets = [{"targets": [f"127.0.0.1:{pod.health_port}"], "labels": {"instance": pod.identity}} for pod in pods]
         config = Path(folder, "prometheus.json")
         config.write_text(json.dumps({

@@ -10,8 +10,8 @@ from typing import NamedTuple
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 README = os.path.join(ROOT, "README.md")
 PAGES = ("README.md", "deploy/install.md", "deploy/stores.md", "deploy/jobs.md", "deploy/operations.md",
-         "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/members.md",
-         "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md", "deploy/README.md",
+         "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/kubernetes/advanced.md",
+         "deploy/members.md", "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md", "deploy/README.md",
          "deploy/frameworks.md", "deploy/troubleshooting.md", "deploy/upgrading.md", "deploy/migrating.md",
          "deploy/fencing.md")
 

@@ -1,0 +1,42 @@
+"""deploy/kubernetes/inject.yaml on a real API server."""
+
+import yaml
+
+from kit.clock import wait_until
+from kit.json_http import Json
+from kit.kubernetes import RealKubernetes
+from kit.readme import block_with, text_of
+
+POLICY = "deploy/kubernetes/inject.yaml"
+PAGE = "deploy/kubernetes/README.md"
+LEASE = {"gavel/election": "billing", "gavel/store": "kubernetes"}
+
+
+def patch_of_the_page(words: str) -> Json:
+    """The pod template in the `kubectl patch` command that contains these words."""
+    return dict(yaml.safe_load(block_with(words, PAGE).split("'")[1])["spec"]["template"])
+
+
+def pod(annotations: dict[str, str] | None, **spec: object) -> Json:
+    return {"metadata": {"name": "billing", "annotations": annotations},
+            "spec": {"containers": [{"name": "app", "image": "app:1"}], **spec}}
+
+
+def try_pod(server: RealKubernetes, manifest: Json) -> Json:
+    """The pod as it would be stored, or the refusal."""
+    return server.api("POST", "/api/v1/namespaces/default/pods?dryRun=All", manifest)[1]
+
+
+def install_policy(server: RealKubernetes) -> None:
+    for manifest in yaml.safe_load_all(text_of(POLICY)):
+        assert manifest["apiVersion"] == "admissionregistration.k8s.io/v1"
+        if manifest["kind"].startswith("Mutating"):
+            manifest["apiVersion"] += "beta1"  # the tests' server is older than 1.36
+        collection = (manifest["kind"].lower() + "s").replace("policys", "policies")
+        server.call("POST", f"/apis/{manifest['apiVersion']}/{collection}?fieldValidation=Strict", manifest)
+
+    def in_effect() -> bool:
+        good, bad = try_pod(server, pod(LEASE)), try_pod(server, pod({"gavel/election": "billing"}))
+        assert good.get("code") in (None, 503), good["message"]
+        return "initContainers" in good.get("spec", {}) and "message" in bad
+    wait_until(in_effect, 60, "both policies are in effect", poll=0.3)
