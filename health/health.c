@@ -4,6 +4,7 @@
 #include "base/memory.h"
 #include "health/metrics.h"
 #include "net/httpd.h"
+#include "publish/http_target.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -149,7 +150,7 @@ static void answer_leader(const struct health *health, const char *name, size_t 
     }
 }
 
-static void answer_leader_path(const struct health *health, const char *path,
+static void answer_leader_path(const struct health *health, const char *path, const char *query,
                                struct httpd_reply *reply) {
     char name[ELECTION_NAME_MAX + 1] = "";
     const char *segment = path + strlen(LEADER);
@@ -160,7 +161,13 @@ static void answer_leader_path(const struct health *health, const char *path,
             return;
         }
     }
-    answer_leader(health, name, strlen(name), reply);
+    if (!http_query_election(query, name)) {
+        answer_text(reply, 400, HTTP_TWO_ELECTIONS_TEXT "\n");
+    } else if (has_parameter(query, "work")) { /* this port is usually open to the network */
+        answer_text(reply, 400, "this port takes no work; announce it at /v1/leader on --http\n");
+    } else {
+        answer_leader(health, name, strlen(name), reply);
+    }
 }
 
 static void answer_metrics(const struct health *health, struct httpd_reply *reply) {
@@ -184,7 +191,7 @@ static void answer_path(const struct health *health, const char *path, const cha
     } else if (strcmp(path, "/metrics") == 0) {
         answer_metrics(health, reply);
     } else if (is_leader_path(path)) {
-        answer_leader_path(health, path, reply);
+        answer_leader_path(health, path, query, reply);
     } else {
         answer_text(
             reply, 404,

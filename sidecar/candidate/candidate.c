@@ -5,6 +5,7 @@
 #include "base/memory.h"
 #include "base/random.h"
 #include "base/timer.h"
+#include "candidate/outage.h"
 #include "candidate/predecessor.h"
 #include "election/app_queue.h"
 
@@ -14,7 +15,6 @@
 
 #define SLOTS_APART 25       /* odd, so that elections use every slot */
 #define APP_LOG_EVERY_MS 100 /* clients may attach or send `done` again and again */
-#define STORE_LOG_EVERY_MS 1000
 #define SLOW_LOG_EVERY_MS 60000
 
 struct candidate {
@@ -27,7 +27,7 @@ struct candidate {
     bool finished;
     struct app_queue app_events;
     struct predecessor predecessor;
-    struct log_limit store_limit;
+    struct outage outage;
     struct log_limit done_limit;
     struct log_limit lacks_app_limit;
 };
@@ -323,6 +323,17 @@ void candidates_advised(struct candidates *candidates, size_t election) {
     }
 }
 
+void candidates_take_advice(struct candidates *candidates, size_t election) {
+    assert(election < candidates->count);
+    struct candidate *candidate = &candidates->list[election];
+    /* The members observe each step, and may change their advice once more. */
+    while (candidate->advised && candidate->election.view.state == STATE_LEADER &&
+           !candidate->finished && !candidates->closing) {
+        struct election_event event = {.type = EVENT_TICK};
+        step(candidate, &event);
+    }
+}
+
 void candidates_drain(struct candidates *candidates) {
     for (size_t i = 0; i < candidates->count; i++) {
         struct election_event event = {.type = EVENT_DRAIN};
@@ -371,8 +382,7 @@ static void record_reply(struct candidate *candidate, const struct store_event *
     board_set_problem(entry_of(candidate), event->text);
     entry_of(candidate)->other_program = event->reply.other_program;
     uint64_t suppressed = 0;
-    if (event->text[0] != '\0' &&
-        log_allow(&candidate->store_limit, STORE_LOG_EVERY_MS, &suppressed)) {
+    if (outage_should_log(&candidate->outage, event->text, now.boot_ns, &suppressed)) {
         enum election_reason reason = event->reply.reason;
         bool warn = event->reply.outcome == OUTCOME_UNSURE || reason == REASON_FOREIGN_VALUE ||
                     reason == REASON_STORE_REFUSED;

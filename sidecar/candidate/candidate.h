@@ -51,6 +51,8 @@ void candidates_application_event(struct candidates *candidates, size_t election
 void candidates_resign(struct candidates *candidates, size_t election);
 /* The members' advice has changed. The election takes it in the next iteration of the loop. */
 void candidates_advised(struct candidates *candidates, size_t election);
+/* Makes a leader take its advice at once. Never call it from within a step. */
+void candidates_take_advice(struct candidates *candidates, size_t election);
 /* Drains all elections. May call `drained` before it returns. */
 void candidates_drain(struct candidates *candidates);
 

@@ -42,6 +42,62 @@ static void print_outcome(const struct arguments *arguments, enum role before) {
     json_decref(status);
 }
 
+static bool is_error(const struct gavel_line *reply, const char *code) {
+    return reply->kind == GAVEL_LINE_ERROR && strcmp(reply->word, code) == 0;
+}
+
+/* Returns the exit status. Prints why, unless that is 0. */
+static int check_reply(const struct arguments *arguments, enum gavel_result result,
+                       const struct gavel_line *reply) {
+    if (result != GAVEL_OK) {
+        return print_no_reply(arguments, result);
+    }
+    if (reply->kind == GAVEL_LINE_ERROR) {
+        return (arguments->leaving ? print_members_refusal : print_refusal)(arguments, reply);
+    }
+    if (reply->kind != GAVEL_LINE_OK) {
+        return print_no_reply(arguments, GAVEL_INVALID);
+    }
+    return 0;
+}
+
+/* A native sidecar gets its SIGTERM once the hook and the application have both ended. That signal
+ * ends the wait for announced work at the right moment, so the hook must not hold it up. A plain
+ * sidecar gets it right after the hook, which therefore waits if it has a --timeout. */
+static int leave(const struct arguments *arguments) {
+    int64_t deadline_ns = gavel_deadline_ns(arguments->timeout_ns);
+    struct gavel_line reply;
+    enum gavel_result result = request_send(arguments, "leave nowait", deadline_ns, &reply);
+    bool at_work = result == GAVEL_OK && is_error(&reply, "at-work");
+    /* Sidecars up to 0.5.0 know neither that word nor announced work. */
+    bool is_older =
+        result == GAVEL_OK && is_error(&reply, "bad-request") && !verb_is_refused(&reply);
+    if (at_work && !arguments->timeout_given) {
+        print_line("The lease is still held, because %s.", reply.text);
+        print_line(
+            "It is released after that work, or when the sidecar stops. Add --timeout to wait.");
+        return 0;
+    }
+    if (at_work) {
+        (void)fprintf(stderr, "%s resign: waiting, because %s\n", cli_program, reply.text);
+    }
+    if (at_work || is_older) {
+        result = request_send(arguments, "leave", deadline_ns, &reply);
+    }
+    if (at_work && result == GAVEL_TIMEOUT) {
+        (void)fprintf(stderr,
+                      "%s resign: the lease is still held after --timeout; it is released after "
+                      "the announced work, or when the sidecar stops\n",
+                      cli_program);
+        return EXIT_NO_ANSWER;
+    }
+    int status = check_reply(arguments, result, &reply);
+    if (status == 0) {
+        (void)puts("ok");
+    }
+    return status;
+}
+
 int cli_resign(int argc, char **argv) {
     struct arguments arguments = {
         .command = "resign",
@@ -51,10 +107,13 @@ int cli_resign(int argc, char **argv) {
             "sidecar competes again after a while.\n"
             "\n"
             "  --leaving        for a preStop hook: give up all elections, and from now on\n"
-            "                   lead only if no other replica can\n"
+            "                   lead only if no other replica can. A lease is kept until the\n"
+            "                   application has finished the work that it has announced.\n"
+            "                   The command waits for that only if you give --timeout\n"
             "  --election NAME  required if the sidecar has several elections\n"
             "\n"
-            "Exit status: 0 once nothing is held, 2 if there was no reply, 64 for a usage error.",
+            "Exit status: 0 once nothing is held but for announced work, 2 if there was no reply\n"
+            "or that work outlasts --timeout, 64 for a usage error.",
         .timeout_ns = 60 * NS_PER_S,
         .takes_election = true,
         .takes_leaving = true,
@@ -63,19 +122,17 @@ int cli_resign(int argc, char **argv) {
     if (!arguments_parse(&arguments, argc, argv, &status)) {
         return status;
     }
-    bool explains = !arguments.leaving && isatty(STDOUT_FILENO);
+    if (arguments.leaving) {
+        return leave(&arguments);
+    }
+    bool explains = isatty(STDOUT_FILENO);
     enum role before = explains ? ask_role(&arguments) : ROLE_UNKNOWN;
     struct gavel_line reply;
-    enum gavel_result result = request_send(&arguments, arguments.leaving ? "leave" : "resign",
-                                            gavel_deadline_ns(arguments.timeout_ns), &reply);
-    if (result != GAVEL_OK) {
-        return print_no_reply(&arguments, result);
-    }
-    if (reply.kind == GAVEL_LINE_ERROR) {
-        return (arguments.leaving ? print_members_refusal : print_refusal)(&arguments, &reply);
-    }
-    if (reply.kind != GAVEL_LINE_OK) {
-        return print_no_reply(&arguments, GAVEL_INVALID);
+    enum gavel_result result =
+        request_send(&arguments, "resign", gavel_deadline_ns(arguments.timeout_ns), &reply);
+    status = check_reply(&arguments, result, &reply);
+    if (status != 0) {
+        return status;
     }
     if (explains) {
         print_outcome(&arguments, before);

@@ -262,18 +262,19 @@ const struct option options[OPTION_COUNT] = {
                             .parse = parse_floor,
                             .print = print_floor,
                             .offset = AT(token_floor)},
-    [OPTION_ASK_TIMEOUT] = {.name = "ask-timeout",
-                            .topic = TOPIC_APPLICATION,
-                            .value = "TIME|off",
-                            .default_text = "off",
-                            .help = "for an application that polls: let others lead if it has "
-                                    "not asked who leads for this long. Must be longer than "
-                                    "the time between two requests, work included",
-                            .parse = parse_time_or_off,
-                            .print = print_time_or_off,
-                            .offset = AT(ask_timeout_ns),
-                            .min = 2 * NS_PER_S,
-                            .max = 24 * HOUR_NS},
+    [OPTION_ASK_TIMEOUT] =
+        {.name = "ask-timeout",
+         .topic = TOPIC_APPLICATION,
+         .value = "TIME|off",
+         .default_text = "off",
+         .help = "for an application that polls: let others lead if it has "
+                 "not asked who leads for this long. Must be longer than "
+                 "the time between two requests, apart from work that is announced with ?work=TIME",
+         .parse = parse_time_or_off,
+         .print = print_time_or_off,
+         .offset = AT(ask_timeout_ns),
+         .min = 2 * NS_PER_S,
+         .max = 24 * HOUR_NS},
     [OPTION_FOLLOW_PORT] = {.name = "follow-port",
                             .topic = TOPIC_APPLICATION,
                             .value = "PORT|off",

@@ -1,6 +1,7 @@
 #include "members/asking.h"
 
 #include "members/beat.h"
+#include "members/work.h"
 
 #define WINDOW_TTLS 12     /* by default two minutes, for applications that ask once a minute */
 #define SERIES_NS NS_PER_S /* a shorter burst of asks may come from a start script */
@@ -27,10 +28,18 @@ static bool has_enough_asks(const struct group *group) {
            asking->last_ns - asking->first_ns >= SERIES_NS;
 }
 
+/* Whether the series is more than a burst, after which the application would time out again. */
+static bool asks_steadily(const struct group *group) {
+    const struct asking *asking = &group->asking;
+    return asks_all_the_time(asking) ||
+           asking->last_ns - asking->first_ns >= group->config.ask_timeout_ns;
+}
+
 static void extend_series(struct group *group) {
     struct asking *asking = &group->asking;
     int64_t now_ns = group->now.boot_ns;
-    if (asking->last_ns == 0 || now_ns - asking->last_ns >= window_ns(group)) {
+    bool after_gap = asking->last_ns == 0 || now_ns - asking->last_ns >= window_ns(group);
+    if (after_gap && !group->self.asked) { /* announced work bridges a gap */
         asking->first_ns = now_ns;
     }
     asking->last_ns = now_ns;
@@ -39,7 +48,9 @@ static void extend_series(struct group *group) {
 void asking_note_ask(struct group *group, bool open) {
     group->asking.open = open;
     extend_series(group);
-    if (!group->self.asked && has_enough_asks(group)) {
+    bool turns_asked = !group->self.asked && has_enough_asks(group);
+    bool turns_steady = group->self.asked_briefly && asks_steadily(group);
+    if (turns_asked || turns_steady) {
         group_wake_at(group, group->now.boot_ns);
     }
 }
@@ -60,6 +71,9 @@ void asking_note_attachment(struct group *group, bool attached) {
 }
 
 void asking_note_port(struct group *group, enum port_state port) {
+    if (port == PORT_CLOSED && !group->asking.port_closed) {
+        group->asking.port_closed_ns = group->now.boot_ns;
+    }
     group->asking.port_closed = port == PORT_CLOSED;
     group->asking.port_was_open |= port == PORT_OPEN;
     group_wake_at(group, group->now.boot_ns);
@@ -72,11 +86,15 @@ void asking_step(struct group *group) {
         extend_series(group);
     }
     int64_t since_ns = max_i64(asking->last_ns, group->started_ns);
-    bool quiet = group_reached(group, since_ns + window_ns(group));
+    bool quiet = group_reached(group, since_ns + window_ns(group)) && !work_is_in_progress(group);
     bool asked = !quiet && (self->asked || has_enough_asks(group));
-    if (asked && !self->asked && group->held_count == 0) {
-        beat_soon(group, false); /* the others need to know before the next race */
+    bool was_steady = self->asked && !self->asked_briefly;
+    bool steady = asked && (was_steady || asks_steadily(group));
+    bool has_news = (asked && !self->asked) || (steady && !was_steady);
+    if (has_news && group->held_count == 0) {
+        beat_soon(group, false); /* the others need to know before the next race or step down */
     }
+    self->asked_briefly = asked && !steady;
     self->asked = asked;
     self->quiet = quiet && group->config.election->require_app != APP_RULE_NEVER;
 }

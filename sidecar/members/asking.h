@@ -14,7 +14,7 @@ void asking_note_ask(struct group *group, bool open);
 void asking_note_attachment(struct group *group, bool attached);
 void asking_note_port(struct group *group, enum port_state port);
 
-/* Updates `asked` and `quiet` in our record. */
+/* Updates `asked`, `asked_briefly` and `quiet` in our record. */
 void asking_step(struct group *group);
 
 /* CAUSE_PORT_CLOSED, CAUSE_NOT_ASKED or CAUSE_NONE. */

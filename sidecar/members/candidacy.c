@@ -7,6 +7,7 @@
 #include "members/overlap.h"
 #include "members/rank.h"
 #include "members/steady.h"
+#include "members/work.h"
 
 #include <string.h>
 
@@ -230,6 +231,8 @@ static void update_standing(struct group *group, struct candidacy *candidacy) {
     candidacy->standing =
         (struct board_standing){.holder_address = holder_address(group, candidacy),
                                 .second_leader = second_leader,
+                                .work_until_ns = work_deadline_ns(group, candidacy),
+                                .ends_soon = candidacy->ends_soon,
                                 .holder_doubt = doubt,
                                 .holder_not_asked = not_asked,
                                 .condition = member_cause_condition(group->self.cause),
@@ -239,15 +242,18 @@ static void update_standing(struct group *group, struct candidacy *candidacy) {
 
 void candidacy_advise(struct group *group, struct candidacy *candidacy) {
     struct election_advice before = candidacy->advice, *advice = &candidacy->advice;
+    bool ended_soon = candidacy->ends_soon; /* the election's next step puts it on the page */
+    work_step(group, candidacy);
     advice->pending = group->pending;
-    advice->paused = !group->config.guest &&
+    advice->paused = !group->config.guest && !work_defers_step_down(group, candidacy) &&
                      roster_is_paused(&group->roster, group->self.identity,
                                       candidacy_name(group, candidacy), group->now.real_ns);
     group->paused_count = group->paused_count - before.paused + advice->paused;
     rank_advise(group, candidacy, advice);
     update_standing(group, candidacy);
     if (advice->pending != before.pending || advice->paused != before.paused ||
-        advice->graces != before.graces || advice->step_down_token != before.step_down_token) {
+        candidacy->ends_soon != ended_soon || advice->graces != before.graces ||
+        advice->step_down_token != before.step_down_token) {
         group->config.advised(group->config.context, (size_t)(candidacy - group->candidacies));
     }
 }

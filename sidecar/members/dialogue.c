@@ -124,15 +124,16 @@ static void start_resume(struct client *client, const struct span words[WORDS_MA
 }
 
 static void start_leave(struct client *client, const struct span words[WORDS_MAX], size_t count) {
-    (void)words;
-    if (!check_count(client, count, 0, 0, "leave takes no arguments")) {
+    struct order_request request = {.kind = ORDER_LEAVE, .no_wait = span_is(words[0], "nowait")};
+    if (count > 1 || (count == 1 && !request.no_wait)) {
+        client_refuse(client, ERROR_BAD_REQUEST, "this request must be leave [nowait]");
         return;
     }
     if (client->setup->board->count == 0) { /* a preStop hook must not fail */
         client_count_ok(client);
         client_send(client, "ok\n", strlen("ok\n"));
     } else {
-        begin(client, NULL, &(struct order_request){.kind = ORDER_LEAVE});
+        begin(client, NULL, &request);
     }
 }
 

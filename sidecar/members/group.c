@@ -10,6 +10,7 @@
 #include "members/rank.h"
 #include "members/steady.h"
 #include "members/transfer.h"
+#include "members/work.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -140,6 +141,30 @@ void group_asked(struct group *group, bool open, struct instant now) {
     asking_note_ask(group, open);
 }
 
+void group_end_work(struct group *group, size_t election, struct instant now) {
+    assert(election < group->config.election_count);
+    struct candidacy *candidacy = &group->candidacies[election];
+    group->now = now;
+    if (!candidacy->leads && candidacy->work.until_ns == 0) {
+        return;
+    }
+    candidacy->work.until_ns = 0;
+    /* We must not step down for a timeout that this very request has ended. */
+    asking_step(group);
+    update_cause(group);
+    candidacy_advise(group, candidacy);
+}
+
+void group_begin_work(struct group *group, size_t election, int64_t length_ns, struct instant now) {
+    assert(election < group->config.election_count && length_ns > 0);
+    struct candidacy *candidacy = &group->candidacies[election];
+    assert(candidacy->leads);
+    group->now = now;
+    candidacy->work = (struct work){
+        .until_ns = now.boot_ns + length_ns, .length_ns = length_ns, .token = candidacy->token};
+    candidacy_advise(group, candidacy);
+}
+
 void group_set_port(struct group *group, enum port_state port, struct instant now) {
     group->now = now;
     asking_note_port(group, port);
@@ -187,11 +212,18 @@ bool group_has_stopped(const struct group *group) {
 
 static void step_leave(struct group *group, struct order *order) {
     for (size_t i = 0; i < group->config.election_count; i++) {
-        if (group->candidacies[i].must_release) {
+        const struct candidacy *candidacy = &group->candidacies[i];
+        bool skipped = order->request.no_wait && work_defers_step_down(group, candidacy);
+        if (candidacy->must_release && !skipped) {
             return;
         }
     }
-    order_succeed(group, order);
+    char work[WORK_TEXT_SIZE];
+    if (order->request.no_wait && work_describe(group, ALL_ELECTIONS, work)) {
+        order_fail(group, order, "at-work", "%s", work);
+    } else {
+        order_succeed(group, order);
+    }
 }
 
 static const struct order_rules *rules_of(const struct order *order) {

@@ -17,6 +17,7 @@
  *     rank.c, spread.c    the rule: graces, steps down, shares
  *     steady.c            how long each member has worked, and how often it has failed
  *     asking.c            whether an application that only polls is running
+ *     work.c              the work that it has announced, for which a step down waits
  *     overlap.c           whether two members lead at once
  *     candidacy.c         follows one election, and sets its advice and its part of the board
  *     roster.c, record.c  this sidecar's copy of the records, and their formats
@@ -45,6 +46,12 @@ void group_set_cause(struct group *group, enum member_cause cause, struct instan
 /* The application has asked who leads, or has opened or closed a long poll or a watch. `open`: one
  * of these is open now. It calls no callback. */
 void group_asked(struct group *group, bool open, struct instant now);
+/* The application has finished its announced work, if it had any. Call group_asked() first. A step
+ * down that has waited for the work is in the advice afterwards. */
+void group_end_work(struct group *group, size_t election, struct instant now);
+/* It begins work that may take this long. The election must have taken its latest advice, and must
+ * still lead. */
+void group_begin_work(struct group *group, size_t election, int64_t length_ns, struct instant now);
 /* The port of --follow-port has changed. */
 void group_set_port(struct group *group, enum port_state port, struct instant now);
 

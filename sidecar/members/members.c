@@ -15,6 +15,7 @@
 
 #define SUCCESSOR_FIRST_NS (20 * NS_PER_MS) /* before a leader that exits deletes its record */
 #define PORT_INTERVAL_NS NS_PER_S
+#define OVERRUN_LOG_EVERY_MS 10000
 #define STOP_MAX_NS (500 * NS_PER_MS)
 
 struct members {
@@ -29,6 +30,7 @@ struct members {
     bool troubled;    /* the log has said that the records cannot be used */
     bool overlapping; /* the log has said that two members lead */
     enum member_cause logged_cause;
+    struct log_limit overrun_limit;
 
     struct timer port_timer;
     enum port_state port;
@@ -83,10 +85,14 @@ static void show_trouble(struct members *members) {
     set_warning(members, WARNING_ADDRESS_NOT_UNIQUE, address_is_shared(&members->group));
 }
 
+static void show_standing(struct members *members, size_t election) {
+    members->setup.board->entries[election].standing =
+        members->group.candidacies[election].standing;
+}
+
 static void show_standings(struct members *members) {
-    struct board *board = members->setup.board;
-    for (size_t i = 0; i < board->count; i++) {
-        board->entries[i].standing = members->group.candidacies[i].standing;
+    for (size_t i = 0; i < members->setup.board->count; i++) {
+        show_standing(members, i);
     }
 }
 
@@ -131,6 +137,21 @@ static void on_advised(void *context, size_t election) {
                   LOG_TEXT("for", successor != NULL ? successor->record.identity : ""));
     }
     members->setup.advised(members->setup.context, election);
+}
+
+/* group_config.overran */
+static void on_overran(void *context, size_t election) {
+    struct members *members = context;
+    const struct candidacy *candidacy = &members->group.candidacies[election];
+    uint64_t suppressed;
+    if (log_allow(&members->overrun_limit, OVERRUN_LOG_EVERY_MS, &suppressed)) {
+        log_event(LOG_WARN, "work-overrun",
+                  LOG_TEXT("election", candidacy_name(&members->group, candidacy)),
+                  LOG_NUMBER("announced_ms", candidacy->work.length_ns / NS_PER_MS),
+                  LOG_TEXT("detail", "the announced time is over, so a handover no longer waits; "
+                                     "announce more time, and end the work with work=0s"),
+                  LOG_NUMBER("suppressed", suppressed));
+    }
 }
 
 /* group_config.reply */
@@ -221,7 +242,7 @@ void members_observe(struct members *members, size_t election, const struct elec
     if (held && !candidacy->holds) {
         members->released_ns = members->group.now.boot_ns;
     }
-    members->setup.board->entries[election].standing = candidacy->standing;
+    show_standing(members, election);
     arm(members);
 }
 
@@ -247,6 +268,18 @@ void members_set_cause(struct members *members, enum member_cause cause) {
 
 void members_asked(struct members *members, bool open) {
     group_asked(&members->group, open, clock_now());
+    arm(members);
+}
+
+void members_end_work(struct members *members, size_t election) {
+    group_end_work(&members->group, election, clock_now());
+    show_standing(members, election);
+    arm(members);
+}
+
+void members_begin_work(struct members *members, size_t election, int64_t length_ns) {
+    group_begin_work(&members->group, election, length_ns, clock_now());
+    show_standing(members, election);
     arm(members);
 }
 
@@ -294,6 +327,7 @@ struct members *members_create(const struct members_setup *setup) {
     uint64_t random;
     random_bytes(&random, sizeof random);
     config.advised = on_advised;
+    config.overran = on_overran;
     config.reply = on_reply;
     config.context = members;
     members->setup = *setup;

@@ -19,6 +19,7 @@ struct order_request {
     char identity[IDENTITY_MAX + 1]; /* whom it is about */
     int64_t for_ms;                  /* of a pause; 0: no end */
     bool force;
+    bool no_wait; /* a leave is answered without waiting for announced work */
 };
 
 enum order_phase { ORDER_READING, ORDER_WRITING, ORDER_WAITING, ORDER_OVER };

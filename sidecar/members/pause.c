@@ -2,6 +2,7 @@
 
 #include "members/beat.h"
 #include "members/rank.h"
+#include "members/work.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -137,6 +138,36 @@ static void step_pause_writing(struct group *group, struct order *order) {
     }
 }
 
+static void await_confirmation(struct group *group, struct order *order) {
+    const struct order_request *request = &order->request;
+    char work[WORK_TEXT_SIZE];
+    bool at_work =
+        order_member(group, order) == &group->self && work_describe(group, request->election, work);
+    bool ended = has_ended(group, &order->pause);
+    if (ended && at_work) {
+        order_fail(group, order, "pause-unconfirmed",
+                   "the pause ended without effect, because %s; use a longer --for", work);
+    } else if (ended) {
+        order_fail(group, order, "pause-unconfirmed",
+                   "the pause ended before %s confirmed it; use a longer --for", request->identity);
+    } else if (!roster_is_paused(&group->roster, order->pause.identity, order->pause.election,
+                                 group->now.real_ns)) {
+        order_fail(group, order, "pause-unconfirmed",
+                   "the pause is gone: %s was resumed, or the store has lost its data",
+                   request->identity);
+    } else if (at_work) {
+        begin_waiting(group, order); /* the time for the step down counts from the work's end */
+        order_report(group, order, "the pause is stored; %s, and steps down after it", work);
+    } else if (group_reached(group, order->deadline_ns)) {
+        order_fail(group, order, "pause-unconfirmed",
+                   "the pause is stored, but %s has not confirmed it; see gavelctl members. A "
+                   "leader first finishes the work that it has announced",
+                   request->identity);
+    } else {
+        order_report(group, order, "the pause is stored; %s will confirm it", request->identity);
+    }
+}
+
 static void step_pause(struct group *group, struct order *order) {
     const struct order_request *request = &order->request;
     struct pause_record *pause = &order->pause;
@@ -156,20 +187,8 @@ static void step_pause(struct group *group, struct order *order) {
     }
     if (confirms(group, order, true)) {
         order_succeed(group, order);
-    } else if (has_ended(group, pause)) {
-        order_fail(group, order, "pause-unconfirmed",
-                   "the pause ended before %s confirmed it; use a longer --for", request->identity);
-    } else if (!roster_is_paused(&group->roster, pause->identity, pause->election,
-                                 group->now.real_ns)) {
-        order_fail(group, order, "pause-unconfirmed",
-                   "the pause is gone: %s was resumed, or the store has lost its data",
-                   request->identity);
-    } else if (group_reached(group, order->deadline_ns)) {
-        order_fail(group, order, "pause-unconfirmed",
-                   "the pause is stored, but %s has not confirmed it; see gavelctl members",
-                   request->identity);
     } else {
-        order_report(group, order, "the pause is stored; %s will confirm it", request->identity);
+        await_confirmation(group, order);
     }
 }
 

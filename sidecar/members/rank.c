@@ -6,12 +6,15 @@
 #include "members/beat.h"
 #include "members/spread.h"
 #include "members/steady.h"
+#include "members/work.h"
 
 #include <stdlib.h>
 #include <string.h>
 
 #define UNREADY_NS (3 * NS_PER_S)
 #define TOGETHER_NS (2500 * NS_PER_MS) /* applications that stall so far apart stall together */
+#define WARMED_UP_NS (10 * NS_PER_S)   /* of leading; a port that closes later means a crash */
+#define UNSTARTED_NS (15 * NS_PER_S)   /* see accepts_brief_asks() */
 #define UNREADY_STEPS_MAX 8
 #define UNTRIED_STEPS 3   /* in which a member that has not led unready should have taken over */
 #define UNREADY_MEMORY 64 /* times our patience: for so long, stepping down unready counts */
@@ -247,14 +250,51 @@ static int64_t unready_due_ns(const struct group *group, const struct candidacy 
     return due_ns;
 }
 
+/* Whether the application is known to be neither slow nor warming up. More patience would then only
+ * make the next failure cost more. */
+static bool app_has_failed(const struct group *group, const struct candidacy *candidacy) {
+    enum member_cause cause = asking_cause(group);
+    if (cause == CAUSE_NONE || !asking_app_is_down(group)) {
+        return false;
+    }
+    if (candidacy->work.token == candidacy->token) {
+        return true;
+    }
+    return cause == CAUSE_PORT_CLOSED &&
+           group->asking.port_closed_ns >= candidacy->leads_since_ns + WARMED_UP_NS;
+}
+
+/* Two timers that ask a moment apart make a member ready. If that were enough, leadership would
+ * reach each replica just after its timers, and the work would never run. But an application that
+ * has never started must not keep the lock for the whole of a long timeout. */
+static bool accepts_brief_asks(struct group *group, const struct member *member) {
+    if (group->self.cause == CAUSE_PORT_CLOSED) {
+        return true;
+    }
+    return group->asking.last_ns == 0 && group->config.ask_timeout_ns > UNSTARTED_NS &&
+           group_reached(group, member->same_since_ns + UNSTARTED_NS);
+}
+
+/* Lets the last reading of the page expire while we wait to step down, instead of afterwards. */
+static void expect_step_down(struct group *group, struct candidacy *candidacy, int64_t due_ns) {
+    if (asking_cause(group) != CAUSE_NONE && asking_app_is_down(group) &&
+        group_reached(group, max_i64(due_ns, candidacy->next_try_ns) - UNREADY_NS)) {
+        candidacy->ends_soon = true;
+    }
+}
+
 /* Applications often stall together and recover together, for example with their database. So the
  * member must have been ready for a while, and a fresh read must show that it still is. */
-static bool replaces_silent_app(struct group *group, const struct candidacy *candidacy,
+static bool replaces_silent_app(struct group *group, struct candidacy *candidacy,
                                 const struct member *member) {
     int64_t due_ns = unready_due_ns(group, candidacy, member);
     due_ns = max_i64(due_ns, member->same_since_ns + UNREADY_NS);
     /* With a long ttl or a slow store, its record is late to show a stall. */
     due_ns = max_i64(due_ns, group->cause_since_ns + TOGETHER_NS + beat_urgent_delay_ns(group));
+    bool suitable = !member->record.asked_briefly || accepts_brief_asks(group, member);
+    if (suitable) {
+        expect_step_down(group, candidacy, due_ns);
+    }
     if (!asking_app_is_down(group) || !group_reached(group, due_ns)) {
         return false;
     }
@@ -262,10 +302,10 @@ static bool replaces_silent_app(struct group *group, const struct candidacy *can
     if (!fresh && group->roster.exchange == NULL) {
         beat_read_now(group); /* it risks only a lease that we are about to give up */
     }
-    return fresh;
+    return fresh && suitable;
 }
 
-static bool replaces_unfit(struct group *group, const struct candidacy *candidacy,
+static bool replaces_unfit(struct group *group, struct candidacy *candidacy,
                            const struct member *member) {
     bool leaving = condition_of(&group->self) == CONDITION_LEAVING;
     /* Our predecessor may be dead. If it has released the lock, its record would show that. */
@@ -285,7 +325,9 @@ static bool replaces_unfit(struct group *group, const struct candidacy *candidac
     if (member_cause_is_from_app(group->self.cause)) {
         return replaces_silent_app(group, candidacy, member);
     }
-    return group_reached(group, unready_due_ns(group, candidacy, member));
+    int64_t due_ns = unready_due_ns(group, candidacy, member);
+    expect_step_down(group, candidacy, due_ns);
+    return group_reached(group, due_ns);
 }
 
 /* A third member would win the race if it did not know yet that it has to wait. */
@@ -314,9 +356,8 @@ static bool is_due_share(struct group *group, const struct candidacy *candidacy,
 }
 
 /* Whether we step down for a member that outranks us, and why. */
-static bool gives_way(struct group *group, const struct candidacy *candidacy,
-                      const struct member *member, struct member_state state,
-                      enum election_reason *reason) {
+static bool gives_way(struct group *group, struct candidacy *candidacy, const struct member *member,
+                      struct member_state state, enum election_reason *reason) {
     if (replaces_unfit(group, candidacy, member)) {
         *reason = condition_of(&group->self) == CONDITION_LEAVING ? REASON_LEAVING : REASON_UNREADY;
         return true;
@@ -335,7 +376,7 @@ static bool gives_way(struct group *group, const struct candidacy *candidacy,
     return share || preempts(group, candidacy, member);
 }
 
-static const struct member *better_successor(struct group *group, const struct candidacy *candidacy,
+static const struct member *better_successor(struct group *group, struct candidacy *candidacy,
                                              enum election_reason *reason) {
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
@@ -356,12 +397,15 @@ static void forget_unready(struct candidacy *candidacy) {
 
 static void advise_leader(struct group *group, struct candidacy *candidacy,
                           struct election_advice *advice) {
+    if (app_has_failed(group, candidacy)) {
+        candidacy->unready_steps = 0;
+    }
     enum election_reason reason = REASON_TRANSFERRED;
     const struct member *successor = transfer_successor(group, candidacy);
     if (successor == NULL) {
         successor = better_successor(group, candidacy, &reason);
     }
-    if (successor == NULL) {
+    if (successor == NULL || work_defers_step_down(group, candidacy)) {
         return;
     }
     advice->step_down_token = candidacy->token;
@@ -379,10 +423,11 @@ static void advise_leader(struct group *group, struct candidacy *candidacy,
 void rank_advise(struct group *group, struct candidacy *candidacy, struct election_advice *advice) {
     rank_settle(group, candidacy);
     advice->graces = graces_for(group, candidacy);
+    candidacy->ends_soon = false;
     if (!candidacy->holds || advice->step_down_token == candidacy->token) {
         return;
     }
-    if (candidacy->must_release) {
+    if (candidacy->must_release && !work_defers_step_down(group, candidacy)) {
         advice->step_down_token = candidacy->token;
         advice->reason = REASON_LEAVING;
         candidacy->successor = 0;

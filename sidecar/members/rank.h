@@ -22,7 +22,7 @@ void rank_spread(struct group *group);
 void rank_new_holder(struct group *group, struct candidacy *candidacy);
 /* Call it before our cause changes, and before our grant stops leading. */
 void rank_settle(struct group *group, struct candidacy *candidacy);
-/* Sets the graces and the step down. */
+/* Sets the graces, the step down and candidacy->ends_soon. */
 void rank_advise(struct group *group, struct candidacy *candidacy, struct election_advice *advice);
 
 #endif

@@ -106,6 +106,7 @@ static void format_options(const struct member_record *record, char word[RECORD_
                  {'s', record->spread},
                  {'a', record->asked},
                  {'q', record->quiet},
+                 {'b', record->asked_briefly},
                  {'l', record->leads},
                  {'o', record->overlaps},
                  {'t', record->cause == CAUSE_NOT_ASKED},
@@ -314,6 +315,7 @@ static void read_options(struct reader *reader, struct member_record *record) {
     record->spread = strchr(word, 's') != NULL;
     record->asked = strchr(word, 'a') != NULL;
     record->quiet = strchr(word, 'q') != NULL;
+    record->asked_briefly = strchr(word, 'b') != NULL;
     record->leads = strchr(word, 'l') != NULL;
     record->overlaps = strchr(word, 'o') != NULL;
     if (record->cause == CAUSE_POD_NOT_READY && strchr(word, 'c') != NULL) {

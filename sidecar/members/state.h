@@ -34,7 +34,16 @@ struct group_config {
     void (*advised)(void *context, size_t election);
     /* A line for the caller of an order, without the newline. */
     void (*reply)(void *context, uint64_t caller, const char *line, bool last);
+    /* The time of the announced work is over, and the application has not ended it. May be NULL. */
+    void (*overran)(void *context, size_t election);
     void *context;
+};
+
+/* The last piece of work that the application has announced in one election. */
+struct work {
+    int64_t until_ns; /* 0: it has ended */
+    int64_t length_ns;
+    uint64_t token; /* of the grant under which it began; 0: there has been none */
 };
 
 /* This replica's place in one election. Identities are hashes. */
@@ -64,9 +73,11 @@ struct candidacy {
     uint64_t led_token; /* of the last grant that has led; 0: none */
     uint64_t predecessor, predecessor_token;
     uint64_t successor; /* for whom we step down */
+    struct work work;
 
     /* Our steps down. */
     const char *why_left; /* of the last one, for the history; NULL: there was none */
+    bool ends_soon;       /* one is near, because our application has failed */
     bool gave_way;        /* for a better member, and nobody has taken over yet */
     unsigned char refusals, unready_steps;
     int64_t next_try_ns;
@@ -124,6 +135,7 @@ struct asking {
     bool open;                 /* a long poll or a watch is */
     size_t attached_count;     /* elections with an attached application */
     bool port_closed, port_was_open;
+    int64_t port_closed_ns; /* when it last closed */
 };
 
 struct group {

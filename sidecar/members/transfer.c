@@ -3,6 +3,7 @@
 #include "base/minmax.h"
 #include "members/beat.h"
 #include "members/rank.h"
+#include "members/work.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -190,7 +191,8 @@ static void report_progress(struct group *group, struct order *order,
         order_report(group, order, "%s has the lease, and will confirm that it leads",
                      order->transfer.target);
     } else if (awaited == NULL && order_member(group, order) != NULL) {
-        order_report(group, order, "%s is handing over", holder_name(group, candidacy));
+        order_report(group, order, "%s is handing over, after any work that it has announced",
+                     holder_name(group, candidacy));
     } else {
         order_report(group, order, "%s works on until %s has seen the request",
                      holder_name(group, candidacy),
@@ -207,12 +209,26 @@ static bool target_is_silent(struct group *group, const struct order *order) {
            group->roster.read_ns >= begin_ns;
 }
 
+/* We lead, so we know that the request waits for our application, and when it is too late. */
+static void await_work(struct group *group, struct order *order, const struct cell *cell,
+                       const char *work) {
+    if (group_reached(group, cell->unseen_ns + cell->transfer.begin_ms * NS_PER_MS)) {
+        order_fail(group, order, "transfer-failed",
+                   "the request has expired, because %s. Try again, or use gavelctl pause, which "
+                   "takes effect after work of any length",
+                   work);
+    } else {
+        order_report(group, order, "%s, and hands over after it", work);
+    }
+}
+
 static void step_waiting(struct group *group, struct order *order,
                          const struct candidacy *candidacy) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
     const char *target = order->transfer.target;
     bool ours = cell != NULL && cell->transfer.id == order->transfer.id;
     bool target_holds = candidacy->held && candidacy->holder == record_hash(target);
+    char work[WORK_TEXT_SIZE];
     if (ours ? cell->transfer.done : target_holds) {
         /* Our own answers should name the new leader before the caller asks for them. */
         if (target_holds || group_reached(group, cell->changed_ns + group_ttl_ns(group) / 2)) {
@@ -230,9 +246,12 @@ static void step_waiting(struct group *group, struct order *order,
     } else if (!target_holds && target_is_silent(group, order)) {
         order_fail(group, order, "transfer-failed",
                    "%s has not seen the request, and may be down; the leader stays", target);
+    } else if (!target_holds && work_describe(group, order->request.election, work)) {
+        await_work(group, order, cell, work);
     } else if (group_reached(group, order->deadline_ns)) {
         order_fail(group, order, "transfer-failed",
-                   "the request has expired, and %s does not lead yet; see gavelctl status",
+                   "the request has expired, and %s does not lead yet; see gavelctl status on the "
+                   "leader, which may have announced work",
                    target);
     } else {
         report_progress(group, order, candidacy);

@@ -522,6 +522,17 @@ static void on_asked(void *context) {
                   sidecar->counters.waiters > 0 || sidecar->counters.watchers > 0);
 }
 
+/* board.announce_work. A step down that is due comes between two pieces of work. Otherwise a busy
+ * application would put it off for ever. */
+static void on_work_announced(void *context, size_t election, int64_t length_ns) {
+    const struct sidecar *sidecar = context;
+    members_end_work(sidecar->members, election);
+    candidates_take_advice(sidecar->candidates, election);
+    if (length_ns > 0 && board_glance(&sidecar->board.entries[election]).leader) {
+        members_begin_work(sidecar->members, election, length_ns);
+    }
+}
+
 /* members_setup.advised */
 static void on_advised(void *context, size_t election) {
     const struct sidecar *sidecar = context;
@@ -561,6 +572,7 @@ static void create_members(struct sidecar *sidecar) {
     sidecar->board.history_json = board_history_json;
     sidecar->board.survey = board_survey;
     sidecar->board.asked = on_asked;
+    sidecar->board.announce_work = on_work_announced;
 }
 
 static void on_locks_told(void *context) {
@@ -866,7 +878,8 @@ static bool start(struct sidecar *sidecar) {
     log_event(LOG_INFO, "started", LOG_TEXT("identity", config->identity),
               LOG_TEXT("store", sidecar->store_type->kind), LOG_TEXT("mode", sidecar->board.mode),
               LOG_NUMBER("ttl_ms", config->ttl_ns / NS_PER_MS),
-              LOG_NUMBER("elections", config->election_count));
+              LOG_NUMBER("elections", config->election_count), LOG_TEXT("version", build_version()),
+              LOG_TEXT("namespace", sidecar->board.namespace_));
     return true;
 }
 

@@ -124,6 +124,14 @@ int64_t board_unplanned_change_ms(const struct board *board, const struct board_
     return max_i64(entry->recent.unplanned_ms, survey.unplanned_ms);
 }
 
+int64_t board_work_ms(const struct board_entry *entry, const struct answer *answer) {
+    if (!answer->leader || entry->standing.work_until_ns == 0) {
+        return 0;
+    }
+    int64_t left_ns = max_i64(0, entry->standing.work_until_ns - clock_now().boot_ns);
+    return (left_ns + NS_PER_MS - 1) / NS_PER_MS;
+}
+
 enum condition board_condition(const struct board_entry *entry) {
     return entry->view.sit_out != SIT_OUT_NONE ? CONDITION_OUT : entry->standing.condition;
 }
@@ -219,6 +227,12 @@ void board_detail(const struct board_entry *entry, const struct answer *answer, 
         pending_detail(&entry->view, text, size);
         return;
     }
+    int64_t work_ms = board_work_ms(entry, answer);
+    if (work_ms > 0 && entry->problem == NULL) {
+        snprintf(text, size, "a handover would wait up to %.1f s for announced work",
+                 (double)work_ms / 1000);
+        return;
+    }
     const char *explanation = explain(entry, answer);
     bool both = explanation != NULL && entry->problem != NULL;
     const char *sit_out = answer->state != STATE_RESIGNING && !entry->observes
@@ -297,6 +311,7 @@ void board_json(const struct board *board, const struct board_entry *entry,
     put_standing(json, board, entry, answer);
     bool has_problem = answer->state == STATE_UNKNOWN || entry->problem != NULL;
     json_put(json, "store_problem", has_problem ? "true" : "false");
+    json_put_number(json, "work_ms", board_work_ms(entry, answer));
     json_append(json, "}");
 }
 
@@ -374,7 +389,8 @@ void board_publish(struct board *board, struct board_entry *entry, const struct 
                    bool changed) {
     assert(!board->notifying);
     if (board->pages != NULL) {
-        pages_show(board->pages, index_of(board, entry), view, entry->attached, &entry->handouts);
+        bool brief = entry->attached || entry->standing.ends_soon;
+        pages_show(board->pages, index_of(board, entry), view, brief, &entry->handouts);
     }
     recent_observe(&board->recent, &entry->recent, &entry->view, view, clock_now());
     entry->view = *view;

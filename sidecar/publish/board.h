@@ -102,6 +102,9 @@ struct board {
     void (*survey)(void *context, size_t election, struct board_survey *survey);
     /* See board_asked(). It must not publish. May be NULL. */
     void (*asked)(void *context);
+    /* The application has finished its last piece of work. If it still leads then, it begins one of
+     * up to `length_ns`, unless that is 0. This may publish, so call it before board_answer(). */
+    void (*announce_work)(void *context, size_t election, int64_t length_ns);
     void *context;
 };
 
@@ -146,6 +149,9 @@ int64_t board_holder_since_ms(const struct board *board, const struct board_entr
 /* When a fault last changed the leader, as far as this replica has seen or the history shows. In
  * milliseconds since 1970; 0: never. */
 int64_t board_unplanned_change_ms(const struct board *board, const struct board_entry *entry);
+
+/* For how long a step down still waits for announced work, rounded up; 0: it doesn't. */
+int64_t board_work_ms(const struct board_entry *entry, const struct answer *answer);
 
 /* This replica's condition in the election. */
 enum condition board_condition(const struct board_entry *entry);

@@ -22,9 +22,11 @@ enum holder_doubt {
 struct board_standing {
     const char *holder_address; /* NULL: not known to belong to the current holder */
     const char *second_leader;  /* a member that leads beside the holder; NULL: none */
+    int64_t work_until_ns;      /* BOOTTIME; the end of the announced work, or 0 */
     enum condition condition;   /* of this replica, as if it competed; see board_condition() */
     enum holder_doubt holder_doubt;
     bool holder_not_asked; /* the holder is quiet, but a standby is asked */
+    bool ends_soon;        /* this replica is about to step down for a failed application */
     bool counted;          /* `standbys` is known */
     uint8_t standbys;      /* ready members other than the holder */
 };

@@ -1,175 +1,16 @@
 #include "publish/http.h"
 
 #include "base/clock.h"
-#include "base/duration.h"
 #include "base/log.h"
 #include "base/memory.h"
-#include "base/parse.h"
 #include "base/timer.h"
 #include "net/httpd.h"
 #include "publish/status_page.h"
 
 #include <assert.h>
 #include <inttypes.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-
-/* ---- Parsing the path and query ---- */
-
-#define ELECTIONS "/v1/elections"
-#define LOCKS "/v1/locks"
-
-/* "NAME", "NAME/leader" or "NAME/jobs" */
-static void parse_election(struct http_path *parsed, const char *rest) {
-    size_t length = strcspn(rest, "/");
-    const char *tail = rest + length;
-    bool jobs = strcmp(tail, "/jobs") == 0;
-    if (length == 0 || (tail[0] != '\0' && !jobs && strcmp(tail, "/leader") != 0)) {
-        return;
-    }
-    char name[HTTPD_TARGET_MAX + 1];
-    if (!httpd_decode(rest, length, name, sizeof name)) {
-        parsed->route = ROUTE_BAD;
-        return;
-    }
-    parsed->route = jobs ? ROUTE_JOBS : tail[0] != '\0' ? ROUTE_LEADER : ROUTE_ELECTION;
-    length = strlen(name);
-    strcpy(parsed->name, "?");
-    if (length <= ELECTION_NAME_MAX) {
-        memcpy(parsed->name, name, length + 1);
-    }
-}
-
-/* "" or "/NAME". An empty segment is left to http_path_parse(). */
-static void parse_lock(struct http_path *parsed, const char *rest) {
-    size_t length = strlen(rest);
-    if (length == 0 || (rest[0] == '/' && rest[length - 1] != '/' && strstr(rest, "//") == NULL &&
-                        length < sizeof parsed->lock)) {
-        parsed->route = ROUTE_LOCKS;
-        (void)snprintf(parsed->lock, sizeof parsed->lock, "%s", rest + (length > 0));
-    }
-}
-
-static void parse_path(struct http_path *parsed, const char *path) {
-    parsed->route = ROUTE_UNKNOWN;
-    parsed->name[0] = parsed->lock[0] = '\0';
-    const size_t prefix = strlen(ELECTIONS);
-    if (strcmp(path, "*") == 0) {
-        parsed->route = ROUTE_SERVER;
-    } else if (path[0] != '/') {
-        parsed->route = ROUTE_BAD;
-    } else if (strcmp(path, "/") == 0) {
-        parsed->route = ROUTE_ROOT;
-    } else if (strcmp(path, ELECTIONS) == 0) {
-        parsed->route = ROUTE_LIST;
-    } else if (strcmp(path, "/v1/leader") == 0) {
-        parsed->route = ROUTE_LEADER;
-    } else if (strncmp(path, ELECTIONS, prefix) == 0 && path[prefix] == '/') {
-        parse_election(parsed, path + prefix + 1);
-    } else if (strcmp(path, "/v1/members") == 0) {
-        parsed->route = ROUTE_MEMBERS;
-    } else if (strcmp(path, "/v1/history") == 0) {
-        parsed->route = ROUTE_HISTORY;
-    } else if (strncmp(path, LOCKS, strlen(LOCKS)) == 0) {
-        parse_lock(parsed, path + strlen(LOCKS));
-    } else if (strcmp(path, "/ui") == 0) {
-        parsed->route = ROUTE_UI;
-    } else if (strcmp(path, "/ui/status") == 0) {
-        parsed->route = ROUTE_UI_STATUS;
-    }
-}
-
-/* With an empty name, /v1/elections/NAME/leader must not become the election "leader", whose status
- * is 200 in any state. */
-static bool lacks_name(const char *path, const char *joined) {
-    return strcmp(joined, ELECTIONS "/leader") == 0 && strstr(path, "elections//") != NULL;
-}
-
-void http_path_parse(struct http_path *parsed, const char *path) {
-    parse_path(parsed, path);
-    /* Clients join a base URL and a path with too many slashes. */
-    char joined[HTTPD_TARGET_MAX + 1];
-    if (parsed->route == ROUTE_UNKNOWN && httpd_join_slashes(path, joined, sizeof joined) &&
-        !lacks_name(path, joined)) {
-        parse_path(parsed, joined);
-    }
-}
-
-#define INDEX_DIGITS_MAX 20
-#define WAIT_BYTES_MAX 32
-
-static bool parse_wait(const char *value, size_t length, int64_t *wait_ns) {
-    char text[WAIT_BYTES_MAX + 1];
-    if (length > WAIT_BYTES_MAX) {
-        return false;
-    }
-    memcpy(text, value, length);
-    text[length] = '\0';
-    if (duration_parse(text, wait_ns) != NULL) {
-        return false;
-    }
-    if (*wait_ns > HTTP_WAIT_MAX_NS) {
-        *wait_ns = HTTP_WAIT_MAX_NS;
-    }
-    return true;
-}
-
-/* Whether a "NAME=VALUE" has this name. Then sets the value, which is empty without a "=". */
-static bool has_name(const char *pair, size_t length, const char *name, const char **value,
-                     size_t *value_length) {
-    size_t end = strlen(name);
-    if (length < end || memcmp(pair, name, end) != 0 || (length > end && pair[end] != '=')) {
-        return false;
-    }
-    end += length > end;
-    *value = pair + end;
-    *value_length = length - end;
-    return true;
-}
-
-/* One "NAME=VALUE". Unknown names are ignored, because clients and proxies add cache busters and
- * tracing ids. */
-static bool parse_pair(struct http_query *parsed, const char *pair, size_t length, bool *has_wait,
-                       const char **problem) {
-    const char *value = NULL;
-    if (has_name(pair, length, "index", &value, &length)) {
-        *problem = "bad query: index must be a number, taken from an earlier reply, given once";
-        bool repeated = parsed->has_index;
-        parsed->has_index = true;
-        return !repeated && length <= INDEX_DIGITS_MAX &&
-               parse_whole(value, length, UINT64_MAX, &parsed->index);
-    }
-    if (has_name(pair, length, "wait", &value, &length)) {
-        *problem = "bad query: wait must be a duration with a unit, such as wait=10s, given once";
-        bool repeated = *has_wait;
-        *has_wait = true;
-        return !repeated && parse_wait(value, length, &parsed->wait_ns);
-    }
-    if (has_name(pair, length, "election", &value, &length)) {
-        parsed->election = value;
-        parsed->election_length = length;
-    }
-    return true;
-}
-
-bool http_query_parse(struct http_query *parsed, const char *query, const char **problem) {
-    *parsed = (struct http_query){.wait_ns = HTTP_WAIT_MAX_NS};
-    bool has_wait = false;
-    while (query != NULL && *query != '\0') {
-        size_t length = strcspn(query, "&");
-        if (!parse_pair(parsed, query, length, &has_wait, problem)) {
-            return false;
-        }
-        query += length;
-        query += *query == '&';
-    }
-    if (has_wait && !parsed->has_index) {
-        *problem = "bad query: wait requires index, taken from an earlier reply";
-        return false;
-    }
-    return true;
-}
 
 /* The latest reply to a check for the leader. */
 struct last_check {
@@ -395,11 +236,15 @@ static void reply_jobs(struct httpd_reply *reply, const struct board *board,
     set_body(reply, "application/json", &json);
 }
 
-/* {"elections":[...]} */
-static void reply_list(struct httpd_reply *reply, struct board *board) {
+/* {"elections":[...]}, with all of them if `only` is NULL. */
+static void reply_list(struct httpd_reply *reply, struct board *board,
+                       const struct board_entry *only) {
     struct json_writer json = {.length = 0};
     json_append(&json, "{\"elections\":[");
     for (size_t i = 0; i < board->count; i++) {
+        if (only != NULL && only != &board->entries[i]) {
+            continue;
+        }
         struct answer answer = board_answer(board, &board->entries[i]);
         board_json(board, &board->entries[i], &answer, &json);
     }
@@ -409,11 +254,15 @@ static void reply_list(struct httpd_reply *reply, struct board *board) {
 }
 
 /* {"name":"HOLDER"}; the name is empty if there is no known leader. */
-static void reply_name(struct httpd_reply *reply, struct board *board, struct board_entry *entry) {
+static void reply_name(struct httpd_reply *reply, struct board *board, struct board_entry *entry,
+                       bool with_work) {
     struct answer answer = board_answer(board, entry);
     struct json_writer json = {.length = 0};
     json_append(&json, "{");
     json_put_text(&json, "name", board_holder(board, entry, &answer));
+    if (with_work) {
+        json_put_number(&json, "work_ms", board_work_ms(entry, &answer));
+    }
     json_append(&json, "}");
     reply->status = 200;
     set_body(reply, "application/json", &json);
@@ -446,11 +295,32 @@ static bool reject_host(const struct http_api *api, const struct httpd_request *
     return false;
 }
 
-/* Replies to invalid requests. Returns false, with `query` parsed, if the request is valid. */
-static bool reject(const struct http_api *api, const struct httpd_request *request,
-                   const struct http_path *path, struct http_query *query,
-                   struct httpd_reply *reply) {
+static void check_query(const struct httpd_request *request, struct http_path *path,
+                        struct http_query *query, struct httpd_reply *reply) {
     const char *problem = NULL;
+    bool takes_work =
+        path->route == ROUTE_LEADER || path->route == ROUTE_ELECTION || path->route == ROUTE_ROOT;
+    if (!http_query_parse(query, request->query, &problem)) {
+        reply_problem(reply, 400, problem);
+    } else if (!http_query_election(request->query, path->name)) {
+        reply_problem(reply, 400, HTTP_TWO_ELECTIONS_TEXT);
+    } else if (query->has_index && path->route != ROUTE_ELECTION) {
+        reply_problem(reply, 400, "bad query: only /v1/elections/NAME takes index and wait");
+    } else if (query->has_work && !takes_work) {
+        reply_problem(reply, 400,
+                      "bad query: only /v1/leader, /v1/elections/NAME, /v1/elections/NAME/leader "
+                      "and / take work");
+    } else if (query->has_work && request->from_browser) {
+        http_reply_problem(
+            reply, 403, "web-page",
+            "a web page may not announce work; send neither Origin nor Sec-Fetch-Site");
+    }
+}
+
+/* Replies to invalid requests. Returns false if the request is valid. `query` is then parsed, and
+ * `path` has the election that the query names. */
+static bool reject(const struct http_api *api, const struct httpd_request *request,
+                   struct http_path *path, struct http_query *query, struct httpd_reply *reply) {
     if (request->too_long) {
         reply_problem(reply, 414, "path and query are longer than 1024 bytes");
     } else if (reject_host(api, request, reply)) {
@@ -470,10 +340,8 @@ static bool reject(const struct http_api *api, const struct httpd_request *reque
     } else if (request->method == HTTPD_OTHER) {
         reply_problem(reply, 405, "this API is read-only: use GET, HEAD or OPTIONS");
         httpd_reply_header(reply, "Allow", ALLOW);
-    } else if (request->query != NULL && !http_query_parse(query, request->query, &problem)) {
-        reply_problem(reply, 400, problem);
-    } else if (query->has_index && path->route != ROUTE_ELECTION) {
-        reply_problem(reply, 400, "bad query: only /v1/elections/NAME takes index and wait");
+    } else if (request->query != NULL) {
+        check_query(request, path, query, reply);
     }
     return reply->status != 0;
 }
@@ -506,13 +374,18 @@ static void answer_one(struct http_api *api, const struct httpd_request *request
     if (why == BOARD_FOUND && path->route != ROUTE_JOBS) {
         board_asked(api->board);
     }
+    if (why == BOARD_FOUND && query->has_work) {
+        struct board *board = api->board;
+        board->announce_work(board->context, (size_t)(entry - board->entries), query->work_ns);
+        api->last_check.entry = NULL; /* that reply has the old work_ms */
+    }
     if (why == BOARD_NAME_NEEDED) {
         reply_problem(reply, 400, "there are several elections; use /v1/elections/NAME/leader");
     } else if (why == BOARD_UNKNOWN_ELECTION) {
         reply_problem(reply, 404,
                       api->board->count > 0 ? NO_SUCH_ELECTION : BOARD_NO_ELECTION_TEXT);
     } else if (path->route == ROUTE_ROOT) {
-        reply_name(reply, api->board, entry);
+        reply_name(reply, api->board, entry, query->has_work);
     } else if (path->route == ROUTE_LEADER) {
         reply_check(api, request, entry, reply);
     } else if (path->route == ROUTE_JOBS) {
@@ -522,24 +395,28 @@ static void answer_one(struct http_api *api, const struct httpd_request *request
     }
 }
 
-/* The routes that describe all elections, or the one in ?election=NAME. They record no validity. */
-static void answer_report(struct board *board, enum http_route route,
-                          const struct http_query *query, struct httpd_reply *reply) {
+/* The routes that describe all elections, or the one in ?election=NAME. Only the list records a
+ * validity. */
+static void answer_report(struct board *board, const struct http_path *path,
+                          struct httpd_reply *reply) {
+    enum http_route route = path->route;
     const struct board_entry *entry = NULL;
-    if (board->count == 0 && route != ROUTE_UI_STATUS) {
+    if (board->count == 0 && route != ROUTE_UI_STATUS && route != ROUTE_LIST) {
         reply_problem(reply, 404, BOARD_NO_ELECTION_TEXT);
         return;
     }
-    if (query->election_length > 0) {
-        char name[ELECTION_NAME_MAX + 1];
+    if (path->name[0] != '\0') {
         enum board_find_error why = BOARD_FOUND;
-        if (httpd_decode(query->election, query->election_length, name, sizeof name)) {
-            entry = board_find(board, name, strlen(name), &why);
-        }
+        entry = board_find(board, path->name, strlen(path->name), &why);
         if (entry == NULL) {
             reply_problem(reply, 404, NO_SUCH_ELECTION);
             return;
         }
+    }
+    if (route == ROUTE_LIST) {
+        board_asked(board);
+        reply_list(reply, board, entry);
+        return;
     }
     struct json_writer json = {.length = 0};
     if (route == ROUTE_MEMBERS) {
@@ -576,16 +453,13 @@ static void answer(struct http_api *api, const struct httpd_request *request,
             return;
         }
     }
-    if (path.route == ROUTE_LIST) {
-        board_asked(api->board);
-        reply_list(reply, api->board);
-    } else if (path.route == ROUTE_SERVER) {
+    if (path.route == ROUTE_SERVER) {
         reply_problem(reply, 400, "\"*\" is valid only with OPTIONS");
     } else if (path.route == ROUTE_UI) {
         reply_page(reply);
-    } else if (path.route == ROUTE_MEMBERS || path.route == ROUTE_HISTORY ||
-               path.route == ROUTE_UI_STATUS) {
-        answer_report(api->board, path.route, &query, reply);
+    } else if (path.route == ROUTE_LIST || path.route == ROUTE_MEMBERS ||
+               path.route == ROUTE_HISTORY || path.route == ROUTE_UI_STATUS) {
+        answer_report(api->board, &path, reply);
     } else {
         answer_one(api, request, &path, &query, reply);
     }
@@ -655,13 +529,13 @@ struct http_api *http_create(const struct http_setup *setup, struct error *error
             LOG_WARN, "listener-exposed", LOG_TEXT("listener", "http"),
             LOG_TEXT("address", setup->host[0] != '\0' ? setup->host : "*"),
             LOG_NUMBER("port", httpd_port(api->httpd)),
-            LOG_TEXT("detail",
-                     setup->takes_locks
-                         ? "anyone who can reach this address can take any named lock "
-                           "(--http-locks). Use localhost if the application runs in the same pod"
-                         : "anyone who can reach this address can see who leads, and "
-                           "delay handovers by asking. Use localhost if the "
-                           "application runs in the same pod"));
+            LOG_TEXT("detail", setup->takes_locks
+                                   ? "anyone who can reach this address can take any named lock "
+                                     "(--http-locks), and hold up handovers by announcing work. "
+                                     "Use localhost if the application runs in the same pod"
+                                   : "anyone who can reach this address can see who leads, and "
+                                     "delay handovers by asking, or for hours by announcing work. "
+                                     "Use localhost if the application runs in the same pod"));
     }
     return api;
 }

@@ -344,12 +344,12 @@ static struct page_values values_of(const struct page_content *content) {
 }
 
 static void fill_content(const struct pages *pages, struct page_content *content,
-                         const struct view *view, bool attached) {
+                         const struct view *view, bool brief) {
     memset(content, 0, sizeof *content);
     const struct lease *lease = &view->lease;
     content->state = (uint64_t)view->state;
     content->valid_for_ns = view->valid_for_ns;
-    if (attached && content->valid_for_ns > PAGE_ATTACHED_NS) {
+    if (brief && content->valid_for_ns > PAGE_ATTACHED_NS) {
         content->valid_for_ns = PAGE_ATTACHED_NS;
     }
     if (view->state == STATE_LEADER && lease->latched_ns != 0) {
@@ -375,12 +375,12 @@ int64_t pages_readable_until_ns(const struct pages *pages, size_t election, stru
     return until_ns < values->boot_deadline_ns ? until_ns : values->boot_deadline_ns;
 }
 
-void pages_show(struct pages *pages, size_t election, const struct view *view, bool attached,
+void pages_show(struct pages *pages, size_t election, const struct view *view, bool brief,
                 struct handouts *handouts) {
     assert(election < pages->created);
     struct page *page = &pages->pages[election];
     struct page_content content;
-    fill_content(pages, &content, view, attached);
+    fill_content(pages, &content, view, brief);
     struct page_values values = values_of(&content);
     /* The board still has the previous view, from which the page was written. */
     const char *holder = pages->setup.board->entries[election].view.holder;

@@ -27,10 +27,11 @@ void pages_destroy(struct pages *pages);
 /* Writes a view to the page. To be called before the board stores it. If the new validity is
  * shorter, records in `handouts` when the old one ends for clients that have already read it.
  *
- * While an application is attached, one reading is good for at most PAGE_ATTACHED_NS. The lock is
- * released as soon as the application disconnects, and other processes may have read the page. */
+ * With `brief`, one reading is good for at most PAGE_ATTACHED_NS, so that readers don't delay a
+ * release. That is for an attached application, which may disconnect at any time, and for the last
+ * seconds of a leader whose application has failed. */
 #define PAGE_ATTACHED_NS (5 * NS_PER_MS)
-void pages_show(struct pages *pages, size_t election, const struct view *view, bool attached,
+void pages_show(struct pages *pages, size_t election, const struct view *view, bool brief,
                 struct handouts *handouts);
 
 /* When the validity ends, on BOOTTIME, for a client that reads the page at `now`; 0: not leader. */

@@ -59,7 +59,8 @@ USES = {
                           "base", "election"},
     "sidecar/supervisor": {"supervisor", "base", "clients/c/protocol.h"},
     "sidecar/clients": set(),
-    "health": {"health", "net/httpd.h", "base", "election", "publish/board.h", "store/store.h"},
+    "health": {"health", "net/httpd.h", "base", "election", "publish/board.h", "publish/http_target.h",
+               "store/store.h"},
 }
 # Inline functions without any effect, which even the pure rules may use.
 PURE = {"base/hash.h", "base/minmax.h"}

@@ -146,6 +146,17 @@ void replica_app(struct cluster *cluster, struct replica *replica, size_t electi
             (struct election_event){.type = EVENT_APP, .app = app, .token = token});
 }
 
+void replica_announce(struct cluster *cluster, struct replica *replica, size_t election,
+                      int64_t length_ns) {
+    group_end_work(&replica->group, election, cluster->now);
+    while (replica->places[election].advised && replica_leads(replica, election)) {
+        step(cluster, replica, election, EVENT_TICK);
+    }
+    if (replica_leads(replica, election)) {
+        group_begin_work(&replica->group, election, length_ns, cluster->now);
+    }
+}
+
 bool replica_leads(const struct replica *replica, size_t election) {
     return replica->running && replica->places[election].election.view.state == STATE_LEADER;
 }

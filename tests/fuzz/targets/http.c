@@ -36,11 +36,15 @@ static void check_path(const char *path) {
 static void check_query(const char *query) {
     struct http_query parsed;
     const char *problem = NULL;
+    char name[ELECTION_NAME_MAX + 1] = "";
+    (void)http_query_election(query, name);
+    require(memchr(name, '\0', sizeof name) != NULL);
     if (!http_query_parse(&parsed, query, &problem)) {
         require(problem != NULL && problem[0] != '\0');
         return;
     }
     require(parsed.wait_ns >= 0 && parsed.wait_ns <= HTTP_WAIT_MAX_NS);
+    require(parsed.work_ns >= 0 && parsed.work_ns <= HTTP_WORK_MAX_NS);
 }
 
 /* 127.N.N.N */

@@ -63,7 +63,7 @@ IN_ASKING: list[tuple[str, ...]] = [
     ('asking-never-waits', RANK, ' && candidacy->state.app == MEMBER_APP_NEVER_SEEN;', ';'),
     ('asking-first-to-recover-wins', RANK, 'member->same_since_ns + UNREADY_NS', '0'),
     ('asking-slow-news-ignored', RANK, ' + beat_urgent_delay_ns(group)', ''),
-    ('asking-stale-read-decides', RANK, 'return fresh;', 'return true;'),
+    ('asking-stale-read-decides', RANK, 'return fresh && ', 'return '),
     ('asking-read-waits', RANK, 'beat_read_now(group);', 'beat_read_by(group, due_ns, false);'),
     ('asking-bad-news-waits', BEAT, 'member_cause_is_from_app(group->self.cause)', 'false'),
     ('asking-notice-without-standby', CANDIDACY, ' && has_asked_standby(group, candidacy)', ''),
@@ -75,9 +75,44 @@ IN_ASKING: list[tuple[str, ...]] = [
     ('overlap-names-the-holder', OVERLAP, 'member->hash != candidacy->holder && ', ''),
 ]
 
+# `sim --work` finds these.
+WORK = 'members-work.c'
+DEFERS = 'work_defers_step_down(group, candidacy)'
+IN_WORK: list[tuple[str, ...]] = [
+    ('work-ignored', RANK, f' || {DEFERS}', ''),
+    ('work-ignored-by-leave', RANK, f' && !{DEFERS}', ''),
+    ('work-ignored-by-pause', CANDIDACY, f' && !{DEFERS}', ''),
+    ('work-is-silence', ASKING, ' && !work_is_in_progress(group)', ''),
+    ('work-never-ends', GROUP, 'candidacy->work.until_ns = 0;', ''),
+    ('work-has-no-limit', GROUP, 'now.boot_ns + length_ns', 'NEVER_NS'),
+    ('work-holds-all-elections', WORK, 'holds && is_at_work(group, candidacy)', 'holds && work_is_in_progress(group)'),
+    ('work-survives-a-crash', WORK, ' && app_has_crashed(group)', ' && false'),
+    ('work-pod-hides-port', WORK, 'asking_cause(group) ==', 'group->self.cause =='),
+    ('work-leaving-is-a-crash', WORK, ' && !leaving', ''),
+    ('work-hook-not-awaited', WORK, ' + HOOK_DELAY_NS', ''),
+    ('work-ends-with-grant', WORK, 'candidacy->holder != group->hash', '!candidacy->holds'),
+    ('work-survives-a-successor', WORK, 'candidacy->holder != group->hash', 'false'),
+    ('failure-of-announcer-counts', RANK, 'candidacy->work.token == candidacy->token', 'false'),
+    ('failure-of-port-counts', RANK, 'return cause == CAUSE_PORT_CLOSED &&', 'return false &&'),
+    ('failure-hidden-by-pod', RANK, 'cause = asking_cause(group);', 'cause = group->self.cause;'),
+    ('failure-in-warm-up', RANK, ' + WARMED_UP_NS', ''),
+    ('failure-guessed-from-asks', RANK, 'candidacy->work.token == candidacy->token',
+     'cause == CAUSE_NOT_ASKED && group->asking.last_ns > candidacy->leads_since_ns + UNREADY_NS'),
+    ('burst-is-enough', RANK, 'fresh && suitable', 'fresh'),
+    ('burst-of-half-a-timeout', ASKING, '>= group->config.ask_timeout_ns;', '>= group->config.ask_timeout_ns / 2;'),
+    ('burst-keeps-closed-port', RANK, 'if (group->self.cause == CAUSE_PORT_CLOSED) {', 'if (false) {'),
+    ('burst-keeps-unstarted', RANK, 'group->asking.last_ns == 0', 'false'),
+    ('burst-deposes-started', RANK, 'group->asking.last_ns == 0', 'true'),
+    ('burst-end-unreported', ASKING, ' || (steady && !was_steady)', ''),
+    ('page-never-cut', RANK, 'candidacy->ends_soon = true;', ''),
+    ('page-stays-cut', RANK, 'candidacy->ends_soon = false;', ''),
+    ('page-cut-beside-running-app', RANK, 'asking_cause(group) != CAUSE_NONE && ', ''),
+]
+
 CHANGES: list[tuple[str, ...]] = [
     *IN_LOOPS,
     *IN_ASKING,
+    *IN_WORK,
     # the core
     ('advice-graces-ignored', 'election.c', 'take = take && step->now_ns >= turn_ns(election, step->now_ns);', ''),
     ('advice-three-graces', 'turn.c', 'vacant_since_ns + graces * election_grace_ns',

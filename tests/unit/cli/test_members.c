@@ -168,7 +168,7 @@ static void refusals(void **state) {
 
 static void resign_leaving(void **state) {
     struct fake_sidecar *fake = *state;
-    FAKE(fake, ANSWER("leave", "ok\n"));
+    FAKE(fake, ANSWER("leave nowait", "ok\n"));
     assert_int_equal(RUN(fake, "resign", "--leaving"), 0);
     assert_string_equal(fake->out, "ok\n");
     fake_join(fake);
@@ -179,7 +179,7 @@ static void older_sidecar(void **state) {
     char *cases[][4] = {
         {"read-members", "members"},     {"history", "history"},
         {"transfer b", "transfer", "b"}, {"pause b 0 0", "pause", "b"},
-        {"resume b", "resume", "b"},     {"leave", "resign", "--leaving"},
+        {"resume b", "resume", "b"},     {"leave nowait", "resign", "--leaving"},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         FAKE(fake, ANSWER(cases[i][0], OLD_SIDECAR));

@@ -44,7 +44,7 @@ static void test_json_of_a_leader(void **state) {
                 "\"detail\":\"\",\"holder_since\":\"2026-12-01T20:36:50.001Z\","
                 "\"failover_safety\":\"synchronous\",\"competes\":true,\"sits_out\":null,"
                 "\"holder_address\":null,\"condition\":\"ready\",\"standbys\":null,"
-                "\"store_problem\":false}");
+                "\"store_problem\":false,\"work_ms\":0}");
 }
 
 static void test_json_of_a_follower(void **state) {
@@ -70,7 +70,7 @@ static void test_json_of_a_follower(void **state) {
                 "\"store\":\"redis\",\"lock_space\":\"\",\"mode\":\"correctness\",\"detail\":\"\","
                 "\"holder_since\":null,\"failover_safety\":null,\"competes\":false,\"sits_out\":"
                 "\"draining\",\"holder_address\":null,\"condition\":\"out\",\"standbys\":null,"
-                "\"store_problem\":false}");
+                "\"store_problem\":false,\"work_ms\":0}");
 }
 
 /* Values longer than the initial buffer, and the largest numbers. */

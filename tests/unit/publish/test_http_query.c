@@ -72,6 +72,13 @@ static void rejects_invalid_queries(void **state) {
         {"index=1&wait=10s\x01", "unit"},
         {"index=1&wait=11111111111111111111111111111111s", "unit"},
         {"index=1;wait=1s", "number"},
+        {"work", "unit"},
+        {"work=5", "unit"},
+        {"work=-1s", "unit"},
+        {"work=24h1ms", "24h"},
+        {"work=99999999999999h", "24h"},
+        {"work=1s&work=1s", "once"},
+        {"work=1s&index=1", "index"},
     };
     (void)state;
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

@@ -1,0 +1,28 @@
+#ifndef GAVEL_MEMBERS_WORK_H
+#define GAVEL_MEMBERS_WORK_H
+
+#include "members/state.h"
+
+/*
+ * A slow piece of work and a crash look the same to a sidecar, so an application that polls can
+ * announce its work. The members' advice then has no step down until that work is over. The lease
+ * and the validity of answers don't depend on it.
+ */
+
+/* Ends work whose time is over, and work that the election has overtaken. */
+void work_step(struct group *group, struct candidacy *candidacy);
+
+/* Until when a step down has to wait, which may be in the past; 0: no work is announced. */
+int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy);
+/* Whether we hold the lock, and have to keep it for now. If so, the group is stepped at the end. */
+bool work_defers_step_down(struct group *group, const struct candidacy *candidacy);
+/* Whether the application is at work for any election. */
+bool work_is_in_progress(struct group *group);
+
+#define WORK_TEXT_SIZE (IDENTITY_MAX + RECORD_ELECTION_SIZE + 80)
+
+/* Describes the work that defers our step down in this election, or in any of ALL_ELECTIONS.
+ * Returns false if there is none. The text stays the same while that work lasts. */
+bool work_describe(struct group *group, size_t election, char text[WORK_TEXT_SIZE]);
+
+#endif

@@ -1,0 +1,186 @@
+#include "publish/http_target.h"
+
+#include "base/duration.h"
+#include "base/minmax.h"
+#include "base/parse.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define ELECTIONS "/v1/elections"
+#define LOCKS "/v1/locks"
+
+/* "NAME", "NAME/leader" or "NAME/jobs" */
+static void parse_election(struct http_path *parsed, const char *rest) {
+    size_t length = strcspn(rest, "/");
+    const char *tail = rest + length;
+    bool jobs = strcmp(tail, "/jobs") == 0;
+    if (length == 0 || (tail[0] != '\0' && !jobs && strcmp(tail, "/leader") != 0)) {
+        return;
+    }
+    char name[HTTPD_TARGET_MAX + 1];
+    if (!httpd_decode(rest, length, name, sizeof name)) {
+        parsed->route = ROUTE_BAD;
+        return;
+    }
+    parsed->route = jobs ? ROUTE_JOBS : tail[0] != '\0' ? ROUTE_LEADER : ROUTE_ELECTION;
+    length = strlen(name);
+    strcpy(parsed->name, "?");
+    if (length <= ELECTION_NAME_MAX) {
+        memcpy(parsed->name, name, length + 1);
+    }
+}
+
+/* "" or "/NAME". An empty segment is left to http_path_parse(). */
+static void parse_lock(struct http_path *parsed, const char *rest) {
+    size_t length = strlen(rest);
+    if (length == 0 || (rest[0] == '/' && rest[length - 1] != '/' && strstr(rest, "//") == NULL &&
+                        length < sizeof parsed->lock)) {
+        parsed->route = ROUTE_LOCKS;
+        (void)snprintf(parsed->lock, sizeof parsed->lock, "%s", rest + (length > 0));
+    }
+}
+
+static void parse_path(struct http_path *parsed, const char *path) {
+    parsed->route = ROUTE_UNKNOWN;
+    parsed->name[0] = parsed->lock[0] = '\0';
+    const size_t prefix = strlen(ELECTIONS);
+    if (strcmp(path, "*") == 0) {
+        parsed->route = ROUTE_SERVER;
+    } else if (path[0] != '/') {
+        parsed->route = ROUTE_BAD;
+    } else if (strcmp(path, "/") == 0) {
+        parsed->route = ROUTE_ROOT;
+    } else if (strcmp(path, ELECTIONS) == 0) {
+        parsed->route = ROUTE_LIST;
+    } else if (strcmp(path, "/v1/leader") == 0) {
+        parsed->route = ROUTE_LEADER;
+    } else if (strncmp(path, ELECTIONS, prefix) == 0 && path[prefix] == '/') {
+        parse_election(parsed, path + prefix + 1);
+    } else if (strcmp(path, "/v1/members") == 0) {
+        parsed->route = ROUTE_MEMBERS;
+    } else if (strcmp(path, "/v1/history") == 0) {
+        parsed->route = ROUTE_HISTORY;
+    } else if (strncmp(path, LOCKS, strlen(LOCKS)) == 0) {
+        parse_lock(parsed, path + strlen(LOCKS));
+    } else if (strcmp(path, "/ui") == 0) {
+        parsed->route = ROUTE_UI;
+    } else if (strcmp(path, "/ui/status") == 0) {
+        parsed->route = ROUTE_UI_STATUS;
+    }
+}
+
+/* With an empty name, /v1/elections/NAME/leader must not become the election "leader", whose status
+ * is 200 in any state. */
+static bool lacks_name(const char *path, const char *joined) {
+    return strcmp(joined, ELECTIONS "/leader") == 0 && strstr(path, "elections//") != NULL;
+}
+
+void http_path_parse(struct http_path *parsed, const char *path) {
+    parse_path(parsed, path);
+    /* Clients join a base URL and a path with too many slashes. */
+    char joined[HTTPD_TARGET_MAX + 1];
+    if (parsed->route == ROUTE_UNKNOWN && httpd_join_slashes(path, joined, sizeof joined) &&
+        !lacks_name(path, joined)) {
+        parse_path(parsed, joined);
+    }
+}
+
+#define INDEX_DIGITS_MAX 20
+
+static bool parse_duration(const char *value, size_t length, int64_t *ns) {
+    char text[DURATION_TEXT_MAX + 1];
+    if (length > DURATION_TEXT_MAX) {
+        return false;
+    }
+    memcpy(text, value, length);
+    text[length] = '\0';
+    return duration_parse(text, ns) == NULL;
+}
+
+/* Whether a "NAME=VALUE" has this name. Then sets the value, which is empty without a "=". */
+static bool has_name(const char *pair, size_t length, const char *name, const char **value,
+                     size_t *value_length) {
+    size_t end = strlen(name);
+    if (length < end || memcmp(pair, name, end) != 0 || (length > end && pair[end] != '=')) {
+        return false;
+    }
+    end += length > end;
+    *value = pair + end;
+    *value_length = length - end;
+    return true;
+}
+
+/* One "NAME=VALUE". Unknown names are ignored, because clients and proxies add cache busters and
+ * tracing ids. */
+static bool parse_pair(struct http_query *parsed, const char *pair, size_t length, bool *has_wait,
+                       const char **problem) {
+    const char *value = NULL;
+    if (has_name(pair, length, "index", &value, &length)) {
+        *problem = "bad query: index must be a number, taken from an earlier reply, given once";
+        bool repeated = parsed->has_index;
+        parsed->has_index = true;
+        return !repeated && length <= INDEX_DIGITS_MAX &&
+               parse_whole(value, length, UINT64_MAX, &parsed->index);
+    }
+    if (has_name(pair, length, "wait", &value, &length)) {
+        *problem = "bad query: wait must be a duration with a unit, such as wait=10s, given once";
+        bool repeated = *has_wait;
+        *has_wait = true;
+        return !repeated && parse_duration(value, length, &parsed->wait_ns);
+    }
+    if (has_name(pair, length, "work", &value, &length)) {
+        *problem = "bad query: work must be a duration with a unit from 0s to 24h, such as "
+                   "work=5m, given once";
+        bool repeated = parsed->has_work;
+        parsed->has_work = true;
+        return !repeated && parse_duration(value, length, &parsed->work_ns) &&
+               parsed->work_ns <= HTTP_WORK_MAX_NS;
+    }
+    return true;
+}
+
+bool http_query_parse(struct http_query *parsed, const char *query, const char **problem) {
+    *parsed = (struct http_query){.wait_ns = HTTP_WAIT_MAX_NS};
+    bool has_wait = false;
+    while (query != NULL && *query != '\0') {
+        size_t length = strcspn(query, "&");
+        if (!parse_pair(parsed, query, length, &has_wait, problem)) {
+            return false;
+        }
+        query += length;
+        query += *query == '&';
+    }
+    if (has_wait && !parsed->has_index) {
+        *problem = "bad query: wait requires index, taken from an earlier reply";
+        return false;
+    }
+    if (parsed->has_work && parsed->has_index) {
+        *problem =
+            "bad query: work can't be combined with index; announce it in a request of its own";
+        return false;
+    }
+    parsed->wait_ns = min_i64(parsed->wait_ns, HTTP_WAIT_MAX_NS);
+    return true;
+}
+
+bool http_query_election(const char *query, char name[ELECTION_NAME_MAX + 1]) {
+    while (query != NULL && *query != '\0') {
+        size_t length = strcspn(query, "&");
+        const char *value = NULL;
+        size_t value_length = 0;
+        if (has_name(query, length, "election", &value, &value_length) && value_length > 0) {
+            char given[ELECTION_NAME_MAX + 1];
+            if (!httpd_decode(value, value_length, given, sizeof given)) {
+                strcpy(given, "?");
+            }
+            if (name[0] != '\0' && strcmp(name, given) != 0) {
+                return false;
+            }
+            memcpy(name, given, strlen(given) + 1);
+        }
+        query += length;
+        query += *query == '&';
+    }
+    return true;
+}
