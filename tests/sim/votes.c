@@ -5,13 +5,13 @@
  *   votes --seeds FROM COUNT [--trace] [--whole] [--off PARTS] [--without LIST]
  *   votes --seconds S | --hours H [--least N]
  *
- * --strained: play only the seeds with slow, throttled or flaky nodes.
+ * --strained: play only the seeds with a lasting fault, such as a slow or full node.
  * --least: play at least N schedules, even if that takes longer.
  *
  * Checks that a majority of nodes confirmed and keeps a leader's lease (P1), that tokens grow with
  * each grant (P2), that nobody leads while a validity of another grant runs (P3), that no lock is
  * released while its own validity runs (P4), and that somebody leads long after the last fault, and
- * all the time on nodes that are only slow or busy. A failing schedule is shrunk. Exit status: 0
+ * all the time during a lasting fault. A failing schedule is shrunk. Exit status: 0
  * success, 1 violation, 64 usage.
  */
 #include "votes.h"

@@ -33,6 +33,7 @@ struct votes_event {
     struct lock_request lock;
     struct instant sent;
     int64_t sent_at_ns; /* true time */
+    uint64_t execution; /* the order in which the nodes have executed requests */
     struct key_result result;
 };
 
@@ -61,6 +62,14 @@ struct votes_validity {
     int64_t until_ns;                 /* true time */
 };
 
+/* The last YES of a node that a candidate has counted. */
+struct votes_vote {
+    unsigned char nonce[NONCE_BYTES];
+    char server[SERVER_ID_MAX];
+    uint64_t execution;
+    int64_t until_ns; /* true time */
+};
+
 struct votes_host {
     bool up;
     int life; /* counts its starts */
@@ -87,6 +96,12 @@ enum votes_strain_kind {
     VOTES_FAR,        /* round trips of ttl/5 from the start, and a handover */
     VOTES_THROTTLED,  /* nodes serve few requests per second, and a handover */
     VOTES_FLAKY,      /* a minority is silent, and connections to the others die now and then */
+    VOTES_ROLLING,    /* the nodes restart in turn, each down for ttl/5, 0.3 ttl apart */
+    /* These last from the start to the end, and have a handover. */
+    VOTES_FULL_NODE, /* one node refuses writes */
+    VOTES_SLOW_NODE, /* one node answers up to a ttl late */
+    VOTES_CUT_LINK,  /* hosts 0 and 1 can't reach each other's node */
+    VOTES_RESETS,    /* the connections of host 0 are reset again and again */
     VOTES_STRAIN_KINDS
 };
 
@@ -96,6 +111,8 @@ struct votes_strain {
     int64_t leader_by_ns;  /* true time, like the rest; 0: the leader must stay */
     int64_t change_ns;     /* of the handover, or when the nodes get worse */
     int64_t lost_ns;       /* of the last connection that died */
+    int64_t lag_ns;        /* of the slow node */
+    size_t restarts;
     int64_t busy_until_ns[VOTES_NODES];
     uint64_t grants; /* that had led at the last sample */
 };
@@ -117,6 +134,8 @@ struct votes_world {
     bool down[VOTES_NODES];
     int64_t disturbed_ns[VOTES_NODES]; /* true time when its key last changed without a request */
     bool stepped[VOTES_NODES]; /* its clock was set; only once, so that candidates can detect it */
+    struct votes_vote votes[VOTES_NODES];
+    uint64_t executions;
     struct votes_host hosts[VOTES_HOSTS];
     size_t event_count;
     uint64_t order;
@@ -158,6 +177,7 @@ bool votes_is_quiet(const struct votes_world *world);
 /* Inject a random fault, and end all faults. */
 void votes_fault(struct votes_world *world);
 void votes_heal(struct votes_world *world);
+void votes_restart_node(struct votes_world *world, size_t node, bool empty);
 
 /* The first strained seed at or after `from`. */
 uint64_t votes_strain_seed(uint64_t from);
@@ -166,7 +186,9 @@ void votes_strain_plan(struct votes_world *world);
 void votes_strain_sample(struct votes_world *world);
 /* How long a request that is sent now waits for the node, and whether it is lost. */
 int64_t votes_strain_queue_ns(struct votes_world *world, size_t node);
-bool votes_strain_loses(struct votes_world *world, size_t node);
+bool votes_strain_loses(struct votes_world *world, int host, size_t node);
+/* Whether a request that reaches its node now ends with an error. If so, this sets the reply. */
+bool votes_strain_fails(struct votes_world *world, struct votes_event *event);
 
 /* The invariants (votes_checks.c). All bookkeeping is the simulator's own. */
 /* A reader checks who leads. */
@@ -180,6 +202,8 @@ void votes_check_step(struct votes_world *world, int host, const struct election
 void votes_check_sent(struct votes_world *world, const struct votes_event *event);
 void votes_check_request(struct votes_world *world, const struct votes_event *event);
 void votes_check_reply(struct votes_world *world, const struct votes_event *event);
+/* The round has processed that reply. */
+void votes_check_vote(struct votes_world *world, const struct votes_event *event);
 
 /* Shared by all files. */
 __attribute__((format(printf, 2, 3))) void votes_violation(struct votes_world *world,

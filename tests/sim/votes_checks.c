@@ -1,6 +1,7 @@
 /*
  * P1 to P4 for several servers that vote. The checks rely on a candidate's answers, views and
- * requests, and on the nodes' replies and data, not on the internal state of the core.
+ * requests, and on the nodes' replies and data, not on the internal state of the core. Only
+ * votes_check_vote() looks inside.
  */
 #include "legal.h"
 #include "votes.h"
@@ -190,6 +191,38 @@ static void check_alone(struct votes_world *world, int index) {
                             (double)(validity->until_ns - world->now_ns) / 1e9);
         }
     }
+}
+
+static bool is_counted(const struct round *round, const struct votes_event *event) {
+    for (size_t i = 0; i < 2; i++) {
+        const struct quorum *grant = &round->grants[i];
+        if (grant->live && same_nonce(grant->nonce, event->lock.nonce)) {
+            return quorum_counts(&grant->nodes[event->node], round->wait_ns);
+        }
+    }
+    return false;
+}
+
+/* A restart must not give a node a second vote. It takes several more faults to make two leaders
+ * of that, so check_alone() would hardly ever notice. */
+void votes_check_vote(struct votes_world *world, const struct votes_event *event) {
+    const struct votes_host *host = &world->hosts[event->host];
+    const struct store_reply *reply = &event->result.reply;
+    struct votes_vote *last = &world->votes[event->node];
+    if (reply->outcome != OUTCOME_YES || event->lock.op == OP_RELEASE ||
+        event->execution < last->execution || !is_counted(&host->round, event)) {
+        return;
+    }
+    bool restarted = strcmp(last->server, reply->server) != 0;
+    if (restarted && last->until_ns > world->now_ns &&
+        !same_nonce(last->nonce, event->lock.nonce)) {
+        votes_violation(world, "P3: host %d counts node %zu, which has forgotten another vote",
+                        event->host, event->node);
+    }
+    memcpy(last->nonce, event->lock.nonce, NONCE_BYTES);
+    memcpy(last->server, reply->server, SERVER_ID_MAX);
+    last->execution = event->execution;
+    last->until_ns = event->sent_at_ns + good_for_ns(host);
 }
 
 /* Keeps the longest validity of each grant. */

@@ -1,11 +1,33 @@
 #include "votes.h"
 
-static void forget(struct votes_world *world, struct model_store *node, bool restart) {
+#define RESTARTS_EVERY 4 /* seeds: a schedule with many more restarts */
+
+static void forget(struct model_store *node) {
     node->key.present = false;
     node->record.present = false;
-    if (restart) {
-        node->server.run = ++world->runs;
-        node->server.repl = world->runs;
+}
+
+void votes_restart_node(struct votes_world *world, size_t index, bool empty) {
+    struct model_store *node = &world->nodes[index];
+    votes_trace(world, "node %zu restarts", index);
+    if (empty) {
+        forget(node);
+        world->disturbed_ns[index] = world->now_ns;
+    }
+    node->server.run = ++world->runs;
+    node->server.repl = world->runs;
+}
+
+/* Each host may reach the new process or not, whether or not it has reached the old one. */
+static void move_node(struct votes_world *world) {
+    size_t node = (size_t)rng_index(&world->rng, (int)world->node_count);
+    votes_restart_node(world, node, world->forgets && rng_chance(&world->rng, 700));
+    for (int i = 0; i < world->host_count; i++) {
+        world->hosts[i].cut &= ~(1U << node);
+        if (rng_chance(&world->rng, 250)) {
+            votes_trace(world, "host %d can't reach it", i);
+            world->hosts[i].cut |= 1U << node;
+        }
     }
 }
 
@@ -14,8 +36,7 @@ static void go_back(struct votes_world *world, size_t index) {
     struct model_store *node = &world->nodes[index];
     node->key = world->saved[index].key;
     node->record = world->saved[index].record;
-    node->server.run = ++world->runs;
-    node->server.repl = world->runs;
+    votes_restart_node(world, index, false);
 }
 
 static void fault_of_memory(struct votes_world *world, size_t index) {
@@ -25,10 +46,10 @@ static void fault_of_memory(struct votes_world *world, size_t index) {
     switch (rng_index(&world->rng, 5)) {
     case 0:
     case 1:
-        forget(world, node, true);
+        votes_restart_node(world, index, true);
         break;
     case 2:
-        forget(world, node, false);
+        forget(node);
         break;
     case 3:
         go_back(world, index);
@@ -125,6 +146,9 @@ static void delete_all_keys(struct votes_world *world) {
 }
 
 void votes_fault(struct votes_world *world) {
+    if (world->schedule->seed % RESTARTS_EVERY == 1 && rng_chance(&world->rng, 700)) {
+        move_node(world);
+    }
     if (rng_chance(&world->rng, 250)) {
         votes_heal(world);
         return;

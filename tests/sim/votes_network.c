@@ -61,7 +61,7 @@ void votes_send(struct votes_world *world, int index, size_t node,
     host->pending[node] = event.request;
     votes_check_sent(world, &event);
     int64_t way_ns = way_of(world) + votes_strain_queue_ns(world, node);
-    bool dead = votes_strain_loses(world, node);
+    bool dead = votes_strain_loses(world, index, node);
     if (is_repeated(world)) { /* much later, when nobody waits for the reply */
         votes_plan(world, rng_between(&world->rng, 0, 4 * VOTES_TTL_NS), event);
     }
@@ -94,11 +94,15 @@ static void tell(struct votes_world *world, const struct votes_event *released) 
 }
 
 void votes_request(struct votes_world *world, struct votes_event *event) {
-    if (world->down[event->node]) {
+    /* The host of a node that only restarts refuses connections. */
+    if (world->down[event->node] && world->strain.kind != VOTES_ROLLING) {
         return;
     }
     votes_check_request(world, event);
-    model_store_apply(&world->nodes[event->node], &event->lock, world->now_ns, &event->result);
+    event->execution = ++world->executions;
+    if (!votes_strain_fails(world, event)) {
+        model_store_apply(&world->nodes[event->node], &event->lock, world->now_ns, &event->result);
+    }
     if (event->result.released) {
         tell(world, event);
     }

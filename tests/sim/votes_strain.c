@@ -4,6 +4,8 @@
 #define STRAINED_EVERY 8 /* seeds */
 #define SAMPLES_PER_TTL 50
 #define CAPACITY_PER_HOST 6 /* requests per ttl and node; it needs 3 at rest */
+#define RESET_EVERY_NS (6 * NS_PER_S)
+#define RESET_NS (300 * NS_PER_MS) /* until the host has new connections */
 
 /* Time to acquire, wait for an older lease and renew. Far nodes need room for split votes. */
 static int64_t election_ns(const struct votes_strain *strain) {
@@ -24,8 +26,28 @@ void votes_strain_plan(struct votes_world *world) {
     strain->leader_by_ns = world->now_ns + election_ns(strain);
     strain->change_ns = NEVER_NS;
     strain->round_trip_ns = strain->kind == VOTES_FAR ? VOTES_TTL_NS / 5 : 0;
+    if (strain->kind == VOTES_SLOW_NODE) {
+        strain->lag_ns = VOTES_TTL_NS >> rng_index(&world->rng, 7);
+    }
     world->grows = false;
     votes_trace(world, "strain of kind %d", (int)strain->kind);
+}
+
+/* Stops the next node, or starts the one that is down. */
+static void roll(struct votes_world *world) {
+    struct votes_strain *strain = &world->strain;
+    size_t node = strain->restarts % world->node_count;
+    world->down[node] = !world->down[node];
+    if (world->down[node]) {
+        votes_trace(world, "node %zu is down", node);
+        strain->change_ns = world->now_ns + VOTES_TTL_NS / 5;
+        return;
+    }
+    votes_restart_node(world, node, world->forgets);
+    strain->restarts++;
+    if (strain->restarts < world->node_count) {
+        strain->change_ns = world->now_ns + VOTES_TTL_NS * 3 / 10;
+    }
 }
 
 static void change(struct votes_world *world, int leader) {
@@ -39,6 +61,8 @@ static void change(struct votes_world *world, int leader) {
         for (size_t i = 0; i < world->node_count / 2; i++) {
             world->down[i] = true;
         }
+    } else if (strain->kind == VOTES_ROLLING) {
+        roll(world);
     } else {
         votes_trace(world, "host %d hands over", leader);
         strain->leader_by_ns = world->now_ns + election_ns(strain);
@@ -70,6 +94,9 @@ void votes_strain_sample(struct votes_world *world) {
 }
 
 int64_t votes_strain_queue_ns(struct votes_world *world, size_t node) {
+    if (world->strain.kind == VOTES_SLOW_NODE && node == 0) {
+        return world->strain.lag_ns;
+    }
     if (world->strain.kind != VOTES_THROTTLED) {
         return 0;
     }
@@ -81,8 +108,11 @@ int64_t votes_strain_queue_ns(struct votes_world *world, size_t node) {
     return *busy_until_ns - world->now_ns;
 }
 
-bool votes_strain_loses(struct votes_world *world, size_t node) {
+bool votes_strain_loses(struct votes_world *world, int host, size_t node) {
     struct votes_strain *strain = &world->strain;
+    if (strain->kind == VOTES_CUT_LINK) {
+        return (host == 0 && node == 1) || (host == 1 && node == 0);
+    }
     bool lost = strain->kind == VOTES_FLAKY && world->down[0] && !world->down[node] &&
                 world->now_ns - strain->lost_ns > VOTES_TTL_NS && rng_chance(&world->rng, 300);
     if (lost) {
@@ -90,4 +120,29 @@ bool votes_strain_loses(struct votes_world *world, size_t node) {
         strain->lost_ns = world->now_ns;
     }
     return lost;
+}
+
+static bool needs_memory(const struct votes_world *world, const struct votes_event *event) {
+    struct model_store copy = world->nodes[event->node];
+    struct key_result result;
+    model_store_apply(&copy, &event->lock, world->now_ns, &result);
+    return result.reply.outcome == OUTCOME_YES && event->lock.op != OP_RELEASE;
+}
+
+bool votes_strain_fails(struct votes_world *world, struct votes_event *event) {
+    enum votes_strain_kind kind = world->strain.kind;
+    enum election_reason reason = REASON_STORE_UNREACHABLE;
+    if (kind == VOTES_FULL_NODE && event->node == 0 && needs_memory(world, event)) {
+        reason = REASON_STORE_REFUSED;
+    } else if (kind == VOTES_RESETS && event->host == 0 &&
+               world->now_ns % RESET_EVERY_NS < RESET_NS) {
+        if (rng_chance(&world->rng, 500)) { /* only the reply is lost */
+            model_store_apply(&world->nodes[event->node], &event->lock, world->now_ns,
+                              &event->result);
+        }
+    } else if (kind != VOTES_ROLLING || !world->down[event->node]) {
+        return false;
+    }
+    event->result.reply = (struct store_reply){.outcome = OUTCOME_UNSURE, .reason = reason};
+    return true;
 }
