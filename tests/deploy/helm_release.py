@@ -16,10 +16,11 @@ from typing import NamedTuple
 
 import yaml
 
+from deploy import own_chart
 from deploy.node_store import PASSWORD, NodeStore
+from kit.builds import OLD
 from kit.clock import S, wait_until
 from kit.cluster import NODE, Cluster
-from kit.daemon import find_program
 from kit.json_http import UNREACHABLE, Json
 from kit.readme import ROOT
 from kit.sidecar import BIN
@@ -28,6 +29,8 @@ from kit.violation import Violation
 CHART = Path(ROOT, "deploy/helm/gavel")
 WORKER = "localhost/worker:1"
 MIGRATOR = "localhost/migrator:1"  # gavel's image, and the worker
+OLD_IMAGE = {"repository": "localhost/gavel", "tag": "old"}
+GAVEL_CONFIG = {"Entrypoint": ["/usr/bin/gavel"], "User": "65532:65532", "Env": ["PATH=/usr/bin"]}
 PATIENCE_S = 180
 
 
@@ -37,20 +40,30 @@ def load_gavel(cluster: Cluster, folder: Path) -> None:
     (folder / "gavel/usr/local").symlink_to(".")  # that build has the default prefix
     subprocess.run(["sh", "docker/rootfs.sh", BIN, folder / "gavel"], cwd=ROOT, check=True)
     version = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
-    cluster.load(f"docker.io/library/gavel:{version}", folder / "gavel",
-                 {"Entrypoint": ["/usr/bin/gavel"], "User": "65532:65532", "Env": ["PATH=/usr/bin"]})
+    cluster.load(f"docker.io/library/gavel:{version}", folder / "gavel", GAVEL_CONFIG)
+
+
+def build_worker(folder: Path, program: Path) -> None:
+    source = shutil.copytree(Path(__file__).with_name("worker"), folder / "source")
+    (source / "go.mod").write_text(
+        f'module worker\ngo 1.19\nrequire gavel v0.0.0\nreplace gavel => "{ROOT}/sidecar/clients/go"\n')
+    subprocess.run(["go", "build", "-o", program], cwd=source, check=True,
+                   env={**os.environ, "CGO_ENABLED": "0", "GOCACHE": f"{BIN}/go-cache", "GOPATH": f"{folder}/go"})
 
 
 def load_images(cluster: Cluster, folder: Path) -> None:
     load_gavel(cluster, folder)
-    source = shutil.copytree(Path(__file__).with_name("worker"), folder / "source")
-    (source / "go.mod").write_text(
-        f'module worker\ngo 1.19\nrequire gavel v0.0.0\nreplace gavel => "{ROOT}/sidecar/clients/go"\n')
-    subprocess.run(["go", "build", "-o", folder / "worker/worker"], cwd=source, check=True,
-                   env={**os.environ, "CGO_ENABLED": "0", "GOCACHE": f"{BIN}/go-cache", "GOPATH": f"{folder}/go"})
+    build_worker(folder, folder / "worker/worker")
     cluster.load(WORKER, folder / "worker", {"Entrypoint": ["/worker"]})
     shutil.copy(folder / "worker/worker", folder / "gavel")
     cluster.load(MIGRATOR, folder / "gavel", {"Env": ["PATH=/usr/bin"]})
+
+
+def load_old_gavel(cluster: Cluster, folder: Path) -> None:
+    """Puts the previous version's programs into the files that load_gavel() has left in `folder`."""
+    for program in (OLD.gavel, OLD.gavelctl):
+        shutil.copy(program, folder / "gavel/usr/bin")
+    cluster.load("{repository}:{tag}".format(**OLD_IMAGE), folder / "gavel", GAVEL_CONFIG)
 
 
 def status_of(host: str, path: str) -> int:
@@ -94,12 +107,17 @@ class Release:
         if store:
             self.add_secret("store", PASSWORD)
             values = {**values, "store": {"url": store.url, "passwordSecret": "store"}}
-        self.helm("install", "app", str(CHART), "--values", "-", text=json.dumps({
+        self.values = {
             **values, "volumes": [{"name": "state", "emptyDir": {}}],
-            "app": {**app, "image": WORKER, "args": self.arguments, "resources": {"requests": {"cpu": "20m"}},
+            "app": {"resources": {"requests": {"cpu": "20m"}}, **app, "image": WORKER, "args": self.arguments,
                     "env": [{"name": "REPORT_TO", "value": f"{NODE}:{self._reports.getsockname()[1]}"}],
                     "readinessProbe": {"httpGet": {"path": "/ready", "port": 8080}, "periodSeconds": 1},
-                    "volumeMounts": [{"name": "state", "mountPath": "/state"}]}}))
+                    "volumeMounts": [{"name": "state", "mountPath": "/state"}]}}
+        self.install(self.values)
+
+    def install(self, values: Json) -> None:
+        """Creates the Deployment `app`. values["app"] is the application's container."""
+        self.helm("install", "app", str(CHART), "--values", "-", text=json.dumps(values))
 
     def _receive(self) -> None:
         with self._reports:
@@ -111,10 +129,8 @@ class Release:
         self.cluster.apply(self.path + "/secrets", name, {"stringData": {"password": password}})
 
     def helm(self, *arguments: str, text: str = "") -> None:
-        done = subprocess.run([str(find_program("helm")), *arguments, "--namespace", self.namespace], input=text,
-                              env={"KUBECONFIG": self.cluster.kubeconfig, "HOME": self.cluster.folder},
-                              text=True, capture_output=True, timeout=PATIENCE_S)
-        assert done.returncode == 0, done.stderr
+        own_chart.helm(Path(self.cluster.folder), *arguments, "--namespace", self.namespace, text=text,
+                       env={"KUBECONFIG": self.cluster.kubeconfig})
 
     def pods(self) -> dict[str, Json]:
         """Also links their logs, which the kubelet deletes with them."""
@@ -142,7 +158,7 @@ class Release:
     def roll_out(self, *more_arguments: str) -> None:
         path = f"/apis/apps/v1/namespaces/{self.namespace}/deployments/app"
         containers = self.cluster.call("GET", path)["spec"]["template"]["spec"]["containers"]
-        containers[0]["args"] = [*self.arguments, *more_arguments]
+        containers[-1]["args"] = [*self.arguments, *more_arguments]
         self.cluster.call("PATCH", path, {"spec": {"template": {
             "metadata": {"annotations": {"rolled-out": str(time.time())}}, "spec": {"containers": containers}}}})
 
@@ -176,3 +192,40 @@ class Release:
         self.cluster.call("DELETE", self.path)
         self._reports.sendto(b"", self._reports.getsockname())
         self.check_one_leader()
+
+
+class OldRelease(Release):
+    """The previous version's chart, with its image pinned."""
+
+    def install(self, values: Json) -> None:
+        pinned = {**values, "gavel": {**values.get("gavel", {}), "image": OLD_IMAGE}}
+        self.helm("install", "app", f"{OLD.source}/deploy/helm/gavel", "--values", "-", text=json.dumps(pinned))
+
+
+class QuotaRelease(Release):
+    """Its namespace admits only containers that have a CPU limit."""
+
+    def install(self, values: Json) -> None:
+        self.cluster.apply(self.path + "/resourcequotas", "cpu", {"spec": {"hard": {"limits.cpu": "10"}}})
+        wait_until(lambda: self.cluster.call("GET", self.path + "/resourcequotas/cpu")["status"].get("used"),
+                   PATIENCE_S, "the quota is in effect", poll=0.5)
+        super().install(values)
+
+
+class OwnChartRelease(Release):
+    """A chart from `helm create` with the library. The pod has no security context that could help the sidecar."""
+
+    def install(self, values: Json) -> None:
+        app, folder = values["app"], Path(self.cluster.folder, self.namespace)
+        # That chart has no values for arguments and variables, so they go into an image.
+        (folder / "image").mkdir(parents=True)
+        build_worker(folder, folder / "image/worker")
+        self.cluster.load(f"localhost/{self.namespace}:1", folder / "image", {
+            "Entrypoint": ["/worker"], "Cmd": app["args"], "Env": ["{name}={value}".format(**e) for e in app["env"]]})
+        self.helm("install", "app", str(own_chart.create(folder)), "--values", "-", text=json.dumps({
+            "fullnameOverride": "app", "replicaCount": 3, "service": {"port": 8080},
+            "image": {"repository": f"localhost/{self.namespace}", "tag": "1"},
+            "livenessProbe": None, "readinessProbe": app["readinessProbe"],
+            "securityContext": {"runAsNonRoot": True, "runAsUser": 10001, "allowPrivilegeEscalation": False,
+                                "capabilities": {"drop": ["ALL"]}, "seccompProfile": {"type": "RuntimeDefault"}},
+            "gavel-sidecar": {"store": values.get("store", {}), "followPort": 8080, "followPod": True}}))

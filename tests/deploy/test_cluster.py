@@ -1,10 +1,11 @@
 """The chart's defaults under a real kubelet: never two leaders, and only short gaps in the work.
 
 GAVEL_REPETITIONS (1) is how often each event is repeated. GAVEL_AT_ONCE (5) is how many releases share the node.
-The cases named "polls" use Redis or PostgreSQL, with an application that asks once a second. The others use a Lease.
+The cases named "polls" are the table in deploy/helm/README.md. A case that names no store uses a Lease.
 """
 
 import dataclasses
+import json
 import os
 import re
 import time
@@ -16,8 +17,10 @@ from functools import partial
 
 import pytest
 
-from deploy.helm_release import CHART, MIGRATOR, PATIENCE_S, Release, is_ready, load_images, status_of
+from deploy.helm_release import (CHART, MIGRATOR, PATIENCE_S, OldRelease, OwnChartRelease, QuotaRelease, Release,
+                                 is_ready, load_images, load_old_gavel, status_of)
 from deploy.node_store import NodeStore
+from kit.builds import OLD, require
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
 from kit.daemon import find_program
@@ -25,8 +28,8 @@ from kit.json_http import Json
 
 REPETITIONS = int(os.environ.get("GAVEL_REPETITIONS", "1"))
 AT_ONCE = int(os.environ.get("GAVEL_AT_ONCE", "5"))
-TTL_S, VALID_FOR_S = 15, 2
-Figures = dict[str, list[Future[list[float]]]]  # by case, and then by release
+TTL_S, VALID_FOR_S, WORK_S = 15, 2, 20
+Figures = dict[str, Future[list[float]]]  # by case
 SKIP_REASON = skip_reason() or (None if find_program("helm") else "helm is not in PATH")
 pytestmark = [pytest.mark.long, pytest.mark.skipif(SKIP_REASON is not None, reason=str(SKIP_REASON))]
 
@@ -44,6 +47,32 @@ def eviction(release: Release) -> float:
     began, leader = time.time(), release.settle()
     release.evict(leader)
     release.settle(without={leader})
+    return release.longest_gap(began)
+
+
+def during_work(event: Callable[[Release], float], release: Release) -> float:
+    """The event begins in the first third of a piece of announced work. No piece may be cut short."""
+    def pieces() -> list[float]:
+        """How long each has lasted. The reports of one piece come from the same yes."""
+        times: dict[float, list[float]] = {}
+        for work in list(release.work):
+            times.setdefault(work.trusted_until, []).append(work.at)
+        return [piece[-1] - piece[0] for piece in times.values()]
+    wait_until(lambda: pieces()[-1] < WORK_S / 3, PATIENCE_S, "a piece begins", poll=0.5)
+    gap = event(release)
+    assert min(pieces()[:-1]) > WORK_S - 1
+    return gap
+
+
+def upgrade(release: Release) -> float:
+    """Takes an OldRelease to this chart with its image pinned, and then to this image."""
+    began, old = time.time(), set(release.pods())
+    release.helm("upgrade", "app", str(CHART), "--reuse-values")
+    release.settle(without=old)
+    old = set(release.pods())
+    release.helm("upgrade", "app", str(CHART), "--values", "-", text=json.dumps(release.values))
+    release.settle(without=old)
+    assert not [line for line in release.warnings() if "HTTP 403" in line]
     return release.longest_gap(began)
 
 
@@ -181,9 +210,9 @@ class Case:
     app: Json = dataclasses.field(default_factory=dict)
     values: Json = dataclasses.field(default_factory=dict)
     repetitions: int = REPETITIONS
-    releases: int = 1  # each has all repetitions
     store: str = ""
     every_s: float = 0.1
+    kind: type[Release] = Release
 
 
 def cases(kind: str, arguments: list[str], gap_s: float) -> dict[str, Case]:
@@ -199,22 +228,41 @@ def cases(kind: str, arguments: list[str], gap_s: float) -> dict[str, Case]:
     }.items()}
 
 
-def polling_cases(store: str) -> dict[str, Case]:
-    waits = {"gavel": {"waitForStore": True}}
-    return {f"{name}-polls-{store}": dataclasses.replace(case, store=store, every_s=1) for name, case in {
-        "eviction": Case(eviction, 5, ["-start=20s"]),
-        "hang": Case(partial(failure, "/hang"), 17, [], values={"gavel": {"askTimeout": "10s"}}),
-        # One rollout takes over a minute, so they run side by side.
-        "rollout": Case(rollout, 5, ["-start=20s"], repetitions=1, releases=REPETITIONS),
-        "crash": Case(partial(failure, "/crash"), 8, []),
-        "outage": Case(outage, 0, [], values=waits, repetitions=1),
-        "wrong-password": Case(wrong_password, 2, [], values=waits, repetitions=1),
-    }.items()}
+def polling(case: Case, store: str) -> Case:
+    return dataclasses.replace(case, store=store, every_s=1)
 
 
+WORKS = f"-work={WORK_S}s"
+FOLLOWS_POD = {"gavel": {"followPod": True}}
+PLAIN = {"gavel": {"nativeSidecar": False}}
+WAITS = {"gavel": {"waitForStore": True}}
+LIMITED = {"resources": {"requests": {"cpu": "10m"}, "limits": {"cpu": "100m"}}}
+# The slowest come first, so that none of them is left to run alone at the end.
+TABLE = {
+    "rollout": Case(rollout, 5, ["-start=20s"]),
+    "rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS]),
+    "eviction-in-work": Case(partial(during_work, eviction), 5, [WORKS]),
+    "eviction": Case(eviction, 5, ["-start=20s"]),
+    "hang": Case(partial(failure, "/hang"), 14.5, [], values={"gavel": {"askTimeout": "10s"}}),
+    "crash": Case(partial(failure, "/crash"), 5.5, []),
+    "crash-in-work": Case(partial(failure, "/crash"), 5.5, [WORKS]),
+    "crash-follow-pod": Case(partial(failure, "/crash"), 5.5, [], values=FOLLOWS_POD),
+    "crash-in-work-follow-pod": Case(partial(failure, "/crash"), 5.5, [WORKS], values=FOLLOWS_POD),
+    "exit-in-work": Case(eviction, 5, [WORKS, "-abandon"]),
+    "plain-rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS, "-say-done"], values=PLAIN, repetitions=1),
+}
+STORES = ("redis", "postgres")
 CASES = {
-    **polling_cases("redis"),
-    **polling_cases("postgres"),
+    **{f"{name}-polls-{store}": polling(case, store) for name, case in TABLE.items() for store in STORES},
+    **{f"outage-{store}": polling(Case(outage, 0, [], values=WAITS, repetitions=1), store) for store in STORES},
+    **{f"wrong-password-{store}": polling(Case(wrong_password, 2, [], values=WAITS, repetitions=1), store)
+       for store in STORES},
+    "own-chart": Case(rollout, 5, [], kind=OwnChartRelease, every_s=1),
+    "own-chart-redis": polling(Case(rollout, 5, [], kind=OwnChartRelease), "redis"),
+    "upgrade": Case(upgrade, 5, [], kind=OldRelease, repetitions=1, every_s=1),
+    "upgrade-redis": polling(Case(upgrade, 5, [], kind=OldRelease, repetitions=1), "redis"),
+    "unready-redis": polling(Case(partial(failure, "/unready"), 5, [], values=FOLLOWS_POD), "redis"),
+    "cpu-quota-postgres": polling(Case(eviction, 5, [], LIMITED, {"gavel": LIMITED}, kind=QuotaRelease), "postgres"),
     **cases("asks", [], VALID_FOR_S + 1.5),
     **cases("attached", ["-attach"], 1.5),
     "leader-service": Case(closed_service, VALID_FOR_S + 4, [], values={"leaderLabel": "role=leader"}),
@@ -226,9 +274,11 @@ CASES = {
 
 
 def measure(cluster: Cluster, case: Case, namespace: str) -> list[float]:
+    if case.kind is OldRelease:
+        require(OLD)
     with ExitStack() as stack:
         store = stack.enter_context(closing(NodeStore(case.store))) if case.store else None
-        release = Release(cluster, namespace, case.arguments, case.app, case.values, store, case.every_s)
+        release = case.kind(cluster, namespace, case.arguments, case.app, case.values, store, case.every_s)
         stack.callback(release.close)
         wait_until(release.leader, PATIENCE_S, "the first leader works", poll=0.5)
         if case.event is not changes_of_leader:
@@ -243,16 +293,18 @@ def figures(own_network: None, request: pytest.FixtureRequest,
     """Starts all selected cases, because each of them mostly waits."""
     selected = [item.callspec.params["name"] for item in request.session.items if item.module is request.module]
     with closing(Cluster(str(tmp_path_factory.mktemp("cluster")))) as cluster:
-        load_images(cluster, tmp_path_factory.mktemp("images"))
+        images = tmp_path_factory.mktemp("images")
+        load_images(cluster, images)
+        if os.path.exists(OLD.gavel):
+            load_old_gavel(cluster, images)
         pool = ThreadPoolExecutor(AT_ONCE)
-        yield {name: [pool.submit(measure, cluster, CASES[name], f"{name}-{i}") for i in range(CASES[name].releases)]
-               for name in selected}
+        yield {name: pool.submit(measure, cluster, CASES[name], name) for name in selected}
         pool.shutdown(wait=False, cancel_futures=True)
 
 
 @pytest.mark.parametrize("name", CASES)
 def test_event(figures: Figures, name: str) -> None:
-    found = [figure for release in figures[name] for figure in release.result()]
+    found = figures[name].result()
     limit = CASES[name].limit
     print(f"\ncluster: {name}: {' '.join(f'{figure:.2f}' for figure in found)} (limit {limit})", end=" ")
     assert max(found) <= limit
