@@ -108,7 +108,7 @@ build_static() {
         sh deploy/static.sh "$architecture"
         cp -R build/static "$folder"
     fi
-    cp -R "$usr/share/man/man1" "$folder"
+    cp -R "$usr/share/man/man1" "$usr/share/gavel/clients/guards" "$folder"
     cp deploy/systemd/gavel.sysusers.conf "$folder"
     sed 's,/usr/bin/gavel,/usr/local/bin/gavel,' deploy/systemd/gavel@.service >"$folder/gavel@.service"
     expect_version gavel run "$folder/gavel"

@@ -2,6 +2,7 @@
 
 import filecmp
 import json
+import os
 import platform
 import re
 import shlex
@@ -149,6 +150,7 @@ def test_the_static_archive_is_complete_and_works(dist: Path, version: str, arch
     top = unpack_static(dist, version, architecture, folder)
     for name in ("gavel.sysusers.conf", "LICENSE", "libraries.cdx.json", "licenses/glibc", "man1/gavel.1.gz"):
         assert (top / name).is_file()
+    assert set(os.listdir(top / "guards")) == set(os.listdir(f"{ROOT}/sidecar/clients/guards")) - {"__pycache__"}
     assert "\nExecStart=/usr/local/bin/gavel run\n" in (top / "gavel@.service").read_text()
     assert (top / "gavel").stat().st_size <= SIZE_MAX
     if architecture == FOREIGN:  # test_static.py runs the other one
