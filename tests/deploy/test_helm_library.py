@@ -72,8 +72,9 @@ def test_subcharts_and_aliases_get_elections_of_their_own(chart: Path, tmp_path:
     shop = tmp_path / "shop"
     for part in (chart, LIBRARY):
         shutil.copytree(part, shop / "charts" / part.name)
-    (shop / "Chart.yaml").write_text(json.dumps({"apiVersion": "v2", "name": "shop", "version": "1.0.0", "dependencies": [
-        {"name": "gavel-sidecar", "version": "*", "alias": alias} for alias in ("mail", "report")]}))
+    (shop / "Chart.yaml").write_text(json.dumps({
+        "apiVersion": "v2", "name": "shop", "version": "1.0.0",
+        "dependencies": [{"name": "gavel-sidecar", "version": "*", "alias": alias} for alias in ("mail", "report")]}))
     (shop / "templates").mkdir()
     for alias in ("mail", "report"):
         (shop / f"templates/{alias}.yaml").write_text(
@@ -83,6 +84,7 @@ def test_subcharts_and_aliases_get_elections_of_their_own(chart: Path, tmp_path:
 
 
 def test_both_charts_take_the_same_values() -> None:
-    ours, library = (json.loads(Path(path, "values.schema.json").read_text())["properties"] for path in (CHART, LIBRARY))
+    ours, library = (json.loads(Path(path, "values.schema.json").read_text())["properties"]
+                     for path in (CHART, LIBRARY))
     assert set(ours["gavel"]["properties"]) == set(library) - set(ours)
     assert set(ours["store"]["properties"]) == {*library["store"]["properties"], "proxy"}

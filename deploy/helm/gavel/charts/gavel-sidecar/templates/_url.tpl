@@ -37,9 +37,10 @@ A store as JSON: its "kind", and its "servers", each with its port and database.
 {{/* Takes the kind of a store and its URL. Gives the servers as a JSON array. */}}
 {{- define "gavel-sidecar.servers" -}}
 {{- $kind := first . }}
-{{- $rest := regexReplaceAll `(^|,)[a-z+:]+://` (trim (last .)) "${1}" }}
-{{- $login := regexFind `^[^?]*@` $rest }}
-{{- $parts := trimPrefix $login $rest | replace "/," "," | splitn "?" 2 }}
+{{- /* In etcd's list, each member may have a scheme and a login. */}}
+{{- $rest := regexReplaceAll `(^|,)[a-z+:]+://([^/?]*@)?` (trim (last .)) "${1}" }}
+{{- $user := regexFind `//[^/?]*@` (last .) | regexFind `[^/:@]+` }}
+{{- $parts := replace "/," "," $rest | splitn "?" 2 }}
 {{- $address := splitn "/" 2 $parts._0 }}
 {{- $query := dict }}
 {{- range $parts._1 | default "" | splitList "&" }}
@@ -49,7 +50,7 @@ A store as JSON: its "kind", and its "servers", each with its port and database.
 {{- $database := or $query.dbname $query.database $query.db $address._1 "" | trimSuffix "/" }}
 {{- if eq $kind "postgres" }}
   {{- /* The default database is named after the user. */}}
-  {{- $database = or $database $query.user (regexFind `^[^:@]*` $login) }}
+  {{- $database = or $database $query.user $user }}
 {{- else }}
   {{- $database = regexReplaceAll `(^|/)0$` $database "" }}
 {{- end }}
