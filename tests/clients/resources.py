@@ -122,6 +122,7 @@ class Sink(_Serving):
     """Applies an effect once per Idempotency-Key."""
 
     def __init__(self):
+        self.status = 201  # for a new key
         self.keys = set()
         self.effects = {"/guarded": 0, "/unguarded": 0}
         self.lock = threading.Lock()
@@ -135,5 +136,5 @@ class Sink(_Serving):
                     known = key in outer.keys
                     outer.keys.add(key)
                     outer.effects[self.path] += not known
-                self.reply(200 if known else 201)
+                self.reply(200 if known else outer.status)
         self.port = self._serve(_HttpServer(("127.0.0.1", 0), Handler))

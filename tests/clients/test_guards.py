@@ -1,14 +1,19 @@
 """Each guard with lower, equal, higher and invalid tokens."""
 
+import dataclasses
+import multiprocessing
 import os
 import threading
 import time
+import types
+import uuid
 
 import pytest
 
 from clients.fences import (FileFence, ObjectFence, StaleFile, StaleObject, effect_key, read_guard,
                             row_update)
 from clients.resources import Objects, Register, Sink
+from e2e.replicas import Closing
 from kit.pg_wire import PgError, PgWire
 from kit.resp import RespError
 
@@ -176,28 +181,41 @@ def test_http_a_pause_in_a_body_blocks_nobody(folder):
     assert statuses == ["412"] and service.value == b"new"
 
 
-def test_http_requests_are_handled_one_at_a_time(folder):
-    entered, go = threading.Event(), threading.Event()
-    done = []
+FORK = multiprocessing.get_context("fork")
+
+
+def test_http_workers_share_the_fence(folder: str) -> None:
+    """Also a single worker that replaces another, and was forked from an application that had loaded earlier."""
+    fenced = Fenced(Register(), folder + "/fence")
+    worker = FORK.Process(target=call, args=(fenced,), kwargs={"token": "6"})
+    worker.start()
+    worker.join(20)
+    assert call(fenced, token="5") == "412" and call(fenced, token="6") == "200"
+
+
+@pytest.mark.parametrize("worker", [threading.Thread, FORK.Process])
+def test_http_requests_are_handled_one_at_a_time(folder, worker):
+    entered, go = FORK.Event(), FORK.Event()
+    done = FORK.Array("c", 2)
 
     def slow(environ, start_response):
         entered.set()
         if environ["HTTP_FENCING_TOKEN"] == "5":
             go.wait(20)
-        done.append(environ["HTTP_FENCING_TOKEN"])
+        done.value += environ["HTTP_FENCING_TOKEN"].encode()
         start_response("200 OK", [])
         return [b""]
     fenced = Fenced(slow, folder + "/fence")
-    old = threading.Thread(target=call, args=(fenced,), kwargs={"token": "5"})
+    old = worker(target=call, args=(fenced,), kwargs={"token": "5"})
     old.start()
     entered.wait(20)
-    new = threading.Thread(target=call, args=(fenced,), kwargs={"token": "6"})
+    new = worker(target=call, args=(fenced,), kwargs={"token": "6"})
     new.start()
     new.join(0.1)
     go.set()
     old.join(20)
     new.join(20)
-    assert done == ["5", "6"]
+    assert done.value == b"56"
 
 
 def test_objects(closing):
@@ -235,6 +253,8 @@ def test_objects_without_a_token(closing):
     for token in (0, -1, 10**14 + 1):
         with pytest.raises(ValueError, match="invalid fencing token"):
             store.put("/new", b"a", token)
+        with pytest.raises(ValueError, match="invalid fencing token"):
+            store.put_if("/new", b"a", token, store.look("/new", 1))
     store.put("/new", b"a", 1)
 
 
@@ -277,6 +297,10 @@ def test_objects_and_files_read_before_writing(closing, folder):
     assert fence.read() == (b"100", 5)
     fence.write(b"70", 5)
     assert not fence.write_after(number, b"90", 6)
+    assert fence.write_after(fence.look()[0], b"60", 6)
+    with pytest.raises(StaleFile):
+        fence.write_after(fence.look()[0], b"late", 5)
+    assert fence.read() == (b"60", 6)
 
 
 def test_files_reject_invalid_tokens(folder):
@@ -298,8 +322,21 @@ def test_files(folder):
     assert fence.read() == (b"c", 6)
     fence.tidy(older_than_s=-1)
     assert fence.read() == (b"c", 6) and fence.look() == (2, 6)
-    # A writer paused for longer than versions are kept may write, but its version is never read.
-    assert fence.write_after(0, b"late", 5) and fence.read() == (b"c", 6)
+    for number in (0, 7):  # the next number is free, because it was removed or never used
+        assert not fence.write_after(number, b"late", 5) and fence.read() == (b"c", 6)
+
+
+def test_files_overtaken_after_comparing(folder: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    fence = FileFence(folder + "/report")
+
+    def overtaken(source: str, target: str) -> None:
+        monkeypatch.undo()
+        fence.write(b"new", 6)
+        os.link(source, target)
+    monkeypatch.setattr(os, "link", overtaken)
+    with pytest.raises(StaleFile):
+        fence.write(b"late", 5)
+    assert fence.read() == (b"new", 6)
 
 
 def test_files_tidied_while_reading(folder, monkeypatch):
@@ -355,3 +392,47 @@ def test_idempotency_keys(closing):
     assert [send("127.0.0.1", sink.port, "/guarded", key, "x") for _ in range(3)] == \
         [True, False, False]
     assert sink.effects["/guarded"] == 1
+
+
+def test_every_2xx_is_a_success(closing: Closing) -> None:
+    sink = closing(Sink())
+    for sink.status in (202, 204, 299):
+        assert send("127.0.0.1", sink.port, "/guarded", effect_key(sink.status), "x")
+    for sink.status in (300, 409, 500):
+        with pytest.raises(OSError, match=str(sink.status)):
+            send("127.0.0.1", sink.port, "/guarded", effect_key(sink.status), "x")
+
+
+class Plain:
+    def method(self) -> None:
+        pass
+
+
+class Named:
+    def __str__(self) -> str:
+        return "{7}"
+
+
+@dataclasses.dataclass(slots=True)
+class Order:
+    shown: object
+    hidden: object = dataclasses.field(default=None, repr=False)
+
+
+def test_keys_that_would_differ_between_processes_are_refused() -> None:
+    unstable = ({"a", "b"}, frozenset("ab"), set(), object(), Plain(), Plain().method, "a".upper, call,
+                (n for n in (1, 2)), map(str, "ab"), memoryview(b"a"), [Named()], {Plain(): 1})
+    for value in unstable:
+        for part in (value, [(1, value)], {"a": value}, {"a": value}.items(), Order(value),
+                     types.SimpleNamespace(a=value)):
+            with pytest.raises(TypeError, match="differs between processes"):
+                effect_key("salary", part)
+
+
+def test_other_keys_never_change() -> None:
+    """Otherwise an effect would be repeated during an upgrade. The expected key is that of 0.5.0."""
+    circle: list[object] = [{}]
+    circle.append(circle)
+    parts = ("<object object at 0x7f00>", ["{'a', 'b'}"], b"a", 7, 1.5, None, {"b": (1,), "a": 2}, uuid.UUID(int=7),
+             Named(), Order({}, hidden=[{"a", "b"}, Plain()]), circle)
+    assert effect_key(*parts) == "6590f7fbea8e39a202bd73cb9a6cd062"

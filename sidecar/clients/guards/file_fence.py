@@ -9,7 +9,7 @@ the name exists. So a writer that was overtaken finds its number taken, compares
 leader's token. Readers use the last version.
 
 If a write depends on data, call number, _ = look() before read(), then write_after(number, ...). When that
-returns False, another write came in between: read again.
+returns False, another write came in between: read again. Like write(), it can raise Stale.
 
 tidy() removes old versions. A writer that was paused for longer than they are kept may seem to succeed,
 but its version is below the last one and is never read.
@@ -82,18 +82,20 @@ class FileFence:
             return file.read(), token
 
     def write(self, content, token):
-        _check(token)
         while True:
-            number, highest = self.look()
-            if highest > token:
-                raise Stale(self._folder)
+            number, _ = self.look()
             if self.write_after(number, content, token):
                 return
 
     def write_after(self, number, content, token):
-        """Returns False if there is a newer version than that number. Its token must not be higher than
-        this one."""
+        """Returns False if there is a newer version than that number. Raises Stale if a newer leader wrote
+        the version with that number."""
         _check(token)
+        last, highest = self.look()
+        if last != number:
+            return False
+        if highest > token:
+            raise Stale(self._folder)
         name = f"{self._folder}/.{token}.{os.getpid()}.{os.urandom(6).hex()}"
         with open(name, "wb") as f:
             f.write(b"%d\n" % token + content)

@@ -15,12 +15,16 @@ Writing requests are handled one at a time. Otherwise one could pass the check, 
 effect after a newer leader's request. The body is read before that, so that a leader paused in the middle
 of it does not block its successor.
 
-This works for one process with threads. Several processes need a shared database and its guard.
+The threads and worker processes of one host take turns by locking a second file, PATH.lock. Replicas that
+don't share these files each have their own fence, so they need a shared database and its guard instead.
 """
 
+import contextlib
+import fcntl
 import io
 import os
 import threading
+from typing import Iterator
 
 SAFE = ("GET", "HEAD", "OPTIONS")
 TOKEN_MAX = 10**14  # the minimum is 1: clients return 0 when they do not lead
@@ -31,11 +35,7 @@ class Fenced:
         """body_most is the maximum length of a body in bytes."""
         self._application, self._path, self._body_max = application, path, body_most
         self._lock = threading.Lock()
-        try:
-            with open(path, encoding="ascii") as f:
-                self._highest = int(f.read())
-        except FileNotFoundError:
-            self._highest = 0
+        self._highest = self._load()
 
     def __call__(self, environ, start_response):
         if environ["REQUEST_METHOD"] in SAFE:
@@ -58,7 +58,8 @@ class Fenced:
             return self._refuse(start_response, "400 Bad Request",
                                 "the body is shorter than Content-Length")
         environ["wsgi.input"] = io.BytesIO(body)
-        with self._lock:
+        with self._lock, self._lock_file():
+            self._highest = max(self._highest, self._load())  # another process may have raised it
             if int(token) < self._highest:
                 return self._refuse(start_response, "412 Precondition Failed",
                                     f"a newer leader has written with token {self._highest}")
@@ -70,6 +71,23 @@ class Fenced:
                 return list(response)
             finally:
                 getattr(response, "close", lambda: None)()
+
+    @contextlib.contextmanager
+    def _lock_file(self) -> Iterator[None]:
+        """Opens the file each time, because forked workers would share the lock of an inherited one."""
+        with open(f"{self._path}.lock", "ab") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            try:
+                yield
+            finally:
+                fcntl.flock(file, fcntl.LOCK_UN)  # closing is not enough if the application has forked
+
+    def _load(self) -> int:
+        try:
+            with open(self._path, encoding="ascii") as f:
+                return int(f.read())
+        except FileNotFoundError:
+            return 0
 
     def _store(self, token):
         with open(self._path + ".new", "w", encoding="ascii") as f:

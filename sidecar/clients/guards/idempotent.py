@@ -6,29 +6,78 @@ Stripe's Idempotency-Key, the deduplication IDs of SQS and JetStream, a UNIQUE c
 
     send(host, port, "/payments", effect_key("salary", "2026-11", employee), body)
 
-The target must remember keys for longer than a leader can be paused.
+The target must remember keys for longer than a leader can be paused. send() uses plain HTTP without a
+login, so for a public API, pass the key to that API's own client.
 """
 
 import hashlib
 import http.client
+from collections import deque
+from typing import Iterator, List, Mapping, MappingView
+
+
+def _contents(value: object) -> List[object]:
+    """The items or public attributes, which the value's text may include."""
+    if isinstance(value, Mapping):
+        return [*value.keys(), *value.values()]
+    if isinstance(value, (list, tuple, deque, MappingView)):
+        return list(value)
+    if hasattr(type(value), "__self__"):  # a bound method
+        return [value.__self__]
+    attributes = dict(getattr(value, "__dict__", {}))
+    for base in type(value).__mro__:
+        for name in getattr(base, "__slots__", ()):
+            attributes[name] = getattr(value, name, None)
+    return [item for name, item in attributes.items() if not name.startswith("_")]
+
+
+def _walk(part: object) -> Iterator[object]:
+    """Yields the part and everything in it, once each."""
+    pending, seen = [part], {}
+    while pending:
+        value = pending.pop()
+        if id(value) not in seen:
+            seen[id(value)] = value  # keeps it alive, so that its id is not reused
+            yield value
+            pending += _contents(value)
+
+
+def _check_stable(part: object) -> None:
+    """Memory addresses and the order of a set differ between processes, and so would the key."""
+    text = f"{part}"
+    if not any(sign in text for sign in ("0x", "{", "set(")):
+        return
+    for value in _walk(part):
+        kind = type(value)
+        if kind.__repr__ in (set.__repr__, frozenset.__repr__) and repr(value) in text:
+            raise TypeError("effect_key: the order of a set differs between processes; pass sorted(...) instead")
+        if f"{id(value):x}" in text.lower():
+            raise TypeError(f"effect_key: the text of this {kind.__name__} has its memory address, which differs "
+                            "between processes; pass its ID or name instead")
 
 
 def effect_key(*parts):
-    """Returns one key for one effect. ("a", "bc") and ("ab", "c") give different keys."""
+    """Returns one key for one effect. ("a", "bc") and ("ab", "c") give different keys.
+
+    Each part must have the same str() in every process, as strings and numbers do. The order of a dict counts.
+    Raises TypeError for a set, and for an object that prints as its address, also inside another part."""
+    for part in parts:
+        _check_stable(part)
     text = "".join(f"{len(str(p))}:{p}," for p in parts)
     return hashlib.sha256(text.encode()).hexdigest()[:32]
 
 
 def send(host, port, path, key, body, timeout=10.0):
-    """Returns True if the effect was applied now, False if it had been applied before with this key.
+    """Returns False for the status 200 (applied before with this key), and True for 201 (applied now) or any
+    other 2xx. Both mean success; they tell a repeat only if the target uses 200 and 201 in this way.
     After any error it is safe to retry with the same key."""
     connection = http.client.HTTPConnection(host, port, timeout=timeout)
     try:
         connection.request("POST", path, body, {"Idempotency-Key": key})
         reply = connection.getresponse()
         reply.read()
-        if reply.status not in (200, 201):
+        if not 200 <= reply.status < 300:
             raise OSError(f"POST {path}: {reply.status}")
-        return reply.status == 201
+        return reply.status != 200
     finally:
         connection.close()

@@ -1,5 +1,6 @@
 """Fencing guard for an object store with conditional writes (If-Match and If-None-Match, as in S3 and
-Azure).
+Azure). It uses plain HTTP and signs no requests, so for those services it is only a pattern: make the same
+requests with their SDK.
 
     store = ObjectFence("storage.local", 9000)
     store.put("/bucket/report", b"...", token)       # raises Stale if a newer leader has written it
@@ -13,8 +14,8 @@ The token is the first line of the object. Metadata would not do, because some s
 Besides, S3's ETag is a digest of the content alone, and would not change if a newer leader wrote the same
 content again. Objects without such a first line are refused.
 
-If a write depends on data, call condition = look() before get(), then put_if(condition). When that returns
-False, another write came in between: read again.
+If a write depends on data, call condition = look(path, token) before get(), then put_if() with that
+condition and the same token. When that returns False, another write came in between: read again.
 
 Do not delete a fenced object. Its token would be lost, and a late write would be accepted. Write an empty
 one instead.
@@ -28,6 +29,11 @@ import time
 TOKEN_MAX = 10**14  # the minimum is 1: clients return 0 when they do not lead
 TRIES = 1000
 FIRST_LINE = re.compile(rb"([1-9][0-9]{0,14})\n")
+
+
+def _check(token: int) -> None:
+    if not 1 <= token <= TOKEN_MAX:
+        raise ValueError(f"invalid fencing token: {token}")
 
 
 class Stale(Exception):
@@ -50,8 +56,7 @@ class ObjectFence:
 
     def look(self, path, token):
         """Returns the condition under which this token may write. Raises Stale if it must not."""
-        if not 1 <= token <= TOKEN_MAX:
-            raise ValueError(f"invalid fencing token: {token}")
+        _check(token)
         # Stores without support for ranges send the whole object, so limit what is read.
         reply, start = self._request("GET", path, headers={"Range": "bytes=0-15"}, max_bytes=16)
         if reply.status == 404:
@@ -83,6 +88,7 @@ class ObjectFence:
 
     def put_if(self, path, body, token, condition):
         """Returns False if another write came in between."""
+        _check(token)
         reply, _ = self._request("PUT", path, b"%d\n" % token + body, condition)
         if reply.status in (409, 412):
             return False

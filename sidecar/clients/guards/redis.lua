@@ -2,6 +2,7 @@
 --
 -- Sets KEY, unless TOKEN is lower than the highest token in FENCE_KEY. In that case it returns the error
 -- STALE. Replace the last SET with your own writes. A script is atomic, so nothing comes in between.
+-- All writes must be in the script: other commands in the same MULTI or pipeline run despite STALE.
 --
 -- FENCE_KEY must not expire or be evicted. In a cluster both keys need the same hash tag. A failover that
 -- loses the last writes may also lose the latest token in FENCE_KEY, along with the data that it guarded.
