@@ -2,9 +2,9 @@
 # sh deploy/try.sh [--once] [redis://HOST:PORT | postgres://USER@HOST:PORT/DB]
 #
 # Installs the packages needed to build gavel, builds it and starts two replicas. Then it kills the
-# leader and shows how the other takes over. Both then run until Ctrl-C, for you to try commands. With
-# --once it exits after the takeover, with status 0 if everything worked. With dnf or apk instead of
-# apt-get, it prints the command that installs the packages.
+# leader, and shows how the other takes over and how SQLite refuses a late write. Both then run until
+# Ctrl-C, for you to try commands. With --once it exits instead, with status 0 if everything worked.
+# With dnf or apk instead of apt-get, it prints the command that installs the packages.
 set -eu
 cd "$(dirname "$0")/.."
 . deploy/packages.sh
@@ -33,6 +33,8 @@ trap 'exit 143' TERM HUP
 
 need_to_build
 install_missing
+need_command sqlite3 sqlite3
+install_missing 2>/dev/null || : # only the last step needs it
 tests=
 command -v pkg-config >/dev/null && pkg-config --exists cmocka || tests=-DGAVEL_TESTS=OFF
 echo "Building (build/release)..."
@@ -70,6 +72,35 @@ wait_for() {
     token=$(echo "$answer" | cut -d ' ' -f 2)
 }
 
+# Runs the SQL on its input, without the user's ~/.sqliterc.
+database() {
+    sqlite3 -batch -bail -init /dev/null "$work/billing.db"
+}
+
+# charge IDENTITY TOKEN: a guarded write, as that replica's application would send it.
+charge() {
+    database <<END
+BEGIN IMMEDIATE;
+REPLACE INTO gavel_fence VALUES ('try', $2);
+INSERT INTO charge VALUES ('$1');
+COMMIT;
+END
+}
+
+show_late_write() {
+    database <sidecar/clients/guards/sqlite.sql
+    echo 'CREATE TABLE charge (replica text);' | database
+    charge pod-2 "$token"
+    echo "pod-2 writes with token $token: stored."
+    error=$(charge pod-1 "$first_token" 2>&1) || :
+    reason=$(echo "$error" | grep -o 'stale fencing token') || :
+    if [ -z "$reason" ] || [ "$(echo 'SELECT replica FROM charge;' | database)" != pod-2 ]; then
+        echo "The guard did not refuse the late write of pod-1. $error" >&2
+        return 1
+    fi
+    echo "pod-1 writes late, with token $first_token: refused ($reason)."
+}
+
 mkdir -p "$work/state"
 echo "Starting two replicas on $store, with a lease of 2 s..."
 start pod-1
@@ -92,6 +123,12 @@ if [ "$token" -le "$first_token" ]; then
     exit 1
 fi
 echo "The token increased, so a database can refuse late writes of pod-1."
+if command -v sqlite3 >/dev/null 2>&1; then
+    echo "Writing to a SQLite file, guarded by sidecar/clients/guards/sqlite.sql..."
+    show_late_write
+else
+    echo "To see that, install sqlite3 and run this again. It could not be installed here."
+fi
 [ $once = no ] || exit 0
 
 start pod-1

@@ -158,22 +158,45 @@ def test_http_works_without_openssl(with_gnutls: str, folder: str) -> None:  # n
         sidecar.wait_leader(60)
 
 
-def test_a_warning_does_not_stop_the_demonstration(tmp_path: Path) -> None:
+@pytest.fixture
+def small_source(tmp_path: Path) -> Path:
     """The real scripts and flags. The source is one file with a warning, which starts the gavel under test."""
     for name in ("deploy", "sidecar", "tests"):
         (tmp_path / name).mkdir()
     for name in ("CMakeLists.txt", "CMakePresets.json", "deploy/packages.sh", "deploy/try.sh"):
         shutil.copy(Path(ROOT, name), tmp_path / name)
+    shutil.copytree(Path(ROOT, "sidecar/clients/guards"), tmp_path / "sidecar/clients/guards")
     (tmp_path / "deploy/install.cmake").touch()
     (tmp_path / "tests/CMakeLists.txt").touch()
     (tmp_path / "sidecar/main.c").write_text(
         f"#include <unistd.h>\nint main(int unused, char **words) {{ return execv({json.dumps(GAVEL)}, words); }}\n")
     (tmp_path / "sidecar/CMakeLists.txt").write_text(
         "link_libraries(gavel_flags)\nadd_executable(gavel main.c)\nadd_executable(gavelctl main.c)\n")
-    strict = subprocess.run("cmake --preset release && cmake --build build/release", shell=True, cwd=tmp_path,
+    return tmp_path
+
+
+def test_a_warning_does_not_stop_the_demonstration(small_source: Path) -> None:
+    strict = subprocess.run("cmake --preset release && cmake --build build/release", shell=True, cwd=small_source,
                             capture_output=True, text=True, timeout=300)
     assert strict.returncode != 0 and "-Werror=unused-parameter" in strict.stdout + strict.stderr
-    assert "The token increased" in output("sh", "deploy/try.sh", "--once", cwd=tmp_path, env=clean_env())
+    assert "refused (stale fencing token)" in output("sh", "deploy/try.sh", "--once", cwd=small_source, env=clean_env())
+
+
+def test_the_demonstration_fails_if_the_late_write_is_stored(small_source: Path) -> None:
+    (small_source / "sidecar/clients/guards/sqlite.sql").write_text("CREATE TABLE gavel_fence (election, token);")
+    done = run("sh", "deploy/try.sh", "--once", cwd=small_source, timeout=300)
+    assert done.returncode == 1 and "did not refuse the late write" in done.stderr
+
+
+def test_the_demonstration_goes_on_without_sqlite(small_source: Path) -> None:
+    programs = small_source / "bin"
+    programs.mkdir()
+    for program in Path("/usr/bin").iterdir():
+        if program.name not in ("sqlite3", "apt-get", "sudo"):
+            (programs / program.name).symlink_to(program)
+    (programs / "apt-get").symlink_to("/bin/false")
+    text = output("sh", "deploy/try.sh", "--once", cwd=small_source, env=clean_env({"PATH": str(programs)}))
+    assert "The token increased" in text and "install sqlite3" in text and "refused" not in text
 
 
 @pytest.mark.parametrize("manager", ["dnf", "apk"])
