@@ -60,6 +60,13 @@ def test_member_that_cannot_serve_is_left(server: Etcd, replicas: Replicas, clos
     wait_renewed(balanced, 1)
 
 
+def test_overloaded_member_is_left(server: Etcd, replicas: Replicas, closing: Closing) -> None:
+    member = closing(Relay(server.port))
+    pod = replicas.leader(store=server.url_for([member.port, server.port]))
+    member.edit = error_reply(429, 8, "etcdserver: too many requests")
+    wait_renewed(pod, 2)
+
+
 def test_two_clusters_elect_at_most_one_leader(server: Etcd, replicas: Replicas, folder: str, closing: Closing) -> None:
     other = closing(Etcd(folder + "/other"))
     ports = [server.port, other.port]

@@ -251,10 +251,14 @@ static bool should_repeat(struct etcd_gateway *gateway, const struct rest_attemp
         }
         return false;
     }
-    if (reply->refused && !reply->wrong_server) {
+    bool has_backlog = reply->refused && reply->overloaded;
+    if (reply->refused && !reply->wrong_server && !has_backlog) {
         return false; /* each member would say the same */
     }
     (named ? leave_named_endpoint : leave_endpoint)(gateway, attempt->base);
+    if (has_backlog) {
+        return false; /* the others may have one too, so back off before trying them */
+    }
     return attempt->number < gateway->url.count;
 }
 
