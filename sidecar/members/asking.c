@@ -90,8 +90,10 @@ void asking_step(struct group *group) {
     bool asked = !quiet && (self->asked || has_enough_asks(group));
     bool was_steady = self->asked && !self->asked_briefly;
     bool steady = asked && (was_steady || asks_steadily(group));
-    bool has_news = (asked && !self->asked) || (steady && !was_steady);
-    if (has_news && group->held_count == 0) {
+    bool turns_asked = asked && !self->asked && group->held_count == 0;
+    bool turns_steady =
+        steady && self->asked_briefly && group->held_count < group->config.election_count;
+    if (turns_asked || turns_steady) {
         beat_soon(group, false); /* the others need to know before the next race or step down */
     }
     self->asked_briefly = asked && !steady;

@@ -9,7 +9,6 @@
 
 #define S NS_PER_S
 #define PATIENCE_NS (3 * S)
-#define VALIDITY_NS (2 * S) /* of a reading of the page, by default */
 #define SLACK_NS (S / 4)
 
 struct app {
@@ -164,7 +163,7 @@ static void order(struct scene *scene, enum order_kind kind, int target) {
 static void require_step_down_at(struct scene *scene, int index, int64_t at_ns) {
     run_until(scene, at_ns - PATIENCE_NS - SLACK_NS);
     require(scene, !ends_soon(scene, index), "the page's validity is cut too early");
-    run_until(scene, at_ns - VALIDITY_NS - SLACK_NS);
+    run_until(scene, at_ns - PATIENCE_NS + SLACK_NS);
     require(scene, ends_soon(scene, index), "the page's validity is not cut before a step down");
     run_until(scene, at_ns - SLACK_NS);
     require(scene, leads(scene, index), "the leader steps down too early");
