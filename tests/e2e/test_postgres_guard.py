@@ -144,6 +144,7 @@ def test_different_fences_neither_wait_nor_conflict(connect: Connect) -> None:
             client.begin("SET TRANSACTION ISOLATION LEVEL SERIALIZABLE", guard(token, f"billing/{number}"))
         for client in clients:
             client.ask("COMMIT")
+        clients[0].ask("ANALYZE gavel_fence")  # a SELECT would now scan the whole table
 
 
 def test_the_caller_s_search_path_is_ignored_and_its_settings_are_kept(connect: Connect) -> None:
@@ -189,6 +190,7 @@ def test_a_frozen_leader_is_evicted(connect: Connect, statement: str, wait_event
     waited = time.monotonic() - began
     print(f"the successor waited {waited:.2f} s")
     assert waited >= 1 and new.ask("SELECT count(*) FROM charge") == "0"
+    assert len([notice for notice in new.notices if "evicted" in notice]) == pool
     in_time(waited < 2, waited)
 
 
