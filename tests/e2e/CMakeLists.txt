@@ -165,6 +165,7 @@ if(gavel_timing)
     gavel_e2e(frameworks 900 e2e/test_frameworks.py)
     set_property(TEST e2e.frameworks.${gavel_build_name} APPEND PROPERTY LABELS long)
     gavel_e2e(slow_store 900 e2e/test_slow_store.py TIMED)
+    gavel_e2e(work_times 600 e2e/test_work_times.py TIMED)
     gavel_e2e(members.spread 900 e2e/test_members_stores.py -k twelve_elections TIMED)
     set_property(TEST e2e.members.spread.${gavel_build_name} APPEND PROPERTY LABELS long)
     # 100 sidecars and their server need both processors.

@@ -5,6 +5,8 @@ import socket
 
 import pytest
 
+from e2e.crew import Crew
+from e2e.replicas import Closing
 from kit.clock import MS, S, boottime_ns, wait_until
 from kit.ports import has_ipv6
 
@@ -131,3 +133,22 @@ def test_validity_is_limited_by_the_lease(start):
     for _ in range(20):
         assert 0 < a.request("/v1/leader").json().get("valid_for_ms", 1) <= 4000
     assert a.check().deadline - boottime_ns() <= 4 * S
+
+
+def test_every_path_honours_the_election_in_the_query(folder: str, closing: Closing) -> None:
+    one = Crew("local", folder, closing, ["billing"]).add("one")
+    one.wait_leader()
+    both = Crew("local", folder, closing, ["billing", "reports"]).add("both")
+    both.wait_leader(election="reports")
+    for path in "/", "/v1/leader", "/v1/elections", "/v1/members", "/v1/history", "/ui/status", "/leader":
+        port = one.health_port if path == "/leader" else one.http_port
+        for name, status in (("billing", 200), ("%62illing", 200), ("", 200), ("reports", 404), ("%00", 404),
+                             ("x" * 200, 404), ("reports&election=billing", 400)):
+            assert one.request(f"{path}?election={name}", port=port).status == status, (path, name)
+    for name, status, named_twice in ("reports", 200, 200), ("billing", 503, 400):
+        query = f"?election={name}"
+        assert both.request("/v1/leader" + query).status == both.probe("/leader" + query).status == status
+        assert [shown["election"] for shown in both.request("/v1/elections" + query).json()["elections"]] == [name]
+        assert both.probe("/leader/reports" + query).status == named_twice
+        for tail in "", "/leader", "/jobs":
+            assert both.request(f"/v1/elections/reports{tail}{query}").status == named_twice

@@ -2,7 +2,9 @@
 
 import re
 import signal
+from collections.abc import Callable
 
+from kit.builds import NEW
 from kit.clock import MS, S, boottime_ns, wait_until
 from kit.notify import NotifySocket
 from kit.redis_server import Redis
@@ -207,3 +209,7 @@ def test_lease_expires_after_a_failed_assertion(folder, redis, start):
     left_ms = redis.cli("PTTL", redis.lease_key("a"))
     assert left_ms > 0, "the lock was released"
     assert b.wait_leader(20).receive >= now + left_ms * MS
+
+
+def test_the_start_is_logged_with_version_and_namespace(start: Callable[..., Sidecar]) -> None:
+    assert start("pod-a", "--namespace", "shop").event("started", version=NEW.version, namespace="shop")

@@ -89,7 +89,7 @@ static void test_json_of_extreme_values(void **state) {
     char *text = json_of(fixture, entry);
     json_t *json = json_loads(text, JSON_REJECT_DUPLICATES, NULL);
     assert_non_null(json);
-    assert_int_equal(json_object_size(json), 24);
+    assert_int_equal(json_object_size(json), 25);
     assert_string_equal(json_string_value(json_object_get(json, "store")), space);
     assert_int_equal(json_integer_value(json_object_get(json, "index")), INT64_MAX);
     assert_string_equal(json_string_value(json_object_get(json, "since")),

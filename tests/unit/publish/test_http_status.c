@@ -86,7 +86,7 @@ static void test_bad_requests(void **state) {
         {"/v1/members/mail", 404},
         {"/ui/other", 404},
         {"/v1/members?index=1", 400},
-        {"/v1/elections?election=%zz", 200}, /* ignored, like any unknown parameter */
+        {"/v1/elections?election=%zz", 404},
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct reply reply;
