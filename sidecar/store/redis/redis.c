@@ -73,6 +73,7 @@ struct redis_store {
     struct redis_replicas replicas;
     struct redis_timing timing;
     unsigned char *lists_apart; /* by election; NULL: not a node of Redlock */
+    bool refuses_leases;        /* as a node, by its last reply to an acquire or a renewal */
     struct log_limit clock_limit;
     bool connected_before;
     bool identity_reported; /* that the server hides its identity */
@@ -248,6 +249,7 @@ static struct redis_command format_request(void *context, const struct redis_op 
 
 /* Some replies are valid, but need the user's attention. */
 static void redis_report(struct store_call *call, struct store_event *event) {
+    struct redis_store *store = redis_store_of(call->store);
     const struct store_setup *setup = &call->store->setup;
     const struct redis_pipeline *pipeline = call->context;
     struct store_status *status = setup->status;
@@ -259,6 +261,14 @@ static void redis_report(struct store_call *call, struct store_event *event) {
         store_status_reply(status, about, event);
         if (call->kind == CALL_LEASE) { /* a server that refuses locks counts as down, too */
             status->up = false;
+            store->refuses_leases =
+                store->node.list != NULL && event->reply.reason == REASON_STORE_REFUSED;
+        }
+    } else if (store->refuses_leases) { /* a read that works does not show that it is back */
+        if (call->kind == CALL_LEASE && call->request.op != OP_RELEASE) {
+            store_status_problem(
+                status, STORE_ABOUT_ALL, false,
+                "it refuses writes; check its maxmemory, disk and min-replicas-to-write");
         }
     } else if (foreign || listed) {
         char space[REDIS_NAME_SIZE];
@@ -337,7 +347,10 @@ static bool parse_reply(struct redis_store *store, const struct redis_op *op, co
         unsigned char *apart = &store->lists_apart[op->request.election];
         if (op->request.op == OP_RELEASE) {
             *apart = 0; /* its reply does not say */
-        } else if (!redis_reply_take_lists_apart(&copy, apart)) {
+        } else if (redis_reply_take_lists_apart(&copy, apart)) {
+            store->refuses_leases = (*apart & REDIS_NODE_READ_ONLY) != 0;
+            *apart &= (unsigned char)~REDIS_NODE_READ_ONLY;
+        } else {
             return false;
         }
     }

@@ -392,7 +392,8 @@ bool redis_reply_take_lists_apart(redisReply *raw, unsigned char *apart) {
         return false;
     }
     const redisReply *last = raw->element[raw->elements - 1];
-    if (last->type != REDIS_REPLY_STRING || !read_whole(last, LISTS_APART_MAX, &number)) {
+    if (last->type != REDIS_REPLY_STRING ||
+        !read_whole(last, LISTS_APART_MAX | REDIS_NODE_READ_ONLY, &number)) {
         return false;
     }
     *apart = (unsigned char)number;

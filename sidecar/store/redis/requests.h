@@ -59,6 +59,7 @@ bool redis_reply_parse(const redisReply *raw, enum store_op op, struct store_rep
  * record, see redis_node_lists_apart(). Removes it from `raw`, which must be a copy of the
  * redisReply. Returns false if it is missing. */
 bool redis_reply_take_lists_apart(redisReply *raw, unsigned char *apart);
+#define REDIS_NODE_READ_ONLY 4U /* is set in *apart if the node refuses writes */
 
 /* Returns the number of attached replicas from a reply that redis_reply_parse() has accepted. */
 unsigned redis_reply_replicas(const redisReply *raw);

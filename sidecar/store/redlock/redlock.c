@@ -28,6 +28,7 @@ struct redlock_node {
     size_t index;
     struct store *store;
     struct store_status status;
+    bool refuses_locks;
     char text[sizeof((struct store_event *)0)->text]; /* of its last unsure reply */
 };
 
@@ -433,9 +434,19 @@ static void on_server_changed(void *context) {
 }
 
 /* Without an election, only named locks show which nodes are down. */
-static void on_lock_reply(struct store *base, size_t node, const struct store_event *event) {
+static void on_lock_reply(struct store *base, const struct fan_request *request,
+                          const struct store_event *event) {
     struct redlock_store *store = of(base);
-    struct store_status *status = &store->nodes[node].status;
+    struct redlock_node *node = &store->nodes[request->node];
+    struct store_status *status = &node->status;
+    const struct lock_step *step = &request->locks.step;
+    if (event->reply.outcome != OUTCOME_YES) {
+        node->refuses_locks = !step->listing && event->reply.reason == REASON_STORE_REFUSED;
+    } else if (step->session != 0 && step->result.verdict == LOCK_STEP_DONE) {
+        node->refuses_locks = false;
+    } else if (node->refuses_locks) {
+        return; /* a full node still answers requests that write nothing */
+    }
     bool was_up = status->up;
     store_status_reply(status, STORE_ABOUT_ALL, event);
     status->up = event->reply.outcome == OUTCOME_YES;

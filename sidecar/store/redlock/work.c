@@ -22,7 +22,7 @@ static void on_timer(struct timer *timer) {
 static void on_reply(struct fan_request *request, const struct store_event *event) {
     struct redlock_work *work = request->fan->context;
     if (!request->is_batch && work->on_lock_reply != NULL) {
-        work->on_lock_reply(work->store, request->node, event);
+        work->on_lock_reply(work->store, request, event);
     }
     fan_reply(request, event, clock_now().boot_ns);
     arm(work);

@@ -8,7 +8,8 @@
 struct redlock_work {
     struct store *store;
     struct store *nodes[QUORUM_NODES_MAX]; /* set by the owner, like the next, which may be NULL */
-    void (*on_lock_reply)(struct store *store, size_t node, const struct store_event *event);
+    void (*on_lock_reply)(struct store *store, const struct fan_request *request,
+                          const struct store_event *event);
     struct fan fan;
     struct voters voters;
     struct timer timer;

@@ -7,6 +7,7 @@ local WAIT_MAX_MS = 24 * TTL_MAX_MS
 local SET_BACK_MS = 60000 -- an end further than this beyond the record's ttl proves nothing
 local VALUE_MAX = 512
 local LIST_MAX = 2048
+local READ_ONLY = 4 -- REDIS_NODE_READ_ONLY
 
 -- All Redlock nodes; empty if this server is the only one.
 local list = ''
@@ -136,6 +137,18 @@ local function listed(state)
   return alone and (state.record.list or '') ~= ''
 end
 
+-- Followers only read, and a renewal works although memory is full. So a node of Redlock could be
+-- unable to grant anything, and nobody would notice. This key never exists, so nothing is written.
+local function refuses_writes()
+  local reply = redis.pcall('SET', LEASE .. ':probe', '', 'XX')
+  for _, word in ipairs(failed(reply) and {'OOM ', 'MISCONF ', 'NOREPLICAS '} or {}) do
+    if string.find(reply.err, word, 1, true) then
+      return true
+    end
+  end
+  return false
+end
+
 -- Reads all state once. Returns it, or nil and an error.
 local function look(nonce)
   local state = {}
@@ -149,6 +162,7 @@ local function look(nonce)
     return nil, problem
   end
   read_list(state)
+  state.read_only = list ~= '' and refuses_writes()
   return state
 end
 
@@ -195,7 +209,8 @@ local function answer(status, state, token, ttl, ...)
   local words = {status, dec(token), dec(ttl), dec(state.now_us), server,
     state.replicas, ...}
   if list ~= '' then
-    words[#words + 1] = state.ran_out and '3' or dec(state.apart)
+    local apart = state.ran_out and 3 or state.apart
+    words[#words + 1] = dec(state.read_only and apart + READ_ONLY or apart)
   end
   return words
 end
