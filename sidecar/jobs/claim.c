@@ -73,7 +73,31 @@ static bool is_newer_text(const char *one, const char *other) {
            job_record_parse(other, &records[1]) && job_is_newer(&records[0], &records[1]);
 }
 
-const struct record_rules job_record_rules = {.mark_loss = mark_text, .is_newer = is_newer_text};
+static bool is_sure_text(const char *text, const char *server) {
+    struct job_record record;
+    return !job_record_parse(text, &record) || job_is_sure(&record, job_server_mark(server));
+}
+
+static bool is_void_of(const struct job_record *record, uint64_t token) {
+    return record->state == JOB_VOID && strcmp(record->id, job_void(record, token).id) == 0;
+}
+
+/* A higher token is not enough. A claim that has failed may have one, and must not replace the run
+ * of the same or a later due time. */
+static bool supersedes_text(const char *one, const char *other) {
+    struct job_record found, current;
+    if (!is_newer_text(one, other) || !job_record_parse(one, &found) ||
+        !job_record_parse(other, &current) || is_void_of(&current, found.token)) {
+        return false;
+    }
+    bool is_later = 2 * (found.due_ms - current.due_ms) >= found.period_ms;
+    return is_later || current.token == JOB_EMPTY_TOKEN;
+}
+
+const struct record_rules job_record_rules = {.mark_loss = mark_text,
+                                              .is_newer = is_newer_text,
+                                              .is_sure = is_sure_text,
+                                              .supersedes = supersedes_text};
 
 /* --- What a sidecar remembers ----------------------------------------------------------------- */
 
@@ -102,10 +126,6 @@ struct job_record job_void(const struct job_record *before, uint64_t token) {
     record.state = JOB_VOID;
     (void)snprintf(record.id, sizeof record.id, "%" PRIu64, token);
     return record;
-}
-
-static bool is_void_of(const struct job_record *record, uint64_t token) {
-    return record->state == JOB_VOID && strcmp(record->id, job_void(record, token).id) == 0;
 }
 
 bool job_is_sure(const struct job_record *stored, uint32_t server_mark) {

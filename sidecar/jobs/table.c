@@ -84,6 +84,7 @@ static void ask(struct table *table) {
     table->polled_ns = polls ? now_ns : table->polled_ns;
     struct store_batch model = jobs_batch(set->setup, set->election, table->exchange.writes);
     model.rules = &job_record_rules;
+    model.is_extra = !polls;
     timer_start(&table->timer, now_ns + model.patience_ns);
     exchange_send(&table->exchange, table->store, &model);
 }

@@ -49,6 +49,10 @@ struct record_rules {
     void (*mark_loss)(char text[STORE_RECORD_TEXT_MAX + 1], uint32_t mark);
     /* False also if that can't be told. */
     bool (*is_newer)(const char *one, const char *other);
+    /* Whether the text has no loss mark, if it comes from this store_reply.server. */
+    bool (*is_sure)(const char *text, const char *server);
+    /* Whether `one` is newer than `other`, and prevents a run that `other` would allow. */
+    bool (*supersedes)(const char *one, const char *other);
 };
 
 /*
@@ -72,6 +76,7 @@ struct store_batch {
     struct store_record *records;
     size_t count;                     /* 1 to STORE_BATCH_MAX */
     const struct record_rules *rules; /* may be NULL */
+    bool is_extra; /* regular polls read the same records, so repairs can be left to those */
     void (*done)(struct store_batch *batch, const struct store_event *event);
     void *context;
 

@@ -58,6 +58,9 @@ void claims_fill(const struct claims *claims, struct fan_request *request, bool 
             if (change->wait == 0 && (change->take == 0 || claim->joins)) {
                 change->ticket = 0;
             }
+            if (claim->stands_aside && (claim->in_vain >> request->node & 1) != 0) {
+                change->wait = 0;
+            }
             name = stpcpy(name, claim->wish.name) + 1;
         }
     }

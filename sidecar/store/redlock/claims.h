@@ -15,6 +15,11 @@ struct claim {
     bool joins;                /* that step has drawn its ticket */
     unsigned woken;            /* nodes that have announced our turn during the vote */
     unsigned strays;           /* nodes that have granted a slot that we have not won */
+
+    /* For a waiter that some nodes keep granting a slot, although the others keep refusing. */
+    unsigned in_vain;   /* the former */
+    int64_t in_vain_ns; /* since then */
+    bool stands_aside;  /* it is not listed on them, but still asks with its ticket */
 };
 
 /* Zero at first. */

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #define BACKLOG_MAX 64
+#define JITTER_NS (5 * NS_PER_MS)
 #define CLOCK_AGE_MAX_NS (LOCK_LEASE_MAX_MS * NS_PER_MS)
 
 /* --- Requests --------------------------------------------------------------------------------- */
@@ -48,6 +49,7 @@ void fan_send(struct fan_request *request, struct fan_task *task) {
     struct fan_node *node = &fan->nodes[request->node];
     assert(!fan->closed);
     list_append(&fan->in_flight, &request->link);
+    request->sent_ns = fan->now_ns;
     node->backlog++;
     if (node->quiet_ns == 0) {
         node->quiet_ns = fan->now_ns;
@@ -67,6 +69,7 @@ static void record_answer(struct fan_request *request, const struct store_reply 
     node->quiet_ns = node->backlog > 0 ? fan->now_ns : 0;
     node->clock_us = reply->server_now_us;
     node->heard_ns = fan->now_ns;
+    node->trip_ns = fan->now_ns - request->sent_ns;
     if (reply->server[0] != '\0') {
         request->process = fnv64(FNV64_START, reply->server, strcspn(reply->server, ":")) | 1;
     }
@@ -91,7 +94,7 @@ void fan_reply(struct fan_request *request, const struct store_event *event, int
         record_answer(request, &event->reply);
     } else if (event->reply.reason == REASON_STORE_REFUSED && request->is_batch &&
                request->records.batch.records[0].replace) {
-        fan->nodes[request->node].no_repair_ns = now_ns + request->records.batch.timeout_ns;
+        fan->nodes[request->node].read_only_ns = now_ns + request->records.batch.timeout_ns;
     }
     if (task == NULL) {
         free_request(request);
@@ -114,6 +117,23 @@ void fan_reply(struct fan_request *request, const struct store_event *event, int
 
 /* --- Rounds ----------------------------------------------------------------------------------- */
 
+/* A node is slow if a majority is more than twice as fast. So the slow ones are a minority. */
+static unsigned slow_nodes(const struct fan *fan) {
+    unsigned slow = 0;
+    FAN_EACH (node, fan_all(fan)) {
+        size_t faster = 0;
+        FAN_EACH (other, fan_all(fan)) {
+            if (2 * fan->nodes[other].trip_ns + JITTER_NS < fan->nodes[node].trip_ns) {
+                faster++;
+            }
+        }
+        if (2 * faster > fan->list->count) {
+            slow |= 1U << node;
+        }
+    }
+    return slow;
+}
+
 void fan_begin_round(struct fan_task *task) {
     FAN_EACH (node, task->pending) {
         task->requests[node]->task = NULL;
@@ -122,6 +142,7 @@ void fan_begin_round(struct fan_task *task) {
         free_request(task->requests[node]);
     }
     task->pending = task->answered = task->hidden = task->denied = 0;
+    task->slow = slow_nodes(task->fan);
     task->majority_ns = 0;
     task->sent_ns = task->fan->now_ns;
     task->due_ns = task->sent_ns; /* in case no node can be asked */
@@ -152,14 +173,14 @@ bool fan_is_majority(const struct fan_task *task, unsigned set) {
     return 2 * (size_t)__builtin_popcount(set) > task->fan->list->count;
 }
 
-bool fan_waits(struct fan_task *task, unsigned useful, int64_t linger_ns) {
+bool fan_waits(struct fan_task *task, unsigned useful, int64_t linger_ns, unsigned spared) {
     const struct fan *fan = task->fan;
     int64_t until_ns = 0;
     if (!fan_is_majority(task, useful) && fan_is_majority(task, useful | task->pending)) {
         until_ns = task->deadline_ns;
     } else {
         int64_t usual_ns = max_i64(task->majority_ns - task->sent_ns, 0);
-        FAN_EACH (node, task->pending) {
+        FAN_EACH (node, task->pending & ~spared) {
             until_ns = max_i64(until_ns, fan->nodes[node].quiet_ns + usual_ns + linger_ns);
         }
         /* Leave time for further rounds. */

@@ -23,6 +23,7 @@ struct fan_request {
     struct fan *fan;
     struct fan_task *task; /* NULL: its round is over */
     size_t node;
+    int64_t sent_ns;
     bool is_batch;
     union {
         struct node_step locks;
@@ -51,7 +52,8 @@ struct fan {
         size_t backlog;
         int64_t quiet_ns;           /* it has owed a reply since then; 0: it owes none */
         int64_t clock_us, heard_ns; /* its wall clock in the last reply, and when that arrived */
-        int64_t no_repair_ns;       /* until then, because it has refused to write cells */
+        int64_t trip_ns;            /* how long that reply took */
+        int64_t read_only_ns;       /* it counts as read-only until then, having refused a cell */
     } nodes[QUORUM_NODES_MAX];
 };
 
@@ -74,6 +76,7 @@ struct fan_task {
     int64_t sent_ns;
     int64_t majority_ns; /* when a majority had replied; 0: not yet */
     unsigned pending, answered;
+    unsigned slow;                                  /* were far behind a majority last time */
     unsigned hidden;                                /* have answered without an identity */
     unsigned denied;                                /* have failed with reply.denied */
     struct fan_request *requests[QUORUM_NODES_MAX]; /* of the pending and answered nodes */
@@ -118,8 +121,8 @@ void fan_send(struct fan_request *request, struct fan_task *task);
 /* More than half of the configured nodes. Those that have answered as one server count once. */
 bool fan_is_majority(const struct fan_task *task, unsigned set);
 /* Whether to wait for more replies: the `useful` ones need them for a majority, or a pending node
- * is less than `linger_ns` behind the majority. */
-bool fan_waits(struct fan_task *task, unsigned useful, int64_t linger_ns);
+ * is less than `linger_ns` behind the majority, and is not one of the `spared`. */
+bool fan_waits(struct fan_task *task, unsigned useful, int64_t linger_ns, unsigned spared);
 /* The lower median of the nodes' wall clocks, so that one wrong clock has no effect. 0: no majority
  * has replied lately. */
 int64_t fan_clock_us(const struct fan *fan);

@@ -91,7 +91,7 @@ static void merge_entries(struct lock_table *table, const struct fan_task *task,
 static void advance(struct fan_task *task) {
     struct lock_step *step = ((struct listing *)task)->step;
     struct store_event event = {.reply = {.outcome = OUTCOME_YES, .server = FAN_SERVER}};
-    if (fan_waits(task, task->answered, step->patience_ns / LINGER_SHARE)) {
+    if (fan_waits(task, task->answered, step->patience_ns / LINGER_SHARE, 0)) {
         return;
     }
     if (!fan_is_majority(task, task->answered)) {

@@ -179,6 +179,27 @@ static void send_phase(struct run *run, enum phase phase) {
 
 /* --- After a read ----------------------------------------------------------------------------- */
 
+/* A node whose memory or disk is full still answers reads. */
+static unsigned read_only_nodes(const struct fan *fan) {
+    unsigned nodes = 0;
+    FAN_EACH (node, fan_all(fan)) {
+        if (fan->now_ns < fan->nodes[node].read_only_ns) {
+            nodes |= 1U << node;
+        }
+    }
+    return nodes;
+}
+
+/* If a majority knew the record only with a read-only node, no write could ever get its votes. So
+ * that node is left out, as if it were down, provided that the others can write. */
+static bool is_known(const struct run *run, const struct view *view) {
+    unsigned writable = view->readable & ~read_only_nodes(run->task.fan);
+    if (fan_is_majority(&run->task, writable)) {
+        return fan_is_majority(&run->task, view->knowing & writable);
+    }
+    return fan_is_majority(&run->task, view->knowing);
+}
+
 static void read_view(const struct run *run, const struct plan *plan, unsigned nodes,
                       struct view *view) {
     *view = (struct view){.readable = 0};
@@ -194,7 +215,7 @@ static void read_view(const struct run *run, const struct plan *plan, unsigned n
             view->knowing |= 1U << node;
         }
     }
-    view->sure = fan_is_majority(&run->task, view->knowing);
+    view->sure = is_known(run, view);
     view->voters = view->sure ? view->knowing : view->readable;
     FAN_EACH (node, view->voters) {
         if (view->cells[node].accepted > view->best.accepted) {
@@ -207,6 +228,25 @@ static void read_view(const struct run *run, const struct plan *plan, unsigned n
     }
 }
 
+/* After a loss, the highest ballot may belong to a text that was written while the only node with
+ * the last run was silent. Returns that node's text, or NULL. */
+static const char *find_lost_text(const struct record_rules *rules, const struct view *view) {
+    const char *found = NULL;
+    FAN_EACH (node, view->readable & ~view->agreeing) {
+        const char *text = view->cells[node].text;
+        if (text == NULL || !rules->supersedes(text, view->best.text)) {
+            continue;
+        }
+        if (found == NULL || rules->is_newer(text, found)) {
+            found = text;
+        }
+    }
+    if (found != NULL && view->sure && rules->is_sure(view->best.text, FAN_SERVER)) {
+        return NULL; /* nothing was lost, so that is a write that has failed */
+    }
+    return found;
+}
+
 /* Sets the plan's value to what the record has now. Returns whether that is no cell's text. */
 static bool choose_value(const struct run *run, struct plan *plan, const struct view *view) {
     const struct record_rules *rules = run->batch->rules;
@@ -214,6 +254,11 @@ static bool choose_value(const struct run *run, struct plan *plan, const struct 
     set_value(&plan->value, view->best.text);
     if (rules == NULL || !plan->value.exists) {
         return false;
+    }
+    const char *lost = find_lost_text(rules, view);
+    if (lost != NULL) {
+        set_value(&plan->value, lost);
+        doubtful = true;
     }
     FAN_EACH (node, run->task.answered) {
         const char *plain = cell_of(run, plan, node)->plain;
@@ -246,26 +291,18 @@ static bool has_rival(const struct run *run, const struct plan *plan, const stru
     return false;
 }
 
-/* A node that is out of memory still answers reads. If each of them led to a repair, the readers
- * would keep defeating the writers. */
-static enum need plan_repair(const struct fan *fan, const struct view *view) {
-    FAN_EACH (node, view->readable & ~view->knowing) {
-        if (fan->now_ns >= fan->nodes[node].no_repair_ns) {
-            return NEED_WRITE;
-        }
-    }
-    return NEED_NOTHING;
-}
-
 /* For a record that needs no write to be reported. */
 static enum need plan_tidying(const struct run *run, struct plan *plan, const struct view *view) {
     if (plan->repairs++ >= REPAIRS_MAX) {
         return NEED_NOTHING;
     }
+    /* If each read tried to repair a read-only node, the readers would keep defeating the writers.
+     */
+    unsigned writable = view->readable & ~read_only_nodes(run->task.fan);
     if (plan->value.exists) {
-        return view->knowing == view->readable ? NEED_NOTHING : plan_repair(run->task.fan, view);
+        return (writable & ~view->knowing) == 0 ? NEED_NOTHING : NEED_WRITE;
     }
-    if (view->best.accepted == 0 || view->readable != fan_all(run->task.fan)) {
+    if (view->best.accepted == 0 || writable != fan_all(run->task.fan)) {
         return NEED_NOTHING;
     }
     FAN_EACH (node, view->readable) {
@@ -324,16 +361,50 @@ static void plan_record(struct run *run, struct plan *plan, unsigned nodes) {
     }
 }
 
-static void after_read(struct run *run) {
+/* Returns the nodes whose replies count. */
+static unsigned identify_nodes(struct run *run) {
     const struct fan_task *task = &run->task;
     unsigned named = task->answered & ~task->hidden;
     run->anonymous = !fan_is_majority(task, named);
     FAN_EACH (node, task->answered) {
         run->incarnations[node] = task->requests[node]->incarnation;
     }
+    return run->anonymous ? task->answered : named;
+}
+
+/* Whether the replies so far settle each record, and none is to be replaced. */
+static bool is_settled(struct run *run) {
+    unsigned nodes = identify_nodes(run);
+    for (size_t i = 0; i < run->batch->count; i++) {
+        const struct plan *plan = &run->plans[i];
+        struct view view;
+        if (plan->need != NEED_READ || plan->record->replace) {
+            return false;
+        }
+        read_view(run, plan, nodes, &view);
+        if (!view.sure || !fan_is_majority(&run->task, view.agreeing)) {
+            return false;
+        }
+    }
+    return !run->anonymous;
+}
+
+/* Only a node that has answered the read can get the write or a repair. And without a slow node, a
+ * read might find no majority that knows the record. */
+static bool waits_for_reads(struct run *run) {
+    struct fan_task *task = &run->task;
+    unsigned spared = 0;
+    if (task->slow != 0 && run->batch->is_extra && is_settled(run)) {
+        spared = task->slow;
+    }
+    return fan_waits(task, task->answered, run->batch->patience_ns, spared);
+}
+
+static void after_read(struct run *run) {
+    unsigned nodes = identify_nodes(run);
     for (size_t i = 0; i < run->batch->count; i++) {
         if (run->plans[i].need == NEED_READ) {
-            plan_record(run, &run->plans[i], run->anonymous ? task->answered : named);
+            plan_record(run, &run->plans[i], nodes);
         }
     }
 }
@@ -356,10 +427,10 @@ static bool waits_for_writes(struct run *run) {
     for (size_t i = 0; i < run->batch->count; i++) {
         const struct plan *plan = &run->plans[i];
         if (plan->need == NEED_WRITE && !fan_is_majority(task, votes_for(run, plan))) {
-            return fan_waits(task, task->answered, run->batch->patience_ns);
+            return fan_waits(task, task->answered, run->batch->patience_ns, 0);
         }
     }
-    return fan_waits(task, task->answered, 0) && !fan_is_majority(task, task->answered);
+    return fan_waits(task, task->answered, 0, 0) && !fan_is_majority(task, task->answered);
 }
 
 /* Returns whether all writes have succeeded. */
@@ -438,9 +509,7 @@ static void advance(struct fan_task *task) {
         go_on(run, true);
         return;
     }
-    /* Without a slow node, a read might find no majority that knows the record. */
-    bool waits = run->phase == PHASE_READ ? fan_waits(task, task->answered, run->batch->patience_ns)
-                                          : waits_for_writes(run);
+    bool waits = run->phase == PHASE_READ ? waits_for_reads(run) : waits_for_writes(run);
     if (waits) {
         return;
     }

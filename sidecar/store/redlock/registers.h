@@ -14,6 +14,8 @@
  *   the nodes that count. The ballot is above all that were read, and at least the nodes' clock.
  * - If no majority knows the record, later texts may be lost. All nodes count then, and the text
  *   gets a loss mark. To keep that rare, a reader writes the record again if any node lacks it.
+ *   A node that refuses writes is no part of that majority while the others can form one.
+ * - While the text has a loss mark, one that supersedes it is taken from any cell, with a new mark.
  * - If there is no majority without nodes that hide their identity, all count, but the reply names
  *   no server, and no node knows what it accepts.
  * - The cells of a deleted record go once every node has the deletion.

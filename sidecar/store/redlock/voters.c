@@ -217,6 +217,9 @@ static void add_change(struct voters *voters, struct lock_change *change) {
                                        .ticket = claim->joins ? 0 : claim->wish.ticket};
     claim->asked = change->take > 0 ? change : NULL;
     claim->woken = claim->strays = 0;
+    if (claim->joins) {
+        claim->in_vain = 0;
+    }
 }
 
 void voters_begin_step(struct voters *voters, struct lock_step *step) {

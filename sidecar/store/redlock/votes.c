@@ -6,9 +6,12 @@
 
 #include <limits.h>
 
-#define LINGER_SHARE 8 /* of the patience */
-#define RETRIES_MAX 4  /* rounds that are repeated for nodes that were behind */
-#define SPLITS_MAX 5   /* ... and for split votes */
+#define LINGER_SHARE 8  /* of the patience */
+#define RETRIES_MAX 4   /* rounds that are repeated for nodes that were behind */
+#define SPLITS_MAX 5    /* ... and for split votes */
+#define QUICK_SPLITS 2  /* the first of those, which wait for no slow node */
+#define REDRAWS_MAX 32  /* further ones, if the nodes only disagree on which slot to grant */
+#define REDRAW_SHARE 32 /* of the linger: the pause before these */
 /* A ticket that is off by less than these 50 ms is not worth another round. */
 #define TICKET_SLACK (50000 / LOCK_TICK_US)
 
@@ -19,7 +22,7 @@ struct vote {
     enum voters_round round;
     bool paused;
     bool removals_checked;
-    unsigned retries, splits;
+    unsigned retries, splits, redraws;
     uint64_t token; /* of the slots won so far; 0: none */
 };
 
@@ -31,6 +34,8 @@ struct turnout {
     unsigned full;    /* have no room for our session */
     unsigned removed; /* have removed it, in this round or before */
 };
+
+enum repeat { REPEAT_NONE, REPEAT_REDRAW, REPEAT_SPLIT };
 
 /* The vote on one lock. */
 struct count {
@@ -181,6 +186,7 @@ static void add_slots(struct vote *vote, unsigned voting, struct claim *claim, u
     struct lock_change *wish = &claim->wish;
     claim->asked->held |= won;
     claim->joins = true; /* again, at the end */
+    claim->in_vain = 0;
     wish->keep |= won;
     wish->take -= size_of(won);
     wish->wait -= (unsigned)min_size(wish->wait, size_of(won));
@@ -250,9 +256,36 @@ static bool is_split(const struct vote *vote, const struct claim *claim, unsigne
     return was_split && claim->wish.slots > 1 && vote->splits < SPLITS_MAX - 1;
 }
 
+/* If a majority has room for the call, but in different slots, "busy" would be wrong. Each round
+ * starts at another slot. The limits are for nodes that never agree, because of leftovers. */
+static bool may_redraw(const struct vote *vote, const struct claim *claim, unsigned strays) {
+    int64_t taken_ns = vote->task.fan->now_ns - vote->task.caller.called.boot_ns;
+    return !is_patient(claim) && is_majority(vote, strays) && vote->redraws < REDRAWS_MAX &&
+           taken_ns < vote->step->patience_ns;
+}
+
+/* A waiter may be first on some nodes, and yet unable to win, because the others are out of its
+ * reach or have missed a release. It must not keep the lock from those who can win. It stays listed
+ * on the other nodes, and returns to its place as soon as one of those grants it a slot. */
+static void update_place(const struct vote *vote, struct claim *claim, unsigned strays) {
+    int64_t now_ns = vote->task.fan->now_ns;
+    if ((strays & ~claim->in_vain) != 0) {
+        claim->in_vain |= strays;
+        if (is_majority(vote, claim->in_vain)) {
+            claim->in_vain = strays;
+        }
+        claim->in_vain_ns = now_ns;
+        claim->stands_aside = false;
+    } else if (strays != 0 && now_ns >= claim->in_vain_ns + linger_ns(vote)) {
+        claim->stands_aside = true;
+    } else if (strays == 0 && !claim->stands_aside) {
+        claim->in_vain = 0;
+    }
+}
+
 /* Returns whether a split vote is to be repeated. `repeats`: there is another round anyway. */
-static bool count_claims(struct vote *vote, const struct turnout *turnout, bool repeats) {
-    bool any_split = false;
+static enum repeat count_claims(struct vote *vote, const struct turnout *turnout, bool repeats) {
+    enum repeat repeat = REPEAT_NONE;
     LIST_EACH (claim, &vote->voters->claims.unsettled, claim, link) {
         if (claim->asked == NULL) {
             continue;
@@ -270,14 +303,20 @@ static bool count_claims(struct vote *vote, const struct turnout *turnout, bool 
         bool split = is_split(vote, claim, count.strays);
         if (claim->wish.take == 0) {
             decide_claim(vote->voters, claim, LOCK_SERVED);
+        } else if (may_redraw(vote, claim, count.strays)) {
+            claim->wish.wait = claim->wish.take;
+            if (repeat == REPEAT_NONE) {
+                repeat = REPEAT_REDRAW;
+            }
         } else if (split && count.result == LOCK_SERVED && vote->splits < SPLITS_MAX) {
             claim->wish.wait = claim->wish.take;
-            any_split = true;
+            repeat = REPEAT_SPLIT;
         } else if (!repeats) {
+            update_place(vote, claim, count.strays);
             decide_claim(vote->voters, claim, count.result);
         }
     }
-    return any_split;
+    return repeat;
 }
 
 static bool is_token_stored(const struct vote *vote, unsigned done) {
@@ -437,16 +476,19 @@ static void without_majority(struct vote *vote, const struct turnout *turnout) {
 static void with_majority(struct vote *vote, const struct turnout *turnout, bool clear) {
     bool repeats = !clear && turnout->behind != 0 && vote->retries == 0;
     bool too_early = false;
-    bool split = false;
+    enum repeat repeat = REPEAT_NONE;
     vote->retries += repeats;
     if (has_unchecked_removals(vote)) {
         too_early = !check_removals(vote, turnout);
         repeats |= too_early || vote->voters->model.removal_count > 0;
     }
     if (vote->round == VOTERS_ASK && is_majority(vote, turnout->voting)) {
-        split = count_claims(vote, turnout, repeats);
+        repeat = count_claims(vote, turnout, repeats);
     }
-    if (split) {
+    if (repeat == REPEAT_REDRAW) {
+        vote->redraws++;
+        pause_rounds(vote, linger_ns(vote) / REDRAW_SHARE);
+    } else if (repeat == REPEAT_SPLIT) {
         vote->splits++;
         pause_rounds(vote, linger_ns(vote) >> 2 * (SPLITS_MAX - vote->splits));
     } else if (too_early) {
@@ -456,6 +498,29 @@ static void with_majority(struct vote *vote, const struct turnout *turnout, bool
     } else {
         answer(vote, turnout, LOCK_STEP_DONE);
     }
+}
+
+/* Whether a slow node's reply might decide something. It can't overturn the refusal of a majority.
+ * And of several rivals, those that have got one of the other nodes ask again. */
+static bool needs_slow_nodes(const struct vote *vote, unsigned voting) {
+    const struct lock_step *step = vote->step;
+    if (!is_majority(vote, voting) || step->leave || step->suspect_count > 0 ||
+        step->removal_count > 0) {
+        return true;
+    }
+    LIST_EACH (claim, &vote->voters->claims.unsettled, claim, link) {
+        if (claim->asked == NULL) {
+            continue;
+        }
+        struct count count = count_claim(vote, voting, claim);
+        bool is_open = count.strays != 0 && size_of(count.won) < claim->wish.take;
+        bool asks_again =
+            is_split(vote, claim, count.strays) && vote->splits + vote->redraws < QUICK_SPLITS;
+        if (count.result != LOCK_SERVED || (is_open && !asks_again)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static void advance(struct fan_task *task) {
@@ -468,7 +533,11 @@ static void advance(struct fan_task *task) {
     bool clear = is_clear(vote, turnout.voting);
     /* After the last step, the process may exit, and no node should be left with the session. */
     bool wants_all = !clear || vote->voters->model.survey || vote->step->leave;
-    if (wants_all && fan_waits(task, turnout.done | turnout.behind, linger_ns(vote))) {
+    unsigned spared = 0;
+    if (task->slow != 0 && !needs_slow_nodes(vote, turnout.voting)) {
+        spared = task->slow;
+    }
+    if (wants_all && fan_waits(task, turnout.done | turnout.behind, linger_ns(vote), spared)) {
         return;
     }
     unsigned strangers = voters_with_strangers(vote->voters);

@@ -14,6 +14,8 @@
  * - A session is removed only after a majority has shown that it has no later beat.
  * - A vote is split if some nodes have granted a slot that was not won. A call that won't wait then
  *   joins the waiters for a few rounds, so that the oldest of several such calls wins.
+ * - A round waits for a slow node only if its reply might decide something.
+ * - A waiter that can't win lets others pass on the nodes that keep granting it a slot.
  */
 void votes_start(struct voters *voters, struct lock_step *step, const struct fan_caller *caller);
 

@@ -6,8 +6,8 @@ if(NOT LUA_FOUND)
     return()
 endif()
 
-add_executable(nodes nodes_events.c nodes_faults.c nodes_jobs.c nodes_locks.c nodes_network.c
-    nodes_records.c nodes_server.c nodes_sim.c nodes_stories.c ../clocks.c ../trap.c)
+add_executable(nodes nodes_events.c nodes_faults.c nodes_jobs.c nodes_lasting.c nodes_locks.c
+    nodes_network.c nodes_records.c nodes_server.c nodes_sim.c nodes_stories.c ../clocks.c ../trap.c)
 target_link_libraries(nodes PRIVATE
     gavel_jobs gavel_session gavel_redlock_work gavel_store_redis PkgConfig::LUA)
 target_include_directories(nodes PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)

@@ -64,6 +64,9 @@ static void on_storm(const struct event *event) {
     } else if (chance(30) && world.workload != &jobs_workload) {
         sim_clock_set(&host->wall, world.now_ns, host_now(host).real_ns + random_ns(-90000, 90000));
     }
+    if (chance(150)) {
+        (void)server_do(random_node(), chance(400) ? "fills" : "recovers", "");
+    }
     if (chance(event->index)) {
         if (world.weather == WEATHER_AMNESIA) {
             lose_data(random_node());
@@ -79,6 +82,9 @@ static void on_end(const struct event *event) {
     (void)event;
     TRACE("the faults are over");
     world.mishaps = 0;
+    for (int i = 0; i < world.node_count; i++) {
+        (void)server_do(i, "recovers", "");
+    }
     for (int i = 0; i < world.host_count; i++) {
         heal_links(&world.hosts[i]);
     }
@@ -123,18 +129,29 @@ static void plan_hosts(void) {
     }
 }
 
-void faults_plan(bool only_races) {
-    world.weather = (enum weather)min_i64(rng_index(&world.rng, 8), WEATHER_AMNESIA);
+void faults_plan(bool only_races, bool lasting) {
+    static const enum weather mix[] = {WEATHER_CALM,     WEATHER_RACE,   WEATHER_MINORITY,
+                                       WEATHER_BLACKOUT, WEATHER_STORM,  WEATHER_AMNESIA,
+                                       WEATHER_AMNESIA,  WEATHER_AMNESIA};
+    world.weather = mix[rng_index(&world.rng, sizeof mix / sizeof mix[0])];
     /* A job may run twice if its record is lost and nobody can write it back. */
     if (world.weather == WEATHER_AMNESIA && (world.workload == &jobs_workload || chance(200))) {
         world.weather = WEATHER_STORM;
     }
     if (only_races) {
         world.weather = WEATHER_RACE;
+    } else if (lasting) {
+        world.weather = WEATHER_LASTING;
+        world.lasting = (enum lasting)rng_between(&world.rng, LASTING_DOWN, LASTING_RESETS);
     }
     bool races = world.weather == WEATHER_RACE;
     world.node_count = chance(500) ? 3 : (int)rng_between(&world.rng, 4, NODES_MAX);
     world.host_count = (int)rng_between(&world.rng, 2, races ? HOSTS_MAX : 3);
+    if (world.lasting == LASTING_DOWN && world.workload == &locks_workload) {
+        world.host_count = HOSTS_MAX;
+    } else if (world.lasting != LASTING_NONE) {
+        world.host_count = 3;
+    }
     world.way_ns = chance(300) ? 300 * NS_PER_US : random_ns(1, 20);
     world.end_ns = world.weather <= WEATHER_RACE ? 3 * NS_PER_S : random_ns(12000, 35000);
     TRACE("weather %d, %d nodes, %d hosts", world.weather, world.node_count, world.host_count);
@@ -158,5 +175,7 @@ void faults_plan(bool only_races) {
     }
     if (world.weather >= WEATHER_STORM) {
         plan_storm();
+    } else if (world.weather == WEATHER_LASTING) {
+        lasting_plan();
     }
 }

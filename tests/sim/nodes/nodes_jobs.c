@@ -1,5 +1,6 @@
 /* Callers of one job, on the real sidecar/jobs. No due time starts twice, tokens rise, and each
- * call gets an answer. While a majority and all sidecars are well, the job does start. */
+ * call gets an answer. While a majority and all sidecars are well, the job does start. During a
+ * lasting fault, the answers come in time, and the last due time is served. */
 #include "nodes_world.h"
 
 #include "base/clock.h"
@@ -15,15 +16,19 @@
 #define CALLS_MAX 64
 #define DUES_MAX 8
 #define PERIOD_MS 14000
+#define NEW_JOB_NS (12 * NS_PER_S) /* until its first run, on the slowest clock */
+#define ANSWER_NS (10 * NS_PER_S)  /* a poll to see another run end, and several batches */
 
 static struct {
     struct call {
         struct host *host; /* NULL: it is over */
         int due;
+        int64_t called_ns;
     } calls[CALLS_MAX];
     int count, dues;
     bool started[DUES_MAX];
     bool overlap;
+    bool was_busy; /* a call has met an earlier run */
     uint64_t token;
 } schedule;
 
@@ -108,7 +113,11 @@ static void on_line(void *context, uint64_t number, const char *line, bool last)
     struct host *host = context;
     struct call *call = &schedule.calls[number];
     TRACE("%s, due time %d: %s", host->name, call->due, line);
-    if (strncmp(line, "run ", 4) == 0) {
+    bool runs = strncmp(line, "run ", 4) == 0;
+    if (runs && lasting_is_overdue(host, max_i64(call->called_ns, NEW_JOB_NS) + ANSWER_NS)) {
+        violate("due time %d starts late during a lasting fault", call->due);
+    }
+    if (runs) {
         uint64_t token = strtoull(line + 4, NULL, 10);
         if (schedule.started[call->due]) {
             violate("due time %d starts twice", call->due);
@@ -128,6 +137,7 @@ static void on_line(void *context, uint64_t number, const char *line, bool last)
         }
     } else if (last) {
         host->outcome = strcmp(line, "ok") == 0 ? "ended" : "skipped";
+        schedule.was_busy |= strncmp(line, "busy", 4) == 0;
         call->host = NULL;
     }
 }
@@ -140,7 +150,7 @@ static void on_due(const struct event *event) {
     assert(number < CALLS_MAX && event->index < DUES_MAX);
     current = event->host;
     current->outcome = "waiting";
-    schedule.calls[number] = (struct call){current, event->index};
+    schedule.calls[number] = (struct call){current, event->index, world.now_ns};
     (void)snprintf(call.id, sizeof call.id, "%032d", number);
     jobs_call(current->jobs, 0, "j", &call, (uint64_t)number);
 }
@@ -171,6 +181,10 @@ static bool is_over(void) {
     }
     if (world.weather <= WEATHER_MINORITY && !schedule.started[0]) {
         violate("the job never starts");
+    }
+    if (world.weather == WEATHER_LASTING && !schedule.started[schedule.dues - 1] &&
+        !schedule.was_busy) {
+        violate("the last due time never starts");
     }
     return true;
 }

@@ -5,6 +5,8 @@
  * - Each call ends once the faults are over.
  * While sidecars and network are well, no holder loses its lock and no call fails. While a majority
  * of the nodes is well too, no waiter is overtaken again and again, and a race has its winners.
+ * During a lasting fault, a free lock is granted in time, and one with a slot for all is never
+ * busy.
  */
 #include "nodes_world.h"
 
@@ -32,6 +34,7 @@ static struct {
     struct caller callers[CALLERS_MAX];
     int count, unmade;
     bool mixed_slots;
+    bool is_pool; /* each sidecar makes one call after the other, and there is a slot for each */
     uint64_t tokens[NAMES_MAX][LOCK_SLOTS_MAX];
     int64_t used_ns[NAMES_MAX]; /* the last grant or release */
 } locks;
@@ -45,12 +48,18 @@ static struct {
 
 static void check_order(const struct caller *caller) {
     int64_t grace_ns = 500 * NS_PER_MS + 30 * world.way_ns;
-    if (world.weather > WEATHER_MINORITY || locks.mixed_slots || caller->call.slots > 1) {
+    if (locks.mixed_slots || caller->call.slots > 1) {
         return;
     }
     int64_t free_ns = max_i64(locks.used_ns[caller->name], caller->queued_ns);
     if (world.weather == WEATHER_CALM && world.now_ns > free_ns + grace_ns) {
         violate("%s has waited for a free lock", caller->host->name);
+    }
+    if (lasting_is_overdue(caller->host, free_ns)) {
+        violate("%s has waited for a free lock during a lasting fault", caller->host->name);
+    }
+    if (world.weather > WEATHER_MINORITY && world.lasting != LASTING_SLOW) {
+        return;
     }
     EACH_CALLER(other) {
         if (!other->attached || other->granted || other->name != caller->name) {
@@ -95,10 +104,6 @@ static void release(struct caller *caller) {
     }
 }
 
-static void on_release(const struct event *event) {
-    release(&locks.callers[event->index]);
-}
-
 static void on_call(const struct event *event) {
     struct caller *caller = &locks.callers[event->index];
     TRACE("%s asks for %s", caller->host->name, names[caller->name]);
@@ -116,6 +121,19 @@ static void add_caller(struct caller caller, int64_t at_ns) {
         (struct event){.at_ns = at_ns, .call = on_call, .host = caller.host, .index = locks.count});
     locks.callers[locks.count++] = caller;
     locks.unmade++;
+}
+
+static void add_pool_caller(struct host *host) {
+    struct caller caller = {.call.slots = (unsigned)world.host_count, .host = host};
+    caller.hold_ns = rng_between(&world.rng, 0, 4 * world.way_ns);
+    add_caller(caller, world.now_ns + rng_between(&world.rng, 0, 4 * world.way_ns));
+}
+
+static void on_release(const struct event *event) {
+    release(&locks.callers[event->index]);
+    if (locks.is_pool && locks.count < CALLERS_MAX) {
+        add_pool_caller(event->host);
+    }
 }
 
 static void tell(struct caller *caller) {
@@ -139,7 +157,9 @@ static void tell(struct caller *caller) {
                             .host = host,
                             .index = (int)(caller - locks.callers)});
     } else if (call->state != CALL_WAITING) {
-        bool has_reason = call->state == CALL_BUSY || world.weather >= WEATHER_STORM ||
+        bool has_reason = (call->state == CALL_BUSY && !locks.is_pool) ||
+                          (host->impaired && world.lasting == LASTING_RESETS) ||
+                          world.weather >= WEATHER_STORM ||
                           (call->cause == CALL_CAUSE_OTHER_SLOTS && locks.mixed_slots);
         if (!has_reason ||
             (call->cause == CALL_CAUSE_FORGOTTEN && world.weather != WEATHER_STORY)) {
@@ -236,6 +256,14 @@ static void on_drain(const struct event *event) {
 static void plan(void) {
     if (world.weather == WEATHER_RACE) {
         plan_race();
+        return;
+    }
+    if (world.lasting == LASTING_DOWN) {
+        locks.is_pool = true;
+        world.end_ns = 0;
+        for (int i = 0; i < world.host_count; i++) {
+            add_pool_caller(&world.hosts[i]);
+        }
         return;
     }
     int name_count = chance(700) ? 1 : NAMES_MAX;

@@ -48,6 +48,10 @@ static void on_arrival(const struct event *event) {
         return;
     }
     struct store_reply *reply = post_reply(packet->host, request, packet->replied_ns);
+    if (raw == NULL) {
+        reply->reason = REASON_STORE_REFUSED;
+        return;
+    }
     bool valid = request->is_batch ? redis_cells_parse(raw, &request->records, reply)
                                    : redis_votes_parse(raw, &request->locks, reply);
     if (!valid) {
@@ -103,6 +107,8 @@ void network_send(void *context, struct fan_request *request) {
     packet->replied_ns = link->replied_ns + late_ns;
     if (state == LINK_UP && packet->replied_ns < timeout_ns) {
         packet->request = request;
+    } else if (state == LINK_RESETS) {
+        (void)post_reply(host, request, packet->replied_ns);
     } else {
         (void)post_reply(host, request, timeout_ns);
     }

@@ -54,6 +54,33 @@ static void mark_loss(char text[STORE_RECORD_TEXT_MAX + 1], uint32_t mark) {
     add_version(version_of(text), true, text);
 }
 
+static bool is_sure(const char *text, const char *server) {
+    (void)server;
+    return !records.versions[version_of(text)].is_mark;
+}
+
+static bool is_newer(const char *one, const char *other) {
+    return version_of(one) > version_of(other);
+}
+
+static int last_claim(const char *text) {
+    int version = version_of(text);
+    while (version != MISSING && records.versions[version].is_mark) {
+        version = records.versions[version].parent;
+    }
+    return version;
+}
+
+/* As with jobs, the one stands for all that the other does: it descends from its last claim. */
+static bool supersedes(const char *one, const char *other) {
+    int version = last_claim(one);
+    int base = last_claim(other);
+    while (version > base) {
+        version = records.versions[version].parent;
+    }
+    return version == base && last_claim(one) != base;
+}
+
 static void check_against(int answer, int claim, bool claim_is_older) {
     int ours = answer;
     int theirs = claim;
@@ -81,7 +108,7 @@ static void on_done(void *context, struct store_event *event) {
     user->busy = false;
     if (event->reply.outcome != OUTCOME_YES) {
         host->outcome = "failed";
-        if (world.weather < WEATHER_STORM) {
+        if (world.weather < WEATHER_STORM && !host->impaired) {
             violate("a batch fails: %s", event->text);
         }
         return;
@@ -105,7 +132,8 @@ static void on_done(void *context, struct store_event *event) {
 }
 
 static bool act(struct host *host, const char *verb, const char *argument) {
-    static const struct record_rules rules = {.mark_loss = mark_loss};
+    static const struct record_rules rules = {
+        .mark_loss = mark_loss, .is_newer = is_newer, .is_sure = is_sure, .supersedes = supersedes};
     struct user *user = &records.users[host - world.hosts];
     (void)argument;
     user->record = (struct store_record){.name = "r", .replace = strcmp(verb, "reads") != 0};
@@ -128,6 +156,7 @@ static bool act(struct host *host, const char *verb, const char *argument) {
                                        .patience_ns = host->config.ttl_ns / 6,
                                        .records = &user->record,
                                        .count = 1,
+                                       .is_extra = world.weather != WEATHER_STORY && chance(500),
                                        .rules = &rules};
     registers_start(&host->fan, &user->batch, "",
                     &(struct fan_caller){host_now(host), on_done, host});

@@ -143,5 +143,8 @@ const redisReply *server_run(int node, bool is_batch, const char *command) {
     at = push_words(at, 3, 2, false); /* EVALSHA SHA1 2 KEY KEY */
     (void)push_words(at, 0, count - 5, world.trace);
     check(lua_pcall(lua, 7, 1, 0));
-    return read_reply();
+    lua_getfield(lua, -1, "err");
+    bool refused = !lua_isnil(lua, -1);
+    lua_pop(lua, 1);
+    return refused ? NULL : read_reply();
 }

@@ -56,7 +56,12 @@ end
 redis = {
   sha1hex = sha1hex,
   error_reply = error,
-  pcall = function(command, ...) return commands[command](...) end,
+  pcall = function(command, ...)
+    if node.full and (command == 'HSET' or command == 'HDEL') then
+      return {err = 'MISCONF the disk is full'}
+    end
+    return commands[command](...)
+  end,
 }
 
 function run(script, index, ...)
@@ -96,7 +101,7 @@ end
 
 -- Its table of locks is open.
 function verbs.reset()
-  node.starts = 0
+  node.starts, node.full = 0, false
   node.data = {[VOTES] = {table = 'gavel1 1000000000000000 1 0 0 ' .. node.index .. 'x1:r'}}
   verbs.restarts()
   verbs.saves()
@@ -114,6 +119,25 @@ end
 function verbs.reverts()
   node.data = copy(node.snapshot)
   verbs.restarts()
+end
+
+function verbs.fills()
+  node.full = true
+end
+
+function verbs.recovers()
+  node.full = false
+end
+
+-- Whether the sidecar with this name has a slot of any lock here.
+function verbs.holds(name)
+  for _, text in pairs(hash(VOTES)) do
+    for id in string.gmatch(text, '%d:(%x+):%d+/') do
+      if string.sub(hash(VOTES)['s:' .. id] or '', -1) == name then
+        return 1
+      end
+    end
+  end
 end
 
 -- KEY FIELD TEXT

@@ -3,7 +3,8 @@
  * sidecar/locks, sidecar/jobs and the rules in store/redlock, and the nodes run the real Lua
  * scripts.
  *
- *   nodes --seeds FROM COUNT [--locks | --races | --records | --jobs] [--trace] [--scripts FOLDER]
+ *   nodes --seeds FROM COUNT [--locks | --races | --records | --jobs] [--lasting] [--trace]
+ *         [--scripts FOLDER]
  *   nodes --stories FILE [--trace] [--scripts FOLDER]
  *
  * Without a choice, the seed selects the workload. nodes_locks.c, nodes_records.c and nodes_jobs.c
@@ -19,7 +20,7 @@
 #include <string.h>
 
 static uint64_t seed;
-static bool only_races;
+static bool only_races, only_lasting;
 
 static int play_stories(const char *path, bool trace) {
     int status = 0;
@@ -41,7 +42,7 @@ static int play_seeds(uint64_t count, const struct workload *only, bool trace) {
     unsigned long successes = 0;
     for (uint64_t end = seed + count; seed < end; seed++) {
         world_reset(only != NULL ? only : mix[seed % 4], seed, trace);
-        faults_plan(only_races);
+        faults_plan(only_races, only_lasting || seed / 4 % 5 == 2);
         for (int i = 0; i < world.host_count; i++) {
             host_start(&world.hosts[i]);
         }
@@ -79,6 +80,8 @@ int main(int count, char **words) {
         } else if (strcmp(words[i], "--races") == 0) {
             only = &locks_workload;
             only_races = true;
+        } else if (strcmp(words[i], "--lasting") == 0) {
+            only_lasting = true;
         } else if (strcmp(words[i], "--records") == 0) {
             only = &records_workload;
         } else if (strcmp(words[i], "--jobs") == 0) {
@@ -90,8 +93,8 @@ int main(int count, char **words) {
     }
     if (!valid || (stories == NULL) == (schedules == 0)) {
         (void)fputs(
-            "usage: nodes (--seeds FROM COUNT [--locks | --races | --records | --jobs] | --stories "
-            "FILE) [--trace] [--scripts FOLDER]\n",
+            "usage: nodes (--seeds FROM COUNT [--locks | --races | --records | --jobs] [--lasting] "
+            "| --stories FILE) [--trace] [--scripts FOLDER]\n",
             stderr);
         return 64;
     }

@@ -17,7 +17,7 @@
 #define NAMES_MAX 3
 #define TIMERS_MAX 3 /* of a sidecar's jobs */
 
-enum link_state { LINK_UP, LINK_REFUSES, LINK_DROPS, LINK_DROPS_REPLIES };
+enum link_state { LINK_UP, LINK_REFUSES, LINK_DROPS, LINK_DROPS_REPLIES, LINK_RESETS };
 
 /* From a host to a node. */
 struct link {
@@ -39,6 +39,7 @@ struct host {
     struct link links[NODES_MAX];
     int first_node, node_count; /* its list */
     int64_t paused_ns;
+    bool impaired; /* by a lasting fault, so its own calls may wait or fail */
 
     unsigned life; /* counts its sidecars */
     struct redlock_list list;
@@ -77,9 +78,19 @@ enum weather {
     WEATHER_RACE,     /* all call at once, and a minority may be down */
     WEATHER_MINORITY, /* a minority fails in any way, which nobody may notice */
     WEATHER_BLACKOUT, /* any number of nodes lose data, but sidecars and network are well */
+    WEATHER_LASTING,  /* one fault goes on, and all else is well */
     WEATHER_STORM,    /* anything fails and any clock is wrong, but no data is lost */
     WEATHER_AMNESIA,  /* anything fails, and data is lost; one node's clock may be ahead */
     WEATHER_STORY,
+};
+
+enum lasting {
+    LASTING_NONE,
+    LASTING_DOWN,   /* a minority is down */
+    LASTING_FULL,   /* a minority refuses writes, and another node may restart */
+    LASTING_SLOW,   /* a minority is far away */
+    LASTING_CUT,    /* the link between two zones fails, each with a node and a sidecar */
+    LASTING_RESETS, /* one sidecar's connections are reset again and again */
 };
 
 struct world {
@@ -89,9 +100,12 @@ struct world {
     int64_t now_ns, end_ns;
     const struct workload *workload;
     enum weather weather;
-    int64_t way_ns; /* to a node, at most */
-    int mishaps;    /* of a thousand requests are lost, late or repeated */
-    bool has_lost;  /* some node has lost data */
+    enum lasting lasting;
+    int64_t settled_ns; /* from then on, the lasting fault ... */
+    int64_t delay_ns;   /* ... may delay a call by this much */
+    int64_t way_ns;     /* to a node, at most */
+    int mishaps;        /* of a thousand requests are lost, late or repeated */
+    bool has_lost;      /* some node has lost data */
     int node_count, host_count;
     struct node nodes[NODES_MAX];
     struct host hosts[HOSTS_MAX];
@@ -139,7 +153,7 @@ void servers_open(const char *folder);
 void servers_close(void);
 /* Calls a function of nodes_server.lua, and returns its number. */
 int server_do(int node, const char *verb, const char *argument);
-/* The reply is valid until the next call. */
+/* The reply is valid until the next call. NULL: the node has refused a write. */
 const redisReply *server_run(int node, bool is_batch, const char *command);
 
 /* nodes_network.c */
@@ -147,7 +161,12 @@ void network_send(void *host, struct fan_request *request);
 void network_publish(int node, const char *text);
 
 /* nodes_faults.c */
-void faults_plan(bool only_races);
+void faults_plan(bool only_races, bool lasting);
+
+/* nodes_lasting.c */
+void lasting_plan(void);
+/* Whether it is too late for a call that would have been served at `due_ns` without the fault. */
+bool lasting_is_overdue(const struct host *host, int64_t due_ns);
 
 /* nodes_stories.c. Returns the name of the story that it has played; NULL: there is none. */
 const char *story_play(const char *path, uint64_t index, bool trace);

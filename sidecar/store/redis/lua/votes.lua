@@ -78,6 +78,24 @@ local function place_of(lock, ticket)
   return 0
 end
 
+-- A sidecar that has lost its link to this node lives on through the others, so nobody removes it. No
+-- slot is kept for it after a lease of silence. If it returns, its ticket gives it its place back.
+local function drop_silent_waiters(lock, free)
+  local i = 1
+  while i <= math.min(free, #lock.waiters) do
+    local field = 's:' .. match(lock.waiters[i], '@(%x+)')
+    if texts[field] == nil then
+      read({field})
+    end
+    local lease, stamp = match(texts[field] or '', '^%d+ (%d+) (%d+) ')
+    if lease and now_ms - stamp > tonumber(lease) then
+      table.remove(lock.waiters, i)
+    else
+      i = i + 1
+    end
+  end
+end
+
 -- Another number of slots that a holder uses, or else the first waiter.
 local function other_slots(lock, slots, ahead)
   local words = #lock.holders == 0 and ahead > 0 and {lock.waiters[1]} or lock.holders
@@ -134,6 +152,9 @@ local function change(field, wish)
     if not lock.own[position - 1] then
       add_holder(lock, position - 1, slots)
     end
+  end
+  if take > 0 then
+    drop_silent_waiters(lock, slots - lock.used)
   end
   local ahead = ticket and place_of(lock, ticket) or #lock.waiters
   local other = other_slots(lock, slots, ahead)
