@@ -751,7 +751,7 @@ static void parse_url(struct checker *checker) {
     check_url_variables(checker, url);
     check_url_password(checker, url);
     checker->store = store_for_url(url, &error);
-    if (checker->store == NULL || !checker->store->parse(url, &checker->url, &error)) {
+    if (checker->store == NULL || !store_parse_url(checker->store, url, &checker->url, &error)) {
         reject(checker, OPTION_STORE, error.text);
     }
 }

@@ -97,9 +97,25 @@ char *store_url_from_text(const char *text, struct error *error) {
     return valid ? url : NULL;
 }
 
+bool store_parse_url(const struct store_type *type, const char *url, struct store_url *parsed,
+                     struct error *error) {
+    bool valid = type->parse(url, parsed, error);
+    /* A store without a login may quote any part of its URL, also in an error. */
+    const char *visible = type->no_user != NULL ? url : parsed->shown;
+    if (url_text_has_password(visible)) {
+        error_set(error, "has a password inside a name or path, where logs would show it: remove "
+                         "it there, and set GAVEL_STORE_PASSWORD if the store needs one");
+        return false;
+    }
+    return valid;
+}
+
 const char *store_show_url(const char *url, struct store_url *parsed) {
     struct error ignored;
     memset(parsed, 0, sizeof *parsed);
     const struct store_type *store = store_for_url(url, &ignored);
-    return store != NULL && store->parse(url, parsed, &ignored) ? parsed->shown : "(hidden)";
+    if (store == NULL || !store_parse_url(store, url, parsed, &ignored)) {
+        return "(hidden)";
+    }
+    return parsed->shown;
 }

@@ -192,6 +192,9 @@ extern const struct store_type *const stores[];
 char *store_url_from_text(const char *text, struct error *error);
 /* The store that claims the URL. On NULL, error lists the supported URLs. */
 const struct store_type *store_for_url(const char *url, struct error *error);
+/* Calls type->parse, and also refuses a URL in which a password has become part of a name. */
+bool store_parse_url(const struct store_type *type, const char *url, struct store_url *parsed,
+                     struct error *error);
 /* The URL without secrets, for people; "(hidden)" if it is not valid. Valid as long as `parsed`. */
 const char *store_show_url(const char *url, struct store_url *parsed);
 /* The forms of all URLs, separated by commas. Returns `text`. */

@@ -185,6 +185,19 @@ def test_a_secret_in_the_wrong_place_is_not_shown(folder, variable, value):
     check_not_shown("Qzxv/Vkwj", {"stdout": done.stdout, "stderr": done.stderr}, (variable, value))
 
 
+@pytest.mark.parametrize("url", [
+    "postgres://app@h/app", "jdbc:postgresql://h/app", "postgres://app@h/app?application_name=x", "host=h dbname=app",
+    "redis://h/0", "redis+unix:///run/redis", "redis+sentinel://h/master", "etcd://h?prefix=a", "local:/run/locks"])
+def test_a_password_after_the_wrong_separator_is_refused(folder: str, url: str) -> None:
+    endings = [";password=Qzxv", ",Pwd=Qzxv", "%26sslpassword=Qzxv", ";ssl=true;password=Qzxv@Vkwj"]
+    if "?" not in url:
+        endings.append("&password=Qzxv")
+    for ending in endings:
+        done = configure(folder, url + ending, "GAVEL_STORE")
+        assert done.returncode == 78, done
+        check_not_shown("Qzxv@Vkwj", {"stdout": done.stdout, "stderr": done.stderr}, url + ending)
+
+
 SECRET = "QzxvVkwj"
 PG = "postgres://app@{h}/app"
 # {s} is the secret, {e} the same with percent-encoding, and {h} an address where nothing listens.

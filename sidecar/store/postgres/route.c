@@ -103,6 +103,15 @@ static bool has_bare_ipv6(const char *url) {
     return false;
 }
 
+/* As in postgres://host/db&password=x. Logs and the server's errors would show that name. */
+static bool has_parameter_in_database(const char *database) {
+    const char *separator = strpbrk(database, "&;");
+    if (separator != NULL && strchr(separator, '=') != NULL) {
+        return true;
+    }
+    return url_text_has_password(database);
+}
+
 /* Finds signs that libpq splits the URL in the wrong places. NULL: none. */
 static const char *split_problem(const char *url, const PQconninfoOption *options) {
     size_t ports;
@@ -121,6 +130,10 @@ static const char *split_problem(const char *url, const PQconninfoOption *option
     }
     if (strchr(value_of(options, "host"), '@') != NULL) {
         return "has an @ in its host: in a user name or password, write @ as %40";
+    }
+    if (has_parameter_in_database(value_of(options, "dbname"))) {
+        return "has a parameter inside the database's name: write ? before the first parameter, "
+               "and & between parameters";
     }
     return NULL;
 }
