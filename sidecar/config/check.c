@@ -335,6 +335,21 @@ static void check_drain(struct checker *checker) {
               : "the other replicas then wait until the lease expires");
 }
 
+static void check_valid_for(struct checker *checker) {
+    const struct config *config = checker->config;
+    const struct config_setting *setting = &config->settings[OPTION_VALID_FOR];
+    int64_t lease_ns = config->ttl_ns - config->margin_ns;
+    char limit[DURATION_TEXT_MAX];
+    if (!is_given(checker, OPTION_VALID_FOR) || is_bad(checker, OPTION_VALID_FOR) ||
+        is_bad(checker, OPTION_MARGIN) || config->valid_for_ns <= lease_ns) {
+        return;
+    }
+    report_warning(checker->report,
+                   "%s %s: a yes ends with the lease, after %s at most (--ttl less --margin); "
+                   "lower this option, and announce longer work with /v1/leader?work=TIME",
+                   setting->key, setting->shown, duration_format(lease_ns, limit, sizeof limit));
+}
+
 static void check_times(struct checker *checker) {
     const struct config *config = checker->config;
     if (is_bad(checker, OPTION_TTL)) {
@@ -355,6 +370,7 @@ static void check_times(struct checker *checker) {
         reject_time(checker, OPTION_WAIT, "is shorter than the ttl, the minimum wait; use at least",
                     config->ttl_ns, ", or omit it");
     }
+    check_valid_for(checker);
     check_drain(checker);
 }
 

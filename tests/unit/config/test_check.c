@@ -130,6 +130,22 @@ static void error_names_the_variable(void **state) {
     unload(&l);
 }
 
+static void validity_beyond_the_lease_is_a_warning(void **state) {
+    (void)state;
+    struct loaded l;
+    load_with(&l, WORDS("--valid-for=30s"), NO_WORDS);
+    assert_good(&l);
+    assert_true(has_line(&l.report.warnings, "a yes ends with the lease, after 8s at most"));
+    unload(&l);
+    load_with(&l, WORDS("--valid-for=8s"), NO_WORDS);
+    assert_int_equal(l.report.warnings.count, 0);
+    unload(&l);
+    /* The default is cut too, but nobody has asked for it. */
+    load_with(&l, WORDS("--ttl=1s"), NO_WORDS);
+    assert_int_equal(l.report.warnings.count, 0);
+    unload(&l);
+}
+
 static void short_drain_is_a_warning(void **state) {
     (void)state;
     struct loaded l;
@@ -356,6 +372,7 @@ int main(void) {
         cmocka_unit_test(wait_replicas_needs_redis),
         cmocka_unit_test(margin_default),
         cmocka_unit_test(error_names_the_variable),
+        cmocka_unit_test(validity_beyond_the_lease_is_a_warning),
         cmocka_unit_test(short_drain_is_a_warning),
         cmocka_unit_test(logins_and_tls_must_fit_the_store),
         cmocka_unit_test(weaker_tls_checks_cause_a_warning),
