@@ -1,11 +1,14 @@
 #include "jobs/dialogue.h"
 
+#include "base/clock.h"
 #include "base/parse.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #define TIME_MAX_MS 100000000000000U
+#define CALL_AGE_MAX_MS (INT64_C(20) * 365 * 24 * 3600 * 1000)
 
 /* Returns false after sending an error. */
 static bool parse_name(struct client *client, struct span word, char name[JOB_NAME_MAX + 1]) {
@@ -71,6 +74,20 @@ static bool parse_call(const struct span words[WORDS_MAX], struct job_call *call
            parse_time(words[CALL_PERIOD], &call->period_ms) && parse_flags(words[CALL_FLAGS], call);
 }
 
+/* Times in seconds would all seem to be for the same due time, so later runs would be skipped.
+ * Returns false after sending an error. */
+static bool check_call_time(struct client *client, int64_t at_ms) {
+    char text[128];
+    if (at_ms >= clock_now().real_ns / NS_PER_MS - CALL_AGE_MAX_MS) {
+        return true;
+    }
+    (void)snprintf(text, sizeof text,
+                   "AT_MS %" PRId64 " is decades ago; send the time in milliseconds since 1970",
+                   at_ms);
+    client_send_error(client, ERROR_BAD_REQUEST, text);
+    return false;
+}
+
 static void start_call(struct client *client, const struct span words[WORDS_MAX], size_t count) {
     struct job_call call = {.now = false};
     char name[JOB_NAME_MAX + 1];
@@ -91,6 +108,9 @@ static void start_call(struct client *client, const struct span words[WORDS_MAX]
     }
     if (call.overdue_ms > JOB_OVERDUE_MAX_MS) {
         client_send_error(client, ERROR_BAD_REQUEST, "overdue is out of range; use 1ms to 1200d");
+        return;
+    }
+    if (!check_call_time(client, call.at_ms)) {
         return;
     }
     (void)client_begin(client, entry);

@@ -116,11 +116,27 @@ static void test_invalid_lines(void **state) {
     peer_close(peer);
 }
 
+static void test_time_in_another_unit(void **state) {
+    static const char *const times[] = {"0", "1797968131", "1797968131524000"};
+    struct rig *rig = *state;
+    for (size_t i = 0; i < sizeof times / sizeof times[0]; i++) {
+        struct peer *peer = peer_connect(rig);
+        peer_send(peer, "job import " ID " ");
+        peer_send(peer, times[i]);
+        peer_send(peer, " 60000 0\n");
+        assert_non_null(strstr(peer_line(rig, peer), "AT_MS"));
+        assert_int_equal(fake.caller, 0);
+        peer_close(peer);
+    }
+}
+
 static void test_options(void **state) {
     struct rig *rig = *state;
     struct peer *peer = peer_connect(rig);
-    peer_send(peer, "job A::b " ID
-                    " 1 1000 1,overdue=5000,overlap,command=77 billing\nended 124 timed-out\n");
+    peer_send(
+        peer,
+        "job A::b " ID
+        " 1797968131524 1000 1,overdue=5000,overlap,command=77 billing\nended 124 timed-out\n");
     RIG_UNTIL(rig, fake.timed_out);
     assert_string_equal(fake.name, "A::b");
     assert_true(fake.call.now && fake.call.overlap);
@@ -136,7 +152,7 @@ static void test_invalid_options(void **state) {
     struct rig *rig = *state;
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
         struct peer *peer = peer_connect(rig);
-        peer_send(peer, "job import " ID " 1 1000 ");
+        peer_send(peer, "job import " ID " 1797968131524 1000 ");
         peer_send(peer, flags[i]);
         const char *line = peer_line(rig, peer);
         assert_non_null(strstr(line, "error bad-request "));
@@ -186,9 +202,13 @@ static void test_silent_run_stays(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        JOB_TEST(test_run_from_call_to_end), JOB_TEST(test_caller_that_goes),
-        JOB_TEST(test_invalid_lines),        JOB_TEST(test_options),
-        JOB_TEST(test_invalid_options),      JOB_TEST(test_next_request_waits_for_the_store),
+        JOB_TEST(test_run_from_call_to_end),
+        JOB_TEST(test_caller_that_goes),
+        JOB_TEST(test_invalid_lines),
+        JOB_TEST(test_time_in_another_unit),
+        JOB_TEST(test_options),
+        JOB_TEST(test_invalid_options),
+        JOB_TEST(test_next_request_waits_for_the_store),
         JOB_TEST(test_silent_run_stays),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
