@@ -6,6 +6,7 @@ import pytest
 
 from e2e.replicas import Closing
 from e2e.takeovers import wait_log, wait_settled, wait_status
+from kit import readme
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.postgres_server import Postgres, postgres_bin
 from kit.sidecar import GAVEL, Sidecar, run
@@ -23,6 +24,19 @@ def test_all_leave_a_server_that_becomes_read_only(pods: Pods, postgres: Postgre
         wait_stopped(lambda: not pod.leads(), 10)
         wait_log(pod, "read-only")
     wait_until(lambda: postgres.locks() == [])
+
+
+def test_the_cutover_query_ends_all_other_sessions(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """The operator has the sidecars' role."""
+    operator = closing(postgres.session("app"))
+    pod, = pods("a", "--mode", "efficiency", ttl="3s")
+    pod.wait_leader(30)
+    terminate, count = readme.sql("cutover").splitlines()
+    assert operator.ask(count) != ["0"]
+    postgres.sql("ALTER ROLE app NOLOGIN")  # new connections would go to the new server
+    wait_until(lambda: operator.ask(terminate) == [])
+    assert operator.ask(count) == ["0"]
+    wait_stopped(lambda: not pod.leads(), 5)
 
 
 def test_leader_leaves_after_a_refused_write(pods: Pods, postgres: Postgres) -> None:
