@@ -60,6 +60,8 @@ static const struct {
     {"address-not-unique", "two members have the same --address"},
     {"table-exposed", "the role anon or authenticated may change gavel's tables"},
     {"tls-unverified", "the store's certificate is not verified"},
+    {"follow-port-failed", "--follow-port has no effect, because the kernel lists no sockets"},
+    {"label-failed", "this pod's label can't be changed, so a Service may select the wrong pods"},
 };
 
 static const char *const safety_names[FAILOVER_COUNT] = {

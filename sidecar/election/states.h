@@ -99,8 +99,10 @@ enum warning {
     WARNING_ADDRESS_NOT_UNIQUE = 1 << 11,
     WARNING_TABLE_EXPOSED = 1 << 12,
     WARNING_TLS_UNVERIFIED = 1 << 13,
+    WARNING_FOLLOW_PORT_FAILED = 1 << 14,
+    WARNING_LABEL_FAILED = 1 << 15,
 };
-#define WARNING_COUNT 14
+#define WARNING_COUNT 16
 /* "identity-not-unique" for bit 0, and so on. Static strings. */
 const char *warning_name(unsigned bit_index);
 /* What it means, as a clause for people. */

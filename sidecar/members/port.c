@@ -4,6 +4,8 @@
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -58,7 +60,7 @@ static enum port_state find_listener(int fd, uint8_t family, uint16_t port) {
     return PORT_UNKNOWN;
 }
 
-enum port_state port_look(uint16_t port) {
+static enum port_state ask_sock_diag(uint16_t port) {
     int fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, NETLINK_SOCK_DIAG);
     if (fd < 0) {
         return PORT_UNKNOWN;
@@ -70,5 +72,55 @@ enum port_state port_look(uint16_t port) {
     int error = errno;
     (void)close(fd);
     errno = error;
+    return state;
+}
+
+/* Linux lists the listeners first, so the connections after them need not be read. A row begins
+ * like "0: 0100007F:1F90 00000000:0000 0A", with the local address, the peer and the state. */
+static enum port_state search_table(const char *path, uint16_t port) {
+    FILE *table = fopen(path, "re");
+    if (table == NULL) {
+        return PORT_UNKNOWN;
+    }
+    char row[256], local_port[5], tcp_state[3];
+    enum port_state state = PORT_CLOSED;
+    if (fgets(row, sizeof row, table) == NULL) { /* no headings: the file is masked */
+        state = PORT_UNKNOWN;
+    }
+    while (state == PORT_CLOSED && fgets(row, sizeof row, table) != NULL) {
+        if (sscanf(row, "%*s %*[^:]:%4s %*s %2s", local_port, tcp_state) != 2) {
+            state = PORT_UNKNOWN;
+        } else if (strtoul(tcp_state, NULL, 16) != TCP_LISTEN) {
+            break;
+        } else if (strtoul(local_port, NULL, 16) == port) {
+            state = PORT_OPEN;
+        }
+    }
+    if (ferror(table)) {
+        state = PORT_UNKNOWN;
+    }
+    (void)fclose(table);
+    return state;
+}
+
+static enum port_state search_proc(uint16_t port) {
+    static const char ipv6_table[] = "/proc/self/net/tcp6";
+    enum port_state state = search_table("/proc/self/net/tcp", port);
+    if (state == PORT_CLOSED && access(ipv6_table, F_OK) == 0) {
+        state = search_table(ipv6_table, port);
+    }
+    return state;
+}
+
+/* SELinux or a seccomp filter may deny sock_diag, and a kernel may lack its module for TCP. The
+ * tables in /proc cost the kernel more, so they are the second choice. Only an imitation of Linux,
+ * such as gVisor, doesn't know the protocol at all, and we can't rely on the order of its rows. */
+enum port_state port_look(uint16_t port) {
+    enum port_state state = ask_sock_diag(port);
+    if (state == PORT_UNKNOWN && errno != EPROTONOSUPPORT) {
+        int error = errno;
+        state = search_proc(port);
+        errno = error;
+    }
     return state;
 }
