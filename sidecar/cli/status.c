@@ -47,13 +47,17 @@ static const struct {
 };
 
 /* Prints "?" for control characters, which could change the terminal. */
-static void print_text(const char *text) {
+static void write_text(FILE *out, const char *text) {
     for (; *text != '\0'; text++) {
         unsigned char byte = (unsigned char)*text;
         bool wide = byte == 0xC2 && (unsigned char)text[1] < 0xA0; /* U+0080 to U+009F */
-        (void)putchar(byte < ' ' || byte == 0x7F || wide ? '?' : byte);
+        (void)fputc(byte < ' ' || byte == 0x7F || wide ? '?' : byte, out);
         text += wide ? 1 : 0;
     }
+}
+
+static void print_text(const char *text) {
+    write_text(stdout, text);
 }
 
 /* Prints strings without quotes, arrays separated by ", ", and "-" for null or nothing. */
@@ -177,6 +181,17 @@ static void print_verdict_codes(const json_t *verdict) {
     }
 }
 
+/* The sentences for those codes go to stderr, where people see them and searches don't. */
+static void explain_verdict_codes(const json_t *verdict) {
+    const json_t *findings = json_object_get(verdict, "findings");
+    (void)fflush(stdout);
+    for (size_t i = 0; i < json_array_size(findings); i++) {
+        (void)fputs("  - ", stderr);
+        write_text(stderr, text_of(json_array_get(findings, i), "text"));
+        (void)fputc('\n', stderr);
+    }
+}
+
 static void print_elections(const json_t *elections) {
     static const char *const common[] = {"namespace", "identity", "store_url", "mode"};
     static const struct column columns[] = {
@@ -257,7 +272,10 @@ static bool print_without_elections(const struct arguments *arguments, bool term
         (void)json_object_set(overview, "locks_waiting", json_object_get(locks, "waiting"));
         (void)json_object_set(overview, "detail", json_object_get(locks, "problem"));
         print_table(overview, terminal);
-        print_verdict_codes(terminal ? NULL : json_object_get(overview, "verdict"));
+        if (!terminal) {
+            print_verdict_codes(json_object_get(overview, "verdict"));
+            explain_verdict_codes(json_object_get(overview, "verdict"));
+        }
     }
     json_decref(overview);
     return without;
@@ -361,6 +379,7 @@ static void print_election(const struct arguments *arguments, json_t *status, bo
     } else {
         print_table(status, false);
         print_verdict_codes(verdict);
+        explain_verdict_codes(verdict);
     }
     if (!arguments->json) {
         print_jobs(arguments);
@@ -396,7 +415,8 @@ static int print_status(const struct arguments *arguments, bool terminal) {
 static const char help[] =
     "Prints the status of an election. On a terminal it first says who leads and\n"
     "whether all is well, and without NAME it has a row for each of several elections.\n"
-    "Otherwise NAME is required if there are several, and the verdict is given as codes.\n"
+    "Otherwise NAME is required if there are several, and the verdict is given as codes,\n"
+    "with a sentence for each finding on stderr.\n"
     "A sidecar with --no-election shows its calls for named locks.\n"
     "\n"
     "`gavel status --store URL` tests a store and the login's rights, also without NAME.\n"
