@@ -92,6 +92,14 @@ need_frameworks() {
     need_module psycopg2 python3-psycopg2
 }
 
+# For the examples in deploy/fencing.md.
+need_drivers() {
+    need_module django python3-django
+    need_module sqlalchemy python3-sqlalchemy
+    need_module psycopg2 python3-psycopg2
+    [ -e /usr/share/java/postgresql.jar ] || missing="$missing libpostgresql-jdbc-java"
+}
+
 need_quick() {
     need_unit
     need_redis
@@ -104,6 +112,7 @@ need_full() {
     need_linters
     need_fuzzer
     need_languages
+    need_drivers
     need_containers
     [ -z "${GAVEL_LONG:-}" ] || { need_long; need_frameworks; }
     need_command ccache ccache
