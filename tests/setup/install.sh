@@ -123,6 +123,15 @@ need_full() {
     need_command musl-gcc musl-tools
     [ -n "$(find /usr/lib -maxdepth 2 -name libcurl-gnutls.so.4)" ] || missing="$missing libcurl3-gnutls"
     need_module yaml python3-yaml
+<<<<<<< ours
+    need_module jsonschema python3-jsonschema
+    [ -d /usr/share/openapi-specification ] || missing="$missing openapi-specification"
+=======
+    need_command sqlite3 sqlite3
+    need_command /usr/sbin/mariadbd mariadb-server-core
+    need_command mariadb mariadb-client-core
+    need_module pymysql python3-pymysql
+>>>>>>> theirs
     for program in spin strace ${GAVEL_LONG:+lintian valgrind zsh}; do
         need_command "$program" "$program"
     done
@@ -146,6 +155,7 @@ fetch_program promtool prometheus
 fetch_program prometheus prometheus
 fetch_conda kubernetes-helm helm
 fetch_conda actionlint actionlint
+fetch_npm swagger-typescript-api 13.14.0
 # kube-scheduler also serves as a candidate that uses client-go. The package depends on those of a node.
 [ -z "${GAVEL_LONG:-}" ] ||
     fetch_conda kubernetes-server=1.34 kube-controller-manager kube-apiserver kube-proxy kube-scheduler kubelet
@@ -155,6 +165,6 @@ fetch_program docker-registry docker-registry
 fetch_npm pm2 7.0.4
 [ "$(uname -m)" != x86_64 ] || fetch_conda qemu-execve-aarch64 qemu-execve-aarch64
 # Debian's Prometheus can't discover pods.
-for package in redis-server valkey-server postgresql prometheus; do
+for package in redis-server valkey-server postgresql mysql-server prometheus; do
     fetch_newest $package
 done
