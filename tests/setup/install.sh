@@ -123,15 +123,12 @@ need_full() {
     need_command musl-gcc musl-tools
     [ -n "$(find /usr/lib -maxdepth 2 -name libcurl-gnutls.so.4)" ] || missing="$missing libcurl3-gnutls"
     need_module yaml python3-yaml
-<<<<<<< ours
     need_module jsonschema python3-jsonschema
     [ -d /usr/share/openapi-specification ] || missing="$missing openapi-specification"
-=======
     need_command sqlite3 sqlite3
     need_command /usr/sbin/mariadbd mariadb-server-core
     need_command mariadb mariadb-client-core
     need_module pymysql python3-pymysql
->>>>>>> theirs
     for program in spin strace ${GAVEL_LONG:+lintian valgrind zsh}; do
         need_command "$program" "$program"
     done
