@@ -12,6 +12,10 @@
 #define ROOM_MIN 4 /* free connections */
 #define TAG_START "/* candidate "
 #define COUNT_MAX 1000000
+/* Connections that are kept for other roles. Only the first setting exists on every server. */
+#define RESERVED_SETTINGS                                                                          \
+    "'superuser_reserved_connections', 'reserved_connections',"                                    \
+    " 'rds.rds_reserved_connections', 'rds.rds_superuser_reserved_connections'"
 
 void pg_crowd_init(struct pg_crowd *crowd, const struct pg_params *params) {
     const struct store_setup *setup = params->setup;
@@ -79,7 +83,8 @@ void pg_crowd_ask_for_room(struct pg_sql *sql) {
                "WITH a AS (SELECT datid, usesysid, query FROM pg_stat_get_activity(NULL)"
                " WHERE datid IS NOT NULL), limits (allowed, used) AS ("
                "SELECT current_setting('max_connections')::int -"
-               " current_setting('superuser_reserved_connections')::int, count(*) FROM a"
+               " (SELECT sum(nullif(current_setting(name, true), '')::int)"
+               " FROM unnest(ARRAY[" RESERVED_SETTINGS "]) name), count(*) FROM a"
                " UNION ALL SELECT rolconnlimit, (SELECT count(*) FROM a WHERE usesysid = r.oid)"
                " FROM pg_roles r WHERE rolname = session_user"
                " UNION ALL SELECT datconnlimit, (SELECT count(*) FROM a WHERE datid = d.oid)"
