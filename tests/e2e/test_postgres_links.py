@@ -19,6 +19,7 @@ from kit.sidecar import GAVEL, LONG, TIMING, run
 from kit.violation import in_time
 
 BOUNDS = TIMING and LONG  # PostgreSQL's time bounds need a quiet machine
+CANCEL_CODE = (80877102).to_bytes(4, "big")
 
 
 def url_through(relay):
@@ -309,3 +310,18 @@ def test_environment_does_not_choose_another_database(start, postgres):
     pod.wait_leader(60)
     assert postgres.row()
     assert "PGDATABASE" in pod.event("store-environment")[0]["variables"]
+
+
+def test_cancel_request_without_a_reply_is_given_up(start, postgres, relay) -> None:
+    """Commits wait for a standby that doesn't exist, so only a cancel request ends their backends."""
+    start("pod-a", "--members", "off", store=url_through(relay)).wait_leader(30)
+    postgres.sql("ALTER SYSTEM SET synchronous_standby_names = 'missing'")
+    postgres.sql("SELECT pg_reload_conf()")
+    wait_until(lambda: postgres.sql("SHOW synchronous_standby_names"))
+    relay.hold_request_when(lambda data: data[4:8] == CANCEL_CODE)
+    pod = start("pod-b", "--members", "off", store=url_through(relay), elections=("b",))
+    wait_until(lambda: relay.holding == 1, 30)
+    wait_until(lambda: "canceling wait for synchronous replication" in postgres.log(), 30, "the next one is sent")
+    relay.hold_request_when(lambda data: data[4:8] == CANCEL_CODE)
+    wait_until(lambda: relay.holding == 2, 30)
+    assert pod.stop() == 0

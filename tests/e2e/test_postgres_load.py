@@ -10,7 +10,7 @@ from kit.clock import wait_until
 from kit.postgres_server import Postgres
 from kit.relay import REQUEST, Relay
 from kit.schedule import end_of, job
-from kit.sidecar import Sidecar
+from kit.sidecar import GAVEL, Sidecar, run
 from kit.violation import in_time
 
 Pods = Callable[..., list[Sidecar]]
@@ -104,6 +104,35 @@ def test_second_connections_leave_room_for_more_replicas(pods: Pods, postgres: P
     wait_until(lambda: backends(postgres, age_s=2) == 2, 30, poll=0.2)
     for name in "bcde":
         pods(name, "--members", "off")[0].wait_state("follower", 30)
+
+
+@pytest.mark.parametrize("setting", ["x.served_connections", "rds.rds_reserved_connections",
+                                     "rds.rds_superuser_reserved_connections"])
+def test_reserved_connections_are_no_room(pods: Pods, postgres: Postgres, closing: Closing, setting: str) -> None:
+    """PostgreSQL 15 has no reserved_connections, so the relay puts a custom setting in its place."""
+    postgres.sql(f"ALTER DATABASE app SET {setting} = {int(postgres.sql('SHOW max_connections')) - 6}")
+    relay = closing(Relay(postgres.port))
+    relay.edit = lambda _, data: data.replace(b"'reserved_connections'", b"'x.served_connections'")
+    requests = record_requests(relay)
+    pods("a", "--members", "off", store=f"postgres://app@127.0.0.1:{relay.port}/app")[0].wait_leader(30)
+    wait_until(lambda: any(b" AS room" in data for data in requests), 30)
+    wait_until(lambda: backends(postgres) == 1, 10, poll=0.2)
+
+
+def test_commands_do_not_fill_pg_stat_statements(folder: str, closing: Closing) -> None:
+    """The ttl sets the timeouts, which otherwise differ only by chance."""
+    server = closing(Postgres(folder + "/counted", ["shared_preload_libraries=pg_stat_statements"]))
+    server.sql("CREATE EXTENSION pg_stat_statements")
+
+    def entries_after_lock(ttl: str) -> set[str]:
+        done = run(GAVEL, "lock", "--store", server.url, "--mode", "efficiency", "--ttl", ttl, "x", "--", "true")
+        assert done.returncode == 0, done.stderr
+        return set(server.sql("SELECT queryid, left(query, 60) FROM pg_stat_statements"
+                              " WHERE userid = 'app'::regrole").splitlines())
+
+    entries_after_lock("10s")  # creates the table
+    before = entries_after_lock("9s")
+    assert entries_after_lock("8s") == before
 
 
 def test_only_the_oldest_of_a_crowd_poll_often(pods: Pods, postgres: Postgres, closing: Closing) -> None:

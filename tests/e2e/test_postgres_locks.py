@@ -1,6 +1,7 @@
 """What PostgreSQL adds to the contract of named locks: poolers, rights, failovers and lost rows."""
 
 import json
+import re
 import time
 from pathlib import Path
 
@@ -13,7 +14,7 @@ from kit.locker import Locker
 from kit.pgbouncer import PgBouncer
 from kit.pgpool import Pgpool
 from kit.postgres_server import Postgres, Session, standby_of
-from kit.relay import Relay
+from kit.relay import REPLY, Relay
 from kit.sidecar import GAVELCTL, run
 from kit.violation import has_risen
 
@@ -327,3 +328,17 @@ def test_the_connection_ends_with_the_session(locker, postgres) -> None:
     a.unlock(a.lock("x").call)
     wait_until(lambda: postgres.sql(BACKENDS) == "0", 120, "it has disconnected")
     assert postgres.sql("SELECT count(*) FROM gavel_lock WHERE items <> '{}'") == "0"
+
+
+@pytest.mark.parametrize("sql", ["SELECT", "REVOKE USAGE ON LANGUAGE plpgsql FROM PUBLIC", "DROP EXTENSION plpgsql"])
+def test_waiter_is_notified_with_or_without_plpgsql(locker, postgres, closing, sql: str) -> None:
+    postgres.sql(sql)
+    relay = closing(Relay(postgres.port))
+    replies: list[bytes] = []
+    relay.tap = lambda direction, data, _: replies.append(data) if direction == REPLY else None
+    holder = locker("a", postgres.url, *EAGER)
+    holder.lock("x")
+    locker("b", f"postgres://app@127.0.0.1:{relay.port}/app", *EAGER).ask("x")
+    wait_for_waiter(postgres)
+    holder.close()
+    wait_until(lambda: any(re.search(rb"gavel_turn_[0-9a-f]{16}\x0078\x00", data) for data in replies))

@@ -415,55 +415,6 @@ const char *pg_link_awaited(const struct pg_link *link) {
     return "the login";
 }
 
-struct pg_cancel {
-    uv_work_t work;
-    struct pg_link *link;
-    PGcancel *cancel;
-    PGconn *conn; /* stays open, because PgBouncer drops the request of a client that has left */
-};
-
-/* Runs in a thread: PQcancel() connects and blocks. It resolves no name and uses none of our
- * state. */
-static void on_cancel(uv_work_t *work) {
-    const struct pg_cancel *cancel = work->data;
-    char text[PG_TEXT_MAX];
-    (void)PQcancel(cancel->cancel, text, sizeof text);
-}
-
-static void on_cancel_done(uv_work_t *work, int status) {
-    struct pg_cancel *cancel = work->data;
-    struct open_handles *handles = cancel->link->handles;
-    (void)status;
-    cancel->link->cancel = NULL;
-    PQfreeCancel(cancel->cancel);
-    PQfinish(cancel->conn);
-    free(cancel);
-    handles_remove(handles);
-}
-
-void pg_link_cancel(struct pg_link *link) {
-    if (link->cancel != NULL || link->handles->closing) {
-        return; /* one at a time, so that an unreachable server cannot occupy the whole thread pool
-                 */
-    }
-    assert(link->conn != NULL);
-    PGcancel *handle = PQgetCancel(link->conn);
-    if (handle == NULL) {
-        return;
-    }
-    struct pg_cancel *cancel = memory_zeroed(1, sizeof *cancel);
-    cancel->work.data = cancel;
-    cancel->link = link;
-    cancel->cancel = handle;
-    cancel->conn = link->conn;
-    link->conn = NULL;
-    link->cancel = cancel;
-    handles_add(link->handles);
-    if (uv_queue_work(link->loop, &cancel->work, on_cancel, on_cancel_done) != 0) {
-        abort(); /* fails only without a work function */
-    }
-}
-
 const char *pg_value(const PGresult *result, int row, const char *column) {
     int number = PQfnumber(result, column);
     bool there = number >= 0 && row < PQntuples(result) && PQgetisnull(result, row, number) == 0;

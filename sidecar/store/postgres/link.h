@@ -81,9 +81,6 @@ bool pg_link_send(struct pg_link *link, const char *sql);
 const char *pg_link_awaited(const struct pg_link *link);
 /* Ends the session without an event. Does nothing if the link is down. */
 void pg_link_close(struct pg_link *link);
-/* Cancels the running statement from the thread pool, because a backend that waits for a standby
- * would not notice a close. Call pg_link_close() next. The session then ends after the cancel. */
-void pg_link_cancel(struct pg_link *link);
 
 /* The value of a column. "" if it is NULL or missing. */
 const char *pg_value(const PGresult *result, int row, const char *column);

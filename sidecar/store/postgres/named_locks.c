@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "base/random.h"
+#include "store/postgres/cancel.h"
 #include "store/postgres/commit.h"
 #include "store/postgres/named_reply.h"
 #include "store/postgres/table.h"
@@ -349,7 +350,10 @@ static void after_error(struct pg_named_locks *named, struct pg_named_request *r
     if (reply->failure == PG_FAILURE_WRONG_SERVER || reply->failure == PG_FAILURE_LOST) {
         disconnect(named);
     }
-    if (is_limited(named, reply)) {
+    if (named->message == PG_NAMED_WORK && reply->failure == PG_FAILURE_CONFIG && peer->dedicated &&
+        !peer->plain_listen) {
+        peer->plain_listen = true;
+    } else if (is_limited(named, reply)) {
         peer->dedicated = false;
         peer->prepared[0] = '\0';
     } else if (reply->failure == PG_FAILURE_CONFIG && checked && !request->refused) {

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/minmax.h"
+#include "store/postgres/cancel.h"
 #include "store/postgres/crowd.h"
 
 #include <assert.h>

@@ -482,7 +482,10 @@ static void begin(struct pg_sql *sql, const struct pg_named_message *message) {
     } else {
         add_settings(sql, message->params);
     }
-    pg_sql_add(sql, "SET LOCAL lock_timeout = 0;SET LOCAL statement_timeout = %" PRId64 ";",
+    /* With SET, pg_stat_statements would get an entry for each value. */
+    pg_sql_add(sql,
+               "SET LOCAL lock_timeout = 0;SELECT set_config('statement_timeout', '%" PRId64
+               "', true);",
                max_i64(1, message->timeout_ms));
 }
 
@@ -662,12 +665,26 @@ void pg_sql_step_prepare(struct pg_sql *sql, const struct pg_named_message *mess
     pg_sql_add(sql, "COMMIT");
 }
 
+/* Each session has its own channel, and pg_stat_statements keeps an entry for each LISTEN with a
+ * new name. By default it doesn't look inside a DO block, whose text is always the same here. */
+static void add_listen(struct pg_sql *sql, const struct pg_named_message *message) {
+    uint64_t session = message->step->session;
+    if (message->peer->plain_listen) {
+        pg_sql_add(sql, "UNLISTEN *;LISTEN " CHANNEL "%016" PRIx64 ";", session);
+        return;
+    }
+    pg_sql_add(sql,
+               "UNLISTEN *;SELECT set_config('gavel.channel', '" CHANNEL "%016" PRIx64 "', true);"
+               "DO $$BEGIN EXECUTE 'LISTEN ' || current_setting('gavel.channel'); END$$;",
+               session);
+}
+
 void pg_sql_step(struct pg_sql *sql, const struct pg_named_message *message, bool listen) {
     const struct lock_step *step = message->step;
     struct arguments header = {.statement = &lock_header};
     begin(sql, message);
     if (listen) {
-        pg_sql_add(sql, "UNLISTEN *;LISTEN " CHANNEL "%016" PRIx64 ";", step->session);
+        add_listen(sql, message);
     }
     set_number(&header, "epoch", step->epoch);
     add_statement(sql, message, &header);

@@ -12,9 +12,10 @@
 struct pg_named_peer {
     char server[SERVER_ID_MAX]; /* empty: hidden */
     bool dedicated;             /* no pooler shares it, so it can prepare and listen */
-    bool has_standbys;          /* its commits wait for a synchronous standby */
-    char prepared[32];          /* the prefix of its prepared statements; empty: it has none */
-    uint64_t listening;         /* for the turns of this session; 0: none */
+    bool plain_listen;  /* a step was refused, perhaps because the role may not use PL/pgSQL */
+    bool has_standbys;  /* its commits wait for a synchronous standby */
+    char prepared[32];  /* the prefix of its prepared statements; empty: it has none */
+    uint64_t listening; /* for the turns of this session; 0: none */
 };
 
 struct pg_named_message {
