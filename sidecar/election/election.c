@@ -652,6 +652,13 @@ static void acquired_yes(struct step *step) {
     election->waits = doubt != DOUBT_NONE || reply->wait_until_ns > step->now_ns;
     election->wait_until_ns = reply->wait_until_ns;
     election->wait_from_ns = step->now_ns;
+    if (shortcut.comeback && election->unreliable) {
+        /* We only came back to write the clean mark, which spares our successor its wait. */
+        election->grant = GRANT_RELEASING;
+        election->next_op_ns = step->now_ns;
+        return;
+    }
+    election->unreliable = false;
     election->next_op_ns = pace_renewal_ns(election, step->event);
     if (election->waits && !election->config->efficiency) {
         step_move(step, STATE_PENDING, REASON_WAITING_FOR_OLD_LEASE);
@@ -675,6 +682,12 @@ static void show_follower(struct step *step) {
     step_move(step, STATE_FOLLOWER, reason);
 }
 
+/* The store may still show a grant that we have lost. */
+static bool is_held_by_another(const struct election *election, const struct store_reply *reply) {
+    return reply->held && reply->holder_nonce_known &&
+           !nonce_is_ended(election, reply->holder_nonce);
+}
+
 static void acquired_no(struct step *step) {
     struct election *election = step->election;
     const struct store_reply *reply = &step->event->reply;
@@ -689,6 +702,9 @@ static void acquired_no(struct step *step) {
         see_held(election);
     } else {
         see_vacant(election, election->op_started_ns);
+    }
+    if (is_held_by_another(election, reply)) {
+        election->unreliable = false;
     }
     turn_look(election, step->event);
     show_follower(step);
@@ -885,6 +901,7 @@ static void step_lost(struct step *step) {
         memcpy(election->notes.own.nonce, election->nonce, NONCE_BYTES);
     }
     if (election->grant == GRANT_HELD) {
+        turn_count_loss(election, step->now_ns);
         lose_grant(step);
     }
 }
@@ -943,12 +960,15 @@ static void start_renew(struct step *step) {
 static void start_release(struct step *step) {
     struct election *election = step->election;
     assert(election->grant == GRANT_RELEASING);
-    /* After the lease, our nonce on the lock proves nothing: others may have led in between. */
-    bool mark = lease_remaining_ns(&election->view.lease, step->event->now) > 0 &&
-                grant_wait_is_over(election, step->now_ns) && !election->no_mark &&
-                leaving_may_release(election, step->now_ns);
+    /* After the lease, our nonce on the lock proves nothing: others may have led in between. Only
+     * a lock that belongs to a connection can show that it never changed hands. */
+    bool late = lease_remaining_ns(&election->view.lease, step->event->now) == 0;
+    bool may_be_late = election->config->notes && election->app_token == 0;
+    bool mark = (!late || may_be_late) && grant_wait_is_over(election, step->now_ns) &&
+                !election->no_mark && leaving_may_release(election, step->now_ns);
     step->actions.request.op = OP_RELEASE;
     step->actions.request.clean = mark;
+    step->actions.request.late = late;
     step->actions.request.token = election->view.token;
     memcpy(step->actions.request.server, election->grant_server, SERVER_ID_MAX);
 }
@@ -1040,6 +1060,7 @@ static void check_lease(struct step *step) {
         return;
     }
     if (lease_is_over(lease, step->event->now)) {
+        turn_count_loss(election, step->now_ns);
         election->grant = GRANT_RELEASING;
         election->failures = 0;
         election->next_op_ns = step->now_ns;

@@ -9,6 +9,7 @@
 
 #define RANDOM_BYTES 24   /* a nonce, and eight bytes for jitter */
 #define ENDED_NONCES 8    /* how many of our ended grants are remembered */
+#define LOSSES_ALLOWED 2  /* in a short time, since one failover may reset a connection twice */
 #define ELECTION_SLOTS 64 /* per third of the ttl; one slot renews together */
 
 /* When to compete only while an application is attached. */
@@ -125,6 +126,8 @@ struct election {
     struct election_advice advice;
     int64_t vacant_since_ns; /* the lock may have been free since then; NEVER_NS: it is held */
     bool gave_way;           /* we stepped down on advice or were deposed, so others go first */
+    bool unreliable;         /* we keep losing our grants, so others go first */
+    int64_t lost_ns[LOSSES_ALLOWED]; /* when we lost the last ones, oldest first; 0: never */
 
     bool app_required; /* compete only while an application is attached */
     bool app_attached;

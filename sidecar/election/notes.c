@@ -31,6 +31,12 @@
  * clocks, nobody has led in between, even if a failover has lost a mint. We only have to wait until
  * our own answers have expired, and our application has stopped.
  *
+ * The late mark is not a note, but it also ends a wait. Our lease has expired, yet the statement
+ * that writes the mark finds the lock on the session that got it for this grant. A grant never
+ * takes the lock again once it is confirmed, so nobody else has held it in between, and nobody else
+ * has led (B). The row alone would not show that, because it may have been restored from a dump. As
+ * for any mark, our own wait and answers must be over. An attached application must have stopped.
+ *
  * As for any grant, the exception is a replaced primary that still answers.
  */
 #include "election/notes.h"

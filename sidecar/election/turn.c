@@ -3,10 +3,18 @@
 #include "base/minmax.h"
 
 #include <assert.h>
+#include <string.h>
+
+/* A loss counts for the longer of these times. */
+#define LOSS_MEMORY_NS (300 * NS_PER_S)
+#define LOSS_MEMORY_TTLS 10
 
 /* A replica that has stepped down for another member, or was deposed, waits longest. */
 int64_t turn_ns(const struct election *election, int64_t now_ns) {
     int64_t graces = election->gave_way ? GRACES_MAX : election->advice.graces;
+    if (election->unreliable) {
+        graces = GRACES_MAX;
+    }
     assert(graces <= GRACES_MAX);
     int64_t ttl_ns = election->config->ttl_ns;
     if (notes_may_come_back(&election->notes, now_ns, ttl_ns)) {
@@ -24,6 +32,18 @@ int64_t turn_ns(const struct election *election, int64_t now_ns) {
         return NEVER_NS;
     }
     return vacant_since_ns + graces * election_grace_ns(election->config);
+}
+
+void turn_count_loss(struct election *election, int64_t now_ns) {
+    int64_t *lost_ns = election->lost_ns;
+    int64_t memory_ns = max_i64(LOSS_MEMORY_NS, LOSS_MEMORY_TTLS * election->config->ttl_ns);
+    bool too_often = lost_ns[0] != 0 && now_ns - lost_ns[0] < memory_ns;
+    /* No comeback can follow, and if we lost one more grant, everybody's wait would start again. */
+    bool in_comeback =
+        election->view.state == STATE_PENDING && election->view.doubt == DOUBT_COMEBACK;
+    election->unreliable = (too_often || in_comeback) && !election->advice.alone;
+    memmove(lost_ns, lost_ns + 1, (LOSSES_ALLOWED - 1) * sizeof *lost_ns);
+    lost_ns[LOSSES_ALLOWED - 1] = now_ns;
 }
 
 void turn_look(struct election *election, const struct election_event *event) {

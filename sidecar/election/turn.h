@@ -5,7 +5,8 @@
 
 /*
  * Who goes first when the lock is free: a leader that has only lost its connection, and then the
- * members by their rank. No promise depends on this order.
+ * members by their rank. A replica that keeps losing its grants goes last. No promise depends on
+ * this order.
  */
 
 static inline bool turn_uses_notes(const struct election *election) {
@@ -14,6 +15,9 @@ static inline bool turn_uses_notes(const struct election *election) {
 
 /* When we may take the lock. NEVER_NS: not before we have seen it free. */
 int64_t turn_ns(const struct election *election, int64_t now_ns);
+
+/* Our grant has expired, or was lost with its connection. */
+void turn_count_loss(struct election *election, int64_t now_ns);
 
 /* Learns from a NO to an acquire. */
 void turn_look(struct election *election, const struct election_event *event);

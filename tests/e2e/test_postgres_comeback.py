@@ -7,7 +7,7 @@ from typing import Any, Callable
 import pytest
 
 from e2e.replicas import Closing, wait_renewed
-from kit.builds import NEW, OLD, Build, require
+from kit.builds import NEW, V0_3, Build, require
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.clockshim import ClockShim
 from kit.pgbouncer import PgBouncer
@@ -117,6 +117,53 @@ def test_leader_comes_back_after_a_restart(rig: Rig) -> None:
     wait_comeback(leader, rig.token)
 
 
+def reset_and_come_back(rig: Rig, leader: Sidecar, times: int) -> None:
+    for _ in range(times):
+        token = leader.wait_leader().token
+        rig.relay.cut()
+        wait_comeback(leader, token)
+        in_time(rig.postgres.row()["prior"] == "unclean")
+
+
+def test_leader_hands_over_at_its_third_reset(rig: Rig, closing: Closing) -> None:
+    leader, follower = rig.elect()
+    wait_until(lambda: "pod-b" in leader.ask("members"))
+    sampler = closing(Sampler([leader, follower], ways=("socket",), every_ms=10))
+    reset_and_come_back(rig, leader, 2)
+    rig.relay.cut()
+    follower.wait_leader(15)
+    sampler.stop()
+    in_time(rig.postgres.row()["prior"] == "clean")
+
+
+def test_lone_leader_always_comes_back(rig: Rig) -> None:
+    leader, follower = rig.elect()
+    follower.stop()
+    wait_until(lambda: "pod-b" not in leader.ask("members"))
+    reset_and_come_back(rig, leader, 4)
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_stall_that_the_session_survives_needs_no_wait(rig: Rig, closing: Closing, way: str) -> None:
+    rig.connect_by(way)
+    pods = rig.elect()
+    sampler = closing(Sampler(pods, ways=("socket",), every_ms=10))
+    rig.relay.freeze()
+    pods[0].wait_state("unknown")
+    rig.relay.thaw()
+    wait_until(lambda: any(has_risen(pod.check().token, rig.token) for pod in pods), 30)
+    sampler.stop()
+    in_time(rig.postgres.row()["prior"] == "clean")
+
+
+def test_expired_grant_writes_no_mark_without_its_lock(rig: Rig) -> None:
+    leader, follower = rig.elect()
+    follower.stop()
+    rig.end_lock_unnoticed()
+    wait_until(lambda: has_risen(leader.check().token, rig.token), 30)
+    assert rig.postgres.row()["prior"] == "unclean"
+
+
 def test_terminated_leader_does_not_come_back(rig: Rig) -> None:
     leader, follower = rig.elect()
     rig.postgres.terminate_backend(rig.postgres.row()["backend"])
@@ -197,7 +244,7 @@ def without_idle_timeout(_: str, data: bytes) -> bytes:
     return b"Q" + struct.pack("!I", len(query) + 4) + query
 
 
-@pytest.mark.parametrize("build", [NEW, OLD], ids=["new", "old"])
+@pytest.mark.parametrize("build", [NEW, V0_3], ids=["new", "old"])
 def test_paused_machine_that_renews_voids_the_silent_note(rig: Rig, build: Build) -> None:
     require(build)
     clocks = ClockShim(rig.folder)

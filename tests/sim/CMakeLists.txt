@@ -2,7 +2,7 @@
 #   build/release/tests/sim/sim --hours 1
 add_library(gavel_sim STATIC
     apps.c cas_client.c cas_faults.c cas_rival.c cas_server.c
-    checks.c clocks.c faults.c host.c legal.c model_store.c network.c past.c plan.c queue.c
+    checks.c clocks.c faults.c host.c lasting.c legal.c model_store.c network.c past.c plan.c queue.c
     members_checks.c members_faults.c members_host.c members_plan.c members_rank.c members_rest.c
     members_store.c
     readers.c resource.c scenarios.c scenarios_late.c scenarios_loss.c scenarios_notes.c
@@ -18,7 +18,8 @@ if(GAVEL_SANITIZE MATCHES "fuzzer")
     return()
 endif()
 
-add_executable(sim beside.c members_asking.c members_cluster.c members_loops.c shares.c shrink.c sim.c)
+add_executable(sim beside.c members_asking.c members_cluster.c members_loops.c members_work.c
+    shares.c shrink.c sim.c)
 target_link_libraries(sim PRIVATE gavel_sim)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
 
@@ -81,6 +82,12 @@ if(NOT GAVEL_SANITIZE)
     set_tests_properties(sim.cas.long PROPERTIES LABELS "sim;long" TIMEOUT 7200)
 endif()
 
+# One host's link has a fault that lasts, and the others must have a steady leader meanwhile.
+math(EXPR lasting_seeds "${sim_seeds} / 5")
+add_test(NAME sim.lasting COMMAND sim --lasting --seeds 1 ${lasting_seeds})
+add_test(NAME sim.lasting.cas COMMAND sim --lasting --cas --seeds 1 ${lasting_seeds})
+set_tests_properties(sim.lasting sim.lasting.cas PROPERTIES LABELS sim TIMEOUT 300)
+
 # The members beside the election, --spread with many elections, crash loops, and applications that poll.
 math(EXPR members_seeds "${sim_seeds} / 8")
 math(EXPR spread_seeds "${sim_seeds} / 100")
@@ -89,12 +96,13 @@ add_test(NAME sim.members.cas COMMAND sim --members --cas --seeds 1 ${members_se
 add_test(NAME sim.members.spread COMMAND sim --spread --seeds 1 ${spread_seeds})
 add_test(NAME sim.members.loops COMMAND sim --loops --seeds 1 ${spread_seeds})
 add_test(NAME sim.members.asking COMMAND sim --asking --seeds 1 ${members_seeds})
+add_test(NAME sim.members.work COMMAND sim --work --seeds 1 ${members_seeds})
 set_tests_properties(sim.members sim.members.cas sim.members.spread sim.members.loops
-    sim.members.asking PROPERTIES LABELS sim TIMEOUT 300)
+    sim.members.asking sim.members.work PROPERTIES LABELS sim TIMEOUT 300)
 if(NOT GAVEL_SANITIZE)
     add_test(NAME sim.members.long COMMAND sh -c
         "\"$1\" --spread --seeds 1 300 && \"$1\" --loops --seeds 1 200 &&
-        \"$1\" --asking --seeds 1 5000 &&
+        \"$1\" --asking --seeds 1 5000 && \"$1\" --work --seeds 1 5000 &&
         \"$1\" --members --seeds 1 4000 && \"$1\" --members --cas --seeds 1 4000"
         sh $<TARGET_FILE:sim>)
     set_tests_properties(sim.members.long PROPERTIES LABELS "sim;long" TIMEOUT 7200)

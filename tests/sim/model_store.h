@@ -60,7 +60,7 @@ struct lock_request {
     char server[SERVER_ID_MAX]; /* release: the server that last confirmed the grant */
     bool take;
     bool raise_token;
-    bool clean;
+    bool clean, late;
     bool watch, touch;
     unsigned waited_on; /* a write has waited for the row on this server; 0: it has not */
     bool saw_lock;      /* it found the lock held before that */

@@ -3,6 +3,7 @@
 #include "cas.h"
 #include "checks.h"
 #include "host.h"
+#include "lasting.h"
 #include "past.h"
 #include "session.h"
 #include "strain.h"
@@ -19,7 +20,7 @@ int64_t network_travel_ns(struct world *world, const struct host *host, bool may
     if (rng_chance(rng, network->slow)) {
         return rng_between(rng, network->min_ns, host->config.ttl_ns / 4);
     }
-    return rng_between(rng, network->min_ns, network->max_ns);
+    return rng_between(rng, network->min_ns, network->max_ns) + lasting_delay_ns(world, host);
 }
 
 static void push_to_host(struct world *world, const struct host *host, enum message_type type,
@@ -74,6 +75,7 @@ void network_begin(struct world *world, struct host *host, const struct election
                                              .watch = actions->request.watch,
                                              .touch = actions->request.touch,
                                              .raise_token = actions->request.raise_token,
+                                             .late = actions->request.late,
                                              .clean = actions->request.clean};
     memcpy(host->op_request.nonce, actions->request.nonce, NONCE_BYTES);
     memcpy(host->op_request.server, actions->request.server, SERVER_ID_MAX);
@@ -98,6 +100,21 @@ static void answer(struct world *world, struct host *host, const struct store_re
 static void answer_unsure(struct world *world, struct host *host, enum election_reason reason) {
     struct store_reply reply = {.outcome = OUTCOME_UNSURE, .reason = reason};
     answer(world, host, &reply);
+}
+
+void network_reset(struct world *world, struct host *host) {
+    world_trace(world, "host %d: its connections are reset", host->index);
+    if (world->plan.kind == KIND_CAS) { /* its client sends the request again by itself */
+        host->deaf_until_ns = world->now_ns + 2 * world->network.max_ns;
+        return;
+    }
+    uint64_t pending = host->op_number;
+    if (world_has_sessions(world)) {
+        session_lost(world, host);
+    }
+    if (host->op != OP_NONE && host->op_number == pending) {
+        answer_unsure(world, host, REASON_STORE_UNREACHABLE);
+    }
 }
 
 static int64_t *repeat_of(struct host *host, enum store_op op) {

@@ -27,4 +27,7 @@ void network_trace_request(const struct world *world, const struct message *mess
                            const struct key_result *result);
 void network_publish(struct world *world, bool clean);
 
+/* Ends the host's connections, and with them its pending operation. */
+void network_reset(struct world *world, struct host *host);
+
 #endif

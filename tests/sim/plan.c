@@ -6,6 +6,8 @@
 #include <string.h>
 
 #define START_REAL_NS INT64_C(1796157414879000000) /* initial REALTIME of hosts and server */
+#define DEFAULT_TTL_NS (10 * NS_PER_S)
+#define LASTING_TTLS 30
 
 static int64_t pick_ttl(struct rng *rng) {
     static const int ttls_ms[] = {1000, 1000, 1000, 300, 600, 2000, 3000};
@@ -39,6 +41,9 @@ static void plan_settings(struct world *world) {
     struct rng *rng = &world->rng;
     struct plan *plan = &world->plan;
     int64_t ttl_ns = pick_ttl(rng);
+    if (plan->strain == STRAIN_LASTING) {
+        ttl_ns = DEFAULT_TTL_NS;
+    }
     int64_t margin_ns = pick_margin(rng, ttl_ns);
     bool mixed = rng_chance(rng, 250);
     bool mixed_margins = rng_chance(rng, 250);
@@ -69,7 +74,7 @@ static void plan_settings(struct world *world) {
         track_bounds(plan, config);
     }
     plan->wait_ns = plan->ttl_max_ns;
-    if (rng_chance(rng, 200)) {
+    if (rng_chance(rng, 200) && plan->strain != STRAIN_LASTING) {
         plan->wait_ns += rng_between(rng, 0, plan->ttl_max_ns); /* as before raising a ttl */
     }
     for (int i = 0; i < plan->hosts; i++) {
@@ -87,6 +92,9 @@ static void plan_clocks(struct world *world) {
         bound_ppm = ppm < bound_ppm ? ppm : bound_ppm;
     }
     int64_t max_ppm = rng_chance(rng, 700) ? 100 : bound_ppm;
+    if (world->plan.strain == STRAIN_LASTING) {
+        max_ppm = 100;
+    }
     bool extreme = rng_chance(rng, 500);
     for (int i = 0; i <= world->plan.hosts; i++) {
         int64_t ppm = rng_between(rng, -max_ppm, max_ppm);
@@ -140,6 +148,9 @@ static void plan_faults(struct world *world) {
         plan->scenario_permille /= 2;
         plan->fault_every_ns /= 4;
     }
+    if (plan->strain == STRAIN_LASTING) {
+        plan->chaos_until_ns = LASTING_TTLS * plan->ttl_max_ns;
+    }
     plan->end_ns = plan->chaos_until_ns + 4 * plan->wait_ns + 10 * plan->ttl_max_ns;
     if (plan->calm) {
         plan->fault_every_ns = 0;
@@ -177,6 +188,14 @@ static void leave_out(struct world *world) {
     }
 }
 
+static void plan_lasting(struct plan *plan) {
+    plan->calm = true;
+    plan->strain = STRAIN_LASTING;
+    if (plan->kind == KIND_KERNEL) { /* it has no link */
+        plan->kind = KIND_SESSION;
+    }
+}
+
 void plan_make(struct world *world) {
     struct rng *rng = &world->rng;
     struct plan *plan = &world->plan;
@@ -197,12 +216,15 @@ void plan_make(struct world *world) {
     if (world->schedule->members && rng_chance(rng, 800)) {
         plan->strain = STRAIN_NONE;
     }
+    if (world->schedule->lasting) {
+        plan_lasting(plan);
+    }
     plan_settings(world);
     plan_clocks(world);
     plan_network(world);
     plan_faults(world);
     world->servers = 1;
-    if (!rng_chance(rng, 50) || plan->kind != KIND_LEASE) {
+    if (!rng_chance(rng, 50) || plan->kind != KIND_LEASE || world->schedule->lasting) {
         world->store.server = (struct server_id){1, 1};
     }
     plan_notes(world);

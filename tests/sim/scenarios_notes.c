@@ -86,6 +86,34 @@ static void start_sleeper(struct world *world, struct host *leader) {
     world_call(world, time_ns, fall_asleep, scenario_pick_other(world)->index, 0);
 }
 
+/* The leader sleeps until after its lease, and doesn't notice that its session has ended. */
+static void start_late_mark(struct world *world, struct host *leader) {
+    int64_t time_ns = scenario_ttl_share(world, 100, 250);
+    world->scenario.copy = past_before(world, 0);
+    session_end(world, leader->seat.session);
+    pause_host(world, leader, time_ns);
+    world_call(world, time_ns - NS_PER_MS, forget_grant, 0, 0);
+}
+
+/* --- The leader loses its connection again and again ------------------------------------------ */
+
+static void lose_again(struct world *world, const struct message *message) {
+    struct host *host = &world->hosts[message->host];
+    if (message->number == 0 || world->now_ns >= world->plan.chaos_until_ns) {
+        scenario_done(world);
+        return;
+    }
+    if (host_is_awake(world, host) && host->vm_paused_at_ns == 0) {
+        lose_connection(world, host);
+    }
+    world_call(world, scenario_ttl_share(world, 10, 120), lose_again, host->index,
+               message->number - 1);
+}
+
+static void start_resets(struct world *world, struct host *leader) {
+    world_call(world, 0, lose_again, leader->index, LOSSES_ALLOWED + 2);
+}
+
 /* --- A holder is watched during a pause, renews, and then loses its lock ---------------------- */
 
 static void start_watched(struct world *world, struct host *leader) {
@@ -106,8 +134,8 @@ static void start_gone(struct world *world, struct host *leader) {
 }
 
 void scenario_notes(struct world *world, const struct message *message) {
-    static void (*const starts[])(struct world *, struct host *) = {start_comeback, start_sleeper,
-                                                                    start_watched, start_gone};
+    static void (*const starts[])(struct world *, struct host *) = {
+        start_comeback, start_sleeper, start_watched, start_gone, start_late_mark, start_resets};
     struct host *leader = scenario_find_leader(world);
     if (world->now_ns >= world->plan.chaos_until_ns) {
         return;
@@ -116,5 +144,5 @@ void scenario_notes(struct world *world, const struct message *message) {
         scenario_again(world, message, 20 * NS_PER_MS);
         return;
     }
-    starts[rng_index(&world->rng, 4)](world, leader);
+    starts[rng_index(&world->rng, sizeof starts / sizeof starts[0])](world, leader);
 }

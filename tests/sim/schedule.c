@@ -32,6 +32,9 @@ int schedule_faults_left(const struct schedule *schedule, unsigned first, unsign
 }
 
 void schedule_print(const struct schedule *schedule) {
+    if (schedule->lasting) {
+        printf("--lasting ");
+    }
     printf("%s%s%s--seed %llu", schedule->sessions ? "--sessions " : "",
            schedule->cas ? "--cas " : "", schedule->members ? "--members " : "",
            (unsigned long long)schedule->seed);

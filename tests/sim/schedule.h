@@ -34,6 +34,7 @@ struct schedule {
     bool cas; /* on a compare-and-swap record; otherwise the seed chooses one of the other stores */
     bool sessions; /* on a lock that belongs to a connection */
     bool members;  /* hosts also run a group */
+    bool lasting;  /* see lasting.h */
     bool trace;
     unsigned parts_off; /* one bit per part */
     bool left_out[2 * FAULTS_MAX];

@@ -93,7 +93,8 @@ PROMISES_SEEDS = 300
 # lost lock, and a row with an older token. The row names the last grant, and the next candidate waits.
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
            *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT, *mistakes.members.CHANGES,
-           *mistakes.notes.CHANGES]
+           *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING]
+IN_LASTING = {change[0] for change in mistakes.notes.IN_LASTING}
 OF_NOTES = {change[0] for change in mistakes.notes.CHANGES}
 BY_LOCKS_UNIT = {change[0] for change in mistakes.locks.BY_UNIT}
 ON_KV = {change[0] for change in mistakes.locks.ON_KV}  # only `locks --crowd` and `locks --kv` find these
@@ -177,6 +178,10 @@ class Score:
         if changed and changed.keys() <= VOTING and program != 'votes':
             return None
         flags = ['--cas'] if cas else []
+        if name in IN_LASTING and program == 'sim':
+            path, seeds, max_s = self.link(program, name, changed), self.seeds[program], self.max_s[program]
+            return (violation(path, seeds // 4, ['--lasting', '--sessions'], max_s) or
+                    violation(path, seeds, ['--lasting', '--cas'], max_s))
         if name in OF_NOTES:
             if program != 'sim':
                 return None
@@ -191,6 +196,8 @@ class Score:
         found = violation(path, seeds // 30, ['--loops'], max_s) if in_loops or not changed else None
         if not changed or any(change[0] == name for change in mistakes.members.IN_ASKING):
             found = found or violation(path, seeds // 6, ['--asking'], max_s)
+        if not changed or any(change[0] == name for change in mistakes.members.IN_WORK):
+            found = found or violation(path, seeds // 6, ['--work'], max_s)
         return (found or violation(path, seeds // 200, ['--spread'], max_s) or
                 violation(path, seeds // 2, ['--members'], max_s) or
                 violation(path, seeds * 4, ['--members', '--cas', '--strained'], max_s))

@@ -67,7 +67,8 @@ static enum session_stage first_stage(const struct host *host) {
         }
         return ours ? STAGE_PROBE : STAGE_LOOK;
     case OP_RELEASE:
-        if (request->clean && request->token != 0 && request->server[0] != '\0') {
+        if (request->clean && request->token != 0 && request->server[0] != '\0' &&
+            (ours || !request->late)) {
             return STAGE_MARK;
         }
         return ours ? STAGE_UNLOCK : STAGE_LOOK;

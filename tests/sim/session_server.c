@@ -28,8 +28,21 @@ static void heard_of(struct world *world, struct sim_session *session, int64_t t
     }
 }
 
+static bool slot_is_in_use(const struct world *world, unsigned id) {
+    unsigned other = world->sessions[id % SESSIONS_MAX].id;
+    for (int i = 0; i < world->plan.hosts; i++) {
+        if (other != 0 && world->hosts[i].seat.session == other) {
+            return true;
+        }
+    }
+    return false;
+}
+
 unsigned session_open(struct world *world, const struct host *host) {
     unsigned id = ++world->session_count;
+    while (slot_is_in_use(world, id)) {
+        id = ++world->session_count;
+    }
     struct sim_session *session = &world->sessions[id % SESSIONS_MAX];
     *session = (struct sim_session){.id = id, .marked = host->config.notes};
     heard_of(world, session, host->config.ttl_ns, host->config.margin_ns);
@@ -220,7 +233,7 @@ static void update_row(struct work *work) {
     }
 }
 
-/* Does not need the lock. The mark is also correct if the connection is gone. */
+/* A mark that was sent within the lease is also correct if the connection is gone. */
 static void mark_row(struct work *work) {
     char server[SERVER_ID_MAX];
     model_store_name_server(&work->world->store, server);
@@ -228,6 +241,9 @@ static void mark_row(struct work *work) {
     bool match = work->ours && work->record->token == request->token &&
                  strcmp(request->server, server) == 0 &&
                  same_server(work->record->server, work->world->store.server);
+    if (request->late && !work->own) {
+        match = false;
+    }
     if (match) {
         work->record->clean = true;
     }

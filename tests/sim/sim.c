@@ -10,10 +10,12 @@
  *                                       each ran alone
  *   sim ... --cas                       on a compare-and-swap record, with store/kv/cas_lock.c
  *   sim ... --sessions                  only on a lock that belongs to a connection
+ *   sim ... --lasting                   the only fault is in one host's link, and it lasts
  *   sim ... --members                   hosts also run the members' group, with its own faults
  *   sim ... --spread                    instead, replicas share many elections
  *   sim ... --loops                     instead, applications crash in loops or warm up
  *   sim ... --asking                    instead, applications that only poll start, stall and die
+ *   sim ... --work                      instead, such applications work for a while on each yes
  *   sim ... --strained                  skip all seeds but those with a slow or throttled store
  *   sim ... --off PARTS --without LIST  leave out parts and faults, to replay a shrunk schedule
  *   sim ... --whole                     do not shrink a failing schedule
@@ -24,6 +26,7 @@
 #include "beside.h"
 #include "members_asking.h"
 #include "members_loops.h"
+#include "members_work.h"
 #include "shares.h"
 #include "shrink.h"
 #include "trap.h"
@@ -118,6 +121,12 @@ static bool read_sessions(char **words) {
     return true;
 }
 
+static bool read_lasting(char **words) {
+    (void)words;
+    options.schedule.lasting = true;
+    return true;
+}
+
 static bool read_members(char **words) {
     (void)words;
     options.schedule.members = true;
@@ -127,6 +136,12 @@ static bool read_members(char **words) {
 static bool read_spread(char **words) {
     (void)words;
     options.run_cluster = shares_run;
+    return true;
+}
+
+static bool read_work(char **words) {
+    (void)words;
+    options.run_cluster = work_run;
     return true;
 }
 
@@ -167,7 +182,8 @@ static const struct {
     {"--cas", 0, read_cas},         {"--strained", 0, read_strained},
     {"--members", 0, read_members}, {"--spread", 0, read_spread},
     {"--loops", 0, read_loops},     {"--sessions", 0, read_sessions},
-    {"--asking", 0, read_asking},
+    {"--asking", 0, read_asking},   {"--lasting", 0, read_lasting},
+    {"--work", 0, read_work},
 };
 
 /* False: invalid. */
@@ -189,7 +205,7 @@ static bool read_options(int count, char **words) {
 static int usage(void) {
     fputs("usage: sim (--seed N | --seeds FROM COUNT | --seconds S | --hours H | "
           "--beside FROM COUNT)\n           [--cas] [--members] [--spread] [--loops] [--asking]"
-          " [--strained] [--sessions]"
+          " [--work] [--strained] [--sessions] [--lasting]"
           "\n           [--least N] [--trace] [--whole] [--off PARTS] [--without LIST]\n",
           stderr);
     return EXIT_USAGE;
@@ -239,7 +255,8 @@ static bool play(struct stats *stats) {
     uint64_t first = options.schedule.seed;
     bool violated = false;
     if (options.seconds > 0) { /* print it first, in case the process is killed */
-        printf("from seed %llu; replay: sim %s%s%s--seeds %llu COUNT\n", (unsigned long long)first,
+        printf("from seed %llu; replay: sim %s%s%s%s--seeds %llu COUNT\n",
+               (unsigned long long)first, options.schedule.lasting ? "--lasting " : "",
                options.schedule.sessions ? "--sessions " : "", options.schedule.cas ? "--cas " : "",
                options.schedule.members ? "--members " : "", (unsigned long long)first);
     }

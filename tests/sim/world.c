@@ -5,6 +5,7 @@
 #include "checks.h"
 #include "faults.h"
 #include "host.h"
+#include "lasting.h"
 #include "members.h"
 #include "network.h"
 #include "past.h"
@@ -236,7 +237,9 @@ static void begin(struct world *world) {
                    0);
     }
     world_call(world, world->plan.chaos_until_ns, calm_down, 0, 0);
-    if (world->plan.strain != STRAIN_NONE) {
+    if (world->plan.strain == STRAIN_LASTING) {
+        lasting_begin(world);
+    } else if (world->plan.strain != STRAIN_NONE) {
         strain_begin(world);
     } else if (world->plan.calm && !world->plan.steered) {
         world_call(world, NS_PER_MS, sample, 0, 0);

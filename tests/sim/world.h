@@ -220,12 +220,23 @@ enum strain_kind {
     STRAIN_SLOW,      /* round trips of ttl/4, once there is a leader */
     STRAIN_FAR,       /* round trips of ttl/5 from the start, and a handover */
     STRAIN_THROTTLED, /* all requests wait in one queue, and a handover */
+    STRAIN_LASTING,   /* one host's link has a fault, see lasting.h */
 };
 
 struct strain {
     uint64_t token;       /* of the last leader */
     int64_t leader_by_ns; /* when a new one must lead; 0: the last one must stay */
     int64_t busy_until_ns;
+};
+
+struct lasting {
+    const struct host *host; /* whose link has the fault; NULL: none yet */
+    int64_t round_trip_ns;   /* 0: as usual */
+    int64_t held_until_ns;
+    int64_t gap_max_ns; /* the longest time without a leader that this fault may cost */
+    uint64_t token;     /* of the last leader */
+    int64_t led_ns;     /* when it last led */
+    unsigned grants;    /* that have led since the fault began */
 };
 
 /* The initial settings from the seed. */
@@ -299,6 +310,7 @@ struct world {
     unsigned past_count;
     struct scenario scenario;
     struct strain strain;
+    struct lasting lasting;
     struct sim_members *members; /* NULL without --members */
 
     /* for the checks */

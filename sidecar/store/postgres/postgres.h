@@ -12,11 +12,14 @@
  *   lock lives as long as its session. If the connection is lost, every election on it gets a LOST
  *   event at once.
  * - No statement on the lock connection ever waits. Tokens, the clean mark, probes that write and
- *   the small records (batches.c) go through a pool of short-lived connections, see pool.h.
- * - Followers poll (poll.h), because a blocking wait would pin a snapshot and hold up vacuum.
+ *   the small records (batches.c) go through a second connection, see pool.h. It stays open if the
+ *   candidates are few and the server has room (crowd.h), and otherwise opens when it is needed.
+ * - Followers poll (poll.h), because a blocking wait would pin a snapshot and hold up vacuum. A
+ *   release also wakes them with NOTIFY.
  * - The store reports no server time. A grant is PRIOR_CLEAN only if the row has the mark of its
  *   current token, from the same run of the same server. Any other grant has to wait, but
- * election/notes.c may end that wait early.
+ *   election/notes.c may end that wait early. After its lease, a holder can write the mark only
+ *   while its session still has the lock.
  * - Each probe checks the row's token. A probe without a timely reply is UNSURE. The connection is
  *   closed only when no lease on it can still run.
  * - The server ends the session of a frozen holder after ttl + margin, but never before its
@@ -25,7 +28,8 @@
  * Named locks (named_locks.c) have a connection of their own. sql_steps.c has the rules of
  * lock_table.c in SQL: one message locks the namespace's header in gavel_lock, and then works in a
  * second statement, which sees all earlier steps. Locks and sessions are hashed into a fixed set of
- * rows, so a missing row is noticed, and updates rarely touch the index. Commits are synchronous,
+ * rows, so a missing row is noticed, and updates rarely touch the index. A step commits without
+ * waiting for the disk, which frees the header. A second commit makes it durable before the reply,
  * because a server that recovers from the crash of a backend keeps its identity.
  */
 extern const struct store_type postgres_store_type;

@@ -145,7 +145,8 @@ void pg_request_begin(struct pg_election *election) {
     case OP_RELEASE:
         if (ours && !election->mark_failed && op->request.clean && op->request.token != 0 &&
             op->request.server[0] != '\0') {
-            (void)queue_row(op, PG_ROW_ANNOUNCE);
+            /* After the lease, the link may be too slow for one more round trip. */
+            (void)queue_row(op, op->request.late ? PG_ROW_MARK : PG_ROW_ANNOUNCE);
         } else {
             (void)queue_lock(op, ours ? PG_UNLOCK : PG_INSPECT);
         }
@@ -230,14 +231,19 @@ struct pg_row_job pg_request_send_row(struct pg_election *election, struct insta
     }
     if (request->op == OP_RELEASE && request->patience_ns > 0) {
         /* A commit that hangs must not keep the lock: the next attempt releases without a mark. */
+        int64_t patience_ns = 2 * request->patience_ns;
+        if (request->late) { /* to outlast a stall that the session survives */
+            patience_ns += request->patience_ns;
+        }
         op->deadline_ns = min_i64(op->called.boot_ns + request->timeout_ns,
-                                  now.boot_ns + 2 * request->patience_ns + 4 * round_trip_ns);
+                                  now.boot_ns + patience_ns + 4 * round_trip_ns);
     }
     struct pg_row_job job = {.name = &election->name,
                              .seen_token = request->seen_token,
                              .token = op->row_action == PG_ROW_MARK ? request->token
                                                                     : election->grant.token,
                              .server = request->server,
+                             .late = request->late,
                              .clean = request->clean};
     format_hex(request->nonce, NONCE_BYTES, job.nonce);
     return job;
@@ -437,7 +443,7 @@ static struct pg_decision release_without_lock(struct pg_election *election, con
     char nonce[2 * NONCE_BYTES + 1];
     format_hex(op->request.nonce, NONCE_BYTES, nonce);
     bool ours = strcmp(nonce, pg_value(keys, row, "nonce")) == 0;
-    if (ours && op->request.clean && op->request.token != 0) {
+    if (ours && op->request.clean && !op->request.late && op->request.token != 0) {
         /* The lock was lost with its connection, but the mark is still valid. */
         return queue_row(op, PG_ROW_MARK);
     }
@@ -682,8 +688,11 @@ static struct pg_decision after_mark(struct pg_election *election, const struct 
     if (!pg_is_committed(reply)) {
         pg_request_mark_failed(election, pg_why_not_committed(reply));
     } else if (result == NULL || PQntuples(result) != 1) {
-        pg_request_mark_failed(election,
-                               "the table has a later grant, or belongs to another server");
+        const char *why = "the table has a later grant, or belongs to another server";
+        if (election->op.request.late) {
+            why = "the lease has expired, and the server no longer shows this grant";
+        }
+        pg_request_mark_failed(election, why);
     }
     if (election->grant.held) {
         return queue_lock(&election->op, PG_UNLOCK);

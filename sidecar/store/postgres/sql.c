@@ -209,6 +209,13 @@ void pg_sql_exposed(struct pg_sql *sql, const struct pg_params *params) {
     pg_sql_add(sql, ";");
 }
 
+/* A schema in which the role may create tables, preferably the one with its name. */
+#define OWN_SCHEMA                                                                                 \
+    "SELECT o.nspname FROM pg_catalog.pg_namespace o"                                              \
+    " WHERE NOT pg_catalog.starts_with(o.nspname, 'pg_')"                                          \
+    " AND pg_catalog.has_schema_privilege(o.oid, 'CREATE')"                                        \
+    " ORDER BY o.nspname OPERATOR(pg_catalog.<>) current_user, o.nspname LIMIT 1"
+
 void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                   const struct pg_table *table) {
     pg_sql_add(sql, "SELECT c.relkind AS kind, c.relpersistence AS persistence,");
@@ -225,6 +232,7 @@ void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                " n.oid IS NULL AS no_schema, CASE WHEN n.oid IS NULL THEN"
                " pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')"
                " ELSE pg_catalog.has_schema_privilege(n.oid, 'CREATE') END AS creates,"
+               " CASE WHEN c.oid IS NULL THEN (" OWN_SCHEMA ") END AS own_schema,"
                " (SELECT pg_catalog.string_agg(attname, ' ' ORDER BY attname)"
                " FROM pg_catalog.pg_attribute WHERE attrelid OPERATOR(pg_catalog.=) c.oid"
                " AND attnum OPERATOR(pg_catalog.>) 0 AND NOT attisdropped) AS columns"
@@ -670,6 +678,10 @@ static void add_mark(struct pg_sql *sql, const struct pg_params *params,
     pg_sql_literal(sql, job->server);
     pg_sql_add(sql, " AND ");
     add_same_server(sql, job, job->server);
+    if (job->late) {
+        pg_sql_add(sql, " AND ");
+        add_lock_held(sql, job);
+    }
     pg_sql_add(sql, " RETURNING true AS marked;");
     end_transaction(sql, params, job);
 }

@@ -206,6 +206,7 @@ struct pg_row_job {
     uint64_t seen_token;
     uint64_t token;
     const char *server; /* PG_ROW_MARK: the server that last confirmed the grant */
+    bool late;          /* PG_ROW_MARK: only while the lock connection holds the lock */
     bool clean;         /* PG_ROW_NOTIFY: the release wrote the clean mark */
 };
 void pg_sql_row(struct pg_sql *sql, const struct pg_params *params, enum pg_row_action action,

@@ -59,6 +59,13 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-probe-starts-lease', NOTES, RUNS, 'if (true) {'),
     ('notes-lease-from-late-probe', NOTES, 'lease_extend(lease, first,', 'lease_extend(lease, reply->sent,'),
     ('notes-no-touch', 'election.c', 'request.touch = election->config->notes', 'request.touch = false'),
+    # the late mark
+    ('late-mark-without-lock', 'election.c', 'request.late = late;', 'request.late = false;'),
+    ('late-mark-lock-not-checked', 'session_server.c', 'request->late && !work->own', 'false'),
+    ('late-mark-app-ignored', 'election.c', 'notes && election->app_token == 0;', 'notes;'),
+    # repeated losses
+    ('losses-alone-ignored', 'turn.c', ' && !election->advice.alone', ''),
+    ('losses-never-forgotten', 'turn.c', ' && now_ns - lost_ns[0] < memory_ns', ''),
     # courtesy
     ('notes-no-courtesy', NOTES, 'notes->seen.free_ns + ttl_ns * 7 / 10', '0'),
     ('notes-no-first-look', NOTES, 'notes->last_look == LOOK_HELD', 'false'),
@@ -66,4 +73,15 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-courtesy-when-silent', NOTES, ' || was_silent(&notes->seen, wait_ns)', ''),
     ('notes-courtesy-when-behind', 'turn.c', 'event->reply.row.token < election->seen_token', 'false'),
     ('notes-courtesy-in-efficiency', 'turn.c', 'if (turn_uses_notes(election)) {', 'if (election->config->notes) {'),
+]
+
+# Only `sim --lasting` finds these.
+IN_LASTING: list[tuple[str, ...]] = [
+    ('late-mark-never', 'election.c', '(!late || may_be_late)', '!late'),
+    ('losses-endless-comeback', 'election.c', 'shortcut.comeback && election->unreliable', 'false'),
+    ('losses-goes-first', 'turn.c', 'if (election->unreliable) {', 'if (false) {'),
+    ('losses-soon-forgotten', 'turn.c', '(300 * NS_PER_S)', '0'),
+    ('losses-failed-comeback-ignored', 'turn.c', '(too_often || in_comeback)', 'too_often'),
+    ('losses-expiry-ignored', 'election.c', 'turn_count_loss(election, step->now_ns);\n        election->grant',
+     'election->grant'),
 ]

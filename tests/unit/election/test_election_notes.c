@@ -154,6 +154,7 @@ static void comeback_must_replace_its_own_grant(void **state) {
 static void grant_uses_up_the_notes(void **state) {
     (void)state;
     lead();
+    pod.advice.alone = true; /* or it would spend a part of its wait holding back */
     driver_read(&pod);
     lose_connection(false);
     holds_back_s();
@@ -201,6 +202,54 @@ static void terminated_leader_goes_last_unless_the_server_has_restarted(void **s
     lose_connection(true);
     pod.server = SERVER_B;
     assert_int_equal(holds_back_s(), 0);
+}
+
+static void adopt_row(void) {
+    row.token = pod.election.view.token;
+    memcpy(row.nonce, pod.election.nonce, NONCE_BYTES);
+}
+
+/* Leads for a while, loses the connection, and gets the lock again. */
+static void reset_after(int64_t time_ns) {
+    for (int64_t end_ns = pod.now.boot_ns + time_ns; pod.now.boot_ns < end_ns;) {
+        await_request();
+        answer(written(DOUBT_UNCLEAN));
+    }
+    assert_true(driver_read(&pod).leader);
+    adopt_row();
+    lose_connection(false);
+    assert_int_equal(holds_back_s(), 0);
+    answer(written(DOUBT_UNCLEAN));
+}
+
+static void third_comeback_in_five_minutes_only_hands_over(void **state) {
+    (void)state;
+    lead();
+    for (int i = 0; i < 3; i++) {
+        reset_after(140 * S);
+    }
+    assert_state(&pod, STATE_FOLLOWER);
+    await_request();
+    assert_int_equal(pod.op, OP_RELEASE);
+    assert_true(pod.request.clean);
+    assert_true(pod.now.boot_ns >= pod.election.handed_out_until_ns);
+    answer(written(DOUBT_NONE));
+    row = (struct lock_row){.token = pod.election.seen_token, .clean = true};
+    assert_int_equal(holds_back_s(), 2);
+}
+
+static void rare_losses_and_a_lone_replica_keep_the_comeback(void **state) {
+    (void)state;
+    lead();
+    for (int i = 0; i < 5; i++) {
+        reset_after(160 * S);
+        assert_state(&pod, STATE_PENDING);
+    }
+    pod.advice.alone = true;
+    for (int i = 0; i < 5; i++) {
+        reset_after(W);
+        assert_state(&pod, STATE_PENDING);
+    }
 }
 
 static void wait_counts_from_the_reply_that_showed_the_lock_free(void **state) {
@@ -323,6 +372,8 @@ int main(void) {
         cmocka_unit_test(comeback_waits_until_the_application_is_done),
         cmocka_unit_test(no_comeback_after_a_resignation_or_a_pause),
         cmocka_unit_test(terminated_leader_goes_last_unless_the_server_has_restarted),
+        cmocka_unit_test(third_comeback_in_five_minutes_only_hands_over),
+        cmocka_unit_test(rare_losses_and_a_lone_replica_keep_the_comeback),
         cmocka_unit_test(wait_counts_from_the_reply_that_showed_the_lock_free),
         cmocka_unit_test(free_note_does_not_survive_a_reconnect),
         cmocka_unit_test(no_courtesy_without_a_row_or_in_efficiency_mode),
