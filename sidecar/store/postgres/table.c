@@ -7,9 +7,23 @@
 
 #define EXPOSED_EVERY_MS 3600000
 #define RESTORE_TTLS 3
+/* What one login creates belongs to it alone, unless it acts as its group. */
+#define GRANT_CURE "run deploy/sql/grants.sql; with a login per pod, use ?options=-crole%%3DGROUP"
 
-static void explain_missing(const struct pg_table *table, const char *schema, const char *role,
-                            char text[PG_TEXT_MAX]) {
+static void explain_missing(const struct pg_table *table, const struct pg_params *params,
+                            const char *role, const PGresult *found, char text[PG_TEXT_MAX]) {
+    const char *schema = pg_schema(params);
+    char own[64];
+    pg_copy_line(own, sizeof own, pg_value(found, 0, "own_schema"));
+    /* Another schema would split an election that is already running. */
+    bool may_move = table->id == PG_ELECTION_TABLE || !params->history->existed[PG_ELECTION_TABLE];
+    if (own[0] != '\0' && may_move) {
+        (void)snprintf(text, PG_TEXT_MAX,
+                       "table %.24s.%s is missing: run deploy/sql/%s.sql "
+                       "and grants.sql, or give all replicas --pg-schema %s",
+                       schema, table->name, table->name, own);
+        return;
+    }
     (void)snprintf(text, PG_TEXT_MAX,
                    "table %.24s.%s is missing, and role %.24s may not create it: grant CREATE "
                    "on the schema, or run deploy/sql/%s.sql and grants.sql",
@@ -32,11 +46,10 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
     }
     const char *kind = pg_value(found, 0, "kind");
     if (!pg_is_true(pg_value(found, 0, "usage"))) {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "role %.30s has no USAGE on schema %.30s: run deploy/sql/grants.sql", role,
-                       schema);
+        (void)snprintf(text, PG_TEXT_MAX, "role %.30s has no USAGE on schema %.30s: " GRANT_CURE,
+                       role, schema);
     } else if (kind[0] == '\0') {
-        explain_missing(table, schema, role, text);
+        explain_missing(table, params, role, found, text);
         return creates ? PG_TABLE_MISSING : PG_TABLE_DENIED;
     } else if (kind[0] != 'r' || pg_value(found, 0, "persistence")[0] != 'p') {
         (void)snprintf(text, PG_TEXT_MAX,
@@ -48,8 +61,7 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
                        "the columns of %.30s.%s differ from deploy/sql/%s.sql: recreate the table",
                        schema, table->name, table->name);
     } else if (!pg_is_true(pg_value(found, 0, "granted"))) {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "role %.30s needs %s on %.30s.%s: run deploy/sql/grants.sql", role,
+        (void)snprintf(text, PG_TEXT_MAX, "role %.24s needs %s on %.24s.%s: " GRANT_CURE, role,
                        table->privileges, schema, table->name);
     } else {
         return PG_TABLE_GOOD;
