@@ -682,12 +682,6 @@ static void show_follower(struct step *step) {
     step_move(step, STATE_FOLLOWER, reason);
 }
 
-/* The store may still show a grant that we have lost. */
-static bool is_held_by_another(const struct election *election, const struct store_reply *reply) {
-    return reply->held && reply->holder_nonce_known &&
-           !nonce_is_ended(election, reply->holder_nonce);
-}
-
 static void acquired_no(struct step *step) {
     struct election *election = step->election;
     const struct store_reply *reply = &step->event->reply;
@@ -703,9 +697,6 @@ static void acquired_no(struct step *step) {
     } else {
         see_vacant(election, election->op_started_ns);
     }
-    if (is_held_by_another(election, reply)) {
-        election->unreliable = false;
-    }
     turn_look(election, step->event);
     show_follower(step);
     set_holder(step, reply);
@@ -713,6 +704,9 @@ static void acquired_no(struct step *step) {
         memcpy(election->nonce, reply->holder_nonce, NONCE_BYTES);
         step_abandon(step); /* our own late acquire; nobody leads on it */
         return;
+    }
+    if (reply->held && reply->holder_nonce_known) {
+        election->unreliable = false; /* another replica has taken over */
     }
     int64_t look_ns = notes_next_look_ns(&election->notes, election_wait_ns(election));
     election->next_op_ns = min_i64(pace_poll_ns(election, step->event), look_ns);
