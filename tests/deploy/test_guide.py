@@ -51,9 +51,10 @@ def test_a_team_s_redis_user_reaches_only_its_namespace(tmp_path: Path) -> None:
         redis.cli(*rights.replace("gavel:*", pattern).split())
         env = {"GAVEL_STORE": f"redis://gavel:PASSWORD@127.0.0.1:{redis.port}", "GAVEL_MODE": "efficiency"}
         for command in ("exec a", "lock a", "job j --election a --once-per 1h"):
-            done = run(GAVEL, *command.split(), "--namespace", "shop", "--", "echo", "ran", env=env)
+            done = run(GAVEL, *command.split(), "--standalone", "--namespace", "shop", "--", "echo", "ran", env=env)
             assert done.stdout == "ran\n" and "NOPERM" not in done.stderr, done.stderr
-        assert "NOPERM" in run(GAVEL, "lock", "a", "--namespace", "shop2", "--", "true", env=env).stderr
+        other = run(GAVEL, "lock", "a", "--standalone", "--namespace", "shop2", "--", "true", env=env)
+        assert "NOPERM" in other.stderr
 
 
 def application(kind: str) -> str:

@@ -10,7 +10,8 @@ import pytest
 import yaml
 
 from deploy import strict
-from kit.readme import ROOT, commands
+from deploy.injection import POLICY
+from kit.readme import ROOT, commands, text_of
 from kit.sidecar import GAVEL, run
 
 OVERLAYS = sorted(os.listdir(os.path.join(strict.KUSTOMIZE, "overlays")))
@@ -172,6 +173,14 @@ def test_manifests_use_the_image_of_this_version(rendered):
         version = re.search(r"project\(gavel VERSION (\S+)", f.read()).group(1)
     images = {c["image"] for name in OVERLAYS for c in containers(pod_of(rendered[name]))}
     assert images == {"gavel:" + version, "app:latest"}
+
+
+def test_the_policy_knows_every_option_and_names_its_image_once() -> None:
+    _, _, checks, *_ = yaml.safe_load_all(text_of(POLICY))
+    known = set(re.findall(r"'([a-z-]+)'", checks["spec"]["variables"][0]["expression"]))
+    options = set(re.findall(r"^  --([a-z-]+)", run(GAVEL, "run", "--help").stdout, re.MULTILINE))
+    assert known == options - {"help"} | {"store-secret", "store-user-file", "sentinel-user-file"}
+    assert re.findall(r"gavel:(\d[\d.]*)", text_of(POLICY)) == [run(GAVEL, "--version").stdout.split()[1]]
 
 
 def test_the_custom_overlay_from_the_readme(tmp_path):

@@ -129,3 +129,9 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     pod.check_rights()
     service = cluster.call("GET", "/api/v1/namespaces/default/services/billing-leader")
     assert cluster.labels("billing-a") == service["spec"]["selector"]
+
+    # Going to an overlay without the account must not leave its name behind.
+    subprocess.run("kubectl -n gavel-demo apply -k deploy/kubernetes/overlays/redis".split(), cwd=ROOT, env=env,
+                   check=True, timeout=120)
+    moved = cluster.call("GET", "/apis/apps/v1/namespaces/gavel-demo/deployments/app")
+    assert moved["spec"]["template"]["spec"]["serviceAccountName"] == "default"
