@@ -82,16 +82,20 @@ static bool is_void_of(const struct job_record *record, uint64_t token) {
     return record->state == JOB_VOID && strcmp(record->id, job_void(record, token).id) == 0;
 }
 
-/* A higher token is not enough. A claim that has failed may have one, and must not replace the run
- * of the same or a later due time. */
+/* A higher token is not enough, because it may come from a clock that is ahead. A record that is
+ * still running may be a claim that has failed, so it replaces no run. One that has ended is what
+ * any sidecar would write back if it had read it. */
 static bool supersedes_text(const char *one, const char *other) {
     struct job_record found, current;
     if (!is_newer_text(one, other) || !job_record_parse(one, &found) ||
         !job_record_parse(other, &current) || is_void_of(&current, found.token)) {
         return false;
     }
+    if (current.token == JOB_EMPTY_TOKEN) {
+        return true;
+    }
     bool is_later = 2 * (found.due_ms - current.due_ms) >= found.period_ms;
-    return is_later || current.token == JOB_EMPTY_TOKEN;
+    return is_later && found.state != JOB_RUNNING;
 }
 
 const struct record_rules job_record_rules = {.mark_loss = mark_text,

@@ -242,7 +242,7 @@ static const char *find_lost_text(const struct record_rules *rules, const struct
         }
     }
     if (found != NULL && view->sure && rules->is_sure(view->best.text, FAN_SERVER)) {
-        return NULL; /* nothing was lost, so that is a write that has failed */
+        return NULL; /* a run has started since any loss, and must keep its record */
     }
     return found;
 }

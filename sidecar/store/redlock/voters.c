@@ -151,8 +151,12 @@ void voters_send(struct voters *voters, struct fan_task *task, enum voters_round
     struct fan *fan = voters->fan;
     bool with_session = round != VOTERS_LOOK && voters->model.session != 0;
     unsigned open = voters_open(voters);
-    /* Rivals begin at different slots, so that fewer votes are split. */
+    /* Rivals begin at different slots, so that fewer votes are split. Those that take a lock again
+     * and again soon have a slot each. */
     unsigned first_slot = (unsigned)fan_random(fan, UINT16_MAX);
+    if (voters->last_won != 0) {
+        first_slot = (unsigned)__builtin_ctzll(voters->last_won);
+    }
     voters->floor = max_u64(voters->floor, (uint64_t)fan_clock_us(fan) / LOCK_TICK_US);
     voters->model.seen_token = voters->floor;
     if (with_session) {

@@ -35,7 +35,8 @@ struct voters {
     struct claims claims;
     struct lock_step model; /* of the requests, without changes */
     uint64_t session, attempt;
-    uint64_t floor; /* the largest of the nodes' clock and all counters that we have seen */
+    uint64_t floor;    /* the largest of the nodes' clock and all counters that we have seen */
+    uint64_t last_won; /* slots of a lock that has several; 0 after a split vote */
 
     bool in_step;
     bool must_tell; /* some node has other claims than it should */

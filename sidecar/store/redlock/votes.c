@@ -6,12 +6,11 @@
 
 #include <limits.h>
 
-#define LINGER_SHARE 8  /* of the patience */
-#define RETRIES_MAX 4   /* rounds that are repeated for nodes that were behind */
-#define SPLITS_MAX 5    /* ... and for split votes */
-#define QUICK_SPLITS 2  /* the first of those, which wait for no slow node */
-#define REDRAWS_MAX 32  /* further ones, if the nodes only disagree on which slot to grant */
-#define REDRAW_SHARE 32 /* of the linger: the pause before these */
+#define LINGER_SHARE 8 /* of the patience */
+#define RETRIES_MAX 4  /* rounds that are repeated for nodes that were behind */
+#define SPLITS_MAX 5   /* ... and for split votes */
+#define QUICK_SPLITS 2 /* the first of those, which wait for no slow node */
+#define REDRAWS_MAX 32 /* further ones, if the nodes only disagree on which slot to grant */
 /* A ticket that is off by less than these 50 ms is not worth another round. */
 #define TICKET_SLACK (50000 / LOCK_TICK_US)
 
@@ -187,6 +186,9 @@ static void add_slots(struct vote *vote, unsigned voting, struct claim *claim, u
     claim->asked->held |= won;
     claim->joins = true; /* again, at the end */
     claim->in_vain = 0;
+    if (wish->slots > 1) {
+        vote->voters->last_won = won;
+    }
     wish->keep |= won;
     wish->take -= size_of(won);
     wish->wait -= (unsigned)min_size(wish->wait, size_of(won));
@@ -256,12 +258,24 @@ static bool is_split(const struct vote *vote, const struct claim *claim, unsigne
     return was_split && claim->wish.slots > 1 && vote->splits < SPLITS_MAX - 1;
 }
 
+static bool has_patience(const struct vote *vote) {
+    return vote->task.fan->now_ns < vote->task.caller.called.boot_ns + vote->step->patience_ns;
+}
+
+/* The lease is not renewed during a step, so on a slow network redraws must add no rounds. */
+static bool may_repeat_split(const struct vote *vote) {
+    unsigned rounds = vote->splits;
+    if (!has_patience(vote)) {
+        rounds += vote->redraws;
+    }
+    return rounds < SPLITS_MAX;
+}
+
 /* If a majority has room for the call, but in different slots, "busy" would be wrong. Each round
  * starts at another slot. The limits are for nodes that never agree, because of leftovers. */
 static bool may_redraw(const struct vote *vote, const struct claim *claim, unsigned strays) {
-    int64_t taken_ns = vote->task.fan->now_ns - vote->task.caller.called.boot_ns;
     return !is_patient(claim) && is_majority(vote, strays) && vote->redraws < REDRAWS_MAX &&
-           taken_ns < vote->step->patience_ns;
+           has_patience(vote);
 }
 
 /* A waiter may be first on some nodes, and yet unable to win, because the others are out of its
@@ -300,6 +314,9 @@ static enum repeat count_claims(struct vote *vote, const struct turnout *turnout
         FAN_EACH (node, turnout->done) {
             voters_compare(vote->voters, claim, node, result_of(vote, node, claim));
         }
+        if (count.won == 0 && count.strays != 0) {
+            vote->voters->last_won = 0;
+        }
         bool split = is_split(vote, claim, count.strays);
         if (claim->wish.take == 0) {
             decide_claim(vote->voters, claim, LOCK_SERVED);
@@ -308,7 +325,7 @@ static enum repeat count_claims(struct vote *vote, const struct turnout *turnout
             if (repeat == REPEAT_NONE) {
                 repeat = REPEAT_REDRAW;
             }
-        } else if (split && count.result == LOCK_SERVED && vote->splits < SPLITS_MAX) {
+        } else if (split && count.result == LOCK_SERVED && may_repeat_split(vote)) {
             claim->wish.wait = claim->wish.take;
             repeat = REPEAT_SPLIT;
         } else if (!repeats) {
@@ -450,6 +467,15 @@ static void pause_rounds(struct vote *vote, int64_t pause_ns) {
     voters_send(vote->voters, NULL, VOTERS_TELL);
 }
 
+/* Two rivals may each have the slot that the other lacks, so one must pause while the other asks.
+ */
+static void redraw(struct vote *vote) {
+    int64_t trip_ns = vote->task.fan->now_ns - vote->task.sent_ns;
+    int64_t max_ns = min_i64(4 * trip_ns, linger_ns(vote));
+    vote->redraws++;
+    pause_rounds(vote, (int64_t)fan_random(vote->task.fan, (uint64_t)max_ns + 1));
+}
+
 static void without_majority(struct vote *vote, const struct turnout *turnout) {
     bool has_time = vote->task.fan->now_ns < vote->task.deadline_ns;
     bool lacks_room = is_majority(vote, turnout->done | turnout->full);
@@ -486,8 +512,7 @@ static void with_majority(struct vote *vote, const struct turnout *turnout, bool
         repeat = count_claims(vote, turnout, repeats);
     }
     if (repeat == REPEAT_REDRAW) {
-        vote->redraws++;
-        pause_rounds(vote, linger_ns(vote) / REDRAW_SHARE);
+        redraw(vote);
     } else if (repeat == REPEAT_SPLIT) {
         vote->splits++;
         pause_rounds(vote, linger_ns(vote) >> 2 * (SPLITS_MAX - vote->splits));
