@@ -146,6 +146,23 @@ static void fail(void) {
     }
 }
 
+/* In some schedules, one replica keeps losing its connection, or loses it for good. That excuses
+ * nothing for the others. */
+static void keep_failing(void) {
+    struct host *host = &world.hosts[1];
+    if (world.fault_ns == NEVER_NS || world.now_ns < host->cut_ns + 6 * NS_PER_S) {
+        return;
+    }
+    if (world.seed % 20 == 3) {
+        host->cut_ns = world.now_ns + random_ns(10, 1000);
+    } else if (world.seed % 20 == 13 && world.now_ns > world.end_ns / 3) {
+        host->cut_ns = world.end_ns;
+    } else {
+        return;
+    }
+    trace("%s is cut off until %.3f", host->name, (double)host->cut_ns / NS_PER_S);
+}
+
 /* --- One schedule ----------------------------------------------------------------------------- */
 
 static void plan_host(int index, bool has_fast) {
@@ -229,6 +246,7 @@ static void play(uint64_t seed, bool tracing) {
         if (world.fault_ns <= world.now_ns) {
             fail();
         }
+        keep_failing();
         for (int i = 0; i < world.host_count; i++) {
             host_turn(i);
         }

@@ -258,7 +258,7 @@ static bool has_reason(const struct caller *caller) {
         return !host->config.efficiency;
     case CALL_CAUSE_STORE:
     case CALL_CAUSE_REFUSED:
-        return !is_healthy() || is_unsupported(host);
+        return !is_healthy() || is_unsupported(host) || host->isolated;
     case CALL_CAUSE_EXPIRED:
         return world.now_ns < world.renewable_ns || is_unsupported(host);
     case CALL_CAUSE_FORGOTTEN:
@@ -347,7 +347,7 @@ static void check_change(const struct packet *packet, const struct lock_change *
             caller->crowded |= has_waited(caller) && is_full(caller, packet->step.session);
             caller->overtaken *= !grants;
             caller->served_ns = grants ? world.now_ns : caller->served_ns;
-        } else if (grants && fair && is_healthy() &&
+        } else if (grants && fair && is_healthy() && !caller->host->isolated &&
                    world.now_ns > caller->served_ns + world.grace_ns &&
                    world.now_ns < due_ns(caller) && caller->call.slots == entry->slots &&
                    users_before(entry, caller->host->session.id) >= entry->slots &&
@@ -554,7 +554,7 @@ void check_progress(void) {
     }
     check_table();
     LIST_EACH (caller, &world.callers, caller, link) {
-        if (caller_waits(caller) && is_healthy()) {
+        if (caller_waits(caller) && is_healthy() && !caller->host->isolated) {
             check_waiter(caller);
         } else if (caller_waits(caller)) {
             check_silence(caller);

@@ -157,12 +157,30 @@ static void on_rivals(struct world *unused, const struct message *message) {
     post(next);
 }
 
+/* Begins or ends a cut that lasts as long as the calls. It excuses the others for one lease. */
+static void on_isolation(struct world *unused, const struct message *message) {
+    (void)unused;
+    struct host *host = &world.hosts[0];
+    host->isolated = !host->isolated;
+    disturb(world.now_ns);
+    if (host->isolated) {
+        TRACE("S0 is cut off for as long as there are calls");
+        host->cut_ns = world.end_ns;
+        host->cut_kind = rng_index(&world.rng, 2); /* no request arrives */
+        post((struct message){.at_ns = world.end_ns, .call = message->call});
+    }
+}
+
 void faults_plan(void) {
     if (world.kv && chance(300)) {
         post((struct message){.at_ns = rng_between(&world.rng, 0, world.end_ns / 2),
                               .call = on_rivals});
     }
     if (chance(200)) {
+        if (chance(300)) {
+            post((struct message){.at_ns = random_ns(0, 20000), .call = on_isolation});
+            world.end_ns = latest(world.end_ns, 70 * NS_PER_S);
+        }
         return;
     }
     world.callers_ignore_wall = chance(500);

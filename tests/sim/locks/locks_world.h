@@ -63,6 +63,7 @@ struct host {
     int64_t outrun_ns; /* its steps lose against other writers */
     int64_t no_freeze_ns, no_step_back_ns;
     int cut_kind;
+    bool isolated; /* its cut lasts so long that the others are judged as if all were well */
     bool pauses_at_grant;
 
     bool up;
