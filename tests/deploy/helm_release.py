@@ -138,7 +138,8 @@ class Release:
         for log in map(Path, glob.glob(f"{self.cluster.logs}/pods/{self.namespace}_*/*/*.log")):
             with contextlib.suppress(OSError):
                 os.link(log, self.logs / f"{log.parts[-3].split('_')[1]}.{log.parts[-2]}.{log.name}")
-        return {pod["metadata"]["name"]: pod for pod in self.cluster.call("GET", self.path + "/pods")["items"]}
+        listed = self.cluster.call("GET", self.path + "/pods?resourceVersion=0")  # from its cache, which spares etcd
+        return {pod["metadata"]["name"]: pod for pod in listed["items"]}
 
     def leader(self) -> str:
         """The pod that works now; empty if none does."""
