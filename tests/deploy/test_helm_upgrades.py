@@ -205,7 +205,7 @@ def secret(name: str) -> str:
     (REDIS, secret("missing"), 'no Secret "missing"'),
     ("", "election=other", 'election from "billing" to "other"'),
     (REDIS, REDIS + ",gavel.args={--namespace,other}", "changes --namespace"),
-    ("store.url=postgres://db/a", "store.url=postgres://db/a,gavel.args={--pg-schema=s,--pg-key,7}", "key.*schema"),
+    ("store.url=postgres://db/a", "store.url=postgres://db/a,gavel.args={--pg-schema=s,--pg-key=7}", "key.*schema"),
     (REDIS, secret("redis"), None),
     (REDIS, "store.url=redis://gavel@redis,store.passwordSecret=new", None),
     ("", r"election=billing\,mail", None),
