@@ -1,11 +1,11 @@
 """Three pods that run billing_application.py, and their faults. e2e/test_whole_chain.py runs them."""
 
 import collections
-import contextlib
 import os
 import random
 import signal
 import threading
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -26,6 +26,7 @@ OPTIONS = ("--ttl", "1500ms", "--ask-timeout", "2s")
 ROUND_S = 8
 FAULT_S = (0.2, 4)
 WAIT_S = 90  # for each step. Other tests check how fast a takeover is
+ANYWHERE = "at a random point"
 LEADER = -1  # as the pod of a planned fault
 
 
@@ -58,13 +59,15 @@ FAULTS = [
 class BillingHistory(History):
     def __init__(self) -> None:
         super().__init__()
+        self.newest = (0, "")  # the highest token of an attempt, and its replica
         self.freezes: list[tuple[str, int]] = []  # replica and token
         self.attempts: dict[str, list[str]] = collections.defaultdict(list)  # the outcomes of each replica
 
     def _app_freezing(self, replica: str, _: int, token: int) -> None:
         self.freezes.append((replica, token))
 
-    def _app_attempt(self, replica: str, _: int, outcome: str) -> None:
+    def _app_attempt(self, replica: str, _: int, token: int, outcome: str) -> None:
+        self.newest = max(self.newest, (token, replica))
         self.attempts[replica].append(outcome)
 
 
@@ -83,7 +86,8 @@ class Billing(Rounds):
 
     def _wait(self, condition: Callable[[], object], what: str) -> None:
         def happened() -> object:
-            assert self._all_running(), (self.failures, self.history.violations())
+            assert self._all_running(), (self.failures, self.history.violations(),
+                                         {pod.name: pod.app.process.returncode for pod in self.pods})
             return condition()
         wait_until(happened, WAIT_S, what, poll=0.1)
 
@@ -110,24 +114,35 @@ class Billing(Rounds):
             timer.join()
         self._wait_for_charge("after the faults")
 
+    def _freeze_until_replaced(self, name: str, token: int, point: str, with_sidecar: bool) -> None:
+        began = boottime_ns()
+        pod = next(pod for pod in self.pods if pod.name == name)
+        if point == ANYWHERE:  # at the other points, it stops itself
+            pod.app.process.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, pod.app.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
+        if with_sidecar:
+            pod.sidecar.freeze()
+        self._wait_for_charge(f"while {name} is frozen {point}", above_token=token)
+        pod.sidecar.thaw()
+        pod.app.process.send_signal(signal.SIGCONT)
+        self.history.record("fault", f"frozen {point}", name, began, boottime_ns())
+
+    def freeze_anywhere(self) -> None:
+        """Freezes a working leader until it is replaced, which the overlapping faults seldom do."""
+        time.sleep(self.random.uniform(0.5, 2))
+        self._wait(lambda: self.history.attempts, "an attempt is reported")
+        token, name = self.history.newest
+        self._freeze_until_replaced(name, token, ANYWHERE, with_sidecar=True)
+
     def late_write(self, point: str, with_sidecar: bool) -> str:
         """Freezes the leader's application at this point until a successor has charged an invoice. Returns the outcome
         of the interrupted attempt."""
         Path(self.testbed.folder, point).touch()
         self._wait(lambda: self.history.freezes, f"an application freezes {point}")
-        began = boottime_ns()
         name, token = self.history.freezes.pop()
-        pod = next(pod for pod in self.pods if pod.name == name)
-        os.waitid(os.P_PID, pod.app.process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
         attempts = self.history.attempts[name]
         interrupted = len(attempts)
-        with contextlib.ExitStack() as frozen:
-            frozen.callback(pod.app.process.send_signal, signal.SIGCONT)
-            if with_sidecar:
-                pod.sidecar.freeze()
-                frozen.callback(pod.sidecar.thaw)
-            self._wait_for_charge(f"while {name} is frozen {point}", above_token=token)
-        self.history.record("fault", f"frozen {point}", name, began, boottime_ns())
+        self._freeze_until_replaced(name, token, point, with_sidecar)
         self._wait(lambda: len(attempts) > interrupted, f"{name} ends its attempt")
         return str(attempts[interrupted])
 

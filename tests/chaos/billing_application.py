@@ -93,7 +93,7 @@ class Biller:
         while True:
             token = self.ask()
             if token:
-                self.reporter.event("attempt", self.try_to_charge(token))
+                self.reporter.event("attempt", token, self.try_to_charge(token))
             self.reporter.flush()
             time.sleep(POLL_S)
 

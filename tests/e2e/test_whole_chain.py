@@ -23,6 +23,7 @@ SEED = os.environ.get("GAVEL_SEED") or str(random.randrange(10**9))
 
 def run_round(billing: Billing) -> None:
     billing.random_faults()
+    billing.freeze_anywhere()
     # Once, only the application freezes, and --ask-timeout must move leadership. That takes longer.
     alone = billing.random.choice(POINTS)
     for point in billing.random.sample(POINTS, len(POINTS)):
