@@ -314,13 +314,14 @@ def test_environment_does_not_choose_another_database(start, postgres):
 
 def test_cancel_request_without_a_reply_is_given_up(start, postgres, relay) -> None:
     """Commits wait for a standby that doesn't exist, so only a cancel request ends their backends."""
-    start("pod-a", "--members", "off", store=url_through(relay)).wait_leader(30)
+    start("pod-a", "--members", "off", "--mode", "efficiency", store=postgres.url).wait_leader(30)  # for the table
     postgres.sql("ALTER SYSTEM SET synchronous_standby_names = 'missing'")
     postgres.sql("SELECT pg_reload_conf()")
     wait_until(lambda: postgres.sql("SHOW synchronous_standby_names"))
     relay.hold_request_when(lambda data: data[4:8] == CANCEL_CODE)
-    pod = start("pod-b", "--members", "off", store=url_through(relay), elections=("b",))
+    pod = start("pod-b", "--members", "off", "--ttl", "1s", store=url_through(relay), elections=("b",))
     wait_until(lambda: relay.holding == 1, 30)
+    postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
     wait_until(lambda: "canceling wait for synchronous replication" in postgres.log(), 30, "the next one is sent")
     relay.hold_request_when(lambda data: data[4:8] == CANCEL_CODE)
     wait_until(lambda: relay.holding == 2, 30)
