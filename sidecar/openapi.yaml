@@ -1,0 +1,685 @@
+openapi: 3.0.3
+info:
+  title: gavel
+  version: "1"
+  license: {name: MIT}
+  description: |
+    The HTTP interface of gavel, a leader-election sidecar. Applications use port 4040, and probes and Prometheus use 4041.
+
+    `leader: true` holds for `valid_for_ms`. Start that timer before you send the request, treat any error or timeout as a
+    no, and send the token with each write.
+
+    Later versions may add members and codes, so ignore those that you don't know. Each path with GET also answers HEAD
+    and OPTIONS, and port 4041 accepts any method.
+servers:
+  - {url: "http://localhost:4040", description: "--http"}
+tags:
+  - {name: elections, description: Who leads.}
+  - {name: locks, description: Locks with any name.}
+  - {name: reports, description: For people and their tools.}
+  - {name: health, description: "Probes and metrics, on port 4041."}
+
+# Each 200 with JSON is written out, because some generators don't parse the body of a referenced response.
+paths:
+  /v1/elections/{name}:
+    get:
+      operationId: getElection
+      tags: [elections]
+      summary: Ask whether this replica leads
+      description: A follower gets a 200 too, so this path suits generated clients best.
+      parameters:
+        - $ref: "#/components/parameters/ElectionName"
+        - $ref: "#/components/parameters/Work"
+        - name: index
+          in: query
+          description: Wait until the election's `index` differs from this one. It can't be combined with `work`.
+          schema: {type: integer, format: int64, minimum: 0}
+        - name: wait
+          in: query
+          description: How long to wait with `index`. The default and the maximum is 30s.
+          schema: {$ref: "#/components/schemas/Duration"}
+      responses:
+        "200":
+          description: The answer.
+          headers:
+            Fencing-Token: {$ref: "#/components/headers/FencingToken"}
+            Lease-Valid-Ms: {$ref: "#/components/headers/LeaseValidMs"}
+            Retry-After: {description: "With `index`, if too many requests are waiting.", schema: {type: integer}}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Election"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/elections/{name}/leader:
+    get:
+      operationId: checkElection
+      tags: [elections]
+      summary: Ask whether this replica leads, with 503 for a no
+      parameters:
+        - $ref: "#/components/parameters/ElectionName"
+        - $ref: "#/components/parameters/Work"
+      responses:
+        "200":
+          description: This replica leads.
+          headers:
+            Fencing-Token: {$ref: "#/components/headers/FencingToken"}
+            Lease-Valid-Ms: {$ref: "#/components/headers/LeaseValidMs"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Election"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        "503": {$ref: "#/components/responses/NotLeader"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/leader:
+    get:
+      operationId: checkLeader
+      tags: [elections]
+      summary: Ask whether this replica leads its only election, with 503 for a no
+      parameters:
+        - $ref: "#/components/parameters/OneElection"
+        - $ref: "#/components/parameters/Work"
+      responses:
+        "200":
+          description: This replica leads.
+          headers:
+            Fencing-Token: {$ref: "#/components/headers/FencingToken"}
+            Lease-Valid-Ms: {$ref: "#/components/headers/LeaseValidMs"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Election"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        "503": {$ref: "#/components/responses/NotLeader"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/elections:
+    get:
+      operationId: listElections
+      tags: [elections]
+      summary: Ask about all elections
+      parameters:
+        - $ref: "#/components/parameters/ElectionFilter"
+      responses:
+        "200":
+          description: An answer for each election.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/ElectionList"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /:
+    get:
+      operationId: getHolderName
+      tags: [elections]
+      summary: Ask who leads, as with the old Kubernetes leader-elector
+      parameters:
+        - $ref: "#/components/parameters/OneElection"
+        - $ref: "#/components/parameters/Work"
+      responses:
+        "200":
+          description: The holder of the lease.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/HolderName"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/locks/{name}:
+    parameters:
+      - name: name
+        in: path
+        required: true
+        description: The lock. Percent-encode it, including its slashes.
+        schema: {type: string}
+    get:
+      operationId: getLock
+      tags: [locks]
+      summary: List one lock's holders and waiters
+      responses:
+        "200":
+          description: The locks that have a holder or a waiter, read from the store.
+          content: {application/json: {schema: {$ref: "#/components/schemas/LockList"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+    post:
+      operationId: takeLock
+      tags: [locks]
+      summary: Take or extend a lock
+      description: Trust the lock for `valid_for_ms`, not for `ttl`. Extend it with `token` when a third of that has passed.
+      parameters:
+        - $ref: "#/components/parameters/CallerId"
+        - $ref: "#/components/parameters/LockTtl"
+        - $ref: "#/components/parameters/LockWait"
+        - $ref: "#/components/parameters/LockSlots"
+        - $ref: "#/components/parameters/LockToken"
+      responses:
+        "200":
+          description: The caller holds the lock.
+          headers:
+            Fencing-Token: {$ref: "#/components/headers/FencingToken"}
+            Lease-Valid-Ms: {$ref: "#/components/headers/LeaseValidMs"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "405": {$ref: "#/components/responses/LocksOff"}
+        "409": {$ref: "#/components/responses/Busy"}
+        "410": {$ref: "#/components/responses/NotHeld"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+    delete:
+      operationId: releaseLock
+      tags: [locks]
+      summary: Release a lock, or stop waiting for it
+      parameters:
+        - $ref: "#/components/parameters/CallerId"
+        - $ref: "#/components/parameters/LockToken"
+      responses:
+        "204": {$ref: "#/components/responses/Released"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "405": {$ref: "#/components/responses/LocksOff"}
+        "410": {$ref: "#/components/responses/NotHeld"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/locks:
+    get:
+      operationId: listLocks
+      tags: [locks]
+      summary: List the locks of the namespace
+      parameters:
+        - {name: name, in: query, description: List only this lock., schema: {type: string}}
+      responses:
+        "200":
+          description: The locks that have a holder or a waiter, read from the store.
+          content: {application/json: {schema: {$ref: "#/components/schemas/LockList"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+    post:
+      operationId: takeLockByQuery
+      tags: [locks]
+      summary: Take or extend a lock whose name can't be part of a path
+      parameters:
+        - $ref: "#/components/parameters/LockName"
+        - $ref: "#/components/parameters/CallerId"
+        - $ref: "#/components/parameters/LockTtl"
+        - $ref: "#/components/parameters/LockWait"
+        - $ref: "#/components/parameters/LockSlots"
+        - $ref: "#/components/parameters/LockToken"
+      responses:
+        "200":
+          description: The caller holds the lock.
+          headers:
+            Fencing-Token: {$ref: "#/components/headers/FencingToken"}
+            Lease-Valid-Ms: {$ref: "#/components/headers/LeaseValidMs"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/Grant"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "405": {$ref: "#/components/responses/LocksOff"}
+        "409": {$ref: "#/components/responses/Busy"}
+        "410": {$ref: "#/components/responses/NotHeld"}
+        "503": {$ref: "#/components/responses/Unavailable"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+    delete:
+      operationId: releaseLockByQuery
+      tags: [locks]
+      summary: Release a lock whose name can't be part of a path
+      parameters:
+        - $ref: "#/components/parameters/LockName"
+        - $ref: "#/components/parameters/CallerId"
+        - $ref: "#/components/parameters/LockToken"
+      responses:
+        "204": {$ref: "#/components/responses/Released"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "405": {$ref: "#/components/responses/LocksOff"}
+        "410": {$ref: "#/components/responses/NotHeld"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/elections/{name}/jobs:
+    get:
+      operationId: listJobs
+      tags: [reports]
+      summary: List an election's scheduled jobs
+      parameters:
+        - $ref: "#/components/parameters/ElectionName"
+      responses:
+        "200":
+          description: The jobs, as last read from the store.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/JobList"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/members:
+    get:
+      operationId: listMembers
+      tags: [reports]
+      summary: List the replicas
+      parameters:
+        - $ref: "#/components/parameters/ElectionFilter"
+      responses:
+        "200":
+          description: The members, as last read from the store.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/MemberList"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/history:
+    get:
+      operationId: getHistory
+      tags: [reports]
+      summary: List the last 20 changes of leader
+      parameters:
+        - $ref: "#/components/parameters/ElectionFilter"
+      responses:
+        "200":
+          description: The changes, newest first.
+          content:
+            application/json:
+              schema: {$ref: "#/components/schemas/History"}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /ui:
+    get:
+      operationId: getStatusPage
+      tags: [reports]
+      summary: Show the status page
+      responses:
+        "200":
+          description: The page.
+          content:
+            text/html:
+              schema: {type: string}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /ui/status:
+    get:
+      operationId: getStatusPageData
+      tags: [reports]
+      summary: Get the data of the status page
+      parameters:
+        - $ref: "#/components/parameters/ElectionFilter"
+      responses:
+        "200":
+          description: Only for that page. The format may change in any version.
+          content:
+            application/json:
+              schema: {type: object, additionalProperties: true}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /livez:
+    servers: [{url: "http://localhost:4041"}]
+    get:
+      operationId: probeLiveness
+      tags: [health]
+      summary: Check that the process works, whatever the store does
+      responses:
+        "200": {$ref: "#/components/responses/Text"}
+        default: {$ref: "#/components/responses/TextProblem"}
+
+  /readyz:
+    servers: [{url: "http://localhost:4041"}]
+    get:
+      operationId: probeReadiness
+      tags: [health]
+      summary: Check that the sidecar listens, whatever its role
+      parameters:
+        - name: joined
+          in: query
+          description: With any value, fail until the store has accepted this sidecar once.
+          schema: {type: string}
+        - name: verbose
+          in: query
+          description: With any value, also describe the store and the elections.
+          schema: {type: string}
+      responses:
+        "200": {$ref: "#/components/responses/Text"}
+        "503": {$ref: "#/components/responses/TextProblem"}
+        default: {$ref: "#/components/responses/TextProblem"}
+
+  /leader:
+    servers: [{url: "http://localhost:4041"}]
+    get:
+      operationId: probeLeader
+      tags: [health]
+      summary: Tell a load balancer whether this replica leads its only election
+      parameters:
+        - $ref: "#/components/parameters/OneElection"
+      responses:
+        "200": {description: This replica leads.}
+        "400": {$ref: "#/components/responses/TextProblem"}
+        "404": {$ref: "#/components/responses/TextProblem"}
+        "503": {description: This replica does not lead.}
+        default: {$ref: "#/components/responses/TextProblem"}
+
+  /leader/{name}:
+    servers: [{url: "http://localhost:4041"}]
+    get:
+      operationId: probeElection
+      tags: [health]
+      summary: Tell a load balancer whether this replica leads
+      parameters:
+        - $ref: "#/components/parameters/ElectionName"
+      responses:
+        "200": {description: This replica leads.}
+        "400": {$ref: "#/components/responses/TextProblem"}
+        "404": {$ref: "#/components/responses/TextProblem"}
+        "503": {description: This replica does not lead.}
+        default: {$ref: "#/components/responses/TextProblem"}
+
+  /metrics:
+    servers: [{url: "http://localhost:4041"}]
+    get:
+      operationId: getMetrics
+      tags: [health]
+      summary: Get the metrics, in the text format of Prometheus
+      responses:
+        "200": {$ref: "#/components/responses/Text"}
+        default: {$ref: "#/components/responses/TextProblem"}
+
+components:
+  parameters:
+    ElectionName: {name: name, in: path, required: true, description: The election., schema: {type: string}}
+    OneElection:
+      name: election
+      in: query
+      description: The election. It is required if the sidecar has several.
+      schema: {type: string}
+    ElectionFilter: {name: election, in: query, description: Report only this election., schema: {type: string}}
+    Work:
+      name: work
+      in: query
+      description: >-
+        Announces work of up to 24h. After a yes, this replica doesn't step down until you ask with `work` again, or this
+        time is over. 0s says that you have finished. The lease can still be lost, so send the token with each write.
+      schema: {$ref: "#/components/schemas/Duration"}
+    LockName: {name: name, in: query, required: true, description: "The lock, such as `..`.", schema: {type: string}}
+    CallerId:
+      name: id
+      in: query
+      required: true
+      description: Up to 128 bytes, best random, because two callers with one id both get the lock.
+      schema: {type: string}
+    LockTtl:
+      name: ttl
+      in: query
+      required: true
+      description: The sidecar releases the lock this long after the last POST. From 100ms to 1h.
+      schema: {$ref: "#/components/schemas/Duration"}
+    LockWait:
+      name: wait
+      in: query
+      description: How long to wait for a busy lock, up to 1h. The default is not to wait.
+      schema: {$ref: "#/components/schemas/Duration"}
+    LockSlots:
+      name: slots
+      in: query
+      description: How many callers may hold the lock at once. The default is one.
+      schema: {type: integer, minimum: 1, maximum: 64}
+    LockToken:
+      name: token
+      in: query
+      description: Only extend or release this grant. Without it, a POST takes a lost lock again.
+      schema: {type: integer, format: int64}
+
+  headers:
+    FencingToken: {description: Repeats the `token` of a yes., schema: {type: integer, format: int64}}
+    LeaseValidMs: {description: Repeats the `valid_for_ms` of a yes., schema: {type: integer, format: int64}}
+
+  responses:
+    NotLeader:
+      description: This replica does not lead. That is no failure, so don't retry at once.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Election"}}}
+    Released:
+      description: The store has the release, or a second has passed and the sidecar keeps trying.
+    BadRequest:
+      description: A parameter is invalid or missing.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    WebPage:
+      description: The request comes from a web page, which may neither announce work nor take or release a lock.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    NoSuchElection:
+      description: The sidecar has no such election.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    LocksOff:
+      description: The sidecar runs without --http-locks.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    Busy:
+      description: Others hold the lock.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    NotHeld:
+      description: The caller does not hold the lock, so it must stop its work.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    Unavailable:
+      description: The store or the sidecar can't serve the request now. An earlier answer stays valid.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    OtherProblem:
+      description: 414 for a path and query of over 1024 bytes, or 421 for a Host header that is not local.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    Text:
+      description: Success.
+      content: {text/plain: {schema: {type: string}}}
+    TextProblem:
+      description: The text says what is wrong.
+      content: {text/plain: {schema: {type: string}}}
+
+  schemas:
+    Duration: {type: string, description: "A number with a unit, such as 500ms, 30s, 5m or 1h.", example: 30s}
+
+    Election:
+      type: object
+      required: [election, namespace, identity, state, leader, token, valid_for_ms, holder, since, reason, warnings, index,
+                 store, lock_space, mode, detail, holder_since, failover_safety, competes, sits_out, holder_address,
+                 condition, standbys, store_problem]
+      properties:
+        election: {type: string}
+        namespace: {type: string}
+        identity: {type: string, description: The name of this replica.}
+        state: {type: string, description: "unknown, follower, pending, leader or resigning."}
+        leader: {type: boolean, description: Whether this replica leads. Don't compare names instead.}
+        token: {type: integer, format: int64, nullable: true, description: The fencing token of a yes.}
+        valid_for_ms: {type: integer, format: int64, description: "How long a yes holds, from before the request was sent."}
+        holder: {type: string, description: Who holds the lease. Empty if that is unknown.}
+        since: {type: string, format: date-time, nullable: true, description: When this state began.}
+        reason: {type: string, description: A code for why it began.}
+        warnings: {type: array, items: {type: string}}
+        index: {type: integer, format: int64, description: "Grows with each change of state, holder or token."}
+        store: {type: string, example: redis}
+        lock_space: {type: string, description: Where the lease is. Replicas that show different ones don't compete.}
+        mode: {type: string, description: correctness or efficiency.}
+        detail: {type: string, description: Explains the state to people.}
+        holder_since: {type: string, format: date-time, nullable: true}
+        failover_safety: {type: string, nullable: true, description: "none, asynchronous, acknowledged or synchronous."}
+        competes: {type: boolean}
+        sits_out: {type: string, nullable: true, description: A code for why this replica doesn't compete.}
+        holder_address: {type: string, nullable: true, description: The holder's --address.}
+        condition: {type: string, description: "ready, unready, leaving or out."}
+        standbys: {type: integer, nullable: true, description: The number of ready replicas besides the holder.}
+        store_problem: {type: boolean, description: "Whether the store has failed, refused or not answered yet."}
+        work_ms:
+          type: integer
+          format: int64
+          description: The time that is left of the announced work. A sidecar that lacks this member ignores `work`.
+
+    ElectionList:
+      type: object
+      required: [elections]
+      properties:
+        elections: {type: array, items: {$ref: "#/components/schemas/Election"}}
+
+    HolderName:
+      type: object
+      required: [name]
+      properties:
+        name: {type: string, description: Empty if no leader is known.}
+        work_ms: {type: integer, format: int64, description: "With `work`, the time that is left of it."}
+
+    Grant:
+      type: object
+      required: [name, token, slot, valid_for_ms, waited_ms, new]
+      properties:
+        name: {type: string}
+        token: {type: integer, format: int64, description: The fencing token.}
+        slot: {type: integer}
+        valid_for_ms:
+          type: integer
+          format: int64
+          description: How long the lock holds, from before the request was sent plus `waited_ms`.
+        waited_ms: {type: integer, format: int64}
+        new: {type: boolean, description: False if the request has extended a grant.}
+
+    LockList:
+      type: object
+      required: [locks, cut, table, held, waiting]
+      properties:
+        locks: {type: array, items: {$ref: "#/components/schemas/Lock"}}
+        cut: {type: boolean, description: The list was too long. Ask for the rest by name.}
+        table: {type: string, description: "open, closed while it is new, or none before the first call."}
+        held: {type: integer, description: The number of this sidecar's calls that hold a lock.}
+        waiting: {type: integer, description: The number of this sidecar's calls that wait for one.}
+
+    Lock:
+      type: object
+      required: [name, slots, holders, waiters, damaged]
+      properties:
+        name: {type: string}
+        slots: {type: integer}
+        holders: {type: array, items: {$ref: "#/components/schemas/LockHolder"}}
+        waiters: {type: array, items: {$ref: "#/components/schemas/LockWaiter"}}
+        damaged: {type: boolean, description: It has data that gavel did not write.}
+
+    LockHolder:
+      type: object
+      required: [identity, self, slot, since]
+      properties:
+        identity: {type: string, nullable: true}
+        self: {type: boolean, description: Whether this is the sidecar that answers.}
+        slot: {type: integer}
+        since: {type: string, format: date-time, nullable: true}
+        pid: {type: integer, description: Only for a holder on this sidecar's socket.}
+        command: {type: string, description: The name of that holder's program.}
+
+    LockWaiter:
+      type: object
+      required: [identity, self]
+      properties:
+        identity: {type: string, nullable: true}
+        self: {type: boolean}
+
+    JobList:
+      type: object
+      required: [jobs, age_ms]
+      properties:
+        jobs: {type: array, items: {$ref: "#/components/schemas/Job"}}
+        age_ms: {type: integer, format: int64, nullable: true, description: The time since the store was read.}
+
+    Job:
+      type: object
+      description: A job and its last run.
+      required: [name, state, holder, token, started, ended, exit_status, duration_ms, last_seen, last_success, once_per_ms,
+                 overdue_after_ms, problems]
+      properties:
+        name: {type: string}
+        state: {type: string, description: "running, succeeded, failed, timed-out, interrupted or unknown."}
+        holder: {type: string}
+        token: {type: integer, format: int64}
+        started: {type: string, format: date-time, nullable: true}
+        ended: {type: string, format: date-time, nullable: true}
+        exit_status: {type: integer, description: "Has no meaning for running, interrupted and unknown."}
+        duration_ms: {type: integer, format: int64, nullable: true}
+        last_seen: {type: string, format: date-time, nullable: true, description: The run's last sign of life.}
+        last_success: {type: string, format: date-time, nullable: true}
+        once_per_ms: {type: integer, format: int64}
+        overdue_after_ms: {type: integer, format: int64, nullable: true}
+        problems: {type: array, items: {type: string}}
+
+    MemberList:
+      type: object
+      required: [members, pauses, transfer, enabled, age_ms, problem]
+      properties:
+        members: {type: array, items: {$ref: "#/components/schemas/Member"}}
+        pauses: {type: array, items: {$ref: "#/components/schemas/Pause"}}
+        transfer:
+          type: object
+          nullable: true
+          description: The transfer in progress.
+          required: [election, to]
+          properties:
+            election: {type: string}
+            to: {type: string}
+        enabled: {type: boolean, description: False with --members off. Then only this replica is listed.}
+        age_ms: {type: integer, format: int64, nullable: true, description: The time since the store was read.}
+        problem: {type: string, nullable: true, description: Why it can't be read.}
+
+    Member:
+      type: object
+      required: [identity, self, leads, role, condition, reason, priority, address, version, last_beat, doublings, asked]
+      properties:
+        identity: {type: string}
+        self: {type: boolean, description: Whether this is the replica that answers.}
+        leads: {type: array, items: {type: string}, description: The elections that it holds.}
+        role: {type: string, description: "leader, follower or unknown."}
+        condition: {type: string, description: "ready, unready, leaving, out, gone or unknown."}
+        reason: {type: string, nullable: true, description: A code for why it is not ready.}
+        priority: {type: integer}
+        address: {type: string, nullable: true}
+        version: {type: string, nullable: true}
+        last_beat: {type: string, format: date-time, nullable: true, description: When it last wrote its record.}
+        doublings: {type: integer, description: How often its faults have doubled the time until the leader steps down for it.}
+        asked: {type: boolean, nullable: true, description: Whether its application has asked lately.}
+
+    Pause:
+      type: object
+      required: [identity, election, until]
+      properties:
+        identity: {type: string}
+        election: {type: string, nullable: true, description: Null stands for all elections.}
+        until: {type: string, format: date-time, nullable: true, description: Null if it has no end.}
+
+    History:
+      type: object
+      required: [history, age_ms]
+      properties:
+        history: {type: array, items: {$ref: "#/components/schemas/Change"}}
+        age_ms: {type: integer, format: int64, nullable: true, description: The time since the store was read.}
+
+    Change:
+      type: object
+      required: [at, election, holder, token, previous_holder, previous_lease, why, ended]
+      properties:
+        at: {type: string, format: date-time, nullable: true}
+        election: {type: string}
+        holder: {type: string}
+        token: {type: integer, format: int64}
+        previous_holder: {type: string, nullable: true}
+        previous_lease: {type: string, nullable: true, description: "released, expired, abandoned, comeback or unknown."}
+        why: {type: string, nullable: true, description: A code for why the previous holder stopped leading.}
+        ended: {type: string, nullable: true, description: A code for why this holder gave up the lease.}
+
+    Problem:
+      type: object
+      description: An error, in the format of RFC 9457.
+      required: [type, title, status, detail]
+      properties:
+        type: {type: string}
+        title: {type: string}
+        status: {type: integer}
+        detail: {type: string, description: "What is wrong, and what to do."}
+        code: {type: string, description: "For programs, such as busy or not-held."}
