@@ -3,6 +3,8 @@
 import http.client
 import json
 import socket
+import subprocess
+import sys
 from collections.abc import Callable
 from urllib.parse import quote, urlencode
 
@@ -11,6 +13,7 @@ import pytest
 from e2e.replicas import Closing
 from kit.clock import MS, boottime_ns, wait_until
 from kit.locker import Locker
+from kit.readme import block_with
 from kit.redis_server import Redis
 from kit.sidecar import Reply, Sidecar
 
@@ -164,3 +167,22 @@ def test_they_count_towards_the_limit_of_calls(a: Sidecar, closing: Closing) -> 
     reply = post(a, "one", "y")
     assert (reply.status, reply.json()["code"]) == (503, "too-many")
     assert post(a, "one").status == 200
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("broken", [False, True])
+def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: bool) -> None:
+    """Its twelve steps outlast the ttl."""
+    loop = block_with("/v1/locks/export", "deploy/locks.md").replace("4040", str(a.http_port))
+    steps = []
+    with subprocess.Popen([sys.executable, "-c", loop], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
+        assert program.stdout and program.stderr
+        for line in program.stdout:
+            steps.append(line)
+            if broken:
+                a.ask("break export")
+            elif len(steps) < 12:
+                assert post(a, "other", "export").status == 409
+        assert (b"not-held" in program.stderr.read()) == broken
+    assert len(set(steps)) == 1 and (len(steps) < 12) == broken
+    assert post(a, "other", "export").status == 200
