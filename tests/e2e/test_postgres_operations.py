@@ -115,3 +115,28 @@ def test_dropped_table_is_created_after_three_ttls(pods: Pods, postgres: Postgre
     postgres.sql(f"DROP TABLE {table}")
     wait_until(lambda: postgres.sql(f"SELECT to_regclass('{table}')"), 30)
     assert boottime_ns() - dropped >= 3 * S
+
+
+def test_role_is_pointed_to_its_own_schema(pods: Pods, postgres: Postgres) -> None:
+    postgres.sql("REVOKE CREATE ON SCHEMA public FROM app; CREATE SCHEMA shop AUTHORIZATION app")
+    wait_status(pods("a")[0], detail="give all replicas --pg-schema shop")
+    pods("b", "--pg-schema", "shop")[0].wait_leader(30)
+
+
+@pytest.mark.parametrize("schema", ["public", "created"])
+def test_login_for_each_pod(pods: Pods, postgres: Postgres, schema: str) -> None:
+    """The logins have names as long as Vault's, which must not cut off the cure."""
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+
+    def join(name: str, query: str = "") -> Sidecar:
+        postgres.sql(f"CREATE ROLE {name * 50} LOGIN IN ROLE app")
+        return pods(name, "--pg-schema", schema, store=postgres.url_of(name * 50) + query)[0]
+
+    first = join("a")
+    first.wait_leader(30)
+    second = join("b")
+    wait_status(second, detail="?options=-crole%3DGROUP")
+    second.stop()
+    first.stop()
+    postgres.sql(f"REASSIGN OWNED BY {'a' * 50} TO app")
+    join("c", "?options=-crole%3Dapp").wait_leader(30)
