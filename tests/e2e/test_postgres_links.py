@@ -318,11 +318,11 @@ def test_cancel_request_without_a_reply_is_given_up(start, postgres, relay) -> N
     postgres.sql("ALTER SYSTEM SET synchronous_standby_names = 'missing'")
     postgres.sql("SELECT pg_reload_conf()")
     wait_until(lambda: postgres.sql("SHOW synchronous_standby_names"))
-    relay.hold_request_when(lambda data: data[4:8] == CANCEL_CODE)
     pod = start("pod-b", "--members", "off", "--ttl", "1s", store=url_through(relay), elections=("b",))
-    wait_until(lambda: relay.holding == 1, 30)
-    postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-    wait_until(lambda: "canceling wait for synchronous replication" in postgres.log(), 30, "the next one is sent")
+    wait_until(lambda: "canceling wait for synchronous replication" in postgres.log(), 30)
     relay.hold_request_when(lambda data: data[4:8] == CANCEL_CODE)
-    wait_until(lambda: relay.holding == 2, 30)
+    wait_until(lambda: relay.holding == 1, 30)
+    with open(f"/proc/{pod.process.pid}/task/{pod.process.pid}/children", encoding="ascii") as children:
+        sender = children.read().split()[-1]
+    wait_until(lambda: not os.path.exists(f"/proc/{sender}"), 15, "the request's process is gone")
     assert pod.stop() == 0
