@@ -212,7 +212,10 @@ static bool target_is_silent(struct group *group, const struct order *order) {
 /* We lead, so we know that the request waits for our application, and when it is too late. */
 static void await_work(struct group *group, struct order *order, const struct cell *cell,
                        const char *work) {
-    if (group_reached(group, cell->unseen_ns + cell->transfer.begin_ms * NS_PER_MS)) {
+    const struct member_record *target = order_member(group, order);
+    bool target_knows = target != NULL && target->transfer == order->transfer.id;
+    if (target_knows &&
+        group_reached(group, cell->unseen_ns + cell->transfer.begin_ms * NS_PER_MS)) {
         order_fail(group, order, "transfer-failed",
                    "the request has expired, because %s. Try again, or use gavelctl pause, which "
                    "takes effect after work of any length",

@@ -106,12 +106,15 @@ def test_an_order_names_the_work_and_waits_for_it(order: str, crew: Crew) -> Non
 
 def test_an_order_that_expires_names_the_work_and_has_no_later_effect(crew: Crew) -> None:
     busy = at_work(crew)
-    crew.add("other")
+    other = crew.add("other")
     crew.wait_acquainted()
     for command in ("pause", "--for", "1s"), ("transfer", "other"):
         done = ctl(busy, *command)
         assert done.returncode == 1 and "because busy has announced work" in done.stderr.splitlines()[-1], done
         assert announce(busy)
+    wait_until(lambda: busy.request("/v1/members").json()["transfer"] is None, PATIENCE_S, "it is over", poll=0.1)
+    other.kill9()
+    assert "may be down" in ctl(busy, "transfer", "other").stderr, "the work is blamed for a dead target"
 
 
 @pytest.mark.quick

@@ -319,7 +319,7 @@ static void play_repeated_failures(struct scene *scene) {
         scene->apps[index].runs = true;
         set_port(scene, index, PORT_OPEN);
         group_set_cause(group_of(scene, index), CAUSE_NONE, scene->cluster.now);
-        run_for(scene, between(scene, hangs ? 5 * S : 12 * S, 20 * S));
+        run_for(scene, between(scene, 0, 3 * S) + (hangs ? 5 * S : 12 * S));
     }
 }
 
