@@ -38,6 +38,7 @@ struct label {
     char namespace_[KUBE_NAMESPACE_MAX + 1];
     struct kube_api *api;
     struct open_handles handles;
+    uint32_t *warnings;
 
     bool leads;
     bool logged_set;              /* the last success on our pod was label-set */
@@ -197,8 +198,10 @@ static void on_own_patched(void *context, const struct rest_reply *reply) {
     struct label *label = own->label;
     own->in_flight = false;
     if (rest_failed(reply)) {
+        *label->warnings |= WARNING_LABEL_FAILED;
         retry_later(own, reply);
     } else {
+        *label->warnings &= ~(uint32_t)WARNING_LABEL_FAILED;
         own->found = true;
         if (own->sets != label->logged_set || own->retry_ns > 0) {
             label->logged_set = own->sets;
@@ -278,7 +281,7 @@ static void on_closed(void *context) {
     free(label);
 }
 
-struct label *label_create(uv_loop_t *loop, const char *text, const char *pod,
+struct label *label_create(uv_loop_t *loop, const char *text, const char *pod, uint32_t *warnings,
                            struct error *error) {
     assert(strchr(text, '=') != NULL && strlen(pod) < HOLDER_MAX);
     struct label *label = memory_zeroed(1, sizeof *label);
@@ -295,6 +298,7 @@ struct label *label_create(uv_loop_t *loop, const char *text, const char *pod,
         free(label);
         return NULL;
     }
+    label->warnings = warnings;
     label->key = memory_text(text);
     label->value = split(label->key, '=');
     label->own.label = label->other.label = label;

@@ -23,8 +23,9 @@ struct label;
 bool label_check(const char *text, struct error *error);
 
 /* `text` and the pod's name must be valid. Reads the pod's files, so call it at the start. On NULL,
- * `error` is set. */
-struct label *label_create(uv_loop_t *loop, const char *text, const char *pod, struct error *error);
+ * `error` is set. *warnings has WARNING_LABEL_FAILED while our pod can't be patched. */
+struct label *label_create(uv_loop_t *loop, const char *text, const char *pod, uint32_t *warnings,
+                           struct error *error);
 
 /* Call this with each new view of the election. */
 void label_update(struct label *label, const struct view *view);

@@ -221,6 +221,11 @@ static void on_port_timer(struct timer *timer) {
                   LOG_TEXT("detail", "the kernel does not list its listening sockets, so the port "
                                      "counts as open; use --ask-timeout instead"));
     }
+    uint32_t *warnings = &members->setup.board->process_warnings;
+    *warnings &= ~(uint32_t)WARNING_FOLLOW_PORT_FAILED;
+    if (port == PORT_UNKNOWN) {
+        *warnings |= WARNING_FOLLOW_PORT_FAILED;
+    }
     if (port != members->port) {
         members->port = port;
         group_set_port(&members->group, port, now);

@@ -815,7 +815,8 @@ static bool start_label(struct sidecar *sidecar, struct error *error) {
     if (config->leader_label == NULL) {
         return true;
     }
-    sidecar->label = label_create(&sidecar->loop, config->leader_label, config->identity, error);
+    sidecar->label = label_create(&sidecar->loop, config->leader_label, config->identity,
+                                  &sidecar->board.process_warnings, error);
     return sidecar->label != NULL;
 }
 

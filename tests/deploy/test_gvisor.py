@@ -92,10 +92,11 @@ def test_a_followed_port_counts_as_open(tmp_path: Path) -> None:
     script = f"""
         (exec -a redis-server {redis_binary()} --save '' >&2) &
         {GAVEL} run --store redis://127.0.0.1 --election a --ttl 3s --follow-port 8080 --page-dir off &
-        {GAVELCTL} wait --for leader --timeout 40s >&2 && {GAVELCTL} members --json"""
+        {GAVELCTL} wait --for leader --timeout 40s >&2 && {GAVELCTL} status >&2 && {GAVELCTL} members --json"""
     done = subprocess.run(["runsc", "--network=none", "--ignore-cgroups", "do", "bash", "-c", script], text=True,
                           env={"PATH": os.environ["PATH"], "GAVEL_SOCKET": f"{tmp_path}/socket"}, cwd="/",
                           capture_output=True, timeout=90)
     assert done.returncode == 0, done.stderr
     assert [member["condition"] for member in json.loads(done.stdout)["members"]] == ["ready"]
     assert done.stderr.count('"event":"follow-port"') == 1 and "use --ask-timeout" in done.stderr
+    assert "--follow-port has no effect" in done.stderr

@@ -108,8 +108,10 @@ def test_a_missing_right_is_named_and_can_be_granted_later(pods: Pods) -> None:
     a.wait_leader()
     (failure,) = wait_until(lambda: a.event("label-failed"))
     assert "403" in failure["problem"] and "patch pods/status" in failure["comment"]
+    assert "label-failed" in a.status()["warnings"]
     pods.cluster.account("other", [LABEL_RULE], pods.namespace)
     pods.expect(LEADER, FOLLOWER, 15)
+    wait_until(lambda: "label-failed" not in a.status()["warnings"])
     assert pods.account.token not in a.log()
 
 
