@@ -8,7 +8,9 @@
 #include <string.h>
 #include <unistd.h>
 
-#define LOG_EVERY_MS 10000
+#define LOG_EVERY_MS 60000
+#define TRIAL_TIMEOUT_NS (10 * NS_PER_S)
+#define TRIED_ELECTIONS_MAX 8 /* so that a start with many elections stays cheap */
 
 /* By default the socket and the pages are in the runtime directory. Several sidecars may share
  * that, so the mark is named after a file that only this one has. Returns NULL if it has none. */
@@ -29,6 +31,7 @@ static char *mark_path(const struct config *config) {
 static void set_accepted(struct joined *joined) {
     assert(!joined->accepted);
     joined->accepted = true;
+    board_unobserve(&joined->observer);
     if (joined->mark == NULL) {
         return;
     }
@@ -43,39 +46,73 @@ static void set_accepted(struct joined *joined) {
               LOG_TEXT("detail", "after a restart, /readyz?joined waits for the store again"));
 }
 
-static void on_changed(struct board_observer *observer, struct board_entry *entry) {
-    struct joined *joined = (struct joined *)((char *)observer - offsetof(struct joined, observer));
-    if (entry->view.state != STATE_UNKNOWN) {
-        board_unobserve(observer);
+static void start_trial(struct joined *joined);
+
+static void on_tried(struct store_batch *trial, const struct store_event *event) {
+    struct joined *joined = trial->context;
+    uint64_t suppressed;
+    joined->trying = false;
+    if (joined->accepted || joined->store == NULL) {
+        return;
+    }
+    if (event->reply.outcome != OUTCOME_YES) {
+        if (joined->probed && log_allow(&joined->failure_limit, LOG_EVERY_MS, &suppressed)) {
+            log_event(LOG_WARN, joined->elections > 0 ? "store" : "locks",
+                      LOG_TEXT("problem", event->text),
+                      LOG_TEXT("detail", "/readyz?joined fails until this login can write"));
+        }
+        return;
+    }
+    joined->passed++;
+    if (joined->passed < joined->elections && joined->passed < TRIED_ELECTIONS_MAX) {
+        start_trial(joined);
+    } else {
         set_accepted(joined);
     }
 }
 
-static void on_locks_read(struct lock_reader *reader, struct json_writer *json, const char *code,
-                          const char *text) {
-    (void)code;
-    struct joined *joined = (struct joined *)((char *)reader - offsetof(struct joined, reader));
-    uint64_t suppressed;
-    joined->reading = false;
-    if (json != NULL) {
-        free(json->text);
+/* A follower only reads, so its replies don't show that it could take the lease. Members and jobs
+ * are not tried, since a replica can lead without them. */
+static void start_trial(struct joined *joined) {
+    assert(!joined->trying && joined->store != NULL);
+    joined->trying = true;
+    joined->record = (struct store_record){.name = "trial"};
+    joined->trial =
+        (struct store_batch){.election = joined->passed,
+                             .use = BATCH_RARE,
+                             .trial = joined->elections > 0 ? TRIAL_ELECTION : TRIAL_LOCKS,
+                             .timeout_ns = TRIAL_TIMEOUT_NS,
+                             .records = &joined->record,
+                             .count = 1,
+                             .done = on_tried,
+                             .context = joined};
+    store_submit_batch(joined->store, &joined->trial);
+}
+
+static void on_changed(struct board_observer *observer, struct board_entry *entry) {
+    struct joined *joined = (struct joined *)((char *)observer - offsetof(struct joined, observer));
+    enum election_state state = entry->view.state;
+    bool holds = state == STATE_PENDING || state == STATE_LEADER;
+    if (state == STATE_UNKNOWN) {
+        return;
+    }
+    if (entry->observes || (holds && joined->elections == 1)) {
         set_accepted(joined);
-    } else if (log_allow(&joined->failure_limit, LOG_EVERY_MS, &suppressed)) {
-        log_event(LOG_WARN, "locks", LOG_TEXT("problem", text));
+    } else if (!joined->answered) {
+        joined->answered = true;
+        start_trial(joined);
     }
 }
 
 void joined_start(struct joined *joined, const struct config *config, bool keeps_mark,
-                  struct board *board, struct lock_listing *listing) {
+                  struct board *board, struct store *store) {
+    joined->store = store;
+    joined->elections = board->count;
     if (keeps_mark) {
         joined->mark = mark_path(config);
     }
     if (joined->mark != NULL && access(joined->mark, F_OK) == 0) {
         joined->accepted = true;
-    } else if (config->no_election) {
-        joined->listing = listing;
-        /* Asking for a single lock keeps the reply small. It need not exist. */
-        joined->reader = (struct lock_reader){.only = "joined", .done = on_locks_read};
     } else {
         joined->observer.changed = on_changed;
         board_observe(board, &joined->observer);
@@ -83,17 +120,19 @@ void joined_start(struct joined *joined, const struct config *config, bool keeps
 }
 
 bool joined_check(struct joined *joined) {
-    if (!joined->accepted && joined->listing != NULL && !joined->reading) {
-        joined->reading = true;
-        lock_listing_read(joined->listing, &joined->reader);
+    joined->probed = true;
+    if (joined->accepted || joined->trying || joined->store == NULL) {
+        return joined->accepted;
     }
-    return joined->accepted;
+    if (joined->answered || joined->elections == 0) {
+        start_trial(joined);
+    }
+    return false;
 }
 
 void joined_stop(struct joined *joined) {
     board_unobserve(&joined->observer);
-    lock_listing_cancel(&joined->reader);
-    joined->listing = NULL;
+    joined->store = NULL;
     free(joined->mark);
     joined->mark = NULL;
 }

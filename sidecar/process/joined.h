@@ -3,28 +3,33 @@
 
 #include "base/log.h"
 #include "config/config.h"
-#include "locks/listing.h"
 #include "publish/board.h"
+#include "store/store.h"
 
-/* Remembers for /readyz?joined that the store has once accepted this replica. An empty file, the
+/* Remembers for /readyz?joined that the store has once let this replica write. An empty file, the
  * mark, keeps that across restarts. Without it, a sidecar that restarts during an outage of the
  * store would take its pod out of service. Loop thread only. */
 struct joined {
     bool accepted;
     char *mark; /* its path; NULL: keep none */
     struct board_observer observer;
-    struct lock_listing *listing; /* NULL: there are elections */
-    struct lock_reader reader;
-    bool reading;
+    struct store *store; /* NULL: not started, or stopped */
+    size_t elections;
+    size_t passed; /* how many trials */
+    bool answered; /* the store has replied to an election */
+    bool probed;   /* somebody uses the probe, so failures are worth a line in the log */
+    bool trying;   /* `trial` is in flight */
+    struct store_batch trial;
+    struct store_record record;
     struct log_limit failure_limit;
 };
 
 /* Call this before the elections start. `joined` must be zeroed. */
 void joined_start(struct joined *joined, const struct config *config, bool keeps_mark,
-                  struct board *board, struct lock_listing *listing);
+                  struct board *board, struct store *store);
 
-/* A sidecar without elections has no other reason to contact the store. So there, a call that
- * returns false starts a read of the locks, whose result a later call reports. */
+/* A call that returns false tries the login's rights again, and a later call reports the result.
+ * A sidecar without elections doesn't try them before the first call. */
 bool joined_check(struct joined *joined);
 
 void joined_stop(struct joined *joined);

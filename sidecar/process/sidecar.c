@@ -633,13 +633,7 @@ static bool start_health(struct sidecar *sidecar, struct error *error) {
                                  .has_joined = has_joined,
                                  .context = sidecar};
     sidecar->health = health_create(&setup, error);
-    if (sidecar->health == NULL) {
-        return false;
-    }
-    bool keeps_mark = sidecar->owner == NULL; /* a private sidecar's directory ends with it */
-    joined_start(&sidecar->joined, sidecar->config, keeps_mark, &sidecar->board,
-                 &sidecar->lock_listing);
-    return true;
+    return sidecar->health != NULL;
 }
 
 static bool start_socket(struct sidecar *sidecar, struct error *error) {
@@ -853,6 +847,10 @@ static bool start(struct sidecar *sidecar) {
     clock_watch_start(&sidecar->clock_watch, &sidecar->loop, on_clock_changed, sidecar);
     arm_heartbeat(sidecar, now.boot_ns);
     create_application(sidecar);
+    if (sidecar->health != NULL) {
+        bool keeps_mark = sidecar->owner == NULL; /* a private sidecar's directory ends with it */
+        joined_start(&sidecar->joined, config, keeps_mark, &sidecar->board, sidecar->store);
+    }
     candidates_start(sidecar->candidates, sidecar->store, sidecar->socket, sidecar->label);
     if (sidecar->members != NULL) {
         members_start(sidecar->members, sidecar->store);

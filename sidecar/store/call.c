@@ -145,7 +145,9 @@ bool store_finish(struct store_call *call, struct store_event *event) {
 
 static void start(struct store *store, const struct store_call *model) {
     assert(!store->handles.closing);
-    assert(model->kind == CALL_LOCKS || model->request.election < store->setup.election_count);
+    assert(model->kind == CALL_LOCKS ||
+           (model->batch != NULL && model->batch->trial == TRIAL_LOCKS) ||
+           model->request.election < store->setup.election_count);
     struct store_call *call = memory_zeroed(1, sizeof *call);
     *call = *model;
     call->store = store;

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
+from e2e.crew import Crew
 from e2e.replicas import Closing
 from kit.clock import wait_until
 from kit.postgres_server import Postgres
@@ -38,6 +39,34 @@ def test_only_the_first_login_counts(start: Start, folder: str, closing: Closing
     accepted.start()
     refused.start()
     assert joined(accepted) and not joined(refused)
+
+
+@pytest.mark.parametrize("right, options", [("set", ()), ("hset", ()), ("hdel", ("--no-election",))], ids=str)
+def test_a_login_that_cannot_write_waits_for_the_right(start: Start, redis: Redis, right: str,
+                                                       options: tuple[str, ...]) -> None:
+    start("pod-a", "--mode", "efficiency").wait_leader()
+    redis.cli("ACL", "SETUSER", "new", "on", ">secret", "~*", "&*", "+@all", "-" + right)
+    new = start("pod-b", "--store-user", "new", *options, elections=() if options else ("a",),
+                env={"GAVEL_STORE_PASSWORD": "secret"})
+    wait_until(lambda: joined(new) or "until this login can write" in new.log(), 20, "the warning")
+    assert not joined(new) and right.upper() in new.log()
+    redis.cli("ACL", "SETUSER", "new", "+" + right)
+    wait_until(lambda: joined(new), 20, "pod-b joins")
+
+
+def test_an_election_needs_no_right_to_jobs_or_locks(start: Start, redis: Redis) -> None:
+    redis.cli("ACL", "SETUSER", "default", "-hdel", "-hscan")
+    pod = start("pod-a", "--require-app")
+    wait_until(lambda: joined(pod), 20, "it joins")
+
+
+@pytest.mark.parametrize("store", ["local", "redlock", "cluster", "etcd", "kubernetes"])
+def test_the_other_stores_accept_a_sidecar_that_holds_nothing(start: Start, folder: str, closing: Closing,
+                                                              store: str) -> None:
+    crew = Crew(store, folder, closing, ["a", "b"])
+    pods = [crew.add("follower", "--require-app"),
+            start("locks", "--no-election", elections=(), store=crew.route.url, env=crew.route.env)]
+    wait_until(lambda: all(map(joined, pods)), 20, "both join")
 
 
 def test_the_mark_needs_no_probe(start: Start, redis: Redis) -> None:

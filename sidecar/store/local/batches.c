@@ -12,8 +12,10 @@ static void prepare(struct local_worker *worker, const struct store_call *call) 
                                      .count = batch->count,
                                      .trial = batch->trial,
                                      .durable = call->lane != LANE_ADVICE,
-                                     .election = call->store->setup.elections[batch->election],
                                      .lock_until_ns = call->called.boot_ns + batch->timeout_ns / 2};
+    if (batch->trial != TRIAL_LOCKS) { /* which needs no election */
+        job->election = call->store->setup.elections[batch->election];
+    }
     worker->job = job;
 }
 

@@ -29,8 +29,10 @@ struct redis_command redis_trial_command(const struct store_setup *setup,
                                          const struct store_batch *batch, bool on_node, bool body) {
     static_assert(TRIAL_ELECTION == 1 && TRIAL_LOCKS == 3, "the numbers in trial.lua");
     struct redis_names names;
-    bool fits = redis_names_init(&names, setup->namespace_, setup->elections[batch->election]);
-    assert(fits);
+    if (batch->trial != TRIAL_LOCKS) { /* which needs no election */
+        bool fits = redis_names_init(&names, setup->namespace_, setup->elections[batch->election]);
+        assert(fits);
+    }
     char locks[REDIS_NAME_SIZE];
     char own[REDIS_NAME_SIZE];
     const char *arguments[6] = {body ? "EVAL" : "EVALSHA",
