@@ -207,6 +207,16 @@ static bool target_has_had_its_turn(const struct candidacy *candidacy,
            candidacy->token == transfer->token;
 }
 
+static bool is_alone(const struct group *group, const struct candidacy *candidacy) {
+    for (size_t i = 0; i < group->known; i++) {
+        struct member_state state;
+        if (competes(group, candidacy, group->roster.others[i], &state)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 static unsigned char graces_for(struct group *group, const struct candidacy *candidacy) {
     const struct cell *cell = group_transfer(group, candidacy);
     if (cell == NULL || target_has_had_its_turn(candidacy, &cell->transfer)) {
@@ -423,6 +433,7 @@ static void advise_leader(struct group *group, struct candidacy *candidacy,
 void rank_advise(struct group *group, struct candidacy *candidacy, struct election_advice *advice) {
     rank_settle(group, candidacy);
     advice->graces = graces_for(group, candidacy);
+    advice->alone = group->current && is_alone(group, candidacy);
     candidacy->ends_soon = false;
     if (!candidacy->holds || advice->step_down_token == candidacy->token) {
         return;
