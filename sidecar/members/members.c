@@ -15,6 +15,7 @@
 
 #define SUCCESSOR_FIRST_NS (20 * NS_PER_MS) /* before a leader that exits deletes its record */
 #define PORT_INTERVAL_NS NS_PER_S
+#define PORT_LEADER_INTERVAL_NS (250 * NS_PER_MS)
 #define OVERRUN_LOG_EVERY_MS 10000
 #define STOP_MAX_NS (500 * NS_PER_MS)
 
@@ -210,6 +211,15 @@ static bool follows_port(const struct members_setup *setup) {
     return setup->follow_port != 0 && setup->group.home < setup->group.election_count;
 }
 
+/* No work is done until the crash of a leader's application is noticed. Followers and idle sidecars
+ * save the wake-ups. */
+static int64_t port_interval_ns(const struct members *members) {
+    if (members->port == PORT_OPEN && members->group.held_count > 0 && members->group.self.asked) {
+        return PORT_LEADER_INTERVAL_NS;
+    }
+    return PORT_INTERVAL_NS;
+}
+
 static void on_port_timer(struct timer *timer) {
     struct members *members = timer->context;
     struct instant now = clock_now();
@@ -231,7 +241,7 @@ static void on_port_timer(struct timer *timer) {
         group_set_port(&members->group, port, now);
         arm(members);
     }
-    timer_start(timer, now.boot_ns + PORT_INTERVAL_NS);
+    timer_start(timer, now.boot_ns + port_interval_ns(members));
 }
 
 /* --- Events ----------------------------------------------------------------------------------- */
