@@ -420,7 +420,8 @@ class Order:
 
 
 def test_keys_that_would_differ_between_processes_are_refused() -> None:
-    unstable = ({"a", "b"}, frozenset("ab"), set(), object(), Plain(), Plain().method, "a".upper, call,
+    unstable = ({"a", "b"}, frozenset("ab"), {0, 8}, {Plain()}, types.SimpleNamespace(_a={"a", "b"}),
+                object(), Plain(), Plain().method, "a".upper, call,
                 (n for n in (1, 2)), map(str, "ab"), memoryview(b"a"), [Named()], {Plain(): 1})
     for value in unstable:
         for part in (value, [(1, value)], {"a": value}, {"a": value}.items(), Order(value),
@@ -436,3 +437,5 @@ def test_other_keys_never_change() -> None:
     parts = ("<object object at 0x7f00>", ["{'a', 'b'}"], b"a", 7, 1.5, None, {"b": (1,), "a": 2}, uuid.UUID(int=7),
              Named(), Order({}, hidden=[{"a", "b"}, Plain()]), circle)
     assert effect_key(*parts) == "6590f7fbea8e39a202bd73cb9a6cd062"
+    for part in (set(), {"a"}, Order(frozenset()), {"tags": {7}}):  # these sets have only one order
+        assert effect_key(part) == effect_key(str(part))

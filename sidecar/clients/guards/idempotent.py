@@ -16,11 +16,17 @@ from collections import deque
 from typing import Iterator, List, Mapping, MappingView
 
 
+def _has_no_fixed_order(value: object) -> bool:
+    prints_as_set = type(value).__repr__ in (set.__repr__, frozenset.__repr__)
+    return prints_as_set and isinstance(value, (set, frozenset)) and len(value) > 1
+
+
 def _contents(value: object) -> List[object]:
-    """The items or public attributes, which the value's text may include."""
+    """The items or attributes that the value's text may include. Of the private attributes, only sets count,
+    because the others can lead through a whole framework."""
     if isinstance(value, Mapping):
         return [*value.keys(), *value.values()]
-    if isinstance(value, (list, tuple, deque, MappingView)):
+    if isinstance(value, (list, tuple, set, frozenset, deque, MappingView)):
         return list(value)
     if hasattr(type(value), "__self__"):  # a bound method
         return [value.__self__]
@@ -28,7 +34,7 @@ def _contents(value: object) -> List[object]:
     for base in type(value).__mro__:
         for name in getattr(base, "__slots__", ()):
             attributes[name] = getattr(value, name, None)
-    return [item for name, item in attributes.items() if not name.startswith("_")]
+    return [item for name, item in attributes.items() if not name.startswith("_") or _has_no_fixed_order(item)]
 
 
 def _walk(part: object) -> Iterator[object]:
@@ -45,11 +51,11 @@ def _walk(part: object) -> Iterator[object]:
 def _check_stable(part: object) -> None:
     """Memory addresses and the order of a set differ between processes, and so would the key."""
     text = f"{part}"
-    if not any(sign in text for sign in ("0x", "{", "set(")):
+    if "0x" not in text and "{" not in text:
         return
     for value in _walk(part):
         kind = type(value)
-        if kind.__repr__ in (set.__repr__, frozenset.__repr__) and repr(value) in text:
+        if _has_no_fixed_order(value) and repr(value) in text:
             raise TypeError("effect_key: the order of a set differs between processes; pass sorted(...) instead")
         if f"{id(value):x}" in text.lower():
             raise TypeError(f"effect_key: the text of this {kind.__name__} has its memory address, which differs "
@@ -60,7 +66,8 @@ def effect_key(*parts):
     """Returns one key for one effect. ("a", "bc") and ("ab", "c") give different keys.
 
     Each part must have the same str() in every process, as strings and numbers do. The order of a dict counts.
-    Raises TypeError for a set, and for an object that prints as its address, also inside another part."""
+    Raises TypeError for a set of several items, and for an object that prints as its address, also inside
+    another part. If such a part has always printed the same, pass str(part), which keeps its key."""
     for part in parts:
         _check_stable(part)
     text = "".join(f"{len(str(p))}:{p}," for p in parts)
