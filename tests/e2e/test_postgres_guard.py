@@ -270,3 +270,13 @@ def test_cleaning_up_lets_no_forgotten_token_pass(connect: Connect, server: Post
     assert server.sql("SELECT election FROM gavel_fence ORDER BY 1").split() == ["billing", "lock/b"]
     client.assert_refused("23514 .*token_too_old", guard(ancient * 10 - 1, "lock/a"))
     client.commit(guard(ancient), guard(recent * 10, "lock/a"))
+
+
+def test_a_cleanup_that_times_out_forgets_nothing(connect: Connect, server: Postgres) -> None:
+    """Many a .psqlrc sets ON_ERROR_ROLLBACK, with which a transaction goes on after an error."""
+    client = connect()
+    client.commit(guard(2, "lock/a"))
+    client.begin(guard(OLD))
+    run_from_page(server, "token_too_old", ON_ERROR_STOP=0, ON_ERROR_ROLLBACK=1)
+    client.ask("COMMIT")
+    client.assert_refused("55000", guard(1, "lock/a"))
