@@ -50,6 +50,7 @@ static void start_life(struct life *life, uint64_t seed) {
     config->step_down = chance(life, 300);
     life->attached = chance(life, 500);
     driver_start(&life->driver);
+    life->driver.advice.alone = true; /* so it never holds back for another replica */
     memcpy(life->nonce, life->driver.request.nonce, NONCE_BYTES);
 }
 
