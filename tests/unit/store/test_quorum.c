@@ -95,6 +95,8 @@ static void restarted_node_resumes_only_within_its_lease(void **state) {
     assert_true(may_resume(&quorum, "z:1", 1008 * S - 1, 2008 * S - 1));
     assert_false(may_resume(&quorum, "z:1", 1008 * S, 2002 * S));
     assert_false(may_resume(&quorum, "z:1", 1002 * S, 2008 * S));
+    renew(&quorum, 0, "y:1", 1000 * S); /* a lease that does not count yet */
+    assert_false(may_resume(&quorum, "z:1", 1002 * S, 2002 * S));
 }
 
 static void only_a_leader_resumes_and_only_on_a_distinct_server(void **state) {
