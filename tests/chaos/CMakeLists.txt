@@ -39,6 +39,18 @@ if(gavel_timing)
     endforeach()
 endif()
 
+# Each lasting fault once.
+if(gavel_timing)
+    foreach(store redlock postgres sentinel etcd)
+        add_test(NAME chaos.lasting.${store} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests
+            COMMAND ${GAVEL_PYTHON} -m chaos
+                --store ${store} --lasting --seconds 1 --out ${CMAKE_BINARY_DIR}/chaos/lasting-${store})
+        set_tests_properties(chaos.lasting.${store} PROPERTIES LABELS chaos TIMEOUT 900 COST 60
+            ENVIRONMENT "${gavel_pytest_environment}")
+    endforeach()
+    set_tests_properties(chaos.lasting.sentinel chaos.lasting.etcd PROPERTIES LABELS "chaos;long")
+endif()
+
 # In efficiency mode there can be two leaders, and the harness must find them.
 if(gavel_timing)
     add_test(NAME chaos.finds_two_leaders WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests

@@ -1,6 +1,7 @@
 """The harness behind run.sh, which describes the options: python -m chaos --store STORE ..."""
 
 import argparse
+import dataclasses
 import json
 import os
 import random
@@ -12,12 +13,14 @@ import threading
 import traceback
 
 from chaos import private, report
+from chaos.lasting import LastingRounds
+from chaos.lasting_faults import LASTING, TTL_S
 from chaos.lock_rounds import LockRounds
 from chaos.pods import Pod
 from chaos.schedule import Rounds
 from chaos.settings import PODS, draw
 from chaos.strain import Strain
-from chaos.testbeds import TESTBEDS
+from chaos.testbeds import TESTBEDS, ThreeZones
 from chaos.history import History
 from clients.fences import read_guard
 from kit.builds import NEW, OLD
@@ -45,11 +48,15 @@ def parse_arguments(words):
     parser.add_argument("--renew", type=float, default=300.0, metavar="SECONDS")
     parser.add_argument("--out", default=None)
     parser.add_argument("--mode", choices=("correctness", "efficiency"), default="correctness")
-    parser.add_argument("--locks", action="store_true")
+    rounds = parser.add_mutually_exclusive_group()
+    rounds.add_argument("--locks", action="store_true")
+    rounds.add_argument("--lasting", action="store_true")
     parser.add_argument("--old", action="store_true")
     options = parser.parse_args(words)
     if options.old and not os.path.exists(OLD.gavel):
         parser.error(f"--old needs {OLD.gavel}: see GAVEL_OLD_BIN and tests/setup/build_old.sh")
+    if options.lasting and options.store not in LASTING:
+        parser.error(f"--lasting has no faults for {options.store}; use one of {', '.join(LASTING)}")
     if options.hours:
         options.seconds = options.hours * 3600
     if os.environ.get(SECOND_TRY) and options.out and not options.seed:
@@ -119,7 +126,10 @@ class Chaos:
 
     def prepare(self):
         self.resource = self._add(Resource(self.folder + "/fence", self.history))
-        self.testbed = self._add(TESTBEDS[self.options.store](self.folder, self.history, self.options.out))
+        testbed = TESTBEDS[self.options.store]
+        if self.options.lasting and self.options.store == "redlock":
+            testbed = ThreeZones
+        self.testbed = self._add(testbed(self.folder, self.history, self.options.out))
         self.testbed.locks = self.options.locks
         setting = self._draw()
         for number in range(PODS):
@@ -132,10 +142,14 @@ class Chaos:
         self.rounds = Rounds(self.testbed, self.pods, self.history, self.options.store, self.options.seed,
                              self.latency)
         self.locks = LockRounds(self.rounds) if self.options.locks else None
+        self.lasting = LastingRounds(self.rounds) if self.options.lasting else None
 
     def _draw(self):
         last = self.settings[-1] if self.settings else None
         setting = draw(self.options.seed, len(self.settings), self.options.store, self.options.mode, last)
+        if self.options.lasting:
+            ttl_ms = TTL_S * 1000  # with the defaults' proportions, which leave time for a comeback
+            setting = dataclasses.replace(setting, ttls_ms=(ttl_ms,) * PODS, wait_ms=ttl_ms, valid_for_ms=ttl_ms // 5)
         self.settings.append(setting)
         self.testbed.ttl_ms, self.testbed.min_ttl_ms = setting.wait_ms, min(setting.ttls_ms)
         return setting
@@ -184,11 +198,13 @@ class Chaos:
 
     def _strain(self, after_faults: bool) -> None:
         """Its limits are made for the requests of elections alone, and a session of locks lingers for a minute."""
-        if not self.locks:
+        if not self.locks and not self.lasting:
             Strain(self.rounds, self.settings[-1]).run(after_faults)
 
     def _needs_round(self, number: int) -> bool:
         """If the host was too slow in all rounds, or the table of locks was lost at once, one more may succeed."""
+        if self.lasting:
+            return number < len(self.lasting.faults)
         if self.locks and number < LOCK_ROUNDS_MAX:
             return number < ROUNDS_MIN or bool(report.lock_gaps(self.locks.numbers(), len(self.history.faults)))
         return number < ROUNDS_MIN and not self.rounds.healed_s
@@ -207,7 +223,7 @@ class Chaos:
         number = 0
         while (boottime_ns() < end or self._needs_round(number)) and not self.rounds.stopping.is_set():
             length = min(ROUND_S, max(2, (end - boottime_ns()) / S - 1))
-            if not (self.locks or self.rounds).run_round(number, length):
+            if not (self.lasting or self.locks or self.rounds).run_round(number, length):
                 break
             number += 1
             if number % STRAIN_EVERY == 0:
@@ -228,7 +244,8 @@ class Chaos:
             "store": self.options.store, "seed": self.options.seed, "asked_s": self.options.seconds,
             "mode": self.options.mode, "locks": self.locks and self.locks.numbers(),
             "lasted_s": (boottime_ns() - self.began) / S, "began_ns": self.began,
-            "settings": [str(s) for s in self.settings], "skipped": self.skipped, "old": self.options.old})
+            "settings": [str(s) for s in self.settings], "skipped": self.skipped, "old": self.options.old,
+            "lasting": self.lasting and self.lasting.took_s})
         text = report.as_text(found, self.history)
         report.write(self.options.out, found, text, self.history, [p.name for p in self.pods])
         print(text)
@@ -252,7 +269,7 @@ def main():
     options = parse_arguments(words)
     again = ["--store", options.store, "--seconds", str(options.seconds), "--seed", options.seed,
              "--out", options.out, "--mode", options.mode, "--renew", str(options.renew)]
-    again += ["--locks"] * options.locks + ["--old"] * options.old
+    again += ["--locks"] * options.locks + ["--old"] * options.old + ["--lasting"] * options.lasting
     reason = private.enter(again)
     skipped = [] if reason is None else [
         f"separate networks and disks ({reason}); relays make the partitions, and no disk is filled"]

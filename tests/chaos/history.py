@@ -148,6 +148,13 @@ class History:
         with self.lock:
             return max(run.token for run in self._latest.values())
 
+    def led_for_ns(self, since: int) -> int:
+        """How long the newest grant has been seen to lead after `since`."""
+        token = self.token()
+        with self.lock:
+            runs = [run for run in self.checker.runs if run.state == "leader" and run.token == token]
+            return max(run.last_send for run in runs) - max(since, min(run.first_receive for run in runs))
+
     def answered(self, replica, generation, interface, since):
         """Whether a request sent after `since` was answered on this interface. Answers on the socket may be
         listed under either of its names, see OF_ATTACHMENT."""

@@ -17,9 +17,9 @@ HELD_SHARE_MIN = 0.1  # of the faults must begin while a lock is held
 INTERFACES = ("socket", *OF_ATTACHMENT, "http", "page")
 
 
-def command(store, seed, seconds, mode, locks=False, old=False):
+def command(store, seed, seconds, mode, locks=False, old=False, lasting=False):
     return (f"sh tests/chaos/run.sh --store {store} --seed {seed} --seconds {seconds:g} --mode {mode}"
-            + " --locks" * locks + " --old" * old)
+            + " --locks" * locks + " --old" * old + " --lasting" * lasting)
 
 
 def collect(history, rounds, run):
@@ -119,7 +119,10 @@ def as_text(found, history):
         f"{found['grants']:,} grants",
         f"  {found['writes_accepted']:,} writes accepted, {found['writes_refused']:,} refused as "
         "stale"]
-    if found["healed_within_s"]:
+    if found.get("lasting") is not None:
+        lines += [f"  with a {fault}, a steady leader, locks and jobs were seen within {seconds:.1f} s"
+                  for fault, seconds in found["lasting"].items()]
+    elif found["healed_within_s"]:
         lines.append("  a candidate led again within "
                      f"{found['healed_within_s']['median']} s (median), "
                      f"{found['healed_within_s']['most']} s (max) after a round; "
@@ -144,7 +147,8 @@ def as_text(found, history):
     if status(found):
         lines += ["", *(f"{v['kind']}: {v['text'].splitlines()[0]}" for v in found["violations"])]
         lines.append("To repeat: " + command(found["store"], found["seed"], found["asked_s"], found["mode"],
-                                             bool(found.get("locks")), bool(found.get("old"))))
+                                             bool(found.get("locks")), bool(found.get("old")),
+                                             found.get("lasting") is not None))
     return "\n".join(lines)
 
 

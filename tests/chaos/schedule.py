@@ -5,9 +5,10 @@ import random
 import threading
 import time
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from chaos import healing
+from chaos.availability import Span
 from chaos.faults import of_store
 from chaos.healing import Outcome
 from kit.clock import MS, S, boottime_ns, wait_until
@@ -143,14 +144,16 @@ class Rounds:
         of a new grant, the pause after stepping down, reconnects and restarts."""
         return 4 * self.testbed.ttl_ms / 1000 + 4
 
-    def wait_for(self, happened: Callable[[], int | None], at: int, bound_ns: int) -> tuple[Outcome, int | None]:
-        """Waits until `happened` returns a time, as healing.check() allows. WAITING: the whole run must end."""
+    def wait_for(self, happened: Callable[[], int | None], at: int, bound_ns: int,
+                 slow: Sequence[Span] = ()) -> tuple[Outcome, int | None]:
+        """Waits until `happened` returns a time, as healing.check() allows. WAITING: the whole run must end.
+        `slow` lists further times in which the host was late, and may grow meanwhile."""
         outcome, led = Outcome.WAITING, None
         while outcome is Outcome.WAITING and self._all_running():
             led, now = happened(), boottime_ns()
             # On a host this slow, leases may expire whatever gavel does.
             late = self.latency.late(at, now, self.testbed.min_ttl_ms * MS // 10)
-            outcome = healing.check(at, now, led, bound_ns, late)
+            outcome = healing.check(at, now, led, bound_ns, [*late, *slow])
             time.sleep(0.01)
         return outcome, led
 

@@ -200,6 +200,11 @@ class Redlock(Testbed):
                 for field, text in zip(items[::2], items[1::2]) if field.startswith("l:")]
 
 
+class ThreeZones(Redlock):
+    """A node for each pod. With one node broken, both others are needed."""
+    count = 3
+
+
 class Sentinels(RedisLocks):
     """Redis with Sentinels. After a failover the killed master returns only as a replica."""
 
