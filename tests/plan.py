@@ -44,7 +44,7 @@ BACKGROUND = r"sim\.|unit\.(lint|core_symbols)|deploy\.debian"
 BACKGROUND_TIMEOUT_S = 1200
 # The longest tests start first, so that none of them is left to run alone at the end.
 FIRST = (r"clients\.languages|e2e\.(jobs\.asan|slow_store|rolling_update|readme|url_secrets|members\.stores)|"
-         r"deploy\.(pod|machines|oldest|release)")
+         r"e2e\.whole_chain|deploy\.(pod|machines|oldest|release)")
 FIRST_COST = 100_000
 
 
