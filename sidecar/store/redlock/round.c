@@ -973,11 +973,14 @@ static void on_renewed(struct round *round, size_t index, const struct store_req
         }
     } else {
         quorum_refused(grant, index, !reply->held);
-        /* The majority has completed the renewal without this node, or the node only keeps
-         * counting if it gets the key back soon. */
-        bool at_once = (resumes || !is_current(round, node)) && round->request.op != OP_RELEASE;
-        node->repair = node->repair || (at_once && !reply->held && grant->live &&
-                                        grant == &round->grants[round->held]);
+        /* The majority has completed the renewal without this node. */
+        bool late = !is_current(round, node) && !reply->held;
+        /* A restarted node only keeps counting if it gets the key back soon. A follower's poll may
+         * have held it, and the release notice may have overtaken this reply. */
+        if ((late || resumes) && round->request.op != OP_RELEASE && grant->live &&
+            grant == &round->grants[round->held]) {
+            node->repair = true;
+        }
     }
 }
 

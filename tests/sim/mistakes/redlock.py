@@ -7,7 +7,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('resume-after-vm-pause', 'quorum.c', 'arrived.real_ns - node->sent.real_ns < quorum->good_for_ns', 'true'),
     ('resume-while-waiting', 'quorum.c', ' || !counted_at_last_yes(node, wait_ns)', ''),
     ('resume-two-names', 'quorum.c', 'if (has_second_name(quorum, index)) {', 'if (false) {'),
-    ('resume-repairs-late', 'round.c', '(resumes || !is_current(round, node))', '!is_current(round, node)'),
+    ('resume-repairs-late', 'round.c', '(late || resumes)', 'late'),
     ('quorum-no-write-back', 'round.c', 'request->token = round->request.raise_token ? 0 : grant->token;',
      'request->token = 0;',
      'round.c', 'if (needs_writing(round, grant, i) && round->nodes[i].finished) {',

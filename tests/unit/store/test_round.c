@@ -125,14 +125,17 @@ static struct cluster leading(void) {
 
 static void restarted_node_gets_the_key_back_while_the_next_is_silent(void **state) {
     (void)state;
-    struct cluster cluster = leading();
-    cluster.restarts[0]++;
-    start(&cluster, OP_RENEW, (struct store_request){.token = 90});
-    answer(&cluster, 1, yes(90, PRIOR_NONE));
-    answer(&cluster, 0, missing);
-    assert_int_equal(cluster.pending[0].op, OP_ACQUIRE);
-    answer(&cluster, 0, yes(90, PRIOR_NONE));
-    assert_int_equal(result(&cluster).outcome, OUTCOME_YES);
+    const struct store_reply refusals[] = {missing, held_by(9)};
+    for (size_t i = 0; i < 2; i++) {
+        struct cluster cluster = leading();
+        cluster.restarts[0]++;
+        start(&cluster, OP_RENEW, (struct store_request){.token = 90});
+        answer(&cluster, 1, yes(90, PRIOR_NONE));
+        answer(&cluster, 0, refusals[i]);
+        assert_int_equal(cluster.pending[0].op, OP_ACQUIRE);
+        answer(&cluster, 0, yes(90, PRIOR_NONE));
+        assert_int_equal(result(&cluster).outcome, OUTCOME_YES);
+    }
 }
 
 static void a_look_finds_a_free_majority_at_once(void **state) {
