@@ -275,6 +275,7 @@ def test_the_network_policy_allows_the_ports_of_the_url(url: str, ports: list[in
     ("gavel.args={--follow-pod}", "set gavel.followPod"),
     ("gavel.appCheck=/healthz", '"/healthz" is not a URL'),
     ("serviceAccount.create=false", "set serviceAccount.name"),
+    ("gavel-sidecar.store.url=redis://redis", "for your own chart"),
     ("enabled=false", "only a parent chart"),
     ("store.url=postgres://db/app?password=hunter2", "store.url contains a password"),
     (r"store.url=redis:6379\,Password=hunter2", "store.url contains a password"),

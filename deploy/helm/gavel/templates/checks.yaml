@@ -42,6 +42,12 @@
     {{- fail (printf "initContainers has %q, which calls a sidecar that starts after it; set gavel.nativeSidecar, or run the command in app" .name) }}
   {{- end }}
 {{- end }}
+{{- /* Helm puts the library's defaults under this key, so the schema can't refuse it. */}}
+{{- with get .Values "gavel-sidecar" }}
+  {{- if or .election .followPort .askTimeout (dig "store" "urlSecret" "" .) (ne (dig "store" "url" "kubernetes" .) "kubernetes") }}
+    {{- fail "the values under gavel-sidecar are for your own chart, and have no effect here; set store, election and gavel" }}
+  {{- end }}
+{{- end }}
 {{- /* If a parent chart's condition names this value, Helm does not get here. */}}
 {{- if eq (toString .Values.enabled) "false" }}
   {{- fail "enabled is false, which only a parent chart can act on; name it in the condition of the dependency" }}
