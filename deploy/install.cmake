@@ -54,7 +54,7 @@ foreach(page README.md deploy/install.md deploy/jobs.md deploy/migrate-leader-el
         deploy/stores.md sidecar/README.md sidecar/api.md sidecar/clients/README.md tests/README.md
         deploy/locks.md deploy/members.md deploy/recipes.md deploy/helm/README.md deploy/kubernetes/README.md sidecar/glossary.md
         deploy/README.md deploy/frameworks.md deploy/troubleshooting.md deploy/upgrading.md deploy/migrating.md
-        deploy/fencing.md tests/bench/README.md deploy/kubernetes/advanced.md deploy/status-page.png)
+        deploy/fencing.md sidecar/openapi.yaml tests/bench/README.md deploy/kubernetes/advanced.md deploy/status-page.png)
     get_filename_component(folder ${page} DIRECTORY)
     install(FILES ${CMAKE_SOURCE_DIR}/${page}
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT operations OPTIONAL)
