@@ -36,6 +36,8 @@
  * takes the lock again once it is confirmed, so nobody else has held it in between, and nobody else
  * has led (B). The row alone would not show that, because it may have been restored from a dump. As
  * for any mark, our own wait and answers must be over. An attached application must have stopped.
+ * The statement knows the session only by its backend. If that holds the lock for a later grant, as
+ * behind a pooler, only the row stops the mark, just as it stops any mark that was delayed.
  *
  * As for any grant, the exception is a replaced primary that still answers.
  */

@@ -19,6 +19,7 @@
 #define TIMEOUT_NS (5 * NS_PER_S)
 #define EXIT_TIMEOUT_NS (500 * NS_PER_MS) /* once the store is closing */
 #define POLL_MS 10
+#define DESCRIPTORS_MAX 65536 /* to close one by one; a container's limit may be a billion */
 
 struct pg_cancel {
     uv_timer_t timer;
@@ -35,7 +36,7 @@ static void close_descriptors(long count) {
         return;
     }
 #endif
-    for (int fd = 0; fd < count; fd++) {
+    for (int fd = 0; fd < count && fd < DESCRIPTORS_MAX; fd++) {
         (void)close(fd);
     }
 }
