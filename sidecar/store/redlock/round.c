@@ -975,12 +975,10 @@ static void on_renewed(struct round *round, size_t index, const struct store_req
         quorum_refused(grant, index, !reply->held);
         /* The majority has completed the renewal without this node. */
         bool late = !is_current(round, node) && !reply->held;
+        bool keeps = grant->live && grant == &round->grants[round->held];
         /* A restarted node only keeps counting if it gets the key back soon. A follower's poll may
          * have held it, and the release notice may have overtaken this reply. */
-        if ((late || resumes) && round->request.op != OP_RELEASE && grant->live &&
-            grant == &round->grants[round->held]) {
-            node->repair = true;
-        }
+        node->repair |= (late || resumes) && keeps && round->request.op != OP_RELEASE;
     }
 }
 
