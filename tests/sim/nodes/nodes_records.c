@@ -149,7 +149,9 @@ static bool act(struct host *host, const char *verb, const char *argument) {
     } else if (user->record.replace) {
         return false;
     }
-    assert(!user->busy);
+    if (user->busy) {
+        return false;
+    }
     user->busy = true;
     user->called_ns = world.now_ns;
     user->batch = (struct store_batch){.timeout_ns = host->config.ttl_ns,

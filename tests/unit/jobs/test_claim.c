@@ -333,6 +333,14 @@ static void new_job_gets_an_empty_record(void **state) {
     job_remember(&memory, &parsed, SERVER, START_NS + 1);
     assert_int_equal(verdict(&memory, &call), JOB_WAIT_NEWER);
     assert_true(job_is_newer(&run, &parsed));
+
+    /* On Redlock, a claim on any node replaces it, unless that claim was taken back. */
+    char claim[STORE_RECORD_TEXT_MAX + 1];
+    struct job_record voided = job_void(&empty, run.token);
+    job_record_format(&run, claim);
+    assert_true(job_record_rules.supersedes(claim, text));
+    job_record_format(&voided, text);
+    assert_false(job_record_rules.supersedes(claim, text));
 }
 
 static void void_claim_does_not_end_a_run_that_went_on(void **state) {
