@@ -177,6 +177,8 @@ spec:
         !variables.given.exists(key, key.endsWith('-password')) &&
         !variables.annotations[?'gavel/store'].orValue('').matches('(?i)://[^/@,]*:[^,]+@|password *=')
       message: an annotation must not contain a password; put the URL into a Secret, and name that in gavel/store-secret
+    - expression: "!variables.annotations[?'gavel/store'].orValue('').matches('^red.*//[^/@,:]+@')"
+      message: gavel/store has NAME@HOST, which may be a password; use gavel/store-secret, or USER:@HOST if there is none
     - expression: variables.unknown == []
       messageExpression: |
         'unknown annotation ' + string(variables.unknown[0]) + '; use gavel/store-secret, or an option of `gavel run --help`'
@@ -188,6 +190,12 @@ spec:
       message: gavel/election needs a store; set gavel/store-secret to a Secret with the key url, or gavel/store to a URL
     - expression: size(variables.stores) < 2
       message: gavel/store and gavel/store-secret are both set; remove one of them
+    - expression: variables.annotations[?'gavel/store-secret'].orValue('').matches('^[a-z0-9.-]*$')
+      message: gavel/store-secret is not the name of a Secret; put the URL into a Secret with the key url, and name that
+    - expression: "!variables.annotations[?'gavel/store'].orValue('').startsWith('local:')"
+      message: gavel/store is local, so every pod would lead; use kubernetes, redis://, redlock:, postgres:// or etcd://
+    - expression: variables.annotations[?'gavel/drain'].orValue('') != 'none'
+      message: gavel/drain is none, which allows two leaders when the kubelet restarts a sidecar; remove that annotation
     - expression: variables.annotations[?'gavel/health'].orValue('').matches(r'^((0\.0\.0\.0|\[::\])?:[1-9][0-9]{0,4})?$')
       message: gavel/health must have the form :PORT, because the kubelet probes that port
     - expression: variables.annotations[?'gavel/socket'].orValue('') != 'off'
