@@ -56,6 +56,7 @@ def test_the_role_has_only_what_the_sidecar_uses(chart: Path, values: Json, rule
     ("--set=gavel-sidecar.askTimout=10s", "askTimout"),
     ("--set=gavel-sidecar.askTimeout=10", 'gavel-sidecar.askTimeout "10" is not a time'),
     ("--set=gavel-sidecar.args={--follow-pod}", "set gavel-sidecar.followPod"),
+    ("--set=gavel-sidecar.enabled=false", "gavel-sidecar.enabled is false"),
     ("--kube-version=1.27.3", "include the sidecar under containers"),
 ])
 def test_errors_name_the_librarys_keys(chart: Path, flag: str, message: str) -> None:
@@ -78,9 +79,13 @@ def test_subcharts_and_aliases_get_elections_of_their_own(chart: Path, tmp_path:
     (shop / "templates").mkdir()
     for alias in ("mail", "report"):
         (shop / f"templates/{alias}.yaml").write_text(
-            'items: {{ include "gavel-sidecar.container" .Subcharts.%s | nindent 2 }}' % alias)
-    text = helm(tmp_path, "template", "eu", shop, "--set", "report.election=daily")
-    assert [name for name in ("eu-billing", "eu-mail", "daily") if f'value: "{name}"' not in text] == []
+            'items: {{ include "gavel-sidecar.container" .Subcharts.%s | nindent 2 }}' % alias
+            + '{{ include "gavel-sidecar.role" (list .Subcharts.%s "shop") }}' % alias)
+    with pytest.raises(Refused, match="mail.election is empty"):
+        helm(tmp_path, "template", "mail-report", shop, "--set", "report.election=daily")
+    text = helm(tmp_path, "template", "mail-report", shop, "--set", "report.election=daily,mail.election=send")
+    assert [name for name in ("mail-report-billing", "send", "daily") if f'value: "{name}"' not in text] == []
+    assert len({o["metadata"]["name"] for o in yaml.safe_load_all(text) if o and o.get("kind") == "Role"}) == 3
 
 
 def test_both_charts_take_the_same_values() -> None:

@@ -249,3 +249,19 @@ def test_a_move_needs_a_deleted_binding_or_a_value_that_holds_once(namespace: Na
     move("b", *advice_for("b"))
     advice_for("c")
     assert {"name": "GAVEL_STORE", "value": "redis://b"} in pod_of(namespace.objects())["initContainers"][0]["env"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("store, refusal", [("store-secret=redis", None), ("store=kubernetes", "changes the store")])
+def test_a_change_from_annotations_to_the_library_is_checked(namespace: Namespace, tmp_path: Path, store: str,
+                                                             refusal: str | None) -> None:
+    """On a Lease, the library's binding is missing, but the old pods have one with another name."""
+    namespace.server.apply(namespace.path + "/secrets", "redis", {"stringData": {"url": "redis://redis"}})
+    helm(tmp_path, "create", tmp_path / "old")
+    namespace.deploy(f"nameOverride=billing,podAnnotations.gavel/election=pay,podAnnotations.gavel/{store}",
+                     chart=tmp_path / "old")
+    chart = own_chart.create(tmp_path)
+    with pytest.raises(Refused, match=refusal or 'election from "pay" to "billing"'):
+        namespace.deploy(f"gavel-sidecar.{REDIS}", chart=chart)
+    if not refusal:
+        namespace.deploy(f"gavel-sidecar.{REDIS},gavel-sidecar.election=pay", chart=chart)

@@ -4,7 +4,7 @@ Refuses an upgrade in which old and new pods would not compete for the same lock
 */}}
 {{- define "gavel-sidecar.checkMove" -}}
 {{- $pod := dig "spec" "template" "spec" dict .running }}
-{{- $old := dict }}
+{{- $old := dig "spec" "template" "metadata" "annotations" dict .running | include "gavel-sidecar.injected" | fromYaml }}
 {{- range concat ($pod.initContainers | default list) ($pod.containers | default list) }}
   {{- if eq .name "gavel" }}{{ $old = set . "volumes" $pod.volumes }}{{ end }}
 {{- end }}
@@ -14,10 +14,12 @@ Refuses an upgrade in which old and new pods would not compete for the same lock
   {{- $new = set $new "volumes" (include "gavel-sidecar.volumesOf" .settings | fromYamlArray) }}
   {{- $both := dict "old" $old "new" $new "namespace" .release.Namespace }}
   {{- $change := include "gavel-sidecar.storeChange" $both }}
-  {{- /* Deleting the binding is how the sidecars on a Lease are cut off. */}}
+  {{- /* Deleting the binding is how the sidecars on a Lease are cut off. Without our Role, they use another binding. */}}
   {{- $cutOff := false }}
   {{- if and $change (eq (include "gavel-sidecar.option" (list $old "store" "")) "kubernetes") }}
-    {{- $cutOff = not (lookup "rbac.authorization.k8s.io/v1" "RoleBinding" .release.Namespace .binding) }}
+    {{- if not (lookup "rbac.authorization.k8s.io/v1" "RoleBinding" .release.Namespace .binding) }}
+      {{- $cutOff = lookup "rbac.authorization.k8s.io/v1" "Role" .release.Namespace .binding }}
+    {{- end }}
   {{- end }}
   {{- $change = $change | default (include "gavel-sidecar.nameChange" $both) }}
   {{- if and $change (not $cutOff) }}
@@ -26,6 +28,21 @@ Refuses an upgrade in which old and new pods would not compete for the same lock
           "If it is the same store, or you have cut the old pods off from theirs, add"
           (printf "--set %s.allowMoveInRevision=%v" .settings.key .release.Revision)) }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* Takes a pod's annotations. Gives the options of the sidecar that inject.yaml adds for them, as a container. */}}
+{{- define "gavel-sidecar.injected" -}}
+{{- if hasKey . "gavel/election" }}
+args:
+  {{- range $key, $value := . }}
+  {{- if hasPrefix "gavel/" $key }}
+  - {{ printf "--%s=%s" (trimPrefix "gavel/" $key) $value | toJson }}
+  {{- end }}
+  {{- end }}
+{{- with get . "gavel/store-secret" }}
+env: [{name: GAVEL_STORE, valueFrom: {secretKeyRef: {name: {{ toJson . }}, key: url}}}]
+{{- end }}
 {{- end }}
 {{- end }}
 

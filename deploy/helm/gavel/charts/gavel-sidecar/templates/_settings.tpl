@@ -17,9 +17,17 @@ The chart "gavel" makes its own settings. This template makes them for any other
   {{- fail "gavel-sidecar is not a dependency of this chart under that name; if it has an alias, pass .Subcharts.ALIAS to its templates" }}
 {{- end }}
 {{- $values := $library.Values }}
+{{- /* An alias can't see which chart uses it, so two subcharts with the same alias would share a default election. */}}
+{{- $isAlias := eq .Chart.Type "library" }}
+{{- if and $isAlias (not (or $values.election $values.noElection)) }}
+  {{- fail (printf "%s.election is empty, and has no default with an alias; set it to the name of the election" .Chart.Name) }}
+{{- end }}
+{{- if eq (toString $values.enabled) "false" }}
+  {{- fail (printf "%s.enabled is false, which only your chart can act on; put an `if` around each include" $library.Chart.Name) }}
+{{- end }}
 {{- /* The chart's name keeps the subcharts of one release apart. */}}
 {{- $name := .Release.Name }}
-{{- if not (contains .Chart.Name $name) }}{{ $name = printf "%s-%s" $name (lower .Chart.Name) }}{{ end }}
+{{- if or $isAlias (not (contains .Chart.Name $name)) }}{{ $name = printf "%s-%s" $name (lower .Chart.Name) }}{{ end }}
 {{- $openShift := include "gavel-sidecar.switch" (list $values.openShift (.Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
 {{- /* The pod may have no fsGroup, so the Secrets' files are readable without one. Only the sidecar mounts them. */}}
 {{- $settings := merge (omit $values "openShift" "global") (dict
