@@ -170,21 +170,18 @@ def test_new_cluster_elects_after_the_wait(nodes, start_pods):
     assert not b.event("state", to="pending")
 
 
-@pytest.mark.parametrize("keep_data", (False, True), ids=("empty", "with data"))
-def test_nodes_restarted_one_by_one(nodes, start_pods, sample, timely, keep_data):
-    """Each stops as soon as the leader has reached the one before, so the lease soon rests on restarted nodes."""
+def test_nodes_restarted_empty_one_by_one(nodes, start_pods, sample, timely):
+    """The leader restores its missing keys and keeps its lease with the votes of the other
+    nodes."""
     three = nodes(3)
-    ttl_ns = 2 * S
-    a, = start_pods(three, "pod-a", options=("--ttl", "2s"))
+    ttl_ns = 1500 * MS
+    a, = start_pods(three, "pod-a", options=("--ttl", "1500ms"))
     token = a.wait_leader(10).token
     sampler = sample([a])
     for node in three.all:
-        if keep_data:
-            node.redis.cli("SAVE")
-        node.redis.kill()
-        node.redis.start()
-        run_id = node.redis.cli("INFO", "server").split("run_id:")[1].split()[0]
-        wait_until(lambda: run_id in str(node.redis.record()), 5, "the leader has reached the new process")
+        wait_since(boottime_ns(), 1.7 * ttl_ns)
+        node.restart_empty()
+        wait_until(lambda n=node: n.redis.lease(), 5, "the key is restored")
         assert str(token) in node.redis.lease()
         assert node.redis.record()["tok"] == str(token)
     wait_since(boottime_ns(), 1.1 * ttl_ns)

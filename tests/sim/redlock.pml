@@ -42,7 +42,7 @@ byte recorded[NODES]; /* last token on record */
 /* A candidate's grant, by node. */
 typedef grant_t {
     byte left[NODES]; /* remaining ticks of the lease */
-    byte wait[NODES]; /* 0: the node counts; 1: it will after the next YES; more: ticks until then */
+    byte wait[NODES]; /* ticks until the node counts */
     byte token[NODES];
     bool leads;
     byte until; /* remaining ticks as leader, by a majority of leases */
@@ -91,17 +91,11 @@ inline lose_or(lost) {
     fi
 }
 
-/* Takes the lock on a node. A leader restores a missing key in the same way, and the node keeps
- * counting if the earlier lease there still runs. The code allows that only after a restart. */
+/* Takes the lock on a node. A leader restores a missing key in the same way. */
 inline acquire(c, n) {
     bool proved = records[n] && ends[n] == 0;
 #ifdef NO_WAIT
     proved = true;
-#endif
-#ifdef NO_RESUME_LIMIT
-    proved = proved || grant[c].leads;
-#else
-    proved = proved || (grant[c].leads && COUNTS(c, n));
 #endif
     grant[c].left[n] = 0; /* an earlier lease there is over */
     grant[c].wait[n] = 0;
@@ -115,7 +109,7 @@ inline acquire(c, n) {
     :: lost
     :: else ->
         grant[c].left[n] = TTL;
-        grant[c].wait[n] = (proved -> 0 : W + 1);
+        grant[c].wait[n] = (proved -> 0 : W);
         grant[c].token[n] = recorded[n]
     fi
 }
@@ -134,8 +128,7 @@ inline renew(c, n) {
     :: lost
     :: else ->
         if
-        :: grant[c].left[n] == 0 -> grant[c].wait[n] = W + 1
-        :: grant[c].left[n] > 0 && grant[c].wait[n] == 1 -> grant[c].wait[n] = 0
+        :: grant[c].left[n] == 0 -> grant[c].wait[n] = W
         :: else
         fi
         grant[c].left[n] = TTL;
@@ -222,8 +215,7 @@ end:
             holder[n] = (expires[n] == 0 -> FREE : holder[n]);
             for (c : 1 .. 2) {
                 grant[c].left[n] = (grant[c].left[n] > 0 -> grant[c].left[n] - 1 : 0);
-                grant[c].wait[n] = (grant[c].wait[n] > 1 -> grant[c].wait[n] - 1 : grant[c].wait[n]);
-                grant[c].wait[n] = (grant[c].left[n] > 0 -> grant[c].wait[n] : 0) /* fewer states */
+                grant[c].wait[n] = (grant[c].wait[n] > 0 -> grant[c].wait[n] - 1 : 0)
             }
         }
         for (c : 1 .. 2) {

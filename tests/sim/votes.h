@@ -96,7 +96,7 @@ enum votes_strain_kind {
     VOTES_FAR,        /* round trips of ttl/5 from the start, and a handover */
     VOTES_THROTTLED,  /* nodes serve few requests per second, and a handover */
     VOTES_FLAKY,      /* a minority is silent, and connections to the others die now and then */
-    VOTES_ROLLING,    /* the nodes restart in turn, each down for ttl/5, 0.3 ttl apart */
+    VOTES_ROLLING,    /* the nodes restart in turn, 1.5 ttl apart, as the manual advises */
     /* These last from the start to the end, and have a handover. */
     VOTES_FULL_NODE, /* one node refuses writes */
     VOTES_SLOW_NODE, /* one node answers up to a ttl late */

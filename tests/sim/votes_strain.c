@@ -46,7 +46,7 @@ static void roll(struct votes_world *world) {
     votes_restart_node(world, node, world->forgets);
     strain->restarts++;
     if (strain->restarts < world->node_count) {
-        strain->change_ns = world->now_ns + VOTES_TTL_NS * 3 / 10;
+        strain->change_ns = world->now_ns + VOTES_TTL_NS * 3 / 2;
     }
 }
 

@@ -244,7 +244,7 @@ static void handle(struct votes_world *world, struct votes_event *event) {
             event->result.reply.sent = event->sent;
             votes_check_reply(world, event);
             round_on_reply(&host->round, event->node, &event->result.reply,
-                           lists_of(event->result.apart), votes_now(world, host));
+                           lists_of(event->result.apart), boot_ns);
             votes_check_vote(world, event);
             drive(world, event->host);
         }

@@ -76,12 +76,8 @@ void quorum_refused(struct quorum *quorum, size_t index, bool missing) {
     node->missing = missing;
 }
 
-static bool counted_at_last_yes(const struct quorum_node *node, int64_t wait_ns) {
-    return node->proved || node->sent.boot_ns >= node->granted_ns + wait_ns;
-}
-
 bool quorum_counts(const struct quorum_node *node, int64_t wait_ns) {
-    return node->held && counted_at_last_yes(node, wait_ns);
+    return node->held && (node->proved || node->sent.boot_ns >= node->granted_ns + wait_ns);
 }
 
 static bool matches(const struct quorum *quorum, const struct quorum_node *node,
@@ -104,39 +100,6 @@ static bool is_one_server(const char *a, const char *b) {
         }
     }
     return true;
-}
-
-static bool has_second_name(const struct quorum *quorum, size_t index) {
-    for (size_t i = 0; i < quorum->count; i++) {
-        if (i != index && is_one_server(quorum->nodes[i].server, quorum->nodes[index].server)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool quorum_may_resume(const struct quorum *quorum, size_t index, const struct store_reply *reply,
-                       struct instant arrived, int64_t wait_ns) {
-    assert(index < quorum->count);
-    const struct quorum_node *node = &quorum->nodes[index];
-    bool identified = node->server[0] != '\0' && reply->server[0] != '\0';
-    if (!identified || is_one_server(node->server, reply->server)) {
-        return false;
-    }
-    if (!quorum->counted || !counted_at_last_yes(node, wait_ns)) {
-        return false;
-    }
-    if (has_second_name(quorum, index)) {
-        return false; /* it would vote with both its old and its new identity */
-    }
-    /* Only REALTIME shows the pause of a virtual machine. */
-    return arrived.boot_ns - node->sent.boot_ns < quorum->good_for_ns &&
-           arrived.real_ns - node->sent.real_ns < quorum->good_for_ns;
-}
-
-void quorum_resumed(struct quorum *quorum, size_t index, const struct store_reply *reply) {
-    assert(index < quorum->count && reply->outcome == OUTCOME_YES);
-    record_yes(&quorum->nodes[index], reply);
 }
 
 static bool has_colon(const char *server) {

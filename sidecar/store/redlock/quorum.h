@@ -19,8 +19,6 @@
  * to that article. Unlike in the published algorithm, each grant has a token. Tests and the model
  * show that it can fall if the write-back below is left out.
  *
- * - A node that counts for a leader keeps counting across a short restart, with or without its
- *   data. quorum_may_resume() explains why.
  * - A server under two names has one vote. Servers that hide their identity get an id in the
  *   record.
  * - A candidate leads while a majority of the configured nodes count. Its deadline is the
@@ -90,22 +88,6 @@ void quorum_renewed(struct quorum *quorum, size_t node, const struct store_reply
 void quorum_refused(struct quorum *quorum, size_t node, bool missing);
 
 bool quorum_counts(const struct quorum_node *node, int64_t wait_ns);
-
-/*
- * Whether this reply is from a node that has restarted, but may keep counting for a leader.
- *
- * The node must have counted at its last YES, and the lease from that YES must still run when the
- * reply arrives. Until then the node can't count for a rival, whatever it has forgotten: a rival
- * needs a proof that this lease has ended, or a wait of W. A rival that is still waiting has lost
- * its key if the node says YES to us, so its wait starts again.
- *
- * It is not enough that we still lead by other nodes. After our lease on this one, a rival may have
- * counted it just before the restart, and would not know that its vote is gone.
- */
-bool quorum_may_resume(const struct quorum *quorum, size_t node, const struct store_reply *reply,
-                       struct instant arrived, int64_t wait_ns);
-/* A YES for which quorum_may_resume() holds, to an acquire or a renewal. */
-void quorum_resumed(struct quorum *quorum, size_t node, const struct store_reply *reply);
 
 /* The number of servers that hold the grant under the rule. Several names of one server share one
  * vote, and so do all servers without an identity. */

@@ -902,18 +902,16 @@ static void on_late_grant(struct round *round, size_t index, const unsigned char
 }
 
 static void on_acquired(struct round *round, size_t index, const struct store_request *request,
-                        const struct store_reply *reply, struct instant now) {
+                        const struct store_reply *reply, int64_t now_ns) {
     struct round_node *node = &round->nodes[index];
     struct quorum *grant = grant_of(round, request->nonce);
     bool live = grant != NULL && grant->live && request->take;
     if (reply->outcome == OUTCOME_YES) {
         enum prior_doubt doubt =
-            proof_check(&node->proof, reply, now.boot_ns, round->config.margin_ns, round->wait_ns);
+            proof_check(&node->proof, reply, now_ns, round->config.margin_ns, round->wait_ns);
         proof_held(&node->proof, reply);
-        if (live && quorum_may_resume(grant, index, reply, now, round->wait_ns)) {
-            quorum_resumed(grant, index, reply);
-        } else if (live) {
-            quorum_granted(grant, index, reply, doubt, now.boot_ns);
+        if (live) {
+            quorum_granted(grant, index, reply, doubt, now_ns);
         } else {
             on_late_grant(round, index, request->nonce, reply, doubt);
         }
@@ -942,7 +940,7 @@ static bool is_current(const struct round *round, const struct round_node *node)
 }
 
 static void on_renewed(struct round *round, size_t index, const struct store_request *request,
-                       const struct store_reply *reply, struct instant now) {
+                       const struct store_reply *reply, int64_t now_ns) {
     struct round_node *node = &round->nodes[index];
     struct quorum *grant = grant_of(round, request->nonce);
     if (reply->outcome == OUTCOME_UNSURE) {
@@ -957,28 +955,23 @@ static void on_renewed(struct round *round, size_t index, const struct store_req
     if (grant == NULL) {
         return;
     }
-    bool resumes = grant->live && quorum_may_resume(grant, index, reply, now, round->wait_ns);
-    if (reply->outcome == OUTCOME_YES && resumes) {
-        quorum_resumed(grant, index, reply);
-    } else if (reply->outcome == OUTCOME_YES) {
+    if (reply->outcome == OUTCOME_YES) {
         const struct quorum_node *held = &grant->nodes[index];
         uint64_t known = grant->token > held->token ? grant->token : held->token;
         bool raised = request->raise_token || held->raise_lost;
         if (!raised && known != 0 && reply->token > known) {
             quorum_refused(grant, index, true); /* a late copy of the acquire took the lock again */
         }
-        quorum_renewed(grant, index, reply, now.boot_ns);
+        quorum_renewed(grant, index, reply, now_ns);
         if (!grant->live) {
             round_release_node(round, index, request->nonce, NULL);
         }
     } else {
         quorum_refused(grant, index, !reply->held);
         /* The majority has completed the renewal without this node. */
-        bool late = !is_current(round, node) && !reply->held;
-        bool keeps = grant->live && grant == &round->grants[round->held];
-        /* A restarted node only keeps counting if it gets the key back soon. A follower's poll may
-         * have held it, and the release notice may have overtaken this reply. */
-        node->repair |= (late || resumes) && keeps && round->request.op != OP_RELEASE;
+        bool late = !is_current(round, node) && round->request.op != OP_RELEASE;
+        node->repair = node->repair || (late && !reply->held && grant->live &&
+                                        grant == &round->grants[round->held]);
     }
 }
 
@@ -1024,8 +1017,7 @@ static void record_reply(struct round *round, size_t index, const struct store_r
 }
 
 void round_on_reply(struct round *round, size_t index, const struct store_reply *reply,
-                    enum round_list_diff lists, struct instant now) {
-    int64_t now_ns = now.boot_ns;
+                    enum round_list_diff lists, int64_t now_ns) {
     struct round_node *node = &round->nodes[index];
     struct store_request request = node->pending;
     bool current = is_current(round, node);
@@ -1041,9 +1033,9 @@ void round_on_reply(struct round *round, size_t index, const struct store_reply 
         proof_learn(&node->proof, reply, now_ns, round->config.margin_ns, round->wait_ns);
     }
     if (request.op == OP_ACQUIRE) {
-        on_acquired(round, index, &request, reply, now);
+        on_acquired(round, index, &request, reply, now_ns);
     } else if (request.op == OP_RENEW) {
-        on_renewed(round, index, &request, reply, now);
+        on_renewed(round, index, &request, reply, now_ns);
     }
     if (current && !node->finished) {
         record_reply(round, index, reply, lists, now_ns);

@@ -1,13 +1,7 @@
 """Mistakes that score.py plants in Redlock's rounds."""
 
 CHANGES: list[tuple[str, ...]] = [
-    ('quorum-no-wait', 'quorum.c', 'return node->proved ||', 'return true ||'),
-    ('resume-never', 'quorum.c', 'if (!identified ||', 'if (true ||'),
-    ('resume-at-any-time', 'quorum.c', 'return arrived.boot_ns -', 'return true || arrived.boot_ns -'),
-    ('resume-after-vm-pause', 'quorum.c', 'arrived.real_ns - node->sent.real_ns < quorum->good_for_ns', 'true'),
-    ('resume-while-waiting', 'quorum.c', ' || !counted_at_last_yes(node, wait_ns)', ''),
-    ('resume-two-names', 'quorum.c', 'if (has_second_name(quorum, index)) {', 'if (false) {'),
-    ('resume-repairs-late', 'round.c', '(late || resumes)', 'late'),
+    ('quorum-no-wait', 'quorum.c', 'return node->held && (node->proved ||', 'return node->held && (true ||'),
     ('quorum-no-write-back', 'round.c', 'request->token = round->request.raise_token ? 0 : grant->token;',
      'request->token = 0;',
      'round.c', 'if (needs_writing(round, grant, i) && round->nodes[i].finished) {',

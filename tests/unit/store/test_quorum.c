@@ -81,36 +81,6 @@ static void restarted_node_is_a_new_grant(void **state) {
     assert_true(quorum_counts(&quorum.nodes[0], WAIT));
 }
 
-static bool may_resume(const struct quorum *quorum, const char *server, int64_t boot_ns,
-                       int64_t real_ns) {
-    struct store_reply reply = yes_from(server, 1001 * S, 100);
-    return quorum_may_resume(quorum, 0, &reply, (struct instant){boot_ns, real_ns}, WAIT);
-}
-
-static void restarted_node_resumes_only_within_its_lease(void **state) {
-    (void)state;
-    struct quorum quorum = five();
-    grant(&quorum, 0, 1000 * S, DOUBT_NONE);
-    quorum.counted = true;
-    assert_true(may_resume(&quorum, "z:1", 1008 * S - 1, 2008 * S - 1));
-    assert_false(may_resume(&quorum, "z:1", 1008 * S, 2002 * S));
-    assert_false(may_resume(&quorum, "z:1", 1002 * S, 2008 * S));
-    renew(&quorum, 0, "y:1", 1000 * S); /* a lease that does not count yet */
-    assert_false(may_resume(&quorum, "z:1", 1002 * S, 2002 * S));
-}
-
-static void only_a_leader_resumes_and_only_on_a_distinct_server(void **state) {
-    (void)state;
-    struct quorum quorum = five();
-    grant(&quorum, 0, 1000 * S, DOUBT_NONE);
-    assert_false(may_resume(&quorum, "z:1", 1002 * S, 2002 * S));
-    quorum.counted = true;
-    assert_false(may_resume(&quorum, "a:1", 1002 * S, 2002 * S)); /* no restart */
-    assert_false(may_resume(&quorum, "", 1002 * S, 2002 * S));
-    renew(&quorum, 1, "a:1", 1000 * S); /* a second name */
-    assert_false(may_resume(&quorum, "z:1", 1002 * S, 2002 * S));
-}
-
 static void gap_longer_than_the_lease_is_a_new_grant(void **state) {
     (void)state;
     struct quorum quorum = five();
@@ -240,8 +210,6 @@ int main(void) {
         cmocka_unit_test(majority_counts_configured_nodes),
         cmocka_unit_test(node_without_proof_counts_after_the_wait),
         cmocka_unit_test(restarted_node_is_a_new_grant),
-        cmocka_unit_test(restarted_node_resumes_only_within_its_lease),
-        cmocka_unit_test(only_a_leader_resumes_and_only_on_a_distinct_server),
         cmocka_unit_test(gap_longer_than_the_lease_is_a_new_grant),
         cmocka_unit_test(yes_after_a_no_is_a_new_grant),
         cmocka_unit_test(repeated_acquire_changes_nothing),

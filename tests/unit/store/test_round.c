@@ -15,7 +15,6 @@ struct cluster {
     int64_t now_ns;
     struct store_request pending[QUORUM_NODES_MAX]; /* OP_NONE: none */
     unsigned char nonce;
-    char restarts[QUORUM_NODES_MAX];
 };
 
 static void take_requests(struct cluster *cluster) {
@@ -55,11 +54,10 @@ static void answer_with_list(struct cluster *cluster, size_t node, struct store_
     assert_int_not_equal(cluster->pending[node].op, OP_NONE);
     reply.sent.boot_ns = cluster->now_ns;
     reply.server[0] = (char)('a' + node);
-    reply.server[1] = cluster->restarts[node];
     reply.server_now_us = cluster->now_ns / NS_PER_US;
     cluster->pending[node].op = OP_NONE;
     cluster->now_ns += 1 * MS;
-    round_on_reply(&cluster->round, node, &reply, lists, (struct instant){cluster->now_ns, 0});
+    round_on_reply(&cluster->round, node, &reply, lists, cluster->now_ns);
     take_requests(cluster);
 }
 
@@ -121,21 +119,6 @@ static struct cluster leading(void) {
     answer(&cluster, 2, yes(95, PRIOR_CLEAN)); /* late */
     cluster.now_ns += 3 * S;
     return cluster;
-}
-
-static void restarted_node_gets_the_key_back_while_the_next_is_silent(void **state) {
-    (void)state;
-    const struct store_reply refusals[] = {missing, held_by(9)};
-    for (size_t i = 0; i < 2; i++) {
-        struct cluster cluster = leading();
-        cluster.restarts[0]++;
-        start(&cluster, OP_RENEW, (struct store_request){.token = 90});
-        answer(&cluster, 1, yes(90, PRIOR_NONE));
-        answer(&cluster, 0, refusals[i]);
-        assert_int_equal(cluster.pending[0].op, OP_ACQUIRE);
-        answer(&cluster, 0, yes(90, PRIOR_NONE));
-        assert_int_equal(result(&cluster).outcome, OUTCOME_YES);
-    }
 }
 
 static void a_look_finds_a_free_majority_at_once(void **state) {
@@ -772,8 +755,7 @@ static void too_few_servers_are_reported(void **state) {
             reply.sent.boot_ns = cluster.now_ns;
             reply.server[0] = named ? 's' : '\0'; /* or no identity */
             cluster.pending[node].op = OP_NONE;
-            round_on_reply(&cluster.round, node, &reply, LISTS_SAME,
-                           (struct instant){cluster.now_ns, 0});
+            round_on_reply(&cluster.round, node, &reply, LISTS_SAME, cluster.now_ns);
             take_requests(&cluster);
         }
         struct store_reply reply = result(&cluster);
@@ -1092,7 +1074,6 @@ static void a_record_that_is_behind_hides_no_end(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(restarted_node_gets_the_key_back_while_the_next_is_silent),
         cmocka_unit_test(a_look_finds_a_free_majority_at_once),
         cmocka_unit_test(a_free_minority_hides_no_holder),
         cmocka_unit_test(a_refusal_waits_for_the_common_token),
