@@ -63,9 +63,10 @@ class MixedLocks:
             list(pool.map(lambda locker: count_up(locker, str(path), ROUNDS), lockers))
         assert int(path.read_text().split()[0]) == ROUNDS * len(lockers)
 
-        assert [locker.lock("two", slots=2).slot for locker in lockers[:2]] == [0, 1]
+        slots = [locker.lock("two", slots=2).slot for locker in lockers[:2]]
+        assert slots == [0, 1] or (slots == [1, 0] and self.first.store.startswith("redlock:"))  # it takes any free one
         for pod, locker in zip((self.first, self.second), lockers[2:]):
-            assert users(pod, "two") == ([(self.first.identity, 0), (self.second.identity, 1)], [])
+            assert users(pod, "two") == ([(self.first.identity, slots[0]), (self.second.identity, slots[1])], [])
             assert locker.attempt("two", slots=2) == "busy"
         assert lockers[1].attempt("counter", slots=3).startswith("locked")
         assert lockers[0].attempt("counter").startswith("failed other-slots")
