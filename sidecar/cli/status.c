@@ -181,7 +181,8 @@ static void print_verdict_codes(const json_t *verdict) {
     }
 }
 
-/* The sentences for those codes go to stderr, where people see them and searches don't. */
+/* The sentences for those codes go to stderr, where people see them and searches don't. With
+ * --store, scripts take any line there for a problem with the login. */
 static void explain_verdict_codes(const json_t *verdict) {
     const json_t *findings = json_object_get(verdict, "findings");
     (void)fflush(stdout);
@@ -379,7 +380,9 @@ static void print_election(const struct arguments *arguments, json_t *status, bo
     } else {
         print_table(status, false);
         print_verdict_codes(verdict);
-        explain_verdict_codes(verdict);
+        if (!arguments->is_private) {
+            explain_verdict_codes(verdict);
+        }
     }
     if (!arguments->json) {
         print_jobs(arguments);
@@ -416,7 +419,7 @@ static const char help[] =
     "Prints the status of an election. On a terminal it first says who leads and\n"
     "whether all is well, and without NAME it has a row for each of several elections.\n"
     "Otherwise NAME is required if there are several, and the verdict is given as codes,\n"
-    "with a sentence for each finding on stderr.\n"
+    "with a sentence for each finding on stderr unless you use --store.\n"
     "A sidecar with --no-election shows its calls for named locks.\n"
     "\n"
     "`gavel status --store URL` tests a store and the login's rights, also without NAME.\n"
