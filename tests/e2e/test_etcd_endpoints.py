@@ -112,8 +112,8 @@ def test_start_with_tls_and_login_far_away(folder: str, closing: Closing) -> Non
 
 
 def asks_about_lock(path: bytes, data: bytes) -> bool:
-    """The members' records are read and written by the same paths."""
-    return path in data and f'"{encode(KEY)}"'.encode() in data
+    """The members' records are read and written by the same paths. The trial of the login's rights never writes."""
+    return path in data and f'"{encode(KEY)}"'.encode() in data and encode("trial").encode() not in data
 
 
 def hold_reads(relay: Relay) -> list[bytes]:

@@ -164,6 +164,7 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
     """In a checkout where gavel is already built and installed. Only --long sits out the wait of the first leader."""
     checkout, programs = Path(folder, "gavel"), Path(folder, "gavel/build/release")
     shutil.copytree(Path(ROOT, "deploy"), checkout / "deploy")
+    shutil.copytree(Path(ROOT, "sidecar/clients/guards"), checkout / "sidecar/clients/guards")
     shutil.copy(Path(ROOT, ".gitignore"), checkout)
     programs.mkdir(parents=True)
     for program in (GAVEL, GAVELCTL):
