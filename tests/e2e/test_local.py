@@ -1,5 +1,6 @@
 """Elections with a local lock file."""
 
+import contextlib
 import os
 import shutil
 import tempfile
@@ -21,12 +22,12 @@ def store(folder):
 
 
 @pytest.fixture
-def quick_store():
+def quick_store(closing):
     """A store in memory for tests with time bounds, because a busy disk may take seconds to
-    sync."""
+    sync. It is deleted after the sidecars have ended, or a second one would lead in efficiency mode."""
     folder = tempfile.mkdtemp(prefix="gv-", dir="/dev/shm" if os.path.isdir("/dev/shm") else None)
-    yield f"local:{folder}"
-    shutil.rmtree(folder, ignore_errors=True)
+    closing(contextlib.ExitStack()).callback(shutil.rmtree, folder, ignore_errors=True)
+    return f"local:{folder}"
 
 
 def start_three(start, store, *options):
