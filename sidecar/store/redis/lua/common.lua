@@ -140,7 +140,7 @@ end
 -- Followers only read, and a renewal works although memory is full. So a node of Redlock could be
 -- unable to grant anything, and nobody would notice. This key never exists, so nothing is written.
 local function refuses_writes()
-  local reply = redis.pcall('SET', LEASE .. ':probe', '', 'XX')
+  local reply = redis.pcall('SET', string.format('%s:probe', LEASE), '', 'XX')
   for _, word in ipairs(failed(reply) and {'OOM ', 'MISCONF ', 'NOREPLICAS '} or {}) do
     if string.find(reply.err, word, 1, true) then
       return true
