@@ -106,8 +106,7 @@ static bool has_timed_out(const struct group *group) {
 }
 
 enum member_cause asking_cause(const struct group *group) {
-    /* Under `gavelctl exec`, a follower's command doesn't run, so it cannot listen. */
-    if (group->asking.port_closed && group->asking.attached_count == 0) {
+    if (asking_misses_port(&group->asking)) {
         return CAUSE_PORT_CLOSED;
     }
     return has_timed_out(group) ? CAUSE_NOT_ASKED : CAUSE_NONE;

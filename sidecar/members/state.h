@@ -138,6 +138,11 @@ struct asking {
     int64_t port_closed_ns; /* when it last closed */
 };
 
+/* Under `gavelctl exec`, a follower's command doesn't run, so it cannot listen. */
+static inline bool asking_misses_port(const struct asking *asking) {
+    return asking->port_closed && asking->attached_count == 0;
+}
+
 struct group {
     struct group_config config;
     struct instant now;

@@ -1,7 +1,5 @@
 #include "members/work.h"
 
-#include "members/asking.h"
-
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -27,7 +25,7 @@ void work_step(struct group *group, struct candidacy *candidacy) {
 /* This goes by the port and not by our cause, in which --follow-pod hides the port. */
 static bool app_has_crashed(const struct group *group) {
     bool leaving = member_cause_condition(group->given_cause) == CONDITION_LEAVING;
-    return group->asking.port_was_open && asking_cause(group) == CAUSE_PORT_CLOSED && !leaving;
+    return group->asking.port_was_open && asking_misses_port(&group->asking) && !leaving;
 }
 
 int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy) {
