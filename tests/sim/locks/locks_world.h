@@ -55,15 +55,15 @@ struct host {
     int64_t lease_ns;
     int64_t way_ns; /* to the store, at most */
     int index;
-    bool is_old; /* see host_imitate_old() */
-    bool hidden; /* it can't see the server's identity */
+    bool is_old;   /* see host_imitate_old() */
+    bool hidden;   /* it can't see the server's identity */
+    bool isolated; /* its cut lasts so long that the others are judged as if all were well */
 
     /* Faults, each until this time. */
     int64_t paused_ns, cut_ns, storm_ns;
     int64_t outrun_ns; /* its steps lose against other writers */
     int64_t no_freeze_ns, no_step_back_ns;
     int cut_kind;
-    bool isolated; /* its cut lasts so long that the others are judged as if all were well */
     bool pauses_at_grant;
 
     bool up;
