@@ -19,6 +19,8 @@ from kit.postgres_server import Postgres, make_cluster, psql_program
 from kit.readme import block_with, text_of
 from kit.violation import in_time
 
+pytestmark = pytest.mark.quick
+
 GUARD = text_of("sidecar/clients/guards/postgres.sql")
 PAGE = "deploy/fencing.md"
 OLD = 1_798_459_200_000
@@ -65,8 +67,7 @@ class Client(PgWire):
 Connect = Callable[..., Client]
 
 
-@pytest.fixture(scope="module", params=[pytest.param("debian", marks=pytest.mark.quick),
-                                        pytest.param("newest", marks=pytest.mark.long)])
+@pytest.fixture(scope="module", params=["debian", pytest.param("newest", marks=pytest.mark.long)])
 def server(request: pytest.FixtureRequest) -> Iterator[Postgres]:
     with tempfile.TemporaryDirectory(prefix="gv-") as folder, pytest.MonkeyPatch.context() as patch:
         data = None
