@@ -92,7 +92,7 @@ def test_postgres_password_in_the_url_changes(folder, guarded, with_url, hup):
     expect_rotation(a, folder, guarded.url.replace("app@", "app:hunter-new@"), change, hup)
 
 
-def test_postgres_password_changes_while_the_lock_connection_is_open(folder, guarded, with_url):
+def test_postgres_password_changes_while_the_lease_connection_is_open(folder, guarded, with_url):
     """The server keeps open connections. Only the one for the table, opened for the next grant, is
     refused."""
     a = with_url(guarded.url.replace("app@", "app:hunter-old@"))

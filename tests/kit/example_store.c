@@ -11,7 +11,7 @@
 #include "base/memory.h"
 #include "base/parse.h"
 #include "kit/example_server.h"
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 #include "store/kv/kv.h"
 
 #include <inttypes.h>

@@ -36,7 +36,7 @@ USES = {
     "sidecar/store/kubernetes": {"store", "kubernetes", "net", "base", "election"},
     "sidecar/store/kv": {"store", "net/backoff.h", "base", "election"},
     "sidecar/store/kv/rest": {"store", "net/rest.h", "base"},
-    "sidecar/store/kv/cas_lock": {"election", "store/kv/cas_lock.h"},
+    "sidecar/store/kv/cas_lease": {"election", "store/kv/cas_lease.h"},
     "sidecar/store/redlock/quorum": {"election", "store/redlock/quorum.h"},
     "sidecar/store/redlock/round": {"election", "store/redlock/quorum.h", "store/redlock/round.h"},
     **{f"sidecar/store/redlock/{name}": {*(f"store/redlock/{other}.h" for other in REDLOCK_RULES),

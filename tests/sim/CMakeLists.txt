@@ -8,7 +8,7 @@ add_library(gavel_sim STATIC
     readers.c resource.c scenarios.c scenarios_late.c scenarios_loss.c scenarios_notes.c
     scenarios_pause.c schedule.c
     session_client.c session_server.c stats.c store_faults.c strain.c tokens.c trap.c world.c)
-target_link_libraries(gavel_sim PUBLIC gavel_cas_lock gavel_group gavel_redlock_round)
+target_link_libraries(gavel_sim PUBLIC gavel_cas_lease gavel_group gavel_redlock_round)
 target_include_directories(gavel_sim PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 if(GAVEL_SANITIZE MATCHES "fuzzer")
     # Schedules are a fuzz target too, so speed matters.
@@ -136,7 +136,7 @@ endif()
 add_test(NAME unit.core_symbols
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/core_symbols.sh ${CMAKE_C_COMPILER}
         ${CMAKE_SOURCE_DIR}/sidecar $<TARGET_PROPERTY:gavel_election,SOURCES>
-        $<TARGET_PROPERTY:gavel_redlock_round,SOURCES> ${CMAKE_SOURCE_DIR}/sidecar/store/kv/cas_lock.c
+        $<TARGET_PROPERTY:gavel_redlock_round,SOURCES> ${CMAKE_SOURCE_DIR}/sidecar/store/kv/cas_lease.c
     COMMAND_EXPAND_LISTS)
 set_tests_properties(unit.core_symbols PROPERTIES LABELS unit TIMEOUT 60)
 

@@ -5,7 +5,7 @@
 
 /*
  * A record that changes only by compare-and-swap, as in etcd and Kubernetes. The server is a model,
- * the protocol is the shipped store/kv/cas_lock.c.
+ * the protocol is the shipped store/kv/cas_lease.c.
  *
  * Writes are applied after their timeout or twice, and watches are late or silent. The record is
  * labelled, emptied, deleted or restored, and a model of client-go competes for it. No sidecar may

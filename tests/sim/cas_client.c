@@ -8,7 +8,7 @@
 void cas_client_start(struct host *host) {
     host->cas =
         (struct cas_client){.config = {.identity = host->identity, .ttl_ns = host->config.ttl_ns},
-                            .lock = {.config = &host->cas.config}};
+                            .lease = {.config = &host->cas.config}};
 }
 
 static void check_rate(struct world *world, struct host *host) {
@@ -38,13 +38,13 @@ static void start_timer(struct world *world, struct host *host, int64_t at_ns) {
 /* As in net/rest.c, an overdue request is sent again while its earlier attempts go on. */
 static void attempt(struct world *world, struct host *host) {
     struct cas_client *client = &host->cas;
-    const struct store_request *request = &client->lock.request;
+    const struct store_request *request = &client->lease.request;
     int64_t now_ns = host_now(world, host).boot_ns;
     start_timer(world, host,
                 patience_ends_ns(&client->patience, request->patience_ns, request->op != OP_ACQUIRE,
                                  now_ns, client->deadline_ns));
     if (now_ns >= client->deadline_ns ||
-        (client->attempts > 0 && !cas_is_pressing(&client->lock))) {
+        (client->attempts > 0 && !cas_is_pressing(&client->lease))) {
         return;
     }
     check_rate(world, host);
@@ -72,7 +72,7 @@ static void send(struct world *world, struct host *host, const struct cas_record
         struct cas_message *body = &client->request;
         body->write = true;
         body->record = *record;
-        body->condition = cas_condition_of(&client->lock.record);
+        body->condition = cas_condition_of(&client->lease.record);
         body->min_token = clock_ms > client->seen_token ? clock_ms : client->seen_token + 1;
         client->write = *body;
     }
@@ -94,7 +94,7 @@ static void answer(struct world *world, struct host *host, const struct store_re
 void cas_client_submit(struct world *world, struct host *host,
                        const struct store_request *request) {
     host->op_sent = host_now(world, host);
-    struct cas_action action = cas_submit(&host->cas.lock, request, host->op_sent);
+    struct cas_action action = cas_submit(&host->cas.lease, request, host->op_sent);
     struct message message = {.host = host->index, .epoch = host->epoch, .number = host->op_number};
     if (action.type == CAS_REPLY) { /* stores never reply synchronously */
         world_count(world, STAT_POLLS_SAVED);
@@ -111,13 +111,13 @@ void cas_client_submit(struct world *world, struct host *host,
 
 static void on_timer(struct world *world, struct host *host) {
     struct cas_client *client = &host->cas;
-    bool withdrawn = client->request.write && cas_is_pressing(&client->lock) &&
-                     cas_write_is_obsolete(&client->lock);
+    bool withdrawn = client->request.write && cas_is_pressing(&client->lease) &&
+                     cas_write_is_obsolete(&client->lease);
     if (client->timer_ns == client->deadline_ns) {
         world_count(world, STAT_TIMEOUTS);
-        struct cas_action action = cas_failed(&client->lock, REASON_STORE_UNREACHABLE);
+        struct cas_action action = cas_failed(&client->lease, REASON_STORE_UNREACHABLE);
         action.reply.overloaded = patience_ns(&client->patience, 0, host_now(world, host).boot_ns) >
-                                  client->lock.request.patience_ns;
+                                  client->lease.request.patience_ns;
         answer(world, host, &action.reply, false);
     } else if (client->conflict || withdrawn) {
         send(world, host, NULL);
@@ -129,7 +129,7 @@ static void on_timer(struct world *world, struct host *host) {
 /* On Kubernetes it does not show the current record. A copy's success may be on its way. */
 static void on_conflict(struct world *world, struct host *host) {
     struct cas_client *client = &host->cas;
-    int64_t took_ns = client->patience.took_ns, max_ns = client->lock.request.patience_ns;
+    int64_t took_ns = client->patience.took_ns, max_ns = client->lease.request.patience_ns;
     if (--client->attempts == 0) {
         send(world, host, NULL);
     } else if (!client->conflict) {
@@ -150,7 +150,7 @@ static void on_reply(struct world *world, struct host *host, const struct cas_me
         client->seen_token = body->record.token;
     }
     struct cas_action action =
-        cas_answered(&client->lock, &body->record, body->written, host_now(world, host));
+        cas_answered(&client->lease, &body->record, body->written, host_now(world, host));
     if (action.type == CAS_REPLY) {
         answer(world, host, &action.reply,
                cas_condition_of(&body->record).contents ==
@@ -164,7 +164,7 @@ static void on_watch(struct world *world, struct host *host, const struct cas_re
     if (record->token > host->cas.seen_token) {
         host->cas.seen_token = record->token;
     }
-    if (cas_watched(&host->cas.lock, record, host_now(world, host))) {
+    if (cas_watched(&host->cas.lease, record, host_now(world, host))) {
         struct election_event event = {.type = EVENT_WAKE, .clean = record->state == CAS_RELEASED};
         host_event(world, host, &event);
     }

@@ -169,7 +169,7 @@ static void stop_and_restore(struct world *world, const struct message *message)
 static void hide_grant(struct world *world, const struct message *message) {
     for (int i = 0; i < world->plan.hosts; i++) {
         struct host *host = &world->hosts[i];
-        if (host->op == OP_ACQUIRE && host->cas.lock.writes > 0) {
+        if (host->op == OP_ACQUIRE && host->cas.lease.writes > 0) {
             int64_t time_ns = host->config.ttl_ns + scenario_ttl_share(world, 10, 60);
             faults_deafen(world, host, time_ns + world->plan.ttl_max_ns / 2);
             world_call(world, time_ns, stop_and_restore, 0, 0);

@@ -277,7 +277,7 @@ static void count_lead(struct world *world, const struct host *host) {
     if (!host->waited) {
         const struct lock_record *record = &world->store.record;
         bool ours = record->present && same_nonce(record->nonce, host->book.nonce);
-        enum prior prior = ours ? record->kept : host->cas.lock.prior;
+        enum prior prior = ours ? record->kept : host->cas.lease.prior;
         stat = prior == PRIOR_CLEAN ? STAT_LEADS_CLEAN : STAT_LEADS_END;
         stat = world->plan.efficiency ? STAT_LEADS_EFFICIENCY : stat;
     } else if (host->election.shortcut_ns != NEVER_NS) {

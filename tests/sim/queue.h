@@ -2,7 +2,7 @@
 #define GAVEL_SIM_QUEUE_H
 
 #include "model_store.h"
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 
 struct world;
 struct message;

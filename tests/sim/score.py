@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Mutation score of the simulators. Plants mistakes in the core, in Redlock's rounds, in the lock on a
+"""Mutation score of the simulators. Plants mistakes in the core, in Redlock's rounds, in the lease on a
 compare-and-swap record, in scheduled jobs, in named locks, in the members and in the simulators' own models, and checks
 that each one is found.
 
@@ -44,7 +44,7 @@ FLAGS = ['-std=c11', '-O1', '-D_GNU_SOURCE', f'-I{SIDECAR}', f'-I{ROOT}', f'-I{S
 TIME_FACTOR = 10  # how much more CPU time a program may use than without a mistake
 TIME_MIN_S = 30
 
-CORE = [*(SIDECAR / 'election').glob('*.c'), SIDECAR / 'store' / 'kv' / 'cas_lock.c',
+CORE = [*(SIDECAR / 'election').glob('*.c'), SIDECAR / 'store' / 'kv' / 'cas_lease.c',
         *(SIDECAR / 'store' / 'redlock' / f'{name}.c' for name in ('quorum', 'round'))]
 MODELS = list(SIM.glob('*.c'))
 JOBS = [*(path for path in (SIDECAR / 'jobs').glob('*.c') if path.name != 'dialogue.c'),
@@ -58,7 +58,7 @@ GROUP = {f'members-{path.name}': path for path in (SIDECAR / 'members').glob('*.
 KV = {f'kv-{name}.c': SIDECAR / 'store' / 'kv' / f'{name}.c' for name in ('items', 'locks', 'pace', 'plan', 'turns')}
 SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS}, **GROUP, **KV}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
-              *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lock', 'quorum', 'round'))]
+              *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lease', 'quorum', 'round'))]
 LOCKS_UNIT = {'test_session.c': UNIT / 'locks' / 'test_session.c'}
 LOCKS_UNIT_PARTS = {'queues.c', 'session.c', 'watch.c', 'lock_table.c', 'lock_text.c', 'kv-items.c', 'kv-plan.c',
                     'error.c', 'lease.c', 'memory.c', 'parse.c', 'text.c'}
@@ -71,7 +71,7 @@ PARTS = {'sim': {path.name for path in MODELS} - VOTES | ELECTION | GROUP.keys()
          'locks': {path.name for path in LOCKS} | KV.keys()}
 # Linked, but not tested there.
 BORROWED = {'locks': {'clocks.c', 'lease.c', 'memory.c', 'parse.c', 'queue.c', 'text.c', 'trap.c'}}
-CAS = {'cas_lock.c', *(path.name for path in SIM.glob('cas_*.c'))}  # only `sim --cas` runs these
+CAS = {'cas_lease.c', *(path.name for path in SIM.glob('cas_*.c'))}  # only `sim --cas` runs these
 VOTING = {'quorum.c', 'round.c'}  # only `votes` runs these
 
 # Each promise, as in the text of a violation, and a mistake that breaks it.
@@ -269,7 +269,7 @@ class Score:
         changes = [change for change in changes if change[0] not in OF_MEMBERS | ON_KV | BY_LOCKS_UNIT]
         files = {file for change in changes for file in change[1::3]}
         if CAS & files:
-            self.healthy('sim', lambda: self.play('sim', 'whole', {'cas_lock.c': self.objects['cas_lock.c']}))
+            self.healthy('sim', lambda: self.play('sim', 'whole', {'cas_lease.c': self.objects['cas_lease.c']}))
         for program in PARTS:
             if PARTS[program] & (files - CAS):
                 self.healthy(program, lambda program=program: self.play(program, 'whole', {}))

@@ -8,7 +8,7 @@
  *       [--least N]                     ... but at least N
  *   sim --beside FROM COUNT             several elections in one process, which must behave as if
  *                                       each ran alone
- *   sim ... --cas                       on a compare-and-swap record, with store/kv/cas_lock.c
+ *   sim ... --cas                       on a compare-and-swap record, with store/kv/cas_lease.c
  *   sim ... --sessions                  only on a lock that belongs to a connection
  *   sim ... --lasting                   the only fault is in one host's link, and it lasts
  *   sim ... --members                   hosts also run the members' group, with its own faults

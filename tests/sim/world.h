@@ -90,7 +90,7 @@ struct sim_seat {
 /* The store of a process on a compare-and-swap record. */
 struct cas_client {
     struct cas_config config;
-    struct cas_lock lock;
+    struct cas_lease lease;
     struct patience patience;
     int exchange;                  /* number of the last read or write */
     struct cas_message request;    /* ... its contents */

@@ -6,7 +6,7 @@
 #include "store/etcd/lock_keys.h"
 #include "store/etcd/paste.h"
 #include "store/etcd/value.h"
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 
 #include <inttypes.h>
 #include <stdio.h>

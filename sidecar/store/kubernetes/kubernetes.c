@@ -59,14 +59,14 @@ static void on_written(void *call, const struct rest_reply *reply) {
 
 static void transact_lease(const struct leases *leases, struct kv_call *call) {
     const struct store_setup *setup = &call->kv->base.setup;
-    const struct cas_lock *lock = call->lease;
-    const char *name = setup->elections[lock->request.election];
+    const struct cas_lease *lease = call->lease;
+    const char *name = setup->elections[lease->request.election];
     if (kv_items_are_empty(&call->txn->changes)) {
         leases_get(leases, name, kv_rest_request(call, on_read));
         return;
     }
-    json_t *changes = kube_lease_format(&lock->writing, setup->margin_ns, clock_now().real_ns);
-    leases_write(leases, name, lock->record.version, changes, kv_rest_request(call, on_written));
+    json_t *changes = kube_lease_format(&lease->writing, setup->margin_ns, clock_now().real_ns);
+    leases_write(leases, name, lease->record.version, changes, kv_rest_request(call, on_written));
 }
 
 static void on_watch_message(void *watch, const json_t *json) {

@@ -2,7 +2,7 @@
 #define GAVEL_STORE_KUBERNETES_LEASE_H
 
 #include "kubernetes/api.h"
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 
 /*
  * Lease objects: requests for them, and how one holds the record of an election.

@@ -1,11 +1,11 @@
 # The rules for an election are pure, so that the simulator can drive them.
-add_library(gavel_cas_lock STATIC cas_lock.c)
-target_link_libraries(gavel_cas_lock PUBLIC gavel_flags)
+add_library(gavel_cas_lease STATIC cas_lease.c)
+target_link_libraries(gavel_cas_lease PUBLIC gavel_flags)
 
 # A store on a server with conditional writes. It knows no protocol.
 add_library(gavel_store_kv STATIC cas_text.c elections.c items.c locks.c pace.c plan.c records.c
     store.c turns.c)
-target_link_libraries(gavel_store_kv PUBLIC gavel_cas_lock gavel_store_common)
+target_link_libraries(gavel_store_kv PUBLIC gavel_cas_lease gavel_store_common)
 
 add_library(gavel_store_kv_rest STATIC rest.c)
 target_link_libraries(gavel_store_kv_rest PUBLIC gavel_store_kv)

@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_KV_CAS_TEXT_H
 #define GAVEL_STORE_KV_CAS_TEXT_H
 
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 
 /* An election's record as text: as a whole, and member by member for a store with its own format.
  */

@@ -16,7 +16,7 @@
 
 struct kv_election {
     struct kv_watch watch; /* the first member */
-    struct cas_lock lock;
+    struct cas_lease lease;
     struct exchange *exchange; /* NULL: no call is in flight */
     struct timer wake_timer;
     int64_t watch_started_ns;
@@ -62,7 +62,7 @@ static struct cas_record take_record(struct kv_view *view, const char *key) {
 
 static void stop_watch(struct kv_election *election) {
     struct kv_watch *watch = &election->watch;
-    election->lock.last_event_ns = 0;
+    election->lease.last_event_ns = 0;
     if (watch->stream != NULL) {
         watch->kv->ops->cancel(watch->stream);
         watch->stream = NULL;
@@ -82,7 +82,7 @@ static void start_watch(struct kv_election *election) {
     bool from_now = election->watch_failed && watch->version_in_doubt;
     watch->version_in_doubt = !from_now;
     election->watch_started_ns = now_ns;
-    watch->stream = kv->ops->watch(watch, from_now ? "" : election->lock.record.version);
+    watch->stream = kv->ops->watch(watch, from_now ? "" : election->lease.record.version);
     kv->elections->watches++;
 }
 
@@ -90,7 +90,7 @@ static void on_watch_ended(struct kv_watch *watch, bool refused) {
     struct kv_election *election = (struct kv_election *)watch;
     bool first = !election->watch_failed;
     watch->kv->elections->watches--;
-    election->lock.last_event_ns = 0;
+    election->lease.last_event_ns = 0;
     election->watch_failed = true;
     if (!refused) {
         if (first) {
@@ -103,14 +103,14 @@ static void on_watch_ended(struct kv_watch *watch, bool refused) {
 /* A request has had trouble. The watch's connection probably has the same, unless it has reported
  * something since the request was made. */
 static void doubt_watch(struct kv_election *election) {
-    if (election->lock.last_event_ns <= election->lock.requested_ns) {
+    if (election->lease.last_event_ns <= election->lease.requested_ns) {
         stop_watch(election);
     }
 }
 
 static void wake(const struct kv_election *election) {
     const struct kv *kv = election->watch.kv;
-    const struct cas_record *record = &election->lock.record;
+    const struct cas_record *record = &election->lease.record;
     struct store_event event = {.type = STORE_WAKE,
                                 .election = (size_t)(election - kv->elections->all),
                                 .clean = record->state == CAS_RELEASED};
@@ -138,7 +138,7 @@ static int64_t spread_ns(const struct kv_election *election) {
 void kv_lease_watched(struct kv_watch *watch, const struct cas_record *record) {
     struct kv_election *election = (struct kv_election *)watch;
     watch->version_in_doubt = false;
-    if (!cas_watched(&election->lock, record, clock_now())) {
+    if (!cas_watched(&election->lease, record, clock_now())) {
         return;
     }
     int64_t pause_ns = spread_ns(election);
@@ -181,18 +181,18 @@ static bool reply(struct kv_election *election, const struct cas_action *action)
 }
 
 static void transact(struct exchange *exchange, enum cas_action_type type) {
-    const struct cas_lock *lock = &exchange->election->lock;
+    const struct cas_lease *lease = &exchange->election->lease;
     const char *key = exchange->election->watch.key;
     struct kv_txn *txn = &exchange->txn;
     kv_txn_finish(txn);
     kv_items_put(&txn->reads, ITEM_KEY, key, NULL);
     if (type == CAS_WRITE) {
         char text[CAS_TEXT_MAX];
-        bool absent = lock->record.state == CAS_ABSENT;
+        bool absent = lease->record.state == CAS_ABSENT;
         kv_items_put_text(&txn->expected, ITEM_KEY, key,
-                          absent ? NULL : cas_text_format(&lock->record, text));
-        kv_items_put_text(&txn->changes, ITEM_KEY, key, cas_text_format(&lock->writing, text));
-        exchange->racing = lock->request.op == OP_ACQUIRE;
+                          absent ? NULL : cas_text_format(&lease->record, text));
+        kv_items_put_text(&txn->changes, ITEM_KEY, key, cas_text_format(&lease->writing, text));
+        exchange->racing = lease->request.op == OP_ACQUIRE;
     }
     exchange->request.kv->ops->transact(&exchange->request);
 }
@@ -200,13 +200,13 @@ static void transact(struct exchange *exchange, enum cas_action_type type) {
 static void advance(struct exchange *exchange, const struct cas_record *record, bool written,
                     bool rerouted) {
     struct kv_election *election = exchange->election;
-    struct cas_lock *lock = &election->lock;
+    struct cas_lease *lease = &election->lease;
     struct kv *kv = exchange->request.kv;
     struct instant now = clock_now();
     kv->elections->round_trip_ns =
-        min_i64(kv->elections->round_trip_ns, now.boot_ns - lock->sent.boot_ns);
-    struct cas_action action = cas_answered(lock, record, written, now);
-    kv->slow = now.boot_ns < lock->slow_until_ns;
+        min_i64(kv->elections->round_trip_ns, now.boot_ns - lease->sent.boot_ns);
+    struct cas_action action = cas_answered(lease, record, written, now);
+    kv->slow = now.boot_ns < lease->slow_until_ns;
     if (rerouted) {
         doubt_watch(election);
     }
@@ -214,7 +214,7 @@ static void advance(struct exchange *exchange, const struct cas_record *record, 
         transact(exchange, action.type);
         return;
     }
-    bool wrote = action.reply.outcome == OUTCOME_YES && lock->writes > 0;
+    bool wrote = action.reply.outcome == OUTCOME_YES && lease->writes > 0;
     if (wrote) {
         election->lost_races = 0;
     } else if (exchange->racing && election->lost_races < SPREAD_DOUBLINGS_MAX) {
@@ -253,7 +253,7 @@ static void on_refused(struct kv_call *call, const char *why) {
 
 static void on_failed(struct kv_call *call, struct store_event *failure) {
     struct kv_election *election = ((struct exchange *)call)->election;
-    struct cas_action action = cas_failed(&election->lock, failure->reply.reason);
+    struct cas_action action = cas_failed(&election->lease, failure->reply.reason);
     failure->reply.outcome = action.reply.outcome;
     failure->reply.sent = action.reply.sent;
     if (!failure->reply.overloaded) {
@@ -276,12 +276,12 @@ void kv_elections_start(struct kv_elections *elections, struct store_call *call)
                                          .kind = CALL_LEASE,
                                          .lane = call->lane,
                                          .txn = &exchange->txn,
-                                         .lease = &election->lock,
+                                         .lease = &election->lease,
                                          .deadline_ns = call->deadline_ns,
                                          .patience_ns = call->request.patience_ns,
                                          .urgent = call->request.op != OP_ACQUIRE,
                                          .caller = &caller};
-    struct cas_action action = cas_submit(&election->lock, &call->request, call->called);
+    struct cas_action action = cas_submit(&election->lease, &call->request, call->called);
     if (action.type != CAS_REPLY) {
         transact(exchange, action.type);
         return;
@@ -306,7 +306,7 @@ struct kv_elections *kv_elections_create(struct kv *kv) {
         struct kv_election *election = &elections->all[i];
         election->watch = (struct kv_watch){
             .kv = kv, .key = setup->elections[i], .saw = on_watch_message, .ended = on_watch_ended};
-        election->lock.config = &elections->config;
+        election->lease.config = &elections->config;
         timer_init(&election->wake_timer, setup->loop, &kv->base.handles, on_wake_timer, election);
     }
     return elections;
@@ -314,7 +314,7 @@ struct kv_elections *kv_elections_create(struct kv *kv) {
 
 void kv_elections_forget(struct kv_elections *elections) {
     for (size_t i = 0; i < elections->count; i++) {
-        elections->all[i].lock.first_seen_ns = 0;
+        elections->all[i].lease.first_seen_ns = 0;
     }
 }
 

@@ -1,12 +1,12 @@
 #ifndef GAVEL_STORE_KV_ELECTIONS_H
 #define GAVEL_STORE_KV_ELECTIONS_H
 
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 #include "store/kv/kv.h"
 
 /*
- * Runs the rules of cas_lock.h for each election. Their reads and writes become transactions on one
- * key, whose value has the format of cas_text.h. A follower also watches that key, and is woken
+ * Runs the rules of cas_lease.h for each election. Their reads and writes become transactions on
+ * one key, whose value has the format of cas_text.h. A follower also watches that key, and is woken
  * when the lock is free.
  */
 struct kv_elections *kv_elections_create(struct kv *kv);

@@ -8,7 +8,7 @@
  * A whole store on a key-value server with conditional writes. The store implements kv_ops, and
  * only translates requests and replies. This folder has the rest:
  *
- *     elections.c   runs the rules of cas_lock.h on the key ELECTION
+ *     elections.c   runs the rules of cas_lease.h on the key ELECTION
  *     records.c     keeps each small record in the key ELECTION/RECORD
  *     locks.c       keeps the table of named locks as the items that items.h describes
  *
@@ -22,7 +22,7 @@
 struct kv;
 struct kv_call;
 struct kv_watch;
-struct cas_lock;
+struct cas_lease;
 
 /* No election begins with "_", so a store can keep the table of named locks below this key. */
 #define KV_LOCKS_KEY "_locks"
@@ -125,11 +125,11 @@ struct kv_call {
      * changes is in all three. Only a trial has changes and expects nothing. A plain read may have
      * more than kv_ops.keys_max keys. */
     const struct kv_txn *txn;
-    const struct kv_view *view;   /* CALL_LOCKS: a write is for the table with this birth */
-    const struct cas_lock *lease; /* CALL_LEASE: `record.version` is the version last seen */
-    int64_t deadline_ns;          /* BOOTTIME */
-    int64_t patience_ns;          /* as in store_request */
-    bool urgent;                  /* it should not queue behind other requests */
+    const struct kv_view *view;    /* CALL_LOCKS: a write is for the table with this birth */
+    const struct cas_lease *lease; /* CALL_LEASE: `record.version` is the version last seen */
+    int64_t deadline_ns;           /* BOOTTIME */
+    int64_t patience_ns;           /* as in store_request */
+    bool urgent;                   /* it should not queue behind other requests */
     bool trial; /* change nothing, but fail if the login may not make these changes */
     const struct kv_caller *caller;
 };

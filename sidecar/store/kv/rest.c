@@ -2,7 +2,7 @@
 
 #include "base/clock.h"
 #include "base/text.h"
-#include "store/kv/cas_lock.h"
+#include "store/kv/cas_lease.h"
 
 #include <string.h>
 

@@ -2,7 +2,7 @@
 
 #include "base/log.h"
 #include "base/memory.h"
-#include "store/local/lock.h"
+#include "store/local/lease.h"
 #include "store/local/table_file.h"
 #include "store/local/watch.h"
 #include "store/local/worker.h"
@@ -20,16 +20,16 @@
 #define WAKE_DELAY_NS (3 * NS_PER_MS)
 #define SECOND_WAKE_NS (20 * NS_PER_MS)
 
-/* One election. While `job_running`, the thread pool owns `lock` and `job`. */
+/* One election. While `job_running`, the thread pool owns `lease` and `job`. */
 struct slot {
     struct local_store *store;
     size_t election;
-    struct lock lock;
+    struct local_lease lease;
     struct lock_file_id seen; /* the last known lock file; zeros: none yet */
 
     struct local_worker worker;
     bool job_running;
-    struct lock_job job;
+    struct local_lease_job job;
 
     struct timer wake; /* sends the next WAKE */
     bool wake_clean;
@@ -49,32 +49,32 @@ static void log_note(struct local_store *store, const struct slot *slot) {
     uint64_t suppressed;
     if (slot->job.note.text[0] != '\0' &&
         log_allow(&store->problem_limit, LOG_EVERY_MS, &suppressed)) {
-        log_event(LOG_WARN, "store-file", LOG_TEXT("election", slot->lock.election),
+        log_event(LOG_WARN, "store-file", LOG_TEXT("election", slot->lease.election),
                   LOG_TEXT("text", slot->job.note.text), LOG_NUMBER("suppressed", suppressed));
     }
 }
 
 static void prepare_job(struct local_worker *worker, const struct store_call *call) {
     struct slot *slot = worker->context;
-    slot->job = (struct lock_job){.request = call->request};
+    slot->job = (struct local_lease_job){.request = call->request};
     slot->job_running = true;
 }
 
 static void run_job(struct local_worker *worker) {
     struct slot *slot = worker->context;
-    lock_run_job(&slot->lock, &slot->job);
+    local_lease_run_job(&slot->lease, &slot->job);
 }
 
 static void finish_job(struct local_worker *worker, struct store_call *call) {
     struct slot *slot = worker->context;
     struct local_store *store = slot->store;
     if (store->base.handles.closing) {
-        lock_drop(&slot->lock);
+        local_lease_drop(&slot->lease);
         return;
     }
     watch_read(&store->watch); /* while wake() can still ignore the events of this job */
     slot->job_running = false;
-    if (slot->lock.fd >= 0) {
+    if (slot->lease.fd >= 0) {
         timer_stop(&slot->wake); /* the lock is ours */
     }
     log_note(store, slot);
@@ -107,7 +107,7 @@ static struct slot *find_slot(struct local_store *store, const char *file) {
     }
     length -= suffix;
     for (size_t i = 0; i < store->base.setup.election_count; i++) {
-        const char *name = store->slots[i].lock.election;
+        const char *name = store->slots[i].lease.election;
         if (strncmp(name, file, length) == 0 && name[length] == '\0') {
             return &store->slots[i];
         }
@@ -130,7 +130,7 @@ static void on_wake(struct timer *timer) {
 /* Sends WAKEs from a timer, because callbacks of the watch must not close the store. */
 static void wake(struct slot *slot, bool clean, int64_t after_ns, unsigned count) {
     bool releasing = slot->job_running && slot->job.request.op == OP_RELEASE;
-    bool holding = !slot->job_running && slot->lock.fd >= 0;
+    bool holding = !slot->job_running && slot->lease.fd >= 0;
     if (releasing || holding) {
         return;
     }
@@ -197,7 +197,7 @@ static struct store *local_open(const struct store_setup *setup, struct error *e
         struct slot *slot = &store->slots[i];
         slot->store = store;
         slot->election = i;
-        lock_init(&slot->lock, &store->directory, &store->base.setup, setup->elections[i]);
+        local_lease_init(&slot->lease, &store->directory, &store->base.setup, setup->elections[i]);
         slot->worker = new_worker(store, &lease_job, slot);
         timer_init(&slot->wake, setup->loop, &store->base.handles, on_wake, slot);
     }
@@ -217,7 +217,7 @@ static void local_lock_space(const struct store *base, size_t election, char *te
         return;
     }
     snprintf(text, size, "%jx:%ju%s/%s.lock", (uintmax_t)slot->seen.device,
-             (uintmax_t)slot->seen.inode, store->directory.folder, slot->lock.election);
+             (uintmax_t)slot->seen.inode, store->directory.folder, slot->lease.election);
 }
 
 /* Frees all locks before it returns, except those of running jobs. They are freed when the job
@@ -228,7 +228,7 @@ static void local_close(struct store *base) {
         struct slot *slot = &store->slots[i];
         local_worker_abandon(&slot->worker);
         if (!slot->job_running) {
-            lock_drop(&slot->lock);
+            local_lease_drop(&slot->lease);
         }
         timer_close(&slot->wake);
     }

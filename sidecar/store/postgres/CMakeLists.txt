@@ -16,8 +16,8 @@ endforeach()
 file(CONFIGURE OUTPUT ${tables_c} CONTENT "${tables_text}" @ONLY)
 
 add_library(gavel_store_postgres STATIC
-    ${tables_c} batches.c cancel.c commit.c connection.c crowd.c failure.c key.c link.c lock_check.c
-    lock_connection.c named_locks.c named_reply.c options.c paste.c poll.c pool.c postgres.c request.c route.c
+    ${tables_c} batches.c cancel.c commit.c connection.c crowd.c failure.c key.c link.c lease_check.c
+    lease_connection.c named_locks.c named_reply.c options.c paste.c poll.c pool.c postgres.c request.c route.c
     sighting.c sql.c sql_batch.c sql_keys.c sql_poll.c sql_steps.c sql_text.c table.c url.c)
 target_link_libraries(gavel_store_postgres PUBLIC
     gavel_flags gavel_election gavel_store_common PkgConfig::LIBUV PkgConfig::LIBPQ PkgConfig::LIBCRYPTO)

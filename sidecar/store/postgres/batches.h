@@ -21,7 +21,7 @@ struct pg_batches {
     struct pg_creation creation;
     bool room_is_hidden; /* the server refuses to tell how many connections are left */
     struct instant sent;
-    char server[SERVER_ID_MAX]; /* at the other end of the lock connection at that time */
+    char server[SERVER_ID_MAX]; /* at the other end of the lease connection at that time */
 };
 
 /* Becomes a client of `pool`. The caller adds calls to `queue`, and ends those that time out. */
@@ -29,7 +29,7 @@ void pg_batches_init(struct pg_batches *batches, struct pg_pool *pool);
 /* Call it before pg_pool_acquire(). It may end batches of advice, and so call back. */
 void pg_batches_prepare(struct pg_batches *batches);
 /* Sends the next message for the oldest batch. The records must have acquired a
- * connection. Peer and round trip are those of a lock connection that is up. */
+ * connection. Peer and round trip are those of a lease connection that is up. */
 void pg_batches_send(struct pg_batches *batches, const struct pg_peer *peer, int64_t round_trip_ns);
 /* These end batches with UNSURE. */
 void pg_batches_fail(struct pg_batches *batches, struct store_call *call, enum pg_failure failure,

@@ -6,7 +6,7 @@
 #include "store/postgres/sql.h"
 
 /*
- * A connection to the primary, and the search for a new one. The elections (lock_connection.c) and
+ * A connection to the primary, and the search for a new one. The elections (lease_connection.c) and
  * the named locks (named_locks.c) each have one. The owner decides when to open a new link. It may
  * do so while the old one is still open, because a silent link may be dead or only slow.
  *

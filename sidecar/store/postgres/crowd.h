@@ -8,7 +8,7 @@
  * Counts the candidates, so that many followers cost the server little more than a few. Only the
  * load and the speed of a takeover depend on the count. This file does no I/O.
  *
- * Each message on a lock connection has a comment that stands for its set of elections, and
+ * Each message on a lease connection has a comment that stands for its set of elections, and
  * pg_stat_get_activity() shows the last message of each session. That needs no write and no lock.
  * It misses the sidecars of another role or with another set of elections.
  *

@@ -238,7 +238,7 @@ static void after_check(struct pg_named_locks *named, struct pg_named_request *r
     char text[PG_TEXT_MAX];
     enum pg_table_state state = pg_table_check(&pg_lock_table, named->params, role, reply, text);
     bool must_wait = pg_table_must_wait(&pg_lock_table, named->params, state, text);
-    if (named->params->setup->election_count == 0) { /* else lock_check.c does it */
+    if (named->params->setup->election_count == 0) { /* else lease_check.c does it */
         (void)pg_table_report_exposed(reply, &named->exposed_limit);
     }
     named->table = state == PG_TABLE_GOOD ? PG_NAMED_GOOD : PG_NAMED_UNCHECKED;

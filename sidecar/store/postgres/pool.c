@@ -227,7 +227,7 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
     pg_link_close(&entry->link);
     entry->client = NULL;
     entry->error.failed = false;
-    /* The lock connection may stay open for long after its password has changed. */
+    /* The lease connection may stay open for long after its password has changed. */
     if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL) {
         (void)setup->on_refused(setup->context);
     }
@@ -266,7 +266,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     struct pg_pool *pool = entry->pool;
     struct pg_pool_client *client = entry->client;
     const PGresult *result = pg_find_result(reply, "row");
-    /* The reply comes from another server than that of the lock connection. */
+    /* The reply comes from another server than that of the lease connection. */
     bool elsewhere =
         result != NULL && PQntuples(result) == 1 && !pg_is_true(pg_value(result, 0, "here"));
     bool read_only = reply->failed && strcmp(reply->sqlstate, "25006") == 0;

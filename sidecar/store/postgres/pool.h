@@ -7,8 +7,8 @@
 
 /*
  * A pool of at most two connections, for all statements about elections and records that may have
- * to wait. This keeps them off the lock connection, where they would delay renewals. A connection
- * opens on demand, to the address of the lock connection, and closes when it is idle, unless it is
+ * to wait. This keeps them off the lease connection, where they would delay renewals. A connection
+ * opens on demand, to the address of the lease connection, and closes when it is idle, unless it is
  * held.
  *
  * The pool has two clients: the elections' rows, and the small records. They normally share one
@@ -74,7 +74,7 @@ struct pg_pool {
     void (*changed)(void *context);   /* waiting clients should call pg_pool_acquire() again */
     void (*read_only)(void *context); /* the server has refused a write for that reason */
     void *context;
-    int64_t round_trip_ns; /* of the lock connection; the owner keeps it up to date */
+    int64_t round_trip_ns; /* of the lease connection; the owner keeps it up to date */
 
     struct pg_pool_entry entries[PG_POOL_SIZE];
     struct timer timer;

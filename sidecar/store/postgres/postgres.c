@@ -9,7 +9,7 @@
 #include "store/call.h"
 #include "store/postgres/batches.h"
 #include "store/postgres/crowd.h"
-#include "store/postgres/lock_connection.h"
+#include "store/postgres/lease_connection.h"
 #include "store/postgres/named_locks.h"
 #include "store/postgres/paste.h"
 #include "store/postgres/request.h"
@@ -28,12 +28,12 @@
  */
 struct pg_store;
 
-/* A lock connection and its elections [first, first + count), which all lose their locks with
+/* A lease connection and its elections [first, first + count), which all lose their locks with
  * it. */
 struct pg_session {
     struct pg_store *store;
     size_t first, count;
-    struct pg_lock_connection connection;
+    struct pg_lease_connection connection;
     struct pg_peer peer;
     uint32_t number;                /* counts the connections, see lock_row.connection */
     struct pg_lock_message message; /* the last one */
@@ -146,7 +146,7 @@ static void send_soon(struct pg_store *store) {
 
 /* Small records. */
 
-/* The lock connection to whose server the next batch goes. NULL: there is no batch. */
+/* The lease connection to whose server the next batch goes. NULL: there is no batch. */
 static struct pg_session *session_for_batch(struct pg_store *store) {
     const struct store_call *call = store_call_first(&store->batches.queue);
     return call != NULL ? session_for(store, call->request.election) : NULL;
@@ -159,7 +159,7 @@ static void send_batch(struct pg_store *store) {
     }
     struct pg_session *session = session_for_batch(store);
     if (session != NULL) {
-        (void)pg_lock_acquire(&session->connection); /* connects */
+        (void)pg_lease_acquire(&session->connection); /* connects */
     }
     bool ready = session != NULL && session->connection.up;
     if (pg_pool_acquire(&store->pool, PG_CLIENT_RECORDS,
@@ -169,7 +169,7 @@ static void send_batch(struct pg_store *store) {
     }
 }
 
-/* Losing a lock connection. */
+/* Losing a lease connection. */
 
 /* Sends LOST to every election that held its lock on this connection. */
 static void publish_lost(struct pg_session *session, const char *text) {
@@ -182,7 +182,7 @@ static void publish_lost(struct pg_session *session, const char *text) {
         store->elections[i].grant.held = false;
         event.reply.outcome = OUTCOME_NO;
         event.reply.reason = REASON_STORE_UNREACHABLE;
-        event.reply.terminated = pg_lock_was_terminated(&session->connection);
+        event.reply.terminated = pg_lease_was_terminated(&session->connection);
         event.reply.sent = clock_now();
         event.reply.expires_in_ns = -1;
         (void)snprintf(event.text, sizeof event.text, "%s", text);
@@ -226,8 +226,8 @@ static void apply_decision(struct pg_store *store, size_t election, struct pg_de
         send_unsure(store, election, decision.reason, decision.text);
         break;
     case PG_NEXT_DISCONNECT:
-        pg_lock_disconnect(&session_for(store, election)->connection, PG_FAILURE_OTHER,
-                           decision.text);
+        pg_lease_disconnect(&session_for(store, election)->connection, PG_FAILURE_OTHER,
+                            decision.text);
         break;
     }
 }
@@ -265,7 +265,7 @@ static void collect_jobs(struct pg_session *session, struct instant now) {
     message->depth = may_poll ? PG_DEPTH_KEY : PG_DEPTH_FULL;
     for (size_t i = session->first; i < session->first + session->count; i++) {
         struct pg_election *election = &store->elections[i];
-        if (pg_request_needs_lock_connection(&election->op)) {
+        if (pg_request_needs_lease_connection(&election->op)) {
             election->op.request.watch &= pg_allows_notes(&store->params, &session->peer);
             message->watch |= election->op.request.watch;
             enum pg_depth depth =
@@ -296,7 +296,7 @@ static int64_t send_due_ns(const struct pg_session *session) {
     int64_t oldest_ns = NEVER_NS;
     for (size_t i = session->first; i < session->first + session->count; i++) {
         const struct pg_election *election = &store->elections[i];
-        if (pg_request_needs_lock_connection(&election->op)) {
+        if (pg_request_needs_lease_connection(&election->op)) {
             queued = true;
             releases = releases || election->op.request.op == OP_RELEASE;
         } else if (election->grant.held && election->op.stage == PG_STAGE_IDLE) {
@@ -320,7 +320,7 @@ static int64_t send_locks(struct pg_session *session) {
     const struct pg_params *params = &session->store->params;
     const struct pg_lock_message *message = &session->message;
     int64_t due_ns = send_due_ns(session);
-    if (due_ns == NEVER_NS || !pg_lock_acquire(&session->connection)) {
+    if (due_ns == NEVER_NS || !pg_lease_acquire(&session->connection)) {
         return NEVER_NS;
     }
     struct instant now = clock_now();
@@ -345,7 +345,7 @@ static int64_t send_locks(struct pg_session *session) {
         pg_crowd_add_count(crowd, &sql, &session->peer, message->depth);
         pg_sql_poll(&sql, params, &session->peer, message, session->statement);
     }
-    pg_lock_send(&session->connection, &sql, holds_any(session));
+    pg_lease_send(&session->connection, &sql, holds_any(session));
     return NEVER_NS;
 }
 
@@ -395,9 +395,9 @@ static void on_changed(void *context) {
 static void on_read_only(void *context) {
     struct pg_store *store = context;
     for (size_t i = 0; i < store->session_count && !store->base.handles.closing; i++) {
-        struct pg_lock_connection *connection = &store->sessions[i].connection;
+        struct pg_lease_connection *connection = &store->sessions[i].connection;
         if (connection->up) {
-            pg_lock_disconnect(connection, PG_FAILURE_WRONG_SERVER, PG_READ_ONLY);
+            pg_lease_disconnect(connection, PG_FAILURE_WRONG_SERVER, PG_READ_ONLY);
         }
     }
 }
@@ -425,12 +425,12 @@ static void on_rows_unreachable(void *context, const struct pg_reply *reply) {
     }
 }
 
-/* Events of a lock connection. */
+/* Events of a lease connection. */
 
 static void on_lost(void *context, enum pg_failure failure, const char *text) {
     struct pg_session *session = context;
     if (failure == PG_FAILURE_LOST && holds_any(session)) {
-        pg_lock_hurry(&session->connection); /* for a comeback */
+        pg_lease_hurry(&session->connection); /* for a comeback */
     }
     publish_lost(session, text);
     close_pool(session->store);
@@ -504,10 +504,10 @@ static void handle_error(struct pg_session *session, const struct pg_reply *repl
         apply_decision(session->store, jobs[i].election,
                        pg_request_lock_failed(election, &jobs[i], returned, reply));
     }
-    /* Reconnecting lets lock_check.c find a way around a feature that is refused now. */
+    /* Reconnecting lets lease_check.c find a way around a feature that is refused now. */
     bool refused = reply->failure != PG_FAILURE_TEMPORARY && !holds_any(session);
     if (session->connection.up && (refused || session->store->params.options->transaction)) {
-        pg_lock_disconnect(&session->connection, reply->failure, reply->text);
+        pg_lease_disconnect(&session->connection, reply->failure, reply->text);
     }
 }
 
@@ -517,8 +517,8 @@ static void handle_full_check(struct pg_session *session, const struct pg_reply 
     const PGresult *keys = pg_find_result(reply, "key");
     size_t count = session->message.count;
     if ((size_t)PQntuples(keys) != count) {
-        pg_lock_disconnect(&session->connection, PG_FAILURE_WRONG_SERVER,
-                           "unexpected reply: not one row per key");
+        pg_lease_disconnect(&session->connection, PG_FAILURE_WRONG_SERVER,
+                            "unexpected reply: not one row per key");
     }
     for (size_t row = 0; session->connection.up && row < count; row++) {
         size_t i = strtoul(pg_value(keys, (int)row, "key"), NULL, 10);
@@ -571,7 +571,7 @@ static void adapt_pool(const struct pg_session *session) {
 static void on_reply(void *context, const struct pg_reply *reply) {
     struct pg_session *session = context;
     struct pg_store *store = session->store;
-    struct pg_lock_connection *connection = &session->connection;
+    struct pg_lease_connection *connection = &session->connection;
     const char *problem = NULL;
     if (!reply->failed && session->message.depth >= PG_DEPTH_SERVER) {
         problem = check_session(session, pg_find_result(reply, "fact"));
@@ -579,7 +579,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     session->in_transaction = PQtransactionStatus(connection->base.link->conn) == PQTRANS_INTRANS;
     pg_crowd_read(&store->crowd, reply);
     if (problem != NULL) {
-        pg_lock_disconnect(connection, PG_FAILURE_WRONG_SERVER, problem);
+        pg_lease_disconnect(connection, PG_FAILURE_WRONG_SERVER, problem);
     } else if (session->message.depth != PG_DEPTH_FULL) {
         handle_poll(session, reply);
     } else if (reply->failed) {
@@ -683,8 +683,8 @@ static void on_may_connect(void *context) {
     continue_work(session->store);
 }
 
-static const struct pg_lock_events lock_events = {on_opened, on_failed,   on_lost,
-                                                  on_reply,  on_notified, on_may_connect};
+static const struct pg_lease_events lock_events = {on_opened, on_failed,   on_lost,
+                                                   on_reply,  on_notified, on_may_connect};
 
 /* Timeouts. */
 
@@ -692,7 +692,7 @@ static const struct pg_lock_events lock_events = {on_opened, on_failed,   on_los
 static void explain_timeout(const struct pg_session *session, bool waits_for_pool,
                             char text[PG_TEXT_MAX]) {
     if (!session->connection.up) {
-        pg_lock_why_down(&session->connection, text);
+        pg_lease_why_down(&session->connection, text);
     } else {
         pg_route_blame(session->connection.base.route,
                        waits_for_pool ? pg_pool_why_waiting(&session->store->pool)
@@ -760,7 +760,7 @@ static void postgres_start(struct store *base, struct store_call *call) {
         call->expire = expire_batch;
         store_call_enqueue(call, &store->batches.queue);
         send_soon(store);
-    } else { /* named locks, and so their trial, also work where lock_check.c refuses elections */
+    } else { /* named locks, and so their trial, also work where lease_check.c refuses elections */
         pg_named_locks_start(&store->named_locks, call);
     }
 }
@@ -807,7 +807,7 @@ static void postgres_free(struct store *base) {
 static void postgres_close(struct store *base) {
     struct pg_store *store = postgres_store(base);
     for (size_t i = 0; i < store->session_count; i++) {
-        pg_lock_close(&store->sessions[i].connection);
+        pg_lease_close(&store->sessions[i].connection);
     }
     pg_pool_close(&store->pool);
     pg_named_locks_close(&store->named_locks);
@@ -824,7 +824,7 @@ static void session_init(struct pg_session *session, struct pg_store *store, siz
     session->connection.params = &store->params;
     session->connection.events = &lock_events;
     session->connection.context = session;
-    pg_lock_init(&session->connection, &store->base.handles);
+    pg_lease_init(&session->connection, &store->base.handles);
 }
 
 static void pool_init(struct pg_store *store) {
@@ -920,7 +920,7 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
     store->base.setup.access = *access;
     pg_named_locks_reload(&store->named_locks);
     for (size_t i = 0; i < store->session_count && store->base.setup.election_count > 0; i++) {
-        pg_lock_reload(&store->sessions[i].connection);
+        pg_lease_reload(&store->sessions[i].connection);
     }
     return true;
 }

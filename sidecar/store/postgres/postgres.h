@@ -8,10 +8,10 @@
  * keeps the records. The manual shows how to find the leader in the database, and sidecar/README.md
  * shows which connection carries what.
  *
- * - All advisory locks share the lock connection; with --pg-lock transaction each has its own. A
+ * - All advisory locks share the lease connection; with --pg-lock transaction each has its own. A
  *   lock lives as long as its session. If the connection is lost, every election on it gets a LOST
  *   event at once.
- * - No statement on the lock connection ever waits. Tokens, the clean mark, probes that write and
+ * - No statement on the lease connection ever waits. Tokens, the clean mark, probes that write and
  *   the small records (batches.c) go through a second connection, see pool.h. It stays open if the
  *   candidates are few and the server has room (crowd.h), and otherwise opens when it is needed.
  * - Followers poll (poll.h), because a blocking wait would pin a snapshot and hold up vacuum. A

@@ -172,7 +172,7 @@ static enum pg_lock_action lock_action(const struct pg_election *election) {
     return released ? PG_UNLOCK : PG_PROBE;
 }
 
-bool pg_request_needs_lock_connection(const struct pg_op *op) {
+bool pg_request_needs_lease_connection(const struct pg_op *op) {
     return op->stage == PG_STAGE_LOCK_QUEUED ||
            (op->stage != PG_STAGE_IDLE && op->probe == PG_PROBE_QUEUED);
 }
@@ -183,7 +183,7 @@ struct pg_lock_job pg_request_send_lock(struct pg_election *election, struct ins
                               .action = PG_PROBE,
                               .held = election->grant.held,
                               .holder_pid = election->cache.holder_pid};
-    assert(pg_request_needs_lock_connection(op));
+    assert(pg_request_needs_lease_connection(op));
     election->checked_ns = now.boot_ns;
     memcpy(job.nonce, op->request.nonce, NONCE_BYTES);
     if (op->stage == PG_STAGE_LOCK_QUEUED) {
@@ -249,7 +249,7 @@ struct pg_row_job pg_request_send_row(struct pg_election *election, struct insta
     return job;
 }
 
-/* Replies from the lock connection. */
+/* Replies from the lease connection. */
 
 struct pg_decision pg_request_polled(struct pg_election *election, enum pg_depth depth,
                                      const struct pg_reply *reply, size_t i) {

@@ -9,17 +9,17 @@
  * One election's request and the grant it concerns. All decisions of the store are made here,
  * without I/O.
  *
- * A request waits for the lock connection or the second connection, and is then sent with the next
+ * A request waits for the lease connection or the second connection, and is then sent with the next
  * message. The reply ends the request or queues it again.
  *
  * A lease has room for only two slow round trips. So a renewal that needs the row sends its probe
- * on the lock connection at the same time, and succeeds when both have. Nor can a renewal wait
+ * on the lease connection at the same time, and succeeds when both have. Nor can a renewal wait
  * behind another election's message. So on a slow connection each message has an extra probe for
  * every other lock that is held, which answers a renewal that is queued in the meantime.
  */
 enum pg_stage {
     PG_STAGE_IDLE,
-    PG_STAGE_LOCK_QUEUED, /* waits for the lock connection */
+    PG_STAGE_LOCK_QUEUED, /* waits for the lease connection */
     PG_STAGE_LOCK_SENT,   /* part of the message in flight */
     PG_STAGE_ROW_QUEUED,  /* waits for the second connection */
     PG_STAGE_ROW_SENT,
@@ -42,7 +42,7 @@ struct pg_op {
     char text[PG_TEXT_MAX];
 };
 
-/* The lock held on the lock connection. */
+/* The lock held on the lease connection. */
 struct pg_grant {
     bool held;
     bool minted;      /* the token is committed */
@@ -64,7 +64,7 @@ struct pg_election {
     struct pg_grant grant;
     struct pg_op op;
     struct pg_poll_cache cache;
-    int64_t checked_ns; /* BOOTTIME of its last message on the lock connection */
+    int64_t checked_ns; /* BOOTTIME of its last message on the lease connection */
     bool mark_failed;   /* writing the clean mark failed: release without one */
     int foreign_pid;    /* backend that holds the lock without a row; 0: none */
     int64_t foreign_since_ns;
@@ -78,7 +78,7 @@ struct pg_decision {
         PG_NEXT_WAIT,       /* nothing: the request is queued, or has already ended */
         PG_NEXT_REPLY,      /* report `event`, completed with facts about the connection */
         PG_NEXT_UNSURE,     /* report UNSURE, with `reason` and `text` */
-        PG_NEXT_DISCONNECT, /* close the lock connection because of `text` */
+        PG_NEXT_DISCONNECT, /* close the lease connection because of `text` */
     } next;
     struct store_event event;
     enum election_reason reason;
@@ -91,7 +91,7 @@ static inline bool pg_renewals_need_row(const struct pg_params *params) {
 
 /* Queues a new request. `op` must be filled in. */
 void pg_request_begin(struct pg_election *election);
-bool pg_request_needs_lock_connection(const struct pg_op *op);
+bool pg_request_needs_lease_connection(const struct pg_op *op);
 /* These two are called just before the request's message is sent. */
 struct pg_lock_job pg_request_send_lock(struct pg_election *election, struct instant now);
 struct pg_row_job pg_request_send_row(struct pg_election *election, struct instant now,

@@ -155,7 +155,7 @@ static void add_standbys(struct pg_sql *sql, unsigned refused) {
                     " w.replay_lsn IS NOT NULL END)");
 }
 
-/* Facts that every message reads. lock_check.c finds out which of them are refused. */
+/* Facts that every message reads. lease_check.c finds out which of them are refused. */
 static void add_common_facts(struct pg_sql *sql, unsigned refused) {
     pg_sql_add(sql, "%s AS backend, ",
                feature_or(refused, PG_FEATURE_ACTIVITY,
@@ -338,7 +338,7 @@ void pg_sql_read_settings(struct pg_sql *sql) {
                     " 'tcp_user_timeout', 'transaction_timeout', 'search_path');");
 }
 
-/* The lock connection. */
+/* The lease connection. */
 
 void pg_sql_fact(struct pg_sql *sql, const char *nonce, unsigned refused) {
     pg_sql_add(sql, "SELECT '%s' AS fact, ", nonce);
@@ -523,7 +523,7 @@ void pg_sql_begin(struct pg_sql *sql, const struct pg_params *params) {
     pg_sql_add(sql, ";");
 }
 
-/* Whether the backend of the lock connection holds the key, as seen from this connection. This
+/* Whether the backend of the lease connection holds the key, as seen from this connection. This
  * proves that both reach the same server. */
 static void add_lock_held(struct pg_sql *sql, const struct pg_row_job *job) {
     pg_sql_add(sql,

@@ -114,8 +114,8 @@ struct pg_name {
     const char *name;
 };
 
-/* For lock_check.c, before anything is set or locked. pg_sql_facts() returns pid, backend,
- * recovery, read_only, version, identity, database, held, role and mark. lock_check.c checks the
+/* For lease_check.c, before anything is set or locked. pg_sql_facts() returns pid, backend,
+ * recovery, read_only, version, identity, database, held, role and mark. lease_check.c checks the
  * result of pg_sql_sequence(), and table.c that of pg_sql_table(). */
 void pg_sql_facts(struct pg_sql *sql, unsigned refused);
 void pg_sql_table(struct pg_sql *sql, const struct pg_params *params, const struct pg_table *table);
@@ -141,7 +141,7 @@ void pg_sql_settings(struct pg_sql *sql, const struct pg_params *params, unsigne
                      bool local);
 void pg_sql_read_settings(struct pg_sql *sql);
 
-/* Actions for one key on the lock connection. */
+/* Actions for one key on the lease connection. */
 enum pg_lock_action { PG_INSPECT, PG_TRY, PG_PROBE, PG_UNLOCK };
 struct pg_lock_job {
     const struct pg_name *name;
@@ -201,12 +201,12 @@ enum pg_row_action {
 };
 struct pg_row_job {
     const struct pg_name *name;
-    const struct pg_peer *peer; /* of the lock connection */
+    const struct pg_peer *peer; /* of the lease connection */
     char nonce[2 * NONCE_BYTES + 1];
     uint64_t seen_token;
     uint64_t token;
     const char *server; /* PG_ROW_MARK: the server that last confirmed the grant */
-    bool late;          /* PG_ROW_MARK: only while the lock connection holds the lock */
+    bool late;          /* PG_ROW_MARK: only while the lease connection holds the lock */
     bool clean;         /* PG_ROW_NOTIFY: the release wrote the clean mark */
 };
 void pg_sql_row(struct pg_sql *sql, const struct pg_params *params, enum pg_row_action action,
@@ -215,7 +215,7 @@ void pg_sql_row(struct pg_sql *sql, const struct pg_params *params, enum pg_row_
 void pg_sql_plan_mint(struct pg_sql *sql, const struct pg_params *params,
                       const struct pg_row_job *job);
 
-/* Transactions about small records. `peer` is that of the lock connection. Both return
+/* Transactions about small records. `peer` is that of the lease connection. Both return
  * row(here, now_us, role). The check adds pg_sql_table(). */
 void pg_sql_batch_check(struct pg_sql *sql, const struct pg_params *params,
                         const struct pg_peer *peer, const struct pg_table *table);
@@ -229,11 +229,11 @@ void pg_sql_batch(struct pg_sql *sql, const struct pg_params *params, const stru
 
 #define PG_VERSION_MIN 140000 /* PostgreSQL 14, the first with idle_session_timeout */
 #define PG_MESSAGES "warning" /* required value of `messages`, see pg_reply.warned */
-/* Begins each message on the lock connection. It tells followers that this sidecar keeps the
+/* Begins each message on the lease connection. It tells followers that this sidecar keeps the
  * promise of notes_extend_lease(), which those up to 0.4.0 don't. */
 #define PG_WATCHABLE "/* watchable */"
 #define PG_CHANNEL "gavel_released"
-#define PG_MARK "gavel.connection" /* a setting, see lock_check.h */
+#define PG_MARK "gavel.connection" /* a setting, see lease_check.h */
 /* Prefix of application_name for our sessions, unless the URL sets it. */
 #define PG_APPLICATION "gavel/"
 

@@ -21,14 +21,14 @@ static void check_written(json_t *lease, const struct cas_record *record) {
 
 static void take_over(json_t *lease, const struct cas_record *record) {
     static const struct cas_config config = {.identity = "b", .ttl_ns = 15 * NS_PER_S};
-    struct cas_lock lock = {.config = &config};
+    struct cas_lease state = {.config = &config};
     struct store_request request = {.op = OP_ACQUIRE, .nonce = {1}, .take = true};
     struct instant now = {NS_PER_S, NS_PER_S};
-    (void)cas_submit(&lock, &request, now);
-    struct cas_action action = cas_answered(&lock, record, false, now);
+    (void)cas_submit(&state, &request, now);
+    struct cas_action action = cas_answered(&state, record, false, now);
     if (action.type == CAS_REPLY) {
         now.boot_ns += record->ttl_ns;
-        action = cas_submit(&lock, &request, now);
+        action = cas_submit(&state, &request, now);
     }
     if (action.type == CAS_WRITE) {
         check_written(lease, &action.record);

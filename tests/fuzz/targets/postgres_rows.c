@@ -90,7 +90,7 @@ static void check_decision(const struct pg_election *election, const struct pg_d
     require(memchr(decision->event.text, '\0', sizeof decision->event.text) != NULL);
     require(memchr(decision->text, '\0', sizeof decision->text) != NULL);
     if (decision->next == PG_NEXT_WAIT) {
-        require(pg_request_needs_lock_connection(&election->op) ||
+        require(pg_request_needs_lease_connection(&election->op) ||
                 election->op.stage == PG_STAGE_ROW_QUEUED);
     }
     if (decision->next == PG_NEXT_REPLY && reply->outcome == OUTCOME_YES) {
@@ -135,7 +135,7 @@ static void play(struct pg_election *election, struct input *input) {
         reply.results[reply.count++] = last;
         static const char *const returned[] = {"t", "f", "null", ""};
         /* If it needs both connections, either may reply first. */
-        bool locks = pg_request_needs_lock_connection(&election->op) &&
+        bool locks = pg_request_needs_lease_connection(&election->op) &&
                      (election->op.stage != PG_STAGE_ROW_QUEUED || (flags & 64) == 0);
         struct instant now = {.boot_ns = (flags & 128) != 0 ? 2 * NS_PER_S : 1};
         struct pg_lock_job job = {0};

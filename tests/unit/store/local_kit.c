@@ -21,7 +21,7 @@ int local_kit_setup(void **state) {
     }
     for (size_t i = 0; i < 2; i++) {
         kit->setups[i] = (struct store_setup){.identity = names[i], .ttl_ns = KIT_TTL_NS};
-        lock_init(&kit->locks[i], &kit->directory, &kit->setups[i], "a");
+        local_lease_init(&kit->leases[i], &kit->directory, &kit->setups[i], "a");
     }
     *state = kit;
     return 0;
@@ -36,8 +36,8 @@ static int remove_one(const char *path, const struct stat *status, int type, str
 
 int local_kit_teardown(void **state) {
     struct local_kit *kit = *state;
-    lock_drop(&kit->locks[0]);
-    lock_drop(&kit->locks[1]);
+    local_lease_drop(&kit->leases[0]);
+    local_lease_drop(&kit->leases[1]);
     directory_finish(&kit->directory);
     nftw(kit->top, remove_one, 16, FTW_DEPTH | FTW_PHYS);
     free(kit);
@@ -50,31 +50,32 @@ struct store_request kit_request(unsigned nonce) {
     return request;
 }
 
-struct lock_job kit_do(struct lock *lock, enum store_op op, struct store_request request) {
-    struct lock_job job = {.request = request};
+struct local_lease_job kit_do(struct local_lease *lease, enum store_op op,
+                              struct store_request request) {
+    struct local_lease_job job = {.request = request};
     job.request.op = op;
-    lock_run_job(lock, &job);
+    local_lease_run_job(lease, &job);
     return job;
 }
 
-void kit_expect(const struct lock_job *job, enum outcome outcome) {
+void kit_expect(const struct local_lease_job *job, enum outcome outcome) {
     if (job->event.reply.outcome != outcome) {
         fail_msg("the reply is %d (%s), expected %d", (int)job->event.reply.outcome,
                  job->event.text, (int)outcome);
     }
 }
 
-struct lock_job kit_acquire(struct lock *lock, unsigned nonce) {
-    struct lock_job job = kit_do(lock, OP_ACQUIRE, kit_request(nonce));
+struct local_lease_job kit_acquire(struct local_lease *lease, unsigned nonce) {
+    struct local_lease_job job = kit_do(lease, OP_ACQUIRE, kit_request(nonce));
     kit_expect(&job, OUTCOME_YES);
     return job;
 }
 
-struct lock_job kit_release(struct lock *lock, unsigned nonce) {
+struct local_lease_job kit_release(struct local_lease *lease, unsigned nonce) {
     struct store_request request = kit_request(nonce);
     request.clean = true;
-    request.token = lock->token;
-    struct lock_job job = kit_do(lock, OP_RELEASE, request);
+    request.token = lease->token;
+    struct local_lease_job job = kit_do(lease, OP_RELEASE, request);
     kit_expect(&job, OUTCOME_YES);
     return job;
 }

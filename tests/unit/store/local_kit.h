@@ -9,8 +9,8 @@
 
 #include <cmocka.h>
 
+#include "store/local/lease.h"
 #include "store/local/local.h"
-#include "store/local/lock.h"
 #include "store/local/record.h"
 
 #define KIT_TTL_NS (10 * NS_PER_S)
@@ -21,7 +21,7 @@ struct local_kit {
     char url[128]; /* local:TOP/locks */
     struct directory directory;
     struct store_setup setups[2];
-    struct lock locks[2]; /* of election "a", by "one" and "two" */
+    struct local_lease leases[2]; /* of election "a", by "one" and "two" */
 };
 
 int local_kit_setup(void **state);
@@ -32,13 +32,14 @@ int local_kit_teardown(void **state);
 /* An acquire for election 0 with this number as the nonce. */
 struct store_request kit_request(unsigned nonce);
 /* Executes a request synchronously. */
-struct lock_job kit_do(struct lock *lock, enum store_op op, struct store_request request);
+struct local_lease_job kit_do(struct local_lease *lease, enum store_op op,
+                              struct store_request request);
 /* Acquires the lock and expects a YES. */
-struct lock_job kit_acquire(struct lock *lock, unsigned nonce);
+struct local_lease_job kit_acquire(struct local_lease *lease, unsigned nonce);
 /* Releases the lock with the clean mark and expects a YES. */
-struct lock_job kit_release(struct lock *lock, unsigned nonce);
+struct local_lease_job kit_release(struct local_lease *lease, unsigned nonce);
 /* Fails with the text of the reply unless it has this outcome. */
-void kit_expect(const struct lock_job *job, enum outcome outcome);
+void kit_expect(const struct local_lease_job *job, enum outcome outcome);
 
 /* "TOP/locks/default/NAME", in a static buffer. */
 const char *kit_path(const struct local_kit *kit, const char *name);

@@ -98,7 +98,7 @@ static void folders_and_files_are_private(void **state) {
     char url[160];
     snprintf(url, sizeof url, "local:%s/other///", kit->top);
     assert_true(directory_init(&other, url, "team", true, &error));
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     umask(before);
 
     expect_mode(other.dir, 0700);
@@ -222,7 +222,7 @@ static void long_path_never_hides_the_reason(void **state) {
 
 static void pod_causes_a_warning(void **state) {
     struct local_kit *kit = *state;
-    struct lock_job job = kit_acquire(&kit->locks[0], 1);
+    struct local_lease_job job = kit_acquire(&kit->leases[0], 1);
     assert_int_equal(job.event.reply.warnings, 0);
 
     struct directory directory;
@@ -230,8 +230,8 @@ static void pod_causes_a_warning(void **state) {
     setenv("KUBERNETES_SERVICE_HOST", "10.0.0.1", 1);
     assert_true(directory_init(&directory, kit->url, "default", true, &error));
     unsetenv("KUBERNETES_SERVICE_HOST");
-    kit->locks[1].directory = &directory;
-    job = kit_do(&kit->locks[1], OP_ACQUIRE, kit_request(2));
+    kit->leases[1].directory = &directory;
+    job = kit_do(&kit->leases[1], OP_ACQUIRE, kit_request(2));
     kit_expect(&job, OUTCOME_NO);
     assert_int_equal(job.event.reply.warnings, WARNING_LOCAL_STORE_IN_A_POD);
     directory_finish(&directory);

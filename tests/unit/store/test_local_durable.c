@@ -97,21 +97,21 @@ static void reset(const char *fail, int error_number) {
 static void grant_is_durable_before_the_reply(void **state) {
     struct local_kit *kit = *state;
     reset(NULL, 0);
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     assert_string_equal(trace, "lock sync-file rename sync-folder ");
     reset(NULL, 0);
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_YES);
     assert_string_equal(trace, ""); /* a plain renewal writes nothing */
 }
 
 static void raised_token_is_durable_before_the_reply(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     reset(NULL, 0);
     struct store_request raise = kit_request(1);
     raise.raise_token = true;
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, raise);
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, raise);
     kit_expect(&job, OUTCOME_YES);
     assert_string_equal(trace, "sync-file rename sync-folder ");
     assert_true(kit_record(kit).token == job.event.reply.token);
@@ -119,13 +119,13 @@ static void raised_token_is_durable_before_the_reply(void **state) {
 
 static void clean_mark_is_durable_before_the_unlock(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     reset(NULL, 0);
-    kit_release(&kit->locks[0], 1);
+    kit_release(&kit->leases[0], 1);
     assert_string_equal(trace, "sync-file rename sync-folder unlock touch ");
-    kit_acquire(&kit->locks[0], 2);
+    kit_acquire(&kit->leases[0], 2);
     reset(NULL, 0);
-    struct lock_job job = kit_do(&kit->locks[0], OP_RELEASE, kit_request(2));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RELEASE, kit_request(2));
     kit_expect(&job, OUTCOME_YES);
     assert_string_equal(trace, "unlock "); /* without the mark, nothing is announced */
 }
@@ -145,11 +145,11 @@ static const struct {
 static void grant_needs_a_durable_record(void **state) {
     struct local_kit *kit = *state;
     for (unsigned i = 0; i < FAILURE_COUNT; i++) {
-        kit_acquire(&kit->locks[0], 1);
-        kit_release(&kit->locks[0], 1);
+        kit_acquire(&kit->leases[0], 1);
+        kit_release(&kit->leases[0], 1);
         uint64_t before = kit_record(kit).token;
         reset(failures[i].step, failures[i].error_number);
-        struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(2));
+        struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(2));
         reset(NULL, 0);
         kit_expect(&job, OUTCOME_UNSURE);
         assert_int_equal(job.event.reply.reason, REASON_STORE_REFUSED);
@@ -157,41 +157,41 @@ static void grant_needs_a_durable_record(void **state) {
         assert_non_null(strstr(job.event.text, kit->directory.folder));
         assert_int_equal(access(kit_path(kit, "a.tmp"), F_OK), -1);
 
-        job = kit_acquire(&kit->locks[1], 3); /* the lock was released */
+        job = kit_acquire(&kit->leases[1], 3); /* the lock was released */
         assert_true(job.event.reply.token > before);
-        lock_drop(&kit->locks[1]);
+        local_lease_drop(&kit->leases[1]);
     }
 }
 
 static void leftover_temporary_file(void **state) {
     struct local_kit *kit = *state;
     assert_int_equal(mkdir(kit_path(kit, "a.tmp"), 0700), 0);
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(1));
     kit_expect(&job, OUTCOME_UNSURE);
     assert_non_null(strstr(job.event.text, "a.tmp"));
     assert_int_equal(rmdir(kit_path(kit, "a.tmp")), 0);
     kit_write(kit, "a.tmp", "left by a crash", 15);
-    kit_acquire(&kit->locks[1], 2);
+    kit_acquire(&kit->leases[1], 2);
 }
 
 static void failed_raise_keeps_the_grant_and_never_reuses_a_token(void **state) {
     struct local_kit *kit = *state;
-    uint64_t token = kit_acquire(&kit->locks[0], 1).event.reply.token;
+    uint64_t token = kit_acquire(&kit->leases[0], 1).event.reply.token;
     struct store_request raise = kit_request(1);
     raise.raise_token = true;
     reset("sync-folder", EIO); /* the new record may or may not be durable */
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, raise);
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, raise);
     reset(NULL, 0);
     kit_expect(&job, OUTCOME_UNSURE);
     uint64_t lost = kit_record(kit).token;
     assert_true(lost > token);
 
-    job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_YES);
     assert_true(job.event.reply.token == token);
     /* No mark, because the record may have another token. */
-    kit_release(&kit->locks[0], 1);
-    job = kit_acquire(&kit->locks[0], 2);
+    kit_release(&kit->leases[0], 1);
+    job = kit_acquire(&kit->leases[0], 2);
     assert_int_equal(job.event.reply.prior, PRIOR_NONE);
     assert_true(job.event.reply.token > lost);
 }
@@ -199,21 +199,21 @@ static void failed_raise_keeps_the_grant_and_never_reuses_a_token(void **state) 
 static void release_frees_the_lock_even_if_the_mark_fails(void **state) {
     struct local_kit *kit = *state;
     for (unsigned i = 0; i < FAILURE_COUNT; i++) {
-        kit_acquire(&kit->locks[0], 1);
+        kit_acquire(&kit->leases[0], 1);
         reset(failures[i].step, failures[i].error_number);
-        struct lock_job job = kit_release(&kit->locks[0], 1);
+        struct local_lease_job job = kit_release(&kit->leases[0], 1);
         assert_null(strstr(trace, "touch"));
         reset(NULL, 0);
         assert_non_null(strstr(job.note.text, failures[i].text));
-        kit_acquire(&kit->locks[1], 2);
-        lock_drop(&kit->locks[1]);
+        kit_acquire(&kit->leases[1], 2);
+        local_lease_drop(&kit->leases[1]);
     }
 }
 
 static void locking_errors_are_reported(void **state) {
     struct local_kit *kit = *state;
     reset("lock", ENOLCK);
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(1));
     reset(NULL, 0);
     kit_expect(&job, OUTCOME_UNSURE);
     assert_non_null(strstr(job.event.text, "cannot lock"));
@@ -223,20 +223,20 @@ static void lock_on_a_replaced_file_does_not_count(void **state) {
     struct local_kit *kit = *state;
     vanishing = kit_path(kit, "a.lock");
     vanish_count = 2;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     assert_int_equal(vanish_count, 0);
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_YES); /* the lock is on the new file */
-    kit_release(&kit->locks[0], 1);
+    kit_release(&kit->leases[0], 1);
 
     vanishing = kit_path(kit, "a.lock");
     vanish_count = 1000;
-    job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(2));
+    job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(2));
     assert_true(vanish_count > 900); /* it gave up early */
     vanish_count = 0;
     kit_expect(&job, OUTCOME_UNSURE);
     assert_non_null(strstr(job.event.text, "keeps being replaced"));
-    assert_int_equal(kit->locks[0].fd, -1);
+    assert_int_equal(kit->leases[0].fd, -1);
 }
 
 /* --- A disk that hangs, seen from the loop ---------------------------------------------------- */
@@ -331,8 +331,8 @@ static void unblock_disk(void) {
 
 /* Sends an acquire that blocks in fsync() until its timeout. The last lease ended cleanly. */
 static void acquire_with_hung_disk(struct fixture *fixture, struct local_kit *kit, unsigned nonce) {
-    kit_acquire(&kit->locks[0], 100);
-    kit_release(&kit->locks[0], 100);
+    kit_acquire(&kit->leases[0], 100);
+    kit_release(&kit->leases[0], 100);
     fixture_open(fixture, kit);
     block_disk();
     int64_t start_ns = clock_now().boot_ns;
@@ -375,7 +375,7 @@ static void closing_waits_for_a_hung_disk(void **state) {
     struct local_kit *kit = *state;
     struct fixture fixture;
     acquire_with_hung_disk(&fixture, kit, 1);
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(2));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(2));
     kit_expect(&job, OUTCOME_NO); /* the blocked job already has the lock */
     store_close(fixture.store, on_closed, &fixture);
     for (int i = 0; i < 5; i++) {
@@ -387,15 +387,15 @@ static void closing_waits_for_a_hung_disk(void **state) {
     assert_true(fixture.closed);
     assert_int_equal(fixture.events, 1);
     assert_int_equal(uv_loop_close(&fixture.loop), 0);
-    kit_acquire(&kit->locks[0], 3); /* the lock is free again */
+    kit_acquire(&kit->leases[0], 3); /* the lock is free again */
 }
 
 /* A crash of the host can leave such a record empty. */
 static void advice_is_not_synced(void **state) {
     struct local_kit *kit = *state;
-    const struct directory *directory = kit->locks[0].directory;
+    const struct directory *directory = kit->leases[0].directory;
     char path[DIRECTORY_PATH_MAX];
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     snprintf(path, sizeof path, "%.200s/e.jobs/member.0", directory->folder);
     for (int i = 0; i < 2; i++) {
         struct store_record_copy copy = {

@@ -176,19 +176,19 @@ static void invalid_record_proves_nothing(void **state) {
         const char *text = i < 3 ? texts[i] : zeros;
         size_t length = i < 3 ? strlen(text) : sizeof zeros;
         kit_write(kit, "a.record", text, length);
-        struct lock_job job = kit_acquire(&kit->locks[0], 1);
+        struct local_lease_job job = kit_acquire(&kit->leases[0], 1);
         bool is_good = text == good;
         assert_int_equal(job.event.reply.prior, is_good ? PRIOR_CLEAN : PRIOR_NONE);
         assert_int_equal(job.event.reply.doubt, is_good ? DOUBT_NONE : DOUBT_NO_RECORD);
         assert_int_equal(job.note.text[0] != '\0', !is_good);
         assert_true(kit_record(kit).token == job.event.reply.token);
-        lock_drop(&kit->locks[0]);
+        local_lease_drop(&kit->leases[0]);
     }
 }
 
 static void grant_and_release_are_recorded(void **state) {
     struct local_kit *kit = *state;
-    struct lock_job job = kit_acquire(&kit->locks[0], 7);
+    struct local_lease_job job = kit_acquire(&kit->leases[0], 7);
     struct record record = kit_record(kit);
     assert_true(record.token == job.event.reply.token);
     assert_false(record.clean);
@@ -196,7 +196,7 @@ static void grant_and_release_are_recorded(void **state) {
     assert_memory_equal(record.nonce, kit_request(7).nonce, NONCE_BYTES);
     assert_string_equal(record.holder, "one");
     assert_true(record.written_ms > 0);
-    kit_release(&kit->locks[0], 7);
+    kit_release(&kit->leases[0], 7);
     assert_true(kit_record(kit).clean);
     assert_true(kit_record(kit).token == record.token);
 }

@@ -90,7 +90,7 @@ static pid_t start_holder(struct local_kit *kit) {
     assert_true(pid >= 0);
     if (pid == 0) {
         prctl(PR_SET_PDEATHSIG, SIGKILL); /* in case the test fails */
-        struct lock_job job = kit_do(&kit->locks[1], OP_ACQUIRE, kit_request(9));
+        struct local_lease_job job = kit_do(&kit->leases[1], OP_ACQUIRE, kit_request(9));
         byte = job.event.reply.outcome == OUTCOME_YES ? 'y' : 'n';
         if (write(ready[1], &byte, 1) == 1) {
             for (;;) {
@@ -131,9 +131,9 @@ static void killed_holder_causes_a_wake(void **state) {
 static void each_release_causes_two_wakes(void **state) {
     struct local_kit *kit = *state;
     struct fixture fixture;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     fixture_open(&fixture, kit);
-    lock_drop(&kit->locks[0]);
+    local_lease_drop(&kit->leases[0]);
     assert_true(fixture_run(&fixture, WAIT_MS, &fixture.wakes[0], 2));
     assert_false(fixture.clean);
     expect_no_wake(&fixture, QUIET_MS);
@@ -143,18 +143,18 @@ static void each_release_causes_two_wakes(void **state) {
 static void reads_and_renewals_wake_nobody(void **state) {
     struct local_kit *kit = *state;
     struct fixture fixture;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     fixture_open(&fixture, kit);
     for (unsigned i = 0; i < 5; i++) {
         assert_int_equal(fixture_do(&fixture, OP_ACQUIRE, 2, 0), OUTCOME_NO);
-        struct lock_job job = kit_do(&kit->locks[1], OP_ACQUIRE, kit_request(3));
+        struct local_lease_job job = kit_do(&kit->leases[1], OP_ACQUIRE, kit_request(3));
         kit_expect(&job, OUTCOME_NO);
-        job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+        job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
         kit_expect(&job, OUTCOME_YES);
     }
     fixture_run(&fixture, QUIET_MS, NULL, 0);
     assert_int_equal(fixture.wakes[0], 0);
-    kit_release(&kit->locks[0], 1);
+    kit_release(&kit->leases[0], 1);
     expect_wake(&fixture, 100, true);
     fixture_close(&fixture);
 }
@@ -205,7 +205,7 @@ static void expect_watched_again(struct fixture *fixture, struct local_kit *kit,
     assert_true(fixture_run(fixture, WAIT_MS, &watches, before + 1));
     fixture_run(fixture, QUIET_MS, NULL, 0);
     expect_no_wake(fixture, 350);
-    lock_drop(&kit->locks[1]);
+    local_lease_drop(&kit->leases[1]);
     expect_wake(fixture, 100, false);
 }
 
@@ -224,7 +224,7 @@ static void without_inotify_wakes_are_periodic(void **state) {
         assert_int_equal(fixture.wakes[0], 0); /* no WAKEs for the holder */
         assert_int_equal(fixture_do(&fixture, OP_RELEASE, 1, 0), OUTCOME_YES);
 
-        kit_acquire(&kit->locks[1], 2);
+        kit_acquire(&kit->leases[1], 2);
         unsigned before = read_count(&watches);
         set(failures[i], 0);
         expect_watched_again(&fixture, kit, before);
@@ -277,7 +277,7 @@ static void moved_or_removed_folder_is_watched_again(void **state) {
         }
         expect_periodic_wakes(&fixture);
         unsigned before = read_count(&watches);
-        kit_acquire(&kit->locks[1], 2); /* creates the folder again */
+        kit_acquire(&kit->leases[1], 2); /* creates the folder again */
         expect_watched_again(&fixture, kit, before);
         fixture_close(&fixture);
     }
@@ -303,8 +303,8 @@ static void queue_overflow_wakes_all(void **state) {
     assert_true(fixture_run(&fixture, WAIT_MS, &fixture.wakes[1], 1));
     fixture_run(&fixture, QUIET_MS, NULL, 0);
     expect_no_wake(&fixture, QUIET_MS);
-    kit_acquire(&kit->locks[0], 1);
-    lock_drop(&kit->locks[0]);
+    kit_acquire(&kit->leases[0], 1);
+    local_lease_drop(&kit->leases[0]);
     expect_wake(&fixture, 100, false); /* the watch still works */
     fixture_close(&fixture);
 }

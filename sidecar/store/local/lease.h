@@ -1,5 +1,5 @@
-#ifndef GAVEL_STORE_LOCAL_LOCK_H
-#define GAVEL_STORE_LOCAL_LOCK_H
+#ifndef GAVEL_STORE_LOCAL_LEASE_H
+#define GAVEL_STORE_LOCAL_LEASE_H
 
 #include "store/local/directory.h"
 #include "store/store.h"
@@ -14,9 +14,9 @@ struct lock_file_id {
 
 /*
  * A replica's side of one election's lock and record. All functions block, so they run in the
- * thread pool. A lock must not be used by two threads at once.
+ * thread pool. A lease must not be used by two threads at once.
  */
-struct lock {
+struct local_lease {
     const struct directory *directory;
     const struct store_setup *setup;
     const char *election;
@@ -33,20 +33,20 @@ struct lock {
 };
 
 /* A request and its result. */
-struct lock_job {
+struct local_lease_job {
     struct store_request request;
     struct store_event event; /* the reply */
     struct lock_file_id seen; /* the lock file; zeros if there was none */
     struct problem note;      /* a problem that only needs to be logged; empty: none */
 };
 
-void lock_init(struct lock *lock, const struct directory *directory,
-               const struct store_setup *setup, const char *election);
+void local_lease_init(struct local_lease *lease, const struct directory *directory,
+                      const struct store_setup *setup, const char *election);
 
 /* Executes job->request . */
-void lock_run_job(struct lock *lock, struct lock_job *job);
+void local_lease_run_job(struct local_lease *lease, struct local_lease_job *job);
 
 /* Frees the lock if it is ours, without the clean mark. Fast enough for the loop thread. */
-void lock_drop(struct lock *lock);
+void local_lease_drop(struct local_lease *lease);
 
 #endif

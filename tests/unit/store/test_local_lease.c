@@ -11,25 +11,25 @@
 
 static void replaced_lock_file_ends_the_grant(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     assert_int_equal(unlink(kit_path(kit, "a.lock")), 0);
-    struct lock_job other = kit_acquire(&kit->locks[1], 2);
+    struct local_lease_job other = kit_acquire(&kit->leases[1], 2);
     assert_int_equal(other.event.reply.doubt, DOUBT_UNCLEAN); /* so it waits for the old lease */
 
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_NO);
     assert_int_equal(job.event.reply.reason, REASON_RENEWAL_REFUSED);
     assert_true(job.event.reply.held);
     assert_string_equal(job.event.reply.holder, "two");
     assert_string_not_equal(job.note.text, "");
-    assert_int_equal(kit->locks[0].fd, -1);
+    assert_int_equal(kit->leases[0].fd, -1);
 }
 
 static void removed_lock_file_ends_the_grant(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     assert_int_equal(unlink(kit_path(kit, "a.lock")), 0);
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_NO);
     assert_false(job.event.reply.held);
 }
@@ -38,71 +38,71 @@ static void replaced_folder_ends_the_grant(void **state) {
     struct local_kit *kit = *state;
     char moved[128];
     snprintf(moved, sizeof moved, "%s/moved", kit->top);
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     assert_int_equal(rename(kit->directory.folder, moved), 0);
-    struct lock_job other = kit_acquire(&kit->locks[1], 2); /* creates the folder again */
+    struct local_lease_job other = kit_acquire(&kit->leases[1], 2); /* creates the folder again */
     assert_int_equal(other.event.reply.doubt, DOUBT_NO_RECORD);
-    struct lock_job job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_NO);
     assert_string_equal(job.event.reply.holder, "two");
 }
 
 static void late_release_does_not_touch_a_new_record(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[0], 1);
+    kit_acquire(&kit->leases[0], 1);
     assert_int_equal(unlink(kit_path(kit, "a.lock")), 0);
-    struct lock_job other = kit_acquire(&kit->locks[1], 2);
+    struct local_lease_job other = kit_acquire(&kit->leases[1], 2);
 
     struct store_request release = kit_request(1);
     release.clean = true;
-    release.token = kit->locks[0].token;
-    struct lock_job job = kit_do(&kit->locks[0], OP_RELEASE, release);
+    release.token = kit->leases[0].token;
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_RELEASE, release);
     kit_expect(&job, OUTCOME_NO);
     assert_false(kit_record(kit).clean);
     assert_true(kit_record(kit).token == other.event.reply.token);
-    job = kit_do(&kit->locks[1], OP_RENEW, kit_request(2));
+    job = kit_do(&kit->leases[1], OP_RENEW, kit_request(2));
     kit_expect(&job, OUTCOME_YES);
 }
 
 static void retry_after_a_replacement_is_a_new_grant(void **state) {
     struct local_kit *kit = *state;
-    uint64_t first = kit_acquire(&kit->locks[0], 1).event.reply.token;
+    uint64_t first = kit_acquire(&kit->leases[0], 1).event.reply.token;
     assert_int_equal(unlink(kit_path(kit, "a.lock")), 0);
-    struct lock_job job = kit_acquire(&kit->locks[0], 1);
+    struct local_lease_job job = kit_acquire(&kit->leases[0], 1);
     assert_true(job.event.reply.token > first);
     assert_int_equal(job.event.reply.doubt, DOUBT_UNCLEAN);
-    job = kit_do(&kit->locks[1], OP_ACQUIRE, kit_request(2));
+    job = kit_do(&kit->leases[1], OP_ACQUIRE, kit_request(2));
     kit_expect(&job, OUTCOME_NO);
 }
 
 static void abandoned_grant_is_dropped(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[0], 1);
-    struct lock_job look =
-        kit_do(&kit->locks[0], OP_ACQUIRE, (struct store_request){.take = false});
+    kit_acquire(&kit->leases[0], 1);
+    struct local_lease_job look =
+        kit_do(&kit->leases[0], OP_ACQUIRE, (struct store_request){.take = false});
     kit_expect(&look, OUTCOME_NO);
     assert_int_equal(unlink(kit_path(kit, "a.record")), 0);
-    look = kit_do(&kit->locks[0], OP_ACQUIRE, (struct store_request){.take = false});
+    look = kit_do(&kit->leases[0], OP_ACQUIRE, (struct store_request){.take = false});
     kit_expect(&look, OUTCOME_NO); /* the abandoned grant is reported, so that it can be released */
     assert_memory_equal(look.event.reply.holder_nonce, kit_request(1).nonce, NONCE_BYTES);
 
-    struct lock_job job = kit_acquire(&kit->locks[0], 2);
+    struct local_lease_job job = kit_acquire(&kit->leases[0], 2);
     assert_int_equal(job.event.reply.prior, PRIOR_NONE);
     assert_int_equal(job.event.reply.doubt, DOUBT_NO_RECORD);
-    job = kit_do(&kit->locks[0], OP_RENEW, kit_request(1));
+    job = kit_do(&kit->leases[0], OP_RENEW, kit_request(1));
     kit_expect(&job, OUTCOME_NO);
-    job = kit_do(&kit->locks[0], OP_RENEW, kit_request(2));
+    job = kit_do(&kit->leases[0], OP_RENEW, kit_request(2));
     kit_expect(&job, OUTCOME_YES);
 }
 
 static void expect_refused(struct local_kit *kit, enum store_op type, const char *why) {
-    struct lock_job job = kit_do(&kit->locks[0], type, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], type, kit_request(1));
     kit_expect(&job, OUTCOME_UNSURE);
     assert_int_equal(job.event.reply.reason, REASON_STORE_REFUSED);
     if (strstr(job.event.text, why) == NULL) {
         fail_msg("%s", job.event.text);
     }
-    assert_int_equal(kit->locks[0].fd, -1);
+    assert_int_equal(kit->leases[0].fd, -1);
 }
 
 static void links_are_refused(void **state) {
@@ -120,7 +120,7 @@ static void links_are_refused(void **state) {
     assert_int_equal(unlink(kit_path(kit, "a.record")), 0);
 
     assert_int_equal(symlink(target, kit_path(kit, "a.tmp")), 0);
-    kit_acquire(&kit->locks[0], 1); /* replaced, not followed */
+    kit_acquire(&kit->leases[0], 1); /* replaced, not followed */
     assert_int_equal(access(target, F_OK), -1);
 }
 
@@ -143,7 +143,7 @@ static void folder_on_another_file_system_is_refused(void **state) {
     char dir[] = "/proc";
     char folder[] = "/proc/sys";
     kit->directory = (struct directory){.dir = dir, .folder = folder, .path = dir};
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(1));
     kit->directory = real;
     kit_expect(&job, OUTCOME_UNSURE);
     assert_non_null(strstr(job.event.text, "file system proc"));
@@ -157,7 +157,7 @@ static pid_t start_holder(struct local_kit *kit) {
     pid_t pid = fork();
     assert_true(pid >= 0);
     if (pid == 0) {
-        struct lock_job job = kit_do(&kit->locks[1], OP_ACQUIRE, kit_request(9));
+        struct local_lease_job job = kit_do(&kit->leases[1], OP_ACQUIRE, kit_request(9));
         byte = job.event.reply.outcome == OUTCOME_YES ? 'y' : 'n';
         if (write(ready[1], &byte, 1) == 1) {
             for (;;) {
@@ -181,30 +181,30 @@ static void lock_survives_sigstop_but_not_sigkill(void **state) {
     assert_int_equal(kill(pid, SIGSTOP), 0);
     assert_int_equal(waitpid(pid, &status, WUNTRACED), pid);
     assert_true(WIFSTOPPED(status));
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(1));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(1));
     assert_int_equal(job.event.reply.outcome, OUTCOME_NO);
     assert_string_equal(job.event.reply.holder, "two");
     assert_true(job.event.reply.expires_in_ns < 0);
 
     assert_int_equal(kill(pid, SIGKILL), 0);
     assert_int_equal(waitpid(pid, &status, 0), pid);
-    job = kit_acquire(&kit->locks[0], 1); /* immediate, but it has to wait for the old lease */
+    job = kit_acquire(&kit->leases[0], 1); /* immediate, but it has to wait for the old lease */
     assert_int_equal(job.event.reply.prior, PRIOR_NONE);
     assert_int_equal(job.event.reply.doubt, DOUBT_UNCLEAN);
 }
 
 static void new_holder_without_a_record_yet_is_unnamed(void **state) {
     struct local_kit *kit = *state;
-    kit_acquire(&kit->locks[1], 1);
-    kit_release(&kit->locks[1], 1);
-    kit_acquire(&kit->locks[1], 2);
+    kit_acquire(&kit->leases[1], 1);
+    kit_release(&kit->leases[1], 1);
+    kit_acquire(&kit->leases[1], 2);
     /* As if the second grant had not been recorded yet. */
     struct record record = kit_record(kit);
     char text[RECORD_TEXT_MAX];
     record.clean = true;
     kit_write(kit, "a.record", text, record_format(&record, text));
 
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, kit_request(3));
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, kit_request(3));
     kit_expect(&job, OUTCOME_NO);
     assert_true(job.event.reply.held);
     assert_false(job.event.reply.holder_nonce_known);
@@ -215,7 +215,7 @@ static void new_holder_without_a_record_yet_is_unnamed(void **state) {
 static int64_t acquire_with_wait(struct local_kit *kit, int64_t wait_ns) {
     struct store_request request = kit_request(1);
     request.wait_ns = wait_ns;
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, request);
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, request);
     kit_expect(&job, OUTCOME_YES);
     assert_true(kit_record(kit).longest_ttl_ns == job.event.reply.longest_ttl_ns);
     return job.event.reply.longest_ttl_ns;
@@ -224,21 +224,21 @@ static int64_t acquire_with_wait(struct local_kit *kit, int64_t wait_ns) {
 static void grant_records_the_longest_known_ttl(void **state) {
     struct local_kit *kit = *state;
     assert_true(acquire_with_wait(kit, 60 * NS_PER_S) == 60 * NS_PER_S); /* no record */
-    lock_drop(&kit->locks[0]);
+    local_lease_drop(&kit->leases[0]);
     assert_true(acquire_with_wait(kit, KIT_TTL_NS) == 60 * NS_PER_S); /* from the record */
-    lock_drop(&kit->locks[0]);
+    local_lease_drop(&kit->leases[0]);
     assert_true(acquire_with_wait(kit, 70 * NS_PER_S) == 70 * NS_PER_S);
-    lock_drop(&kit->locks[0]);
+    local_lease_drop(&kit->leases[0]);
     assert_true(acquire_with_wait(kit, 7200 * NS_PER_S) == 3600 * NS_PER_S);
-    kit_release(&kit->locks[0], 1);
+    kit_release(&kit->leases[0], 1);
     assert_true(acquire_with_wait(kit, 60 * NS_PER_S) == KIT_TTL_NS); /* it ended cleanly */
-    kit_release(&kit->locks[0], 1);
+    kit_release(&kit->leases[0], 1);
 
     /* A clean record that is older than the last lease does not count. */
     struct store_request request = kit_request(2);
     request.seen_token = kit_record(kit).token + 1;
     request.wait_ns = 60 * NS_PER_S;
-    struct lock_job job = kit_do(&kit->locks[0], OP_ACQUIRE, request);
+    struct local_lease_job job = kit_do(&kit->leases[0], OP_ACQUIRE, request);
     kit_expect(&job, OUTCOME_YES);
     assert_true(job.event.reply.longest_ttl_ns == 60 * NS_PER_S);
 }

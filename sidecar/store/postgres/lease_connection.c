@@ -1,4 +1,4 @@
-#include "store/postgres/lock_connection.h"
+#include "store/postgres/lease_connection.h"
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -12,7 +12,7 @@
 #define CONFIG_PAUSE_NS NS_PER_S
 #define OVERDUE_MIN_NS (500 * NS_PER_MS)
 
-static void schedule(struct pg_lock_connection *connection, int64_t connect_at_ns,
+static void schedule(struct pg_lease_connection *connection, int64_t connect_at_ns,
                      int64_t give_up_at_ns) {
     connection->connect_at_ns = connect_at_ns;
     connection->give_up_at_ns = give_up_at_ns;
@@ -21,31 +21,31 @@ static void schedule(struct pg_lock_connection *connection, int64_t connect_at_n
 
 /* After a server failure all replicas reconnect. Spread them over up to a second, depending on the
  * ttl. */
-static int64_t reconnect_delay_ns(const struct pg_lock_connection *connection) {
+static int64_t reconnect_delay_ns(const struct pg_lease_connection *connection) {
     return backoff_spread(
         max_i64(50 * NS_PER_MS, min_i64(connection->params->setup->ttl_ns / 10, NS_PER_S)));
 }
 
-static int64_t backoff_ns(struct pg_lock_connection *connection, enum pg_failure failure) {
+static int64_t backoff_ns(struct pg_lease_connection *connection, enum pg_failure failure) {
     int64_t pause_ns =
         backoff_fail(&connection->backoff, backoff_max_ns(connection->params->setup->ttl_ns));
     return failure == PG_FAILURE_CONFIG ? CONFIG_PAUSE_NS + pause_ns : pause_ns;
 }
 
-static void set_down(struct pg_lock_connection *connection, enum pg_failure failure,
+static void set_down(struct pg_lease_connection *connection, enum pg_failure failure,
                      const char *text) {
     connection->up = false;
     connection->refused = failure != PG_FAILURE_LOST;
     pg_copy_line(connection->text, sizeof connection->text, text);
 }
 
-static void measure_round_trip(struct pg_lock_connection *connection) {
+static void measure_round_trip(struct pg_lease_connection *connection) {
     int64_t took_ns = clock_now().boot_ns - connection->base.link->sent.boot_ns;
     connection->round_trip_ns = max_i64(took_ns, (connection->round_trip_ns + took_ns) / 2);
 }
 
-void pg_lock_disconnect(struct pg_lock_connection *connection, enum pg_failure failure,
-                        const char *text) {
+void pg_lease_disconnect(struct pg_lease_connection *connection, enum pg_failure failure,
+                         const char *text) {
     bool first = connection->backoff.failures == 0 && failure == PG_FAILURE_LOST;
     int64_t pause_ns = first ? reconnect_delay_ns(connection) : backoff_ns(connection, failure);
     set_down(connection, failure, text);
@@ -55,11 +55,11 @@ void pg_lock_disconnect(struct pg_lock_connection *connection, enum pg_failure f
     pg_link_close(connection->base.link);
 }
 
-bool pg_lock_was_terminated(const struct pg_lock_connection *connection) {
+bool pg_lease_was_terminated(const struct pg_lease_connection *connection) {
     return strcmp(connection->base.link->final_sqlstate, "57P01") == 0;
 }
 
-void pg_lock_hurry(struct pg_lock_connection *connection) {
+void pg_lease_hurry(struct pg_lease_connection *connection) {
     assert(!connection->up);
     schedule(connection, clock_now().boot_ns, NEVER_NS);
 }
@@ -79,11 +79,11 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
     char full[PG_TEXT_MAX];
     pg_copy_line(full, sizeof full, text);
     add_pooler_hint(full);
-    pg_lock_disconnect(context, failure, full);
+    pg_lease_disconnect(context, failure, full);
 }
 
 static void on_reply(void *context, const struct pg_reply *reply) {
-    struct pg_lock_connection *connection = context;
+    struct pg_lease_connection *connection = context;
     pg_connection_cancel(&connection->base);
     schedule(connection, NEVER_NS, NEVER_NS);
     measure_round_trip(connection);
@@ -94,11 +94,11 @@ static void on_reply(void *context, const struct pg_reply *reply) {
 }
 
 static void on_notified(void *context, const char *payload) {
-    const struct pg_lock_connection *connection = context;
+    const struct pg_lease_connection *connection = context;
     connection->events->notified(connection->context, payload);
 }
 
-static void log_connected(const struct pg_lock_connection *connection) {
+static void log_connected(const struct pg_lease_connection *connection) {
     const struct pg_peer *peer = &connection->check.peer;
     const struct log_field fields[] = {LOG_TEXT("server", peer->identity),
                                        LOG_NUMBER("backend", peer->pid)};
@@ -119,7 +119,7 @@ static void log_connected(const struct pg_lock_connection *connection) {
 }
 
 static void on_checked(void *context) {
-    struct pg_lock_connection *connection = context;
+    struct pg_lease_connection *connection = context;
     if (connection->up) {
         char text[PG_TEXT_MAX];
         pg_route_blame(
@@ -138,7 +138,7 @@ static void on_checked(void *context) {
 }
 
 static void on_failed(void *context, enum pg_failure failure, const char *text) {
-    struct pg_lock_connection *connection = context;
+    struct pg_lease_connection *connection = context;
     const struct store_setup *setup = connection->params->setup;
     schedule(connection, clock_now().boot_ns + backoff_ns(connection, failure),
              connection->give_up_at_ns);
@@ -157,7 +157,7 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
 }
 
 static void on_timer(struct timer *timer) {
-    struct pg_lock_connection *connection = timer->context;
+    struct pg_lease_connection *connection = timer->context;
     if (connection->give_up_at_ns <= clock_now().boot_ns) {
         char text[PG_TEXT_MAX];
         pg_route_blame(connection->base.route,
@@ -165,7 +165,7 @@ static void on_timer(struct timer *timer) {
                            ? "the connection was lost while sending"
                            : "the server did not reply in time; closed the connection",
                        text);
-        pg_lock_disconnect(connection, PG_FAILURE_LOST, text);
+        pg_lease_disconnect(connection, PG_FAILURE_LOST, text);
         return;
     }
     schedule(connection, NEVER_NS, connection->give_up_at_ns);
@@ -176,30 +176,30 @@ static void on_timer(struct timer *timer) {
     }
 }
 
-void pg_lock_init(struct pg_lock_connection *connection, struct open_handles *handles) {
+void pg_lease_init(struct pg_lease_connection *connection, struct open_handles *handles) {
     static const struct pg_link_events events = {NULL, on_down, on_reply, on_notified};
     const struct pg_params *params = connection->params;
     connection->base = (struct pg_connection){
         .params = params, .events = &events, .failed = on_failed, .context = connection};
-    connection->check = (struct pg_lock_check){.params = params,
-                                               .connection = &connection->base,
-                                               .passed = on_checked,
-                                               .context = connection};
+    connection->check = (struct pg_lease_check){.params = params,
+                                                .connection = &connection->base,
+                                                .passed = on_checked,
+                                                .context = connection};
     pg_connection_init(&connection->base, handles);
-    pg_lock_check_init(&connection->check, handles);
+    pg_lease_check_init(&connection->check, handles);
     timer_init(&connection->timer, params->setup->loop, handles, on_timer, connection);
     connection->timer.input_first = true;
     schedule(connection, NEVER_NS, NEVER_NS);
 }
 
-bool pg_lock_acquire(struct pg_lock_connection *connection) {
+bool pg_lease_acquire(struct pg_lease_connection *connection) {
     if (!connection->up && connection->connect_at_ns == NEVER_NS) {
         pg_connection_open(&connection->base);
     }
     return connection->up && connection->base.link->state == PG_LINK_READY;
 }
 
-void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, bool holds) {
+void pg_lease_send(struct pg_lease_connection *connection, struct pg_sql *sql, bool holds) {
     const struct pg_params *params = connection->params;
     assert(connection->up && connection->base.link->state == PG_LINK_READY);
     bool sent = pg_link_send(connection->base.link, sql->text);
@@ -212,14 +212,14 @@ void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, boo
     free(sql->text);
 }
 
-void pg_lock_reload(struct pg_lock_connection *connection) {
+void pg_lease_reload(struct pg_lease_connection *connection) {
     bool was_opening = pg_connection_reload(&connection->base);
     if (was_opening || !connection->up) {
         schedule(connection, clock_now().boot_ns, connection->give_up_at_ns);
     }
 }
 
-void pg_lock_why_down(const struct pg_lock_connection *connection, char text[PG_TEXT_MAX]) {
+void pg_lease_why_down(const struct pg_lease_connection *connection, char text[PG_TEXT_MAX]) {
     if (connection->text[0] != '\0') {
         pg_copy_line(text, PG_TEXT_MAX, connection->text);
     } else {
@@ -230,7 +230,7 @@ void pg_lock_why_down(const struct pg_lock_connection *connection, char text[PG_
     }
 }
 
-void pg_lock_close(struct pg_lock_connection *connection) {
+void pg_lease_close(struct pg_lease_connection *connection) {
     connection->up = false;
     pg_connection_close(&connection->base);
     timer_close(&connection->timer);

@@ -1,11 +1,11 @@
-#ifndef GAVEL_STORE_KV_CAS_LOCK_H
-#define GAVEL_STORE_KV_CAS_LOCK_H
+#ifndef GAVEL_STORE_KV_CAS_LEASE_H
+#define GAVEL_STORE_KV_CAS_LEASE_H
 
 #include "election/request.h"
 
 /*
- * The lock of one election, on a record that changes only by compare-and-swap. It needs no clock
- * and no lease on the server: a lease has expired when this sidecar has seen the record stay the
+ * The lease of one election, on a record that changes only by compare-and-swap. It needs no clock
+ * and no expiry on the server: a lease has expired when this sidecar has seen the record stay the
  * same for its ttl.
  *
  * Pure, like an election: no I/O, clock or allocation. Each request of the election becomes a few
@@ -75,7 +75,7 @@ struct cas_config {
 };
 
 /* Zero it and set `config`. There is nothing to free. Times are BOOTTIME, unless noted. */
-struct cas_lock {
+struct cas_lease {
     const struct cas_config *config;
     struct cas_record record; /* as last seen; each write is conditional on it */
     int64_t first_seen_ns;    /* when its contents first arrived here; 0: never read */
@@ -110,7 +110,7 @@ struct cas_lock {
 enum cas_action_type {
     CAS_REPLY, /* the request is complete */
     CAS_READ,
-    CAS_WRITE, /* write `record`, if the server still has cas_lock.record */
+    CAS_WRITE, /* write `record`, if the server still has cas_lease.record */
 };
 
 struct cas_action {
@@ -121,26 +121,26 @@ struct cas_action {
 };
 
 /* Starts an acquire, a renewal or a release. The last request must be complete. */
-struct cas_action cas_submit(struct cas_lock *lock, const struct store_request *request,
+struct cas_action cas_submit(struct cas_lease *lease, const struct store_request *request,
                              struct instant now);
 
 /* The server has answered the read or write, and `record` is what it has now. `written`: it has
  * accepted the write. A write may be sent more than once, so it also counts if `record` shows it.
  */
-struct cas_action cas_answered(struct cas_lock *lock, const struct cas_record *record, bool written,
-                               struct instant now);
+struct cas_action cas_answered(struct cas_lease *lease, const struct cas_record *record,
+                               bool written, struct instant now);
 
 /* The read or write has failed, which completes the request. A write may still be applied. */
-struct cas_action cas_failed(struct cas_lock *lock, enum election_reason reason);
+struct cas_action cas_failed(struct cas_lease *lease, enum election_reason reason);
 
 /* A watch reports the record, at any time and perhaps late. Returns whether it has become free. */
-bool cas_watched(struct cas_lock *lock, const struct cas_record *record, struct instant now);
+bool cas_watched(struct cas_lease *lease, const struct cas_record *record, struct instant now);
 
 /* Whether a request whose reply is overdue needs another attempt now. */
-bool cas_is_pressing(const struct cas_lock *lock);
+bool cas_is_pressing(const struct cas_lease *lease);
 
 /* Whether the request's write must no longer be sent. Read the record instead. */
-bool cas_write_is_obsolete(const struct cas_lock *lock);
+bool cas_write_is_obsolete(const struct cas_lease *lease);
 
 /* Whether the record names a holder. */
 bool cas_is_held(const struct cas_record *record);

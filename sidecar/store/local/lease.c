@@ -1,4 +1,4 @@
-#include "store/local/lock.h"
+#include "store/local/lease.h"
 
 #include "base/clock.h"
 #include "store/local/record.h"
@@ -32,8 +32,8 @@ static struct name name_of(const char *election) {
 }
 
 static struct flock whole_file(void) {
-    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET}; /* l_pid must be 0 */
-    return lock;
+    struct flock lease = {.l_type = F_WRLCK, .l_whence = SEEK_SET}; /* l_pid must be 0 */
+    return lease;
 }
 
 static struct lock_file_id id_of(const struct stat *status) {
@@ -85,13 +85,13 @@ static enum lock_file_match lock_file_match(const char *folder, const char *elec
 
 static enum lock_file_result try_lock(const struct directory_files *files, const char *name, int fd,
                                       struct lock_file_id *id, struct problem *problem) {
-    struct flock lock = whole_file();
+    struct flock lease = whole_file();
     struct stat status;
     if (!check_file(files, name, fd, &status, problem)) {
         return LOCK_FILE_ERROR;
     }
     *id = id_of(&status);
-    if (fcntl(fd, F_OFD_SETLK, &lock) == 0) {
+    if (fcntl(fd, F_OFD_SETLK, &lease) == 0) {
         return LOCK_FILE_LOCKED;
     }
     if (errno == EAGAIN || errno == EACCES) {
@@ -136,17 +136,17 @@ static enum lock_file_result lock_file_lock(const struct directory_files *files,
 
 static enum lock_file_state inspect(const struct directory_files *files, const char *name, int fd,
                                     struct lock_file_id *id, struct problem *problem) {
-    struct flock lock = whole_file();
+    struct flock lease = whole_file();
     struct stat status;
     if (!check_file(files, name, fd, &status, problem)) {
         return LOCK_FILE_UNREADABLE;
     }
     *id = id_of(&status);
-    if (fcntl(fd, F_OFD_GETLK, &lock) != 0) {
+    if (fcntl(fd, F_OFD_GETLK, &lease) != 0) {
         problem_set_errno(problem, "cannot check the lock on", files->folder, name, errno);
         return LOCK_FILE_UNREADABLE;
     }
-    return lock.l_type == F_UNLCK ? LOCK_FILE_FREE : LOCK_FILE_HELD;
+    return lease.l_type == F_UNLCK ? LOCK_FILE_FREE : LOCK_FILE_HELD;
 }
 
 /* Reads the state of the lock without waking followers. *id is all zero if there
@@ -171,10 +171,10 @@ static enum lock_file_state lock_file_inspect(const struct directory_files *file
 /* Unlocks and closes the file, which wakes followers. `announce` also touches it,
  * to tell them that the record has the clean mark. */
 static void lock_file_unlock(int fd, bool announce) {
-    struct flock lock = whole_file();
+    struct flock lease = whole_file();
     assert(fd >= 0);
-    lock.l_type = F_UNLCK;
-    (void)fcntl(fd, F_OFD_SETLK, &lock); /* if it fails, close() unlocks */
+    lease.l_type = F_UNLCK;
+    (void)fcntl(fd, F_OFD_SETLK, &lease); /* if it fails, close() unlocks */
     if (announce) {
         (void)futimens(fd, NULL); /* only a hint, so errors do not matter */
     }
@@ -183,48 +183,48 @@ static void lock_file_unlock(int fd, bool announce) {
 
 /* --- Grant: the lock and its record ----------------------------------------------------------- */
 
-void lock_init(struct lock *lock, const struct directory *directory,
-               const struct store_setup *setup, const char *election) {
-    memset(lock, 0, sizeof *lock);
-    lock->directory = directory;
-    lock->setup = setup;
-    lock->election = election;
-    lock->fd = -1;
+void local_lease_init(struct local_lease *lease, const struct directory *directory,
+                      const struct store_setup *setup, const char *election) {
+    memset(lease, 0, sizeof *lease);
+    lease->directory = directory;
+    lease->setup = setup;
+    lease->election = election;
+    lease->fd = -1;
 }
 
-void lock_drop(struct lock *lock) {
-    if (lock->fd >= 0) {
-        lock_file_unlock(lock->fd, false);
-        lock->fd = -1;
+void local_lease_drop(struct local_lease *lease) {
+    if (lease->fd >= 0) {
+        lock_file_unlock(lease->fd, false);
+        lease->fd = -1;
     }
 }
 
-static bool is_ours(const struct lock *lock, const struct lock_job *job) {
-    return lock->fd >= 0 && memcmp(lock->nonce, job->request.nonce, NONCE_BYTES) == 0;
+static bool is_ours(const struct local_lease *lease, const struct local_lease_job *job) {
+    return lease->fd >= 0 && memcmp(lease->nonce, job->request.nonce, NONCE_BYTES) == 0;
 }
 
-static void refuse(struct lock_job *job, const struct problem *problem) {
+static void refuse(struct local_lease_job *job, const struct problem *problem) {
     job->event.reply.outcome = OUTCOME_UNSURE;
     job->event.reply.reason = REASON_STORE_REFUSED;
     memcpy(job->event.text, problem->text, sizeof problem->text);
 }
 
-static void grant_yes(const struct lock *lock, struct lock_job *job) {
-    assert(is_ours(lock, job) && lock->token > 0);
+static void grant_yes(const struct local_lease *lease, struct local_lease_job *job) {
+    assert(is_ours(lease, job) && lease->token > 0);
     struct store_reply *reply = &job->event.reply;
     reply->outcome = OUTCOME_YES;
-    reply->token = lock->token;
-    reply->longest_ttl_ns = lock->longest_ttl_ns;
-    reply->held_since_ms = lock->granted_ms;
+    reply->token = lease->token;
+    reply->longest_ttl_ns = lease->longest_ttl_ns;
+    reply->held_since_ms = lease->granted_ms;
     if (job->request.op == OP_ACQUIRE) {
-        reply->prior = lock->prior;
-        reply->doubt = lock->doubt;
+        reply->prior = lease->prior;
+        reply->doubt = lease->doubt;
     }
 }
 
 /* Computes the next token: greater than the recorded one and the largest seen, and not below the
  * clock and the floor. False if that is above TOKEN_MAX. */
-static bool mint(const struct lock *lock, struct lock_job *job, uint64_t recorded,
+static bool mint(const struct local_lease *lease, struct local_lease_job *job, uint64_t recorded,
                  uint64_t *token) {
     uint64_t above = recorded > job->request.seen_token ? recorded : job->request.seen_token;
     uint64_t clock_ms = (uint64_t)(clock_now().real_ns / NS_PER_MS);
@@ -232,36 +232,36 @@ static bool mint(const struct lock *lock, struct lock_job *job, uint64_t recorde
     if (*token < clock_ms) {
         *token = clock_ms;
     }
-    if (*token < lock->setup->token_floor) {
-        *token = lock->setup->token_floor;
+    if (*token < lease->setup->token_floor) {
+        *token = lease->setup->token_floor;
     }
     if (*token <= TOKEN_MAX) {
         return true;
     }
     struct problem problem;
-    problem_set(&problem, "refused", lock->directory->folder, lock->election,
+    problem_set(&problem, "refused", lease->directory->folder, lease->election,
                 "the next token is above 10^14");
     refuse(job, &problem);
     return false;
 }
 
-static bool write_record(const struct lock *lock, int folder, uint64_t token, bool clean,
+static bool write_record(const struct local_lease *lease, int folder, uint64_t token, bool clean,
                          struct problem *problem) {
-    struct directory_files files = {folder, lock->directory->folder, lock->election};
-    assert(lock->fd >= 0); /* only the holder writes */
+    struct directory_files files = {folder, lease->directory->folder, lease->election};
+    assert(lease->fd >= 0); /* only the holder writes */
     struct record record = {
         .token = token,
         .clean = clean,
-        .longest_ttl_ns = lock->longest_ttl_ns,
-        .written_ms = lock->granted_ms,
+        .longest_ttl_ns = lease->longest_ttl_ns,
+        .written_ms = lease->granted_ms,
     };
-    memcpy(record.nonce, lock->nonce, sizeof record.nonce);
-    snprintf(record.holder, sizeof record.holder, "%s", lock->setup->identity);
+    memcpy(record.nonce, lease->nonce, sizeof record.nonce);
+    snprintf(record.holder, sizeof record.holder, "%s", lease->setup->identity);
     return record_write(&files, &record, problem);
 }
 
 /* Fills in a NO, with what is known about the lock and its holder. */
-static void fill_no(const struct lock *lock, struct lock_job *job, bool held,
+static void fill_no(const struct local_lease *lease, struct local_lease_job *job, bool held,
                     enum record_result found, const struct record *record) {
     struct store_reply *reply = &job->event.reply;
     reply->outcome = OUTCOME_NO;
@@ -274,13 +274,13 @@ static void fill_no(const struct lock *lock, struct lock_job *job, bool held,
     if (!held) {
         return;
     }
-    bool same_file =
-        lock->fd >= 0 && lock->id.device == job->seen.device && lock->id.inode == job->seen.inode;
+    bool same_file = lease->fd >= 0 && lease->id.device == job->seen.device &&
+                     lease->id.inode == job->seen.inode;
     if (same_file) {
         reply->holder_nonce_known = true;
-        memcpy(reply->holder_nonce, lock->nonce, NONCE_BYTES);
-        snprintf(reply->holder, sizeof reply->holder, "%s", lock->setup->identity);
-        reply->held_since_ms = lock->granted_ms;
+        memcpy(reply->holder_nonce, lease->nonce, NONCE_BYTES);
+        snprintf(reply->holder, sizeof reply->holder, "%s", lease->setup->identity);
+        reply->held_since_ms = lease->granted_ms;
     } else if (found == RECORD_READ && !record->clean) {
         /* A record with the clean mark is the previous holder's. The new one has yet to write. */
         reply->holder_nonce_known = true;
@@ -291,15 +291,15 @@ static void fill_no(const struct lock *lock, struct lock_job *job, bool held,
 }
 
 /* Replies NO from the state of the files. */
-static void report_holder(const struct lock *lock, struct lock_job *job,
+static void report_holder(const struct local_lease *lease, struct local_lease_job *job,
                           enum election_reason reason) {
     struct problem problem;
     struct record record;
     enum record_result found = RECORD_MISSING;
     enum lock_file_state state = LOCK_FILE_FREE; /* also if the folder does not exist yet */
-    int folder = directory_open(lock->directory, false, &problem);
+    int folder = directory_open(lease->directory, false, &problem);
     if (folder >= 0) {
-        struct directory_files files = {folder, lock->directory->folder, lock->election};
+        struct directory_files files = {folder, lease->directory->folder, lease->election};
         state = lock_file_inspect(&files, &job->seen, &problem);
         found = record_read(&files, &record, &job->note);
         close(folder);
@@ -311,30 +311,30 @@ static void report_holder(const struct lock *lock, struct lock_job *job,
         return;
     }
     job->event.reply.reason = reason;
-    fill_no(lock, job, state == LOCK_FILE_HELD, found, &record);
+    fill_no(lease, job, state == LOCK_FILE_HELD, found, &record);
 }
 
-static void set_prior(struct lock *lock, enum record_result found, const struct record *record,
-                      uint64_t seen_token) {
-    lock->prior = PRIOR_NONE;
+static void set_prior(struct local_lease *lease, enum record_result found,
+                      const struct record *record, uint64_t seen_token) {
+    lease->prior = PRIOR_NONE;
     if (found != RECORD_READ) {
-        lock->doubt = DOUBT_NO_RECORD;
+        lease->doubt = DOUBT_NO_RECORD;
     } else if (record->token < seen_token) {
-        lock->doubt = DOUBT_TOKEN_BEHIND;
+        lease->doubt = DOUBT_TOKEN_BEHIND;
     } else if (!record->clean) {
-        lock->doubt = DOUBT_UNCLEAN;
+        lease->doubt = DOUBT_UNCLEAN;
     } else {
-        lock->prior = PRIOR_CLEAN;
-        lock->doubt = DOUBT_NONE;
+        lease->prior = PRIOR_CLEAN;
+        lease->doubt = DOUBT_NONE;
     }
 }
 
 /* The longest ttl that may still be in use after this grant. Unless the last lease ended cleanly,
  * that includes what the record and the request know of. `record` may be NULL. */
-static int64_t longest_ttl_ns(const struct lock *lock, const struct lock_job *job,
+static int64_t longest_ttl_ns(const struct local_lease *lease, const struct local_lease_job *job,
                               const struct record *record) {
-    int64_t longest_ns = lock->setup->ttl_ns;
-    if (lock->prior == PRIOR_CLEAN) {
+    int64_t longest_ns = lease->setup->ttl_ns;
+    if (lease->prior == PRIOR_CLEAN) {
         return longest_ns;
     }
     if (record != NULL && record->longest_ttl_ns > longest_ns) {
@@ -349,13 +349,14 @@ static int64_t longest_ttl_ns(const struct lock *lock, const struct lock_job *jo
 
 /* Completes a grant after locking: reads the record and writes a new one. On false there is no
  * grant, and the reply is filled in. */
-static bool grant(struct lock *lock, struct lock_job *job, const struct directory_files *files) {
+static bool grant(struct local_lease *lease, struct local_lease_job *job,
+                  const struct directory_files *files) {
     struct record record = {0};
     struct problem problem;
     enum record_result found = record_read(files, &record, &problem);
     uint64_t token;
 
-    assert(lock->fd >= 0);
+    assert(lease->fd >= 0);
     if (found == RECORD_FAILED) {
         refuse(job, &problem);
         return false;
@@ -363,76 +364,76 @@ static bool grant(struct lock *lock, struct lock_job *job, const struct director
     if (found == RECORD_INVALID) {
         job->note = problem;
     }
-    if (!mint(lock, job, found == RECORD_READ ? record.token : 0, &token)) {
+    if (!mint(lease, job, found == RECORD_READ ? record.token : 0, &token)) {
         return false;
     }
     if (found == RECORD_READ) {
         job->event.reply.prior_token = record.token;
         memcpy(job->event.reply.holder, record.holder, sizeof record.holder);
     }
-    set_prior(lock, found, &record, job->request.seen_token);
-    lock->longest_ttl_ns = longest_ttl_ns(lock, job, found == RECORD_READ ? &record : NULL);
-    memcpy(lock->nonce, job->request.nonce, NONCE_BYTES);
-    lock->granted_ms = clock_now().real_ns / NS_PER_MS;
-    if (!write_record(lock, files->fd, token, false, &problem)) {
+    set_prior(lease, found, &record, job->request.seen_token);
+    lease->longest_ttl_ns = longest_ttl_ns(lease, job, found == RECORD_READ ? &record : NULL);
+    memcpy(lease->nonce, job->request.nonce, NONCE_BYTES);
+    lease->granted_ms = clock_now().real_ns / NS_PER_MS;
+    if (!write_record(lease, files->fd, token, false, &problem)) {
         refuse(job, &problem);
         return false;
     }
-    lock->token = lock->minted = token;
+    lease->token = lease->minted = token;
     return true;
 }
 
-static void held_by_other(struct lock *lock, struct lock_job *job,
+static void held_by_other(struct local_lease *lease, struct local_lease_job *job,
                           const struct directory_files *files) {
     struct record record;
     job->event.reply.reason = REASON_HELD_BY_OTHER;
-    fill_no(lock, job, true, record_read(files, &record, &job->note), &record);
+    fill_no(lease, job, true, record_read(files, &record, &job->note), &record);
 }
 
-static void take_lock(struct lock *lock, struct lock_job *job,
+static void take_lock(struct local_lease *lease, struct local_lease_job *job,
                       const struct directory_files *files) {
     struct problem problem;
-    assert(lock->fd < 0);
+    assert(lease->fd < 0);
     /* Check first. Closing a file that was opened for writing would wake all followers. */
     enum lock_file_state state = lock_file_inspect(files, &job->seen, &problem);
     if (state == LOCK_FILE_HELD) {
-        held_by_other(lock, job, files);
+        held_by_other(lease, job, files);
         return;
     }
     if (state == LOCK_FILE_UNREADABLE) {
         refuse(job, &problem);
         return;
     }
-    switch (lock_file_lock(files, &lock->fd, &lock->id, &problem)) {
+    switch (lock_file_lock(files, &lease->fd, &lease->id, &problem)) {
     case LOCK_FILE_ERROR:
         refuse(job, &problem);
         break;
     case LOCK_FILE_BUSY:
-        job->seen = lock->id;
-        held_by_other(lock, job, files);
+        job->seen = lease->id;
+        held_by_other(lease, job, files);
         break;
     case LOCK_FILE_LOCKED:
-        job->seen = lock->id;
-        if (grant(lock, job, files)) {
-            grant_yes(lock, job);
+        job->seen = lease->id;
+        if (grant(lease, job, files)) {
+            grant_yes(lease, job);
         } else {
-            lock_drop(lock);
+            local_lease_drop(lease);
         }
         break;
     }
 }
 
-static void acquire(struct lock *lock, struct lock_job *job) {
+static void acquire(struct local_lease *lease, struct local_lease_job *job) {
     struct problem problem;
     if (!job->request.take) {
-        report_holder(lock, job, REASON_HELD_BY_OTHER);
+        report_holder(lease, job, REASON_HELD_BY_OTHER);
         return;
     }
-    if (is_ours(lock, job)) {
+    if (is_ours(lease, job)) {
         enum lock_file_match match =
-            lock_file_match(lock->directory->folder, lock->election, lock->id, &problem);
+            lock_file_match(lease->directory->folder, lease->election, lease->id, &problem);
         if (match == LOCK_FILE_SAME) {
-            grant_yes(lock, job); /* a retry: the first reply was lost */
+            grant_yes(lease, job); /* a retry: the first reply was lost */
             return;
         }
         if (match == LOCK_FILE_UNKNOWN) {
@@ -440,116 +441,116 @@ static void acquire(struct lock *lock, struct lock_job *job) {
             return;
         }
     }
-    lock_drop(lock); /* from an abandoned grant, or on a file that was replaced */
-    int folder = directory_open(lock->directory, true, &problem);
+    local_lease_drop(lease); /* from an abandoned grant, or on a file that was replaced */
+    int folder = directory_open(lease->directory, true, &problem);
     if (folder < 0) {
         refuse(job, &problem);
         return;
     }
-    struct directory_files files = {folder, lock->directory->folder, lock->election};
-    take_lock(lock, job, &files);
+    struct directory_files files = {folder, lease->directory->folder, lease->election};
+    take_lock(lease, job, &files);
     close(folder);
 }
 
 /* Issues a new token for the current grant. */
-static void raise_token(struct lock *lock, struct lock_job *job) {
+static void raise_token(struct local_lease *lease, struct local_lease_job *job) {
     struct problem problem;
     uint64_t token;
-    assert(is_ours(lock, job));
-    if (!mint(lock, job, lock->minted, &token)) {
+    assert(is_ours(lease, job));
+    if (!mint(lease, job, lease->minted, &token)) {
         return;
     }
-    int folder = directory_open(lock->directory, false, &problem);
+    int folder = directory_open(lease->directory, false, &problem);
     if (folder < 0) {
         refuse(job, &problem);
         return;
     }
-    lock->minted = token;
-    bool written = write_record(lock, folder, token, false, &problem);
+    lease->minted = token;
+    bool written = write_record(lease, folder, token, false, &problem);
     close(folder);
     if (!written) {
         refuse(job, &problem);
         return;
     }
-    lock->token = token;
-    grant_yes(lock, job);
+    lease->token = token;
+    grant_yes(lease, job);
 }
 
-static void renew(struct lock *lock, struct lock_job *job) {
+static void renew(struct local_lease *lease, struct local_lease_job *job) {
     struct problem problem;
-    if (!is_ours(lock, job)) {
-        report_holder(lock, job, REASON_RENEWAL_REFUSED);
+    if (!is_ours(lease, job)) {
+        report_holder(lease, job, REASON_RENEWAL_REFUSED);
         return;
     }
-    job->seen = lock->id;
-    switch (lock_file_match(lock->directory->folder, lock->election, lock->id, &problem)) {
+    job->seen = lease->id;
+    switch (lock_file_match(lease->directory->folder, lease->election, lease->id, &problem)) {
     case LOCK_FILE_UNKNOWN:
         refuse(job, &problem);
         break;
     case LOCK_FILE_REPLACED:
-        problem_set(&job->note, "lost", lock->directory->folder, lock->election,
+        problem_set(&job->note, "lost", lease->directory->folder, lease->election,
                     "the lock file was replaced");
-        lock_drop(lock);
-        report_holder(lock, job, REASON_RENEWAL_REFUSED);
+        local_lease_drop(lease);
+        report_holder(lease, job, REASON_RENEWAL_REFUSED);
         break;
     case LOCK_FILE_SAME:
         if (job->request.raise_token) {
-            raise_token(lock, job);
+            raise_token(lease, job);
         } else {
-            grant_yes(lock, job);
+            grant_yes(lease, job);
         }
         break;
     }
 }
 
 /* Writes the clean mark, but only if the record is certain to be this grant's. */
-static bool write_mark(const struct lock *lock, struct lock_job *job) {
-    bool same_grant = job->request.token == lock->token && lock->minted == lock->token;
+static bool write_mark(const struct local_lease *lease, struct local_lease_job *job) {
+    bool same_grant = job->request.token == lease->token && lease->minted == lease->token;
     if (!job->request.clean || !same_grant) {
         return false;
     }
-    int folder = directory_open(lock->directory, false, &job->note);
+    int folder = directory_open(lease->directory, false, &job->note);
     if (folder < 0) {
         return false;
     }
-    bool written = write_record(lock, folder, lock->token, true, &job->note);
+    bool written = write_record(lease, folder, lease->token, true, &job->note);
     close(folder);
     return written;
 }
 
-static void release(struct lock *lock, struct lock_job *job) {
+static void release(struct local_lease *lease, struct local_lease_job *job) {
     struct problem problem;
     enum lock_file_match match = LOCK_FILE_SAME;
-    if (is_ours(lock, job)) {
-        match = lock_file_match(lock->directory->folder, lock->election, lock->id, &problem);
+    if (is_ours(lease, job)) {
+        match = lock_file_match(lease->directory->folder, lease->election, lease->id, &problem);
     }
-    if (!is_ours(lock, job) || match == LOCK_FILE_REPLACED) {
+    if (!is_ours(lease, job) || match == LOCK_FILE_REPLACED) {
         if (match == LOCK_FILE_REPLACED) {
-            lock_drop(lock); /* the record may belong to the holder of the new file */
+            local_lease_drop(lease); /* the record may belong to the holder of the new file */
         }
-        report_holder(lock, job, REASON_RENEWAL_REFUSED);
+        report_holder(lease, job, REASON_RENEWAL_REFUSED);
         return;
     }
     /* Without the mark the lock is still released, but the next holder has to wait. */
-    bool marked = match == LOCK_FILE_SAME && write_mark(lock, job);
-    job->seen = lock->id;
-    grant_yes(lock, job);
-    lock_file_unlock(lock->fd, marked);
-    lock->fd = -1;
+    bool marked = match == LOCK_FILE_SAME && write_mark(lease, job);
+    job->seen = lease->id;
+    grant_yes(lease, job);
+    lock_file_unlock(lease->fd, marked);
+    lease->fd = -1;
 }
 
-void lock_run_job(struct lock *lock, struct lock_job *job) {
+void local_lease_run_job(struct local_lease *lease, struct local_lease_job *job) {
     struct store_reply *reply = &job->event.reply;
     reply->sent = clock_now(); /* before any file operation */
-    if (lock->directory->in_pod) {
+    if (lease->directory->in_pod) {
         reply->warnings |= WARNING_LOCAL_STORE_IN_A_POD;
     }
     if (job->request.op == OP_ACQUIRE) {
-        acquire(lock, job);
+        acquire(lease, job);
     } else if (job->request.op == OP_RENEW) {
-        renew(lock, job);
+        renew(lease, job);
     } else {
         assert(job->request.op == OP_RELEASE);
-        release(lock, job);
+        release(lease, job);
     }
 }

@@ -1,5 +1,5 @@
-#ifndef GAVEL_STORE_POSTGRES_LOCK_CHECK_H
-#define GAVEL_STORE_POSTGRES_LOCK_CHECK_H
+#ifndef GAVEL_STORE_POSTGRES_LEASE_CHECK_H
+#define GAVEL_STORE_POSTGRES_LEASE_CHECK_H
 
 #include "base/log.h"
 #include "store/postgres/connection.h"
@@ -33,7 +33,7 @@ enum pg_check_step {
     PG_CHECK_FINISH,       /* the session unlocks the random key, and listens for releases */
 };
 
-struct pg_lock_check {
+struct pg_lease_check {
     const struct pg_params *params;
     struct pg_connection *connection;
     void (*passed)(void *context); /* it must call pg_connection_accept() */
@@ -57,6 +57,6 @@ struct pg_lock_check {
 };
 
 /* Becomes the check of its connection. Set the members above `peer` first. */
-void pg_lock_check_init(struct pg_lock_check *check, struct open_handles *handles);
+void pg_lease_check_init(struct pg_lease_check *check, struct open_handles *handles);
 
 #endif

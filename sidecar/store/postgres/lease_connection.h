@@ -1,12 +1,13 @@
-#ifndef GAVEL_STORE_POSTGRES_LOCK_CONNECTION_H
-#define GAVEL_STORE_POSTGRES_LOCK_CONNECTION_H
+#ifndef GAVEL_STORE_POSTGRES_LEASE_CONNECTION_H
+#define GAVEL_STORE_POSTGRES_LEASE_CONNECTION_H
 
 #include "net/backoff.h"
-#include "store/postgres/lock_check.h"
+#include "store/postgres/lease_check.h"
 
 /*
- * The lock connection, whose session holds the elections' advisory locks. This file decides when to
- * open and when to close it. connection.c finds the server, and lock_check.c checks the session.
+ * The lease connection, whose session holds the elections' advisory locks. This file decides when
+ * to open and when to close it. connection.c finds the server, and lease_check.c checks the
+ * session.
  *
  * - After a failure it backs off. A round of connecting goes on after the request that caused it
  *   has timed out, or a distant server could never be reached.
@@ -15,9 +16,9 @@
  * - If the connection holds no lock and a reply is overdue, a new one is opened beside it. If the
  *   reply arrives first, the old one stays. Otherwise the new one replaces it.
  *
- * Events come from the loop or from pg_lock_disconnect(). Their handlers may close the connection.
+ * Events come from the loop or from pg_lease_disconnect(). Their handlers may close the connection.
  */
-struct pg_lock_events {
+struct pg_lease_events {
     /* If a message was in flight, this connection replaces a silent one, and no reply will come. */
     void (*opened)(void *context, const struct pg_peer *peer);
     void (*failed)(void *context, enum pg_failure failure, const char *text); /* to connect */
@@ -28,9 +29,9 @@ struct pg_lock_events {
     void (*may_connect)(void *context); /* the pause after a failure is over */
 };
 
-struct pg_lock_connection {
+struct pg_lease_connection {
     const struct pg_params *params;
-    const struct pg_lock_events *events;
+    const struct pg_lease_events *events;
     void *context;
 
     struct pg_connection base;
@@ -39,7 +40,7 @@ struct pg_lock_connection {
     bool refused;           /* it is not up although a server answers */
     char text[PG_TEXT_MAX]; /* why it is not up */
 
-    struct pg_lock_check check;
+    struct pg_lease_check check;
     struct timer timer;
     struct backoff backoff;
     int64_t connect_at_ns; /* BOOTTIME of the next attempt to connect; NEVER_NS: none scheduled */
@@ -47,21 +48,21 @@ struct pg_lock_connection {
 };
 
 /* Set the first three members before. */
-void pg_lock_init(struct pg_lock_connection *connection, struct open_handles *handles);
+void pg_lease_init(struct pg_lease_connection *connection, struct open_handles *handles);
 /* Whether a message can be sent now. Starts connecting if that is needed and allowed. */
-bool pg_lock_acquire(struct pg_lock_connection *connection);
+bool pg_lease_acquire(struct pg_lease_connection *connection);
 /* Frees the text. `holds`: the connection holds a lock. */
-void pg_lock_send(struct pg_lock_connection *connection, struct pg_sql *sql, bool holds);
-void pg_lock_disconnect(struct pg_lock_connection *connection, enum pg_failure failure,
-                        const char *text);
+void pg_lease_send(struct pg_lease_connection *connection, struct pg_sql *sql, bool holds);
+void pg_lease_disconnect(struct pg_lease_connection *connection, enum pg_failure failure,
+                         const char *text);
 /* During the event `lost`: whether pg_terminate_backend() or a shutdown has ended the session. */
-bool pg_lock_was_terminated(const struct pg_lock_connection *connection);
+bool pg_lease_was_terminated(const struct pg_lease_connection *connection);
 /* During the event `lost`: skips the pause before the next attempt to connect. */
-void pg_lock_hurry(struct pg_lock_connection *connection);
+void pg_lease_hurry(struct pg_lease_connection *connection);
 /* Uses the setup's URL for all connections from now on. */
-void pg_lock_reload(struct pg_lock_connection *connection);
+void pg_lease_reload(struct pg_lease_connection *connection);
 /* Why it is not up. */
-void pg_lock_why_down(const struct pg_lock_connection *connection, char text[PG_TEXT_MAX]);
-void pg_lock_close(struct pg_lock_connection *connection);
+void pg_lease_why_down(const struct pg_lease_connection *connection, char text[PG_TEXT_MAX]);
+void pg_lease_close(struct pg_lease_connection *connection);
 
 #endif

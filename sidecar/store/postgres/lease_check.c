@@ -1,4 +1,4 @@
-#include "store/postgres/lock_check.h"
+#include "store/postgres/lease_check.h"
 
 #include "base/random.h"
 #include "store/postgres/table.h"
@@ -13,24 +13,24 @@
 #define HELPER_IDLE_STEPS (RECHECKS + PG_FEATURE_COUNT + 4) /* while its transaction is open */
 
 /* Leaves this address. Returns false, so that a check can end with it. */
-static bool reject(struct pg_lock_check *check, enum pg_failure failure, const char *why) {
+static bool reject(struct pg_lease_check *check, enum pg_failure failure, const char *why) {
     pg_connection_reject(check->connection, failure, why);
     return false;
 }
 
-static void begin_step(struct pg_lock_check *check, enum pg_check_step step) {
+static void begin_step(struct pg_lease_check *check, enum pg_check_step step) {
     check->step = step;
     /* A server that has let us in is alive, and worth waiting for. */
     check->connection->stay = step != PG_CHECK_CONNECT_MARKED;
 }
 
-static void send_query(struct pg_lock_check *check, struct pg_link *link, enum pg_check_step step,
+static void send_query(struct pg_lease_check *check, struct pg_link *link, enum pg_check_step step,
                        struct pg_sql *sql) {
     begin_step(check, step);
     pg_connection_query(check->connection, link, sql);
 }
 
-static void query_facts(struct pg_lock_check *check) {
+static void query_facts(struct pg_lease_check *check) {
     struct pg_sql sql = {0};
     pg_sql_facts(&sql, check->peer.refused);
     pg_sql_table(&sql, check->params, &pg_election_table);
@@ -39,13 +39,13 @@ static void query_facts(struct pg_lock_check *check) {
     send_query(check, check->connection->new_link, PG_CHECK_FACTS, &sql);
 }
 
-static void connect_helper(struct pg_lock_check *check) {
+static void connect_helper(struct pg_lease_check *check) {
     assert(check->helper.state == PG_LINK_DOWN);
     begin_step(check, PG_CHECK_CONNECT_HELPER);
     pg_connection_connect(check->connection, &check->helper);
 }
 
-static void begin_helper(struct pg_lock_check *check) {
+static void begin_helper(struct pg_lease_check *check) {
     struct pg_sql sql = {0};
     pg_sql_add(&sql, "BEGIN;SET LOCAL idle_in_transaction_session_timeout = %" PRId64 ";",
                HELPER_IDLE_STEPS * check->params->connect_step_ns / NS_PER_MS);
@@ -53,13 +53,13 @@ static void begin_helper(struct pg_lock_check *check) {
     send_query(check, &check->helper, PG_CHECK_HELPER_BEGIN, &sql);
 }
 
-static void recheck(struct pg_lock_check *check) {
+static void recheck(struct pg_lease_check *check) {
     struct pg_sql sql = {0};
     pg_sql_facts(&sql, check->peer.refused);
     send_query(check, check->connection->new_link, PG_CHECK_RECHECK, &sql);
 }
 
-static void try_next_feature(struct pg_lock_check *check) {
+static void try_next_feature(struct pg_lease_check *check) {
     assert(check->next_feature <= PG_FEATURE_COUNT);
     struct pg_sql sql = {0};
     if (check->next_feature == PG_FEATURE_COUNT) {
@@ -73,7 +73,7 @@ static void try_next_feature(struct pg_lock_check *check) {
     send_query(check, check->connection->new_link, PG_CHECK_FEATURES, &sql);
 }
 
-static void create_table(struct pg_lock_check *check) {
+static void create_table(struct pg_lease_check *check) {
     assert(check->table_missing);
     struct pg_sql sql = {0};
     pg_sql_add(&sql, "ROLLBACK;");
@@ -82,7 +82,7 @@ static void create_table(struct pg_lock_check *check) {
     send_query(check, &check->helper, PG_CHECK_CREATE, &sql);
 }
 
-static void set_up_session(struct pg_lock_check *check) {
+static void set_up_session(struct pg_lease_check *check) {
     assert(!check->table_missing);
     bool transaction = check->params->options->transaction;
     struct pg_sql sql = {0};
@@ -98,14 +98,14 @@ static void set_up_session(struct pg_lock_check *check) {
     send_query(check, check->connection->new_link, PG_CHECK_SETUP, &sql);
 }
 
-static void try_lock_on_helper(struct pg_lock_check *check) {
+static void try_lock_on_helper(struct pg_lease_check *check) {
     struct pg_sql sql = {0};
     pg_sql_add(&sql, "SELECT pg_catalog.pg_try_advisory_xact_lock(%" PRIu64 ") AS random; ROLLBACK",
                check->random_key);
     send_query(check, &check->helper, PG_CHECK_HELPER_TRY, &sql);
 }
 
-static void finish(struct pg_lock_check *check) {
+static void finish(struct pg_lease_check *check) {
     /* If this is the retry after a refused LISTEN, the key may be unlocked already. */
     bool listens = (check->peer.refused & 1U << PG_FEATURE_LISTEN) == 0;
     struct pg_sql sql = {0};
@@ -119,7 +119,7 @@ static void finish(struct pg_lock_check *check) {
     send_query(check, check->connection->new_link, PG_CHECK_FINISH, &sql);
 }
 
-static void after_facts(struct pg_lock_check *check) {
+static void after_facts(struct pg_lease_check *check) {
     if (check->helper.state == PG_LINK_DOWN) {
         connect_helper(check);
     } else if (check->table_missing && check->creations < PG_CREATIONS_MAX) {
@@ -133,7 +133,7 @@ static void after_facts(struct pg_lock_check *check) {
 }
 
 /* Connects to the same address again, with a mark on both connections. */
-static void connect_marked(struct pg_lock_check *check) {
+static void connect_marked(struct pg_lease_check *check) {
     assert(!check->marked);
     struct pg_link *link = check->connection->new_link;
     uint64_t mark;
@@ -149,12 +149,12 @@ static void connect_marked(struct pg_lock_check *check) {
 }
 
 /* Whether only a mark can show that this is no pooler. */
-static bool needs_mark(const struct pg_lock_check *check) {
+static bool needs_mark(const struct pg_lease_check *check) {
     const struct pg_options *options = check->params->options;
     return check->proxied && !check->marked && !options->transaction && !options->session_pooler;
 }
 
-static void after_recheck(struct pg_lock_check *check) {
+static void after_recheck(struct pg_lease_check *check) {
     if (needs_mark(check)) {
         connect_marked(check);
     } else if (--check->rechecks > 0) {
@@ -167,16 +167,16 @@ static void after_recheck(struct pg_lock_check *check) {
 }
 
 static void stop(void *context) {
-    struct pg_lock_check *check = context;
+    struct pg_lease_check *check = context;
     check->step = PG_CHECK_IDLE;
     pg_link_close(&check->helper);
 }
 
-static bool reject_format(struct pg_lock_check *check) {
+static bool reject_format(struct pg_lease_check *check) {
     return reject(check, PG_FAILURE_OTHER, "unexpected reply; is this a PostgreSQL server?");
 }
 
-static bool check_table(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_table(struct pg_lease_check *check, const struct pg_reply *reply) {
     char text[PG_TEXT_MAX];
     enum pg_table_state state =
         pg_table_check(&pg_election_table, check->params, check->role, reply, text);
@@ -191,7 +191,7 @@ static bool check_table(struct pg_lock_check *check, const struct pg_reply *repl
            reject(check, PG_FAILURE_CONFIG, text);
 }
 
-static bool check_sequence(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_sequence(struct pg_lease_check *check, const struct pg_reply *reply) {
     const PGresult *sequence = pg_find_result(reply, "sequence");
     char text[2 * PG_TEXT_MAX];
     if (check->params->sequence == NULL) {
@@ -218,7 +218,7 @@ static bool check_sequence(struct pg_lock_check *check, const struct pg_reply *r
     return pg_is_true(pg_value(sequence, 0, "granted")) || reject(check, PG_FAILURE_CONFIG, text);
 }
 
-static bool check_server(struct pg_lock_check *check, const PGresult *facts) {
+static bool check_server(struct pg_lease_check *check, const PGresult *facts) {
     if (strtol(pg_value(facts, 0, "version"), NULL, 10) < PG_VERSION_MIN) {
         return reject(check, PG_FAILURE_CONFIG, "gavel requires PostgreSQL 14 or later");
     }
@@ -245,14 +245,14 @@ static bool check_server(struct pg_lock_check *check, const PGresult *facts) {
 }
 
 /* Whether the session was started by this connection's startup message. */
-static bool is_own_session(const struct pg_lock_check *check, const struct pg_link *link,
+static bool is_own_session(const struct pg_lease_check *check, const struct pg_link *link,
                            const PGresult *facts) {
     return check->marked
                ? strcmp(pg_value(facts, 0, "mark"), link->mark) == 0
                : PQbackendPID(link->conn) == (int)strtol(pg_value(facts, 0, "pid"), NULL, 10);
 }
 
-static bool check_facts(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_facts(struct pg_lease_check *check, const struct pg_reply *reply) {
     const PGresult *facts = pg_find_result(reply, "pid");
     if (facts == NULL || PQntuples(facts) != 1) {
         return reject_format(check);
@@ -273,13 +273,13 @@ static bool check_facts(struct pg_lock_check *check, const struct pg_reply *repl
 static const char hidden_pooler[] = "pooler-detected: connect to PostgreSQL directly, or match its "
                                     "pool mode with --pg-pooler session or --pg-lock transaction";
 
-static bool reject_pooler(struct pg_lock_check *check) {
+static bool reject_pooler(struct pg_lease_check *check) {
     return reject(check, PG_FAILURE_CONFIG,
                   "pooler-detected: connections share sessions: connect to PostgreSQL "
                   "directly, or use --pg-lock transaction");
 }
 
-static bool check_helper(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_helper(struct pg_lease_check *check, const struct pg_reply *reply) {
     const PGresult *facts = pg_find_result(reply, "pid");
     if (facts == NULL || PQntuples(facts) != 1) {
         return reject_format(check);
@@ -296,7 +296,7 @@ static bool check_helper(struct pg_lock_check *check, const struct pg_reply *rep
     return pid != check->peer.pid || reject_pooler(check);
 }
 
-static bool check_recheck(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_recheck(struct pg_lease_check *check, const struct pg_reply *reply) {
     const PGresult *facts = pg_find_result(reply, "pid");
     if (facts == NULL || PQntuples(facts) != 1) {
         return reject_format(check);
@@ -311,14 +311,14 @@ static bool check_recheck(struct pg_lock_check *check, const struct pg_reply *re
     return !refused || reject(check, PG_FAILURE_CONFIG, hidden_pooler);
 }
 
-static void record_refused(struct pg_lock_check *check, const char *what, const char *text) {
+static void record_refused(struct pg_lease_check *check, const char *what, const char *text) {
     size_t used = strlen(check->refused);
     (void)snprintf(check->refused + used, sizeof check->refused - used, "%s%s (%s)",
                    used > 0 ? ", " : "", what, text);
 }
 
 /* Whether the check can continue despite an error. */
-static bool work_around(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool work_around(struct pg_lease_check *check, const struct pg_reply *reply) {
     bool refused = reply->failure != PG_FAILURE_LOST && reply->failure != PG_FAILURE_TEMPORARY;
     if (check->step == PG_CHECK_CREATE) {
         return pg_table_was_created(reply);
@@ -346,7 +346,7 @@ static bool work_around(struct pg_lock_check *check, const struct pg_reply *repl
     return false;
 }
 
-static bool check_error(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_error(struct pg_lease_check *check, const struct pg_reply *reply) {
     char text[PG_TEXT_MAX + 48];
     (void)snprintf(text, sizeof text, "%s%s",
                    check->step == PG_CHECK_HELPER_BEGIN ? "cannot begin a transaction: " : "",
@@ -364,7 +364,7 @@ static const char *setting(const PGresult *settings, const char *name) {
 }
 
 /* Some platforms ignore this setting instead of refusing it. */
-static void check_client_check(struct pg_lock_check *check, const PGresult *settings) {
+static void check_client_check(struct pg_lease_check *check, const PGresult *settings) {
     enum pg_feature feature = PG_FEATURE_CLIENT_CHECK;
     const char *value = setting(settings, pg_feature_name(feature));
     if ((check->peer.refused & 1U << feature) == 0 &&
@@ -374,7 +374,7 @@ static void check_client_check(struct pg_lock_check *check, const PGresult *sett
     }
 }
 
-static bool check_settings(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_settings(struct pg_lease_check *check, const struct pg_reply *reply) {
     const struct pg_params *params = check->params;
     const struct {
         const char *name;
@@ -410,7 +410,7 @@ static bool check_settings(struct pg_lock_check *check, const struct pg_reply *r
     return strcmp(setting(settings, "search_path"), "pg_catalog") == 0 || reject_format(check);
 }
 
-static bool check_test_lock(struct pg_lock_check *check, const struct pg_reply *reply,
+static bool check_test_lock(struct pg_lease_check *check, const struct pg_reply *reply,
                             const char *expected, const char *otherwise) {
     const PGresult *result = pg_find_result(reply, "random");
     return strcmp(pg_value(result, 0, "random"), expected) == 0 ||
@@ -418,7 +418,7 @@ static bool check_test_lock(struct pg_lock_check *check, const struct pg_reply *
 }
 
 /* Returns false if it has rejected the address. */
-static bool check_reply(struct pg_lock_check *check, const struct pg_reply *reply) {
+static bool check_reply(struct pg_lease_check *check, const struct pg_reply *reply) {
     switch (check->step) {
     case PG_CHECK_FACTS:
         return check_facts(check, reply);
@@ -445,7 +445,7 @@ static bool check_reply(struct pg_lock_check *check, const struct pg_reply *repl
     return true;
 }
 
-static void next_step(struct pg_lock_check *check) {
+static void next_step(struct pg_lease_check *check) {
     switch (check->step) {
     case PG_CHECK_FACTS:
         after_facts(check);
@@ -481,14 +481,14 @@ static void next_step(struct pg_lock_check *check) {
 }
 
 static void on_reply(void *context, const struct pg_reply *reply) {
-    struct pg_lock_check *check = context;
+    struct pg_lease_check *check = context;
     if (reply->failed ? check_error(check, reply) : check_reply(check, reply)) {
         next_step(check);
     }
 }
 
 /* Forgets what was found at the last address. */
-static void reset(struct pg_lock_check *check) {
+static void reset(struct pg_lease_check *check) {
     check->proxied = false;
     check->marked = false;
     check->helper.mark[0] = '\0';
@@ -500,7 +500,7 @@ static void reset(struct pg_lock_check *check) {
 }
 
 static void on_opened(void *context) {
-    struct pg_lock_check *check = context;
+    struct pg_lease_check *check = context;
     if (check->step == PG_CHECK_IDLE) {
         reset(check);
     }
@@ -512,7 +512,7 @@ static void on_opened(void *context) {
 }
 
 static void on_down(void *context, enum pg_failure failure, const char *text) {
-    struct pg_lock_check *check = context;
+    struct pg_lease_check *check = context;
     bool connecting =
         check->step == PG_CHECK_CONNECT_MARKED || check->step == PG_CHECK_CONNECT_HELPER;
     if (check->marked && connecting && failure != PG_FAILURE_LOST) {
@@ -524,7 +524,7 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
 }
 
 static void explain_timeout(void *context, int64_t timeout_ns, char text[PG_TEXT_MAX]) {
-    const struct pg_lock_check *check = context;
+    const struct pg_lease_check *check = context;
     const struct pg_connection *connection = check->connection;
     if (connection->opening == PG_OPENING_RESOLVE) {
         pg_route_blame(connection->new_route, "looking up the host name timed out", text);
@@ -543,7 +543,7 @@ static void explain_timeout(void *context, int64_t timeout_ns, char text[PG_TEXT
     pg_route_blame(connection->new_route, what, text);
 }
 
-void pg_lock_check_init(struct pg_lock_check *check, struct open_handles *handles) {
+void pg_lease_check_init(struct pg_lease_check *check, struct open_handles *handles) {
     static const struct pg_check_events events = {
         {on_opened, on_down, on_reply, NULL}, explain_timeout, stop};
     pg_link_init(&check->helper, check->params->setup->loop, handles, &events.link, check);
