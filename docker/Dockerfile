@@ -1,13 +1,13 @@
 # The gavel image: the static gavel and gavelctl, the CAs and the guards. It has no shell and no package manager, and
 # runs as user 65532 with a read-only root.
 #
-#   docker build -f docker/Dockerfile -t gavel:0.5.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
+#   docker build -f docker/Dockerfile -t gavel:0.6.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #
 #   --target file --output .  writes the static gavel to ./gavel instead
 #   --target dynamic          makes an image with Debian's shared libraries, for Kerberos and LDAP
 #
 # For arm64: docker buildx build --platform linux/amd64,linux/arm64 ... (this file works for any architecture).
-ARG VERSION=0.5.0
+ARG VERSION=0.6.0
 
 FROM docker.io/library/debian:trixie-slim AS tools
 RUN apt-get -qq update \

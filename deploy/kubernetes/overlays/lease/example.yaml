@@ -8,5 +8,5 @@ spec:
     spec:
       containers:
         - name: app
-          image: gavel:0.5.0
+          image: gavel:0.6.0
           command: ["/usr/bin/gavelctl", "watch", "app"]
