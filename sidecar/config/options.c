@@ -222,8 +222,8 @@ const struct option options[OPTION_COUNT] = {
                                  .value = "ride-out|step-down",
                                  .default_text = "ride-out",
                                  .help = "what the leader does if it cannot renew its lease. "
-                                         "ride-out: lead until the lease expires; step-down: stop "
-                                         "leading at once",
+                                         "ride-out: keep trying, and lead until --margin before "
+                                         "the lease expires; step-down: stop leading at once",
                                  .parse = option_parse_switch,
                                  .print = option_print_switch,
                                  .offset = AT(step_down),

@@ -139,10 +139,26 @@ void config_print_help(FILE *out) {
     (void)fputs(help_footer, out);
 }
 
-/* Escapes bars, which would end the cell. */
+/* Escapes bars, which would end the cell, and dollar signs, which would start a formula. */
 static void print_cell(FILE *out, const char *text) {
     for (; *text != '\0'; text++) {
-        (void)fprintf(out, *text == '|' ? "\\%c" : "%c", *text);
+        if (*text == '|' || *text == '$') {
+            (void)fputc('\\', out);
+        }
+        (void)fputc(*text, out);
+    }
+}
+
+static void print_default_cell(FILE *out, size_t id) {
+    const struct option *option = option_at(id);
+    if (option->required) {
+        print_cell(out, "required");
+    } else if (option->default_text != NULL) {
+        print_cell(out, option->default_text);
+    }
+    if (id == OPTION_TTL) {
+        char ttls[80];
+        print_cell(out, other_ttls(ttls, sizeof ttls));
     }
 }
 
@@ -169,10 +185,9 @@ void config_print_table(FILE *out) {
         if (option->file_twin) {
             (void)fprintf(out, " `%s_FILE`", variable);
         }
-        (void)fprintf(out, " | %s | ",
-                      option->required
-                          ? "required"
-                          : (option->default_text != NULL ? option->default_text : ""));
+        (void)fputs(" | ", out);
+        print_default_cell(out, id);
+        (void)fputs(" | ", out);
         print_cell(out, help_of(id, help));
         (void)fputs(" |\n", out);
     }

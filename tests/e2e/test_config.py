@@ -5,6 +5,7 @@ import re
 
 import pytest
 
+from kit.readme import text_of
 from kit.sidecar import GAVEL, Sidecar, run
 
 GOOD = {"store": "redis://127.0.0.1:6379", "election": "a"}
@@ -243,3 +244,8 @@ def test_redlock_errors_name_the_node_and_hide_secrets():
     assert "at least 3 nodes" in errors(few)
     replicas = config({"store": url, "election": "a", "redis-wait-replicas": "1"})
     assert "--redis-wait-replicas" in errors(replicas)
+
+
+def test_the_reference_has_the_programs_table() -> None:
+    rows = [line for line in text_of("sidecar/options.md").splitlines() if line.startswith("|")]
+    assert rows == run(GAVEL, "config", "--table").stdout.splitlines(), "paste the output of gavel config --table"
