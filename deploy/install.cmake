@@ -54,7 +54,10 @@ foreach(page README.md deploy/install.md deploy/jobs.md deploy/migrate-leader-el
         deploy/stores.md sidecar/README.md sidecar/api.md sidecar/clients/README.md tests/README.md
         deploy/locks.md deploy/members.md deploy/recipes.md deploy/helm/README.md deploy/kubernetes/README.md sidecar/glossary.md
         deploy/README.md deploy/frameworks.md deploy/troubleshooting.md deploy/upgrading.md deploy/migrating.md
-        deploy/fencing.md sidecar/openapi.yaml tests/bench/README.md deploy/kubernetes/advanced.md deploy/status-page.png)
+        deploy/fencing.md sidecar/openapi.yaml tests/bench/README.md deploy/kubernetes/advanced.md deploy/status-page.png
+        sidecar/options.md sidecar/jobs/README.md sidecar/locks/README.md sidecar/members/README.md sidecar/store/README.md
+        sidecar/store/kv/README.md sidecar/store/postgres/README.md sidecar/store/redis/README.md
+        sidecar/store/redlock/README.md)
     get_filename_component(folder ${page} DIRECTORY)
     install(FILES ${CMAKE_SOURCE_DIR}/${page}
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT operations OPTIONAL)

@@ -26,6 +26,8 @@ from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
 KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework",
          "migration"}
+INTERNALS = ["sidecar/glossary.md"] + [str(path.relative_to(ROOT)) for path in Path(ROOT, "sidecar").rglob("README.md")
+                                       if not path.is_relative_to(Path(ROOT, "sidecar/clients"))]
 # What the README has started by the time a reader opens another page.
 STARTED = """gavel run --store "local:$HOME/gavel-demo" --election billing --mode efficiency \\
     --http localhost:4040 --health :4041 &
@@ -38,8 +40,8 @@ def test_every_block_is_marked():
 
 
 def test_every_link_leads_somewhere():
-    for page in (*PAGES, "sidecar/README.md", "sidecar/clients/README.md", "deploy/migrate-leader-elector.md",
-                 "deploy/helm/README.md"):
+    for page in (*PAGES, *INTERNALS, "sidecar/clients/README.md", "deploy/migrate-leader-elector.md",
+                 "deploy/helm/README.md", ".github/CONTRIBUTING.md"):
         for target, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", text_of(page)):
             path = os.path.normpath(os.path.join(os.path.dirname(page), target)) if target else page
             assert os.path.exists(os.path.join(ROOT, path)), f"{page}: {target}"
@@ -77,7 +79,7 @@ def test_troubleshooting_quotes_real_messages() -> None:
 
 
 def test_the_source_guide_names_what_exists():
-    text = text_of("sidecar/README.md")
+    text = "".join(text_of(page) for page in INTERNALS)
     files = subprocess.run(["git", "ls-files"], cwd=ROOT, check=True, capture_output=True, text=True).stdout.split()
     for path in re.findall(r"`(?:\.\./)?([\w/]+\.(?:c|h|lua|py|md|pml))`", text):
         assert any(f"/{name}".endswith(f"/{path}") for name in files), path
@@ -85,6 +87,19 @@ def test_the_source_guide_names_what_exists():
                             capture_output=True, text=True).stdout
     for name in set(re.findall(r"`(\w+)\(\)`", text)) - {"uv_now"}:
         assert re.search(rf"\b{name}\(", source), name
+
+
+def test_each_step_of_the_main_paths_is_in_the_file_that_it_names() -> None:
+    paths = sections_of("sidecar/README.md")["The three main paths"].split("\n### ")[1:]
+    assert len(paths) == 3
+    for path in paths:
+        steps = re.findall(r"^\| \d.*", path, re.MULTILINE)
+        assert steps, path
+        for step in steps:
+            _, file, functions = step.strip("|").split("|")
+            source = text_of("sidecar/" + file.strip(" `"))
+            for name in re.findall(r"\w+", functions):
+                assert re.search(rf"^\w.*\b{name}\([^;{{]*\{{", source, re.MULTILINE), f"{file} does not define {name}"
 
 
 def test_the_first_screen_has_the_two_commands():

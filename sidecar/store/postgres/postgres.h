@@ -5,8 +5,8 @@
 
 /*
  * The PostgreSQL store, for version 14 or later. Each election is an advisory lock, and a table
- * keeps the records. The manual shows how to find the leader in the database, and sidecar/README.md
- * shows which connection carries what.
+ * keeps the records. The manual shows how to find the leader in the database, and README.md in
+ * this folder shows which connection carries what.
  *
  * - All advisory locks share the lease connection; with --pg-lock transaction each has its own. A
  *   lock lives as long as its session. If the connection is lost, every election on it gets a LOST

@@ -5,7 +5,7 @@
 
 /*
  * A step of named locks on Redlock. Each node has a table of its own, and the session sees them as
- * one. "The vote on Redlock" in sidecar/README.md explains why this is safe.
+ * one. "Named locks" in this folder's README.md explains why this is safe.
  *
  * - A slot is won if a majority of open nodes grants it in one round. We must know before we send
  *   that a node is open. The next round tells all nodes the outcome.
