@@ -4,6 +4,24 @@
 
 missing=
 
+suggest_container() {
+    cat >&2 <<'END'
+To get a shell on Debian with a copy of the last commit, run this in the checkout. Then try again there.
+    docker run -dit --init --name gavel-try docker.io/library/debian:13
+    git archive --prefix gavel/ HEAD | docker cp - gavel-try:/
+    docker exec -it -w /gavel gavel-try bash
+See "Other systems" in deploy/install.md.
+END
+}
+
+# Call this before any command that another system may lack.
+require_linux() {
+    [ "$(uname -s)" != Linux ] || return 0
+    echo "gavel needs Linux, but this is $(uname -s). This script works on Debian 12 and 13." >&2
+    suggest_container
+    exit 1
+}
+
 # need_command COMMAND PACKAGE
 need_command() {
     command -v "$1" >/dev/null 2>&1 || missing="$missing $2"
@@ -96,8 +114,11 @@ suggest_other_manager() {
 
 can_install() {
     if ! command -v apt-get >/dev/null 2>&1; then
-        suggest_other_manager >&2 ||
-            echo "Missing Debian packages:$missing. There is no apt-get here, so install their equivalents." >&2
+        if ! suggest_other_manager >&2; then
+            echo "Missing Debian packages:$missing. There is no apt-get here, so install their equivalents," \
+                "or use Debian 12 or 13." >&2
+            suggest_container
+        fi
         return 1
     fi
     if [ "$(id -u)" != 0 ] && ! command -v sudo >/dev/null 2>&1; then

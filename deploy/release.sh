@@ -17,6 +17,7 @@ case $* in
 esac
 cd "$(dirname "$0")/.."
 . deploy/packages.sh
+require_linux
 
 fail() {
     echo "$0: $*" >&2

@@ -18,6 +18,7 @@ for argument in "$@"; do
     esac
 done
 
+require_linux
 work=$(mktemp -d /var/tmp/gavel-try.XXXXXX)
 pids=
 cleanup() {

@@ -6,6 +6,7 @@ set -eu
 umask 022
 cd "$(dirname "$0")/../.."
 . deploy/packages.sh
+require_linux
 
 # last_commit FORMAT VARIABLE: a fact about the last commit. Without git, the user has to set the variable.
 last_commit() {

@@ -17,7 +17,7 @@ from e2e.conftest import folder  # noqa: F401
 from kit.certificates import Authority
 from kit.etcd import Etcd
 from kit.ports import free_port
-from kit.readme import ROOT
+from kit.readme import ROOT, text_of
 from kit.sidecar import BIN, GAVEL, Sidecar, clean_env, run
 
 TRIPLET = output("gcc", "-dumpmachine").strip()
@@ -202,9 +202,31 @@ def test_the_demonstration_goes_on_without_sqlite(small_source: Path) -> None:
 @pytest.mark.parametrize("manager", ["dnf", "apk"])
 def test_the_demonstration_prints_the_manuals_line(manager: str, tmp_path: Path) -> None:
     """On a system without a compiler. Only the C library's headers cannot be hidden."""
-    for name in ("dirname", "mktemp", "rm"):
+    for name in ("dirname", "mktemp", "rm", "uname"):
         (tmp_path / name).symlink_to(shutil.which(name) or name)
     (tmp_path / manager).symlink_to("/bin/false")
     done = run("/bin/sh", f"{ROOT}/deploy/try.sh", env={"PATH": str(tmp_path)})
     (line,) = re.findall(rf"(?m)^    sudo ({manager} .*)", Path(ROOT, "deploy/install.md").read_text())
     assert done.returncode == 1 and re.sub(" (glibc-devel|musl-dev)", "", line) + "\n" in done.stderr
+
+
+@pytest.mark.parametrize("system, manager, script, words", [
+    ("Darwin", "brew", "deploy/try.sh", "needs Linux, but this is Darwin"),
+    ("Darwin", "brew", "deploy/debian/package.sh", "needs Linux"),
+    ("Darwin", "brew", "deploy/release.sh", "needs Linux"),
+    ("MINGW64_NT", "winget", "tests/run.sh", "needs Linux"),
+    ("Linux", "pacman", "deploy/try.sh", "or use Debian 12 or 13"),
+    ("Linux", "dnf", "tests/setup/install.sh quick", "The tests are made for Debian 12 and 13"),
+    ("Linux", "apk", "tests/setup/install.sh unit", "The tests are made for Debian 12 and 13"),
+])
+def test_other_systems_get_the_manuals_container_at_once(system: str, manager: str, script: str, words: str,
+                                                         tmp_path: Path) -> None:
+    for name in ("cat", "dirname", "find", "id", "ln", "mkdir", "mktemp", "rm"):
+        (tmp_path / name).symlink_to(shutil.which(name) or name)
+    (tmp_path / manager).symlink_to("/bin/false")
+    (tmp_path / "uname").write_text(f"#!/bin/sh\necho {system}\n")
+    (tmp_path / "uname").chmod(0o755)
+    done = run("/bin/sh", *script.split(), cwd=ROOT, env={"PATH": str(tmp_path)})
+    assert done.returncode == 1 and words in done.stderr.splitlines()[0], done.stderr
+    lines = "".join(re.findall(r"(?m)^    .*\n", done.stderr))
+    assert "docker run" in lines and lines in text_of("deploy/install.md")

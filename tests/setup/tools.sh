@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # Sourced by the scripts that run tests, chaos and benchmarks. Installs or downloads what they need.
 . deploy/packages.sh
+require_linux
 
 tools=$PWD/build/tools # programs for the tests that are not in the PATH otherwise
 PATH=$PATH:$tools
@@ -41,9 +42,17 @@ confirm_installation() {
     esac
 }
 
+# require_apt PACKAGE...: the tests look for servers in Debian's folders, so another system's packages may not help.
+require_apt() {
+    command -v apt-get >/dev/null 2>&1 && return 0
+    echo "The tests are made for Debian 12 and 13. There is no apt-get here to install: $*" >&2
+    suggest_container
+    return 1
+}
+
 # shellcheck disable=SC2086
 install_packages() {
-    can_install && confirm_installation && as_root apt-get -qq update || return 1
+    require_apt $missing && can_install && confirm_installation && as_root apt-get -qq update || return 1
     resolve_optional
     describe_missing
     as_root apt-get -qq -y --no-install-recommends --download-only install $missing </dev/null || return 1
@@ -67,6 +76,7 @@ install_without_services() {
 # would start a server.
 fetch_program() {
     command -v "$1" >/dev/null 2>&1 && return 0
+    require_apt "$2" || return 1
     echo "Downloading $1 (into build/tools)"
     mkdir -p "$tools/fetch"
     (
@@ -101,8 +111,8 @@ fetch_npm() {
     fi
 }
 
-# fetch_newest PACKAGE: a server in conda-forge's newest version, beside Debian's. It is not put in PATH. PostgreSQL's
-# user needs access, so it cannot be in the working copy.
+# fetch_newest PACKAGE: a server or library in conda-forge's newest version, beside Debian's. It is not put in PATH.
+# PostgreSQL's user needs access, so it cannot be in the working copy.
 fetch_newest() {
     prefix=/var/tmp/gavel-test-servers-$(id -u)
     command -v micromamba >/dev/null 2>&1 || { echo "Some tests need micromamba for the newest $1"; return 0; }
