@@ -46,10 +46,15 @@ jobs:
         env:
           REGISTRY: ghcr.io
           TOKEN: ${{ github.token }}
+      # An immutable release takes no files once it is published, so `create` gets them: it uploads, and then publishes.
       # The release may exist already, if it was made on the web or this job is repeated.
-      - run: |
-          gh release view "$GITHUB_REF_NAME" >/dev/null || gh release create "$GITHUB_REF_NAME" --verify-tag --notes ''
-          gh release upload "$GITHUB_REF_NAME" --clobber build/dist/*
+      - id: attach
+        run: |
+          if gh release view "$GITHUB_REF_NAME" >/dev/null; then
+            gh release upload "$GITHUB_REF_NAME" --clobber build/dist/*
+          else
+            gh release create "$GITHUB_REF_NAME" --verify-tag --notes '' build/dist/*
+          fi
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

@@ -70,6 +70,35 @@ def test_the_workflows_are_valid() -> None:
     assert output(str(find_program("actionlint")), *Path(ROOT).glob(".github/workflows/*.yml")) == ""
 
 
+def publishing_step(name: str) -> str:
+    workflow = yaml.safe_load(Path(ROOT, ".github/workflows/release.yml").read_text())
+    (step,) = (step for step in workflow["jobs"]["publish"]["steps"] if step.get("id") == name)
+    return str(step["run"])
+
+
+# Stands in for gh in a repository with immutable releases, and prints the arguments of an accepted call.
+FAKE_GH = """gh() {
+    case $2:$STATE in
+    view:draft | view:published) ;;
+    create:absent) STATE=published; echo "$@" ;;
+    upload:draft) echo "$@" ;;
+    *) return 1 ;;
+    esac
+}
+"""
+
+
+@pytest.mark.parametrize("state", ["absent", "draft"])
+def test_the_workflow_attaches_the_files_before_a_release_is_published(state: str, tmp_path: Path) -> None:
+    files = {"build/dist/SHA256SUMS", "build/dist/gavel.tgz"}
+    (tmp_path / "build/dist").mkdir(parents=True)
+    for file in files:
+        (tmp_path / file).touch()
+    printed = output("/bin/sh", "-ec", FAKE_GH + publishing_step("attach"), cwd=tmp_path,
+                     env={"STATE": state, "GITHUB_REF_NAME": "v1.0.0"})
+    assert files <= set(printed.split())
+
+
 @pytest.fixture(scope="module")
 def dist(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The files of a release."""
@@ -186,14 +215,12 @@ def test_the_workflow_pushes_both_images_and_charts_that_use_them(dist: Path, ve
         pytest.skip(f"the image of the release: {containers.skip_reason()}")
     helm = find_program("helm") or pytest.skip("helm is not in PATH")
     clone = dist.parent.parent
-    workflow = yaml.safe_load((clone / ".github/workflows/release.yml").read_text())
-    (step,) = (step for step in workflow["jobs"]["publish"]["steps"] if step.get("id") == "push")
     with closing(Registry(tmp_path)) as registry:
         env = {**registry.environment, "REGISTRY": registry.address, "TOKEN": PASSWORD, "GITHUB_ACTOR": USER,
                "GITHUB_REPOSITORY": "Team/Gavel"}
         env["PATH"] += f":{TOOLS}"
         for _ in range(2):  # a job can be repeated
-            output("sh", "-ec", step["run"], cwd=clone, env=env)
+            output("sh", "-ec", publishing_step("push"), cwd=clone, env=env)
 
         repository = f"{registry.address}/team/gavel"
         rendered = output(helm, "template", f"oci://{repository}/charts/gavel", "--version", version, env=env)
