@@ -19,6 +19,7 @@ cd "$(dirname "$0")/.."
 
 sh deploy/static/libraries.sh "$@"
 architecture=${1:-$(dpkg --print-architecture)}
+# On Debian 12, the file for arm64 is larger, because of the older linker.
 triplet=$(triplet_of "$architecture")
 work=$PWD/build/static-$architecture
 out=$work/out
@@ -32,20 +33,38 @@ compile() {
         cmake --build "$work/objects" -j "$(nproc)" --target gavel gavelctl
 }
 
-# In the format of CycloneDX, for vulnerability scanners.
+# license_of SOURCE: the SPDX name of the library's main license. Debian's copyright files also cover tools and tests.
+license_of() {
+    case $1 in
+    curl) echo curl ;;
+    glibc | libmicrohttpd) echo LGPL-2.1-or-later ;;
+    hiredis) echo BSD-3-Clause ;;
+    jansson | libuv1) echo MIT ;;
+    openssl) echo Apache-2.0 ;;
+    postgresql-*) echo PostgreSQL ;;
+    *) echo "$0: the license of $1 is unknown; add it to license_of() and to docker/Dockerfile" >&2; return 1 ;;
+    esac
+}
+
+# In the format of CycloneDX, for scanners. Debian's advisories name the source package. Syft reads that from
+# `upstream`, and Trivy only from its own property.
 list_libraries() {
     cat <<END
 {
   "bomFormat": "CycloneDX",
   "specVersion": "1.5",
   "version": 1,
-  "metadata": {"component": {"type": "application", "name": "gavel", "version": "$(project_version)"}},
+  "metadata": {"component": {"type": "application", "name": "gavel", "version": "$(project_version)",
+                             "licenses": [{"license": {"id": "MIT"}}]}},
   "components": [
 END
     while read -r package source version _; do
         encoded=$(echo "$version" | sed 's/+/%2B/g; s/:/%3A/')
+        license=$(license_of "$source")
         cat <<END
     {"type": "library", "name": "$package", "version": "$version",
+     "licenses": [{"license": {"id": "$license"}}],
+     "properties": [{"name": "aquasecurity:trivy:SrcName", "value": "$source"}],
      "purl": "pkg:deb/debian/$package@$encoded?arch=$architecture&distro=debian-13&upstream=$source"},
 END
     done <"$work/libraries"

@@ -3,10 +3,11 @@
 #
 #   docker build -f docker/Dockerfile -t gavel:0.6.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #
-#   --target file --output .  writes the static gavel to ./gavel instead
+#   --target file --output .  writes the static gavel to ./gavel instead, with its licenses and library list in ./gavel-doc
 #   --target dynamic          makes an image with Debian's shared libraries, for Kerberos and LDAP
 #
-# For arm64: docker buildx build --platform linux/amd64,linux/arm64 ... (this file works for any architecture).
+# The image is for the machine that builds it. For another one, as from a Mac for amd64 nodes, add --platform linux/amd64.
+# For both: docker buildx build --platform linux/amd64,linux/arm64 ...
 ARG VERSION=0.6.0
 
 FROM docker.io/library/debian:trixie-slim AS tools
@@ -55,11 +56,11 @@ RUN cmake -B build/release -DGAVEL_REVISION="$REVISION" -DCMAKE_INSTALL_PREFIX=/
 
 FROM scratch AS file
 COPY --from=static-build /rootfs/usr/bin/gavel /
+COPY --from=static-build /rootfs/usr/share/doc/gavel /gavel-doc
 
 FROM scratch AS settings
 LABEL org.opencontainers.image.title="gavel" \
       org.opencontainers.image.description="Leader-election sidecar with fencing tokens" \
-      org.opencontainers.image.licenses="MIT" \
       org.opencontainers.image.base.name="docker.io/library/debian:trixie-slim"
 # A number, because Kubernetes cannot verify runAsNonRoot with a name.
 USER 65532:65532
@@ -73,6 +74,7 @@ ENTRYPOINT ["/usr/bin/gavel"]
 CMD ["run"]
 
 # The version and the revision come after the files, because buildah would take an earlier LABEL from its cache.
+# This image has no label for licenses, because Debian chooses its libraries. /usr/share/doc has their licenses.
 FROM settings AS dynamic
 COPY --from=dynamic-build /rootfs/ /
 ARG VERSION
@@ -81,6 +83,8 @@ LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revis
 
 FROM settings
 COPY --from=static-build /rootfs/ /
+# Those of gavel, its libraries (see deploy/static.sh) and the CAs.
+LABEL org.opencontainers.image.licenses="MIT AND Apache-2.0 AND BSD-3-Clause AND curl AND LGPL-2.1-or-later AND PostgreSQL AND MPL-2.0"
 ARG VERSION
 ARG REVISION=unknown
 LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revision="$REVISION"

@@ -7,7 +7,7 @@ set -eu
 export LC_ALL=C
 build=$1 root=$2 system=${3-}
 
-# Vulnerability scanners read the packages from here.
+# Scanners read the packages from here, and their licenses from /usr/share/doc/PACKAGE/copyright.
 status=$root/var/lib/dpkg/status.d
 mkdir -p "$status" "$root/usr/lib/ssl"
 
@@ -18,6 +18,7 @@ install_static() {
     while read -r package source version architecture; do
         printf 'Package: %s\nStatus: install ok installed\nArchitecture: %s\nSource: %s\nVersion: %s\n' \
             "$package" "$architecture" "$source" "$version" >"$status/$package"
+        install -D -m 0644 "$build/licenses/$source" "$root/usr/share/doc/$package/copyright"
     done <"$build/libraries.txt"
 }
 
@@ -80,6 +81,7 @@ install -D -m 0644 /etc/debian_version "$root/etc/debian_version"
 cp "$root/usr/lib/os-release" "$root/etc/os-release"
 
 install -D -m 0644 /etc/ssl/certs/ca-certificates.crt "$root/etc/ssl/certs/ca-certificates.crt"
+install -D -m 0644 -t "$root/usr/share/doc/ca-certificates" /usr/share/doc/ca-certificates/copyright
 ln -s /etc/ssl/certs "$root/usr/lib/ssl/certs"
 ln -s /etc/ssl/certs/ca-certificates.crt "$root/usr/lib/ssl/cert.pem"
 

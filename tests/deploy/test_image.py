@@ -17,9 +17,10 @@ from deploy import containers
 from deploy.containers import BRIDGE, inspect, memory_kib, output, podman, process_of
 from e2e.conftest import *  # noqa: F401,F403 pylint: disable=wildcard-import,unused-wildcard-import
 from kit.clock import wait_until
+from kit.daemon import find_program
 from kit.gavel_exec import children_of
 from kit.private import Command
-from kit.readme import ROOT
+from kit.readme import ROOT, text_of
 from kit.redis_server import Redis
 from kit.sidecar import LONG
 
@@ -28,6 +29,7 @@ pytestmark = [pytest.mark.skipif(containers.skip_reason() is not None, reason=st
 SIZE_MAX = 12_000_000
 ANON_MAX_KIB = 3 << 10
 LIBRARIES = {"curl", "glibc", "hiredis", "jansson", "libmicrohttpd", "libuv1", "openssl", "postgresql-17"}
+UNDER_LGPL = {"libc6", "libmicrohttpd12t64"}
 
 
 @pytest.fixture(scope="module")
@@ -98,6 +100,53 @@ def test_each_library_has_its_license_and_one_version(root: str, image: str) -> 
     assert {c["purl"].rpartition("upstream=")[2]: c["version"] for c in components if "purl" in c} == versions
     packages = "".join(path.read_text() for path in Path(root, "var/lib/dpkg/status.d").iterdir())
     assert dict(re.findall(r"Source: (.*)\nVersion: (.*)", packages)) == versions
+
+
+def test_sources_and_licenses_are_where_scanners_look(root: str, image: str) -> None:
+    doc = Path(root, "usr/share/doc")
+    label = inspect("image", image)["Config"]["Labels"]["org.opencontainers.image.licenses"]
+    components = json.loads((doc / "gavel/libraries.cdx.json").read_text())["components"]
+    for library in (component for component in components if component["type"] == "library"):
+        source = library["purl"].rpartition("upstream=")[2]
+        assert {"name": "aquasecurity:trivy:SrcName", "value": source} in library["properties"]
+        assert library["licenses"][0]["license"]["id"] in label.split(" AND ")
+        assert filecmp.cmp(doc / library["name"] / "copyright", doc / "gavel/licenses" / source, shallow=False)
+
+
+def test_each_copy_of_a_program_takes_the_licenses_and_the_list_along(root: str) -> None:
+    exported = Path(containers.STATIC_GAVEL).with_name("gavel-doc")
+    assert set(os.listdir(exported)) == set(os.listdir(f"{root}/usr/share/doc/gavel"))
+    pages = ["README.md", *(str(page.relative_to(ROOT)) for page in Path(ROOT, "deploy").rglob("*.md"))]
+    recipes = re.findall(r"COPY --from=\S+ /usr/bin/gavel.*\n.*", "".join(map(text_of, pages)))
+    assert recipes and all(" /usr/share/doc/gavel " in recipe for recipe in recipes), recipes
+
+
+@pytest.fixture
+def archive(image: str, tmp_path: Path) -> str:
+    podman("save", "-o", f"{tmp_path}/image.tar", image)
+    return f"{tmp_path}/image.tar"
+
+
+def scan(home: Path, scanner: str, *arguments: str) -> bytes:
+    program = find_program(scanner) or pytest.skip(f"{scanner} is not in PATH")
+    return subprocess.check_output([program, "-q", *arguments], timeout=120,
+                                   env={"HOME": str(home), "SYFT_CHECK_FOR_APP_UPDATE": "false"})
+
+
+@pytest.mark.long
+def test_trivy_has_the_names_that_advisories_use(root: str, archive: str, tmp_path: Path) -> None:
+    for target in (["image", "--input", archive], ["sbom", f"{root}/usr/share/doc/gavel/libraries.cdx.json"]):
+        report = json.loads(scan(tmp_path, "trivy", *target, "--scanners", "license", "--list-all-pkgs", "-f", "json",
+                                 "--offline-scan", "--skip-version-check", "--disable-telemetry"))
+        packages = [package for result in report["Results"] for package in result.get("Packages", [])]
+        assert {package["SrcName"] for package in packages} == LIBRARIES
+        assert {package["Name"] for package in packages if "LGPL" in str(package["Licenses"])} >= UNDER_LGPL
+
+
+@pytest.mark.long
+def test_syft_finds_the_lgpl(archive: str, tmp_path: Path) -> None:
+    packages = json.loads(scan(tmp_path, "syft", f"docker-archive:{archive}", "-o", "json"))["artifacts"]
+    assert {package["name"] for package in packages if "LGPL" in str(package["licenses"])} >= UNDER_LGPL
 
 
 @pytest.mark.long

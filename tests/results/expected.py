@@ -32,7 +32,8 @@ EXPECTED: list[tuple[str, Callable[[], bool], str]] = [
      r": the host was late by \d+ ms"),
     ("the clone has no history", lambda: fails("git cat-file -e $(cat setup/old_commit)"), r"GAVEL_OLD_BIN"),
     ("micromamba is not installed", lambda: not shutil.which("micromamba"),
-     r"(micromamba|helm|actionlint|kubelet|kube-[\w-]+|qemu-[\w-]+) is not in PATH|no newest |" + REAL_KUBERNETES),
+     r"(micromamba|helm|actionlint|syft|trivy|kubelet|kube-[\w-]+|qemu-[\w-]+) is not in PATH|no newest |" +
+     REAL_KUBERNETES),
     ("the newer qemu and the oldest libraries are installed only on amd64", lambda: os.uname().machine != "x86_64",
      r"qemu-execve-x86_64|only for amd64"),
     ("the user is not root", lambda: os.geteuid() != 0, f"{IMAGES}|{PRIVILEGES}"),

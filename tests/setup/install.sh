@@ -159,9 +159,11 @@ fetch_npm swagger-typescript-api 13.14.0
 [ -n "${GAVEL_LONG:-}" ] || exit 0
 fetch_program cron cron sbin
 fetch_program docker-registry docker-registry
+fetch_conda syft syft
+fetch_conda trivy trivy
 fetch_npm pm2 7.0.4
 [ "$(uname -m)" != x86_64 ] || fetch_conda qemu-execve-aarch64 qemu-execve-aarch64
 # Debian's Prometheus can't discover pods.
-for package in redis-server valkey-server postgresql mysql-server prometheus; do
+for package in redis-server valkey-server postgresql mysql-server prometheus cmocka; do
     fetch_newest $package
 done
