@@ -1,7 +1,3 @@
-if(NOT TARGET PkgConfig::CMOCKA)
-    pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
-endif()
-
 add_library(gavel_contract_suite STATIC
     harness.c suite.c suite_advice.c suite_lifecycle.c suite_locking.c suite_looks.c
     suite_named_locks.c suite_priors.c suite_records.c suite_timeouts.c suite_tokens.c)

@@ -8,6 +8,7 @@
 #include <stdint.h>
 
 #include <cmocka.h>
+#undef stop /* a macro of cmocka 2, and a member of struct contract_subject */
 
 #include "contract.h"
 

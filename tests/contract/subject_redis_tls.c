@@ -19,6 +19,8 @@ static void make_identities(struct contract_space *space) {
     space->access.tls = tls_create(&files, &finding);
 }
 
+#undef stop /* a macro of cmocka 2 */
+
 static void stop(struct contract_space *space) {
     if (space->data != NULL) {
         redis_server_stop(space->data);

@@ -1,5 +1,5 @@
 #!/bin/sh
-# sh tests/deploy/oldest.sh FOLDER: fills FOLDER with the oldest compiler, CMake and libraries that gavel supports.
+# sh tests/deploy/oldest.sh FOLDER: fills FOLDER with the oldest compiler, CMake, pytest and libraries that gavel supports.
 # `. FOLDER/activate` then makes CMake use them. Needs micromamba and amd64, and changes nothing outside FOLDER.
 #
 # As on RHEL 9, there are gcc 11, glibc 2.34, OpenSSL 3.0 and hiredis 1.0, and there is no static jansson.
@@ -9,9 +9,10 @@ mkdir -p "$1"
 root=$(cd "$1" && pwd)
 prefix=$root/usr
 
-# CMake is apart, because it needs other versions of libuv, libcurl and OpenSSL.
+# CMake and Python are apart, because they need other versions of libuv, libcurl and OpenSSL.
 fetch_from_conda() {
     micromamba create -qy -p "$root/cmake" -c conda-forge cmake=3.20.2
+    micromamba create -qy -p "$root/python" -c conda-forge python=3.10 pytest=6.2 # as on Ubuntu 22.04
     micromamba create -qy -p "$prefix" -c conda-forge gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3.0 \
         libuv=1.42.0 libpq=13 libhiredis=1.0 gnutls
     mkdir "$root/bin"

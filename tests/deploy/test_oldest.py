@@ -15,7 +15,7 @@ from deploy.machine import CACHE, output
 from e2e.conftest import folder  # noqa: F401
 from kit.daemon import TOOLS
 from kit.readme import ROOT
-from kit.sidecar import clean_env
+from kit.sidecar import BIN, clean_env
 
 pytestmark = [pytest.mark.long,
               pytest.mark.skipif(not shutil.which("micromamba"), reason="micromamba is not in PATH"),
@@ -98,3 +98,12 @@ def test_end_to_end(build: Path) -> None:
     with ThreadPoolExecutor(3) as pool:
         for printed in pool.map(run_file, END_TO_END):
             assert " passed" in printed
+
+
+def test_the_oldest_pytest_loads_all_tests_and_runs_some(tools: Path) -> None:
+    """Other modules, such as yaml, are Debian's."""
+    modules = f"{tools}/python/lib/python3.10/site-packages:/usr/lib/python3/dist-packages"
+    env = clean_env({"GAVEL_BIN": BIN, "PYTHONPATH": modules, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"})
+    for arguments in (["--collect-only"], ["e2e/test_cli.py", "-k", "status"]):
+        printed = output(tools / "python/bin/python", "-m", "pytest", *arguments, cwd=Path(ROOT, "tests"), env=env)
+        assert "pytest-6.2." in printed

@@ -1,5 +1,3 @@
-pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
-
 # gavel_unit_test(NAME SOURCE LIBRARIES...): one cmocka program, one ctest test.
 function(gavel_unit_test name source)
     add_executable(${name} ${source})

@@ -25,7 +25,7 @@ int fake_setup(void **state) {
     return 0;
 }
 
-static void stop(struct fake_sidecar *fake) {
+static void stop_fake(struct fake_sidecar *fake) {
     if (fake->process > 0) {
         (void)kill(fake->process, SIGKILL);
         (void)waitpid(fake->process, NULL, 0);
@@ -35,7 +35,7 @@ static void stop(struct fake_sidecar *fake) {
 
 int fake_teardown(void **state) {
     struct fake_sidecar *fake = *state;
-    stop(fake);
+    stop_fake(fake);
     (void)unlink(fake->socket);
     return rmdir(fake->directory);
 }
