@@ -8,7 +8,7 @@ suggest_container() {
     cat >&2 <<'END'
 To get a shell on Debian with a copy of the last commit, run this in the checkout. Then try again there.
     docker run -dit --init --name gavel-try docker.io/library/debian:13
-    git archive --prefix gavel/ HEAD | docker cp - gavel-try:/
+    git archive --prefix gavel/ HEAD | docker exec -i gavel-try tar -x
     docker exec -it -w /gavel gavel-try bash
 See "Other systems" in deploy/install.md.
 END
