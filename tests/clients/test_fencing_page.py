@@ -45,6 +45,17 @@ class Charge(models.Model):
     class Meta:
         app_label, db_table = "billing", "charge"
 """ + PYTHON_LOOP
+# The long part lasts until the next line of input, which becomes the report's text.
+AROUND_LONG_WORK = """
+class Report(models.Model):
+    text = models.TextField(null=True)
+    class Meta:
+        app_label, db_table = "billing", "report"
+def render(report):
+    print("working", flush=True)
+    return sys.stdin.readline().strip()
+save = export
+"""
 SQLALCHEMY = """
 from sqlalchemy import BigInteger, Column, Integer, orm
 class Charge(orm.declarative_base()):
@@ -171,6 +182,22 @@ def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, 
     application = closing(Application(driver, lines, folder, postgres))
     assert block_with("ERROR:  gavel_guard", PAGE).removeprefix("ERROR:").strip() in application.save(TOKEN)
     assert database.ask("SELECT count(*) FROM charge") == "0"
+
+
+def test_long_work_shuts_out_the_old_leader_when_it_starts(database: PgWire, postgres: Postgres, folder: str,
+                                                           closing: Closing) -> None:
+    database.ask("CREATE TABLE report AS SELECT 1 AS id, NULL::text AS text")
+    lines = block_with("def export", PAGE) + AROUND_LONG_WORK
+    old = closing(Application(DRIVERS["django"], lines, folder, postgres))
+    assert old.save(TOKEN) == "working"
+    new = closing(Application(DRIVERS["django"], lines, folder, postgres))
+    assert new.save(TOKEN + 1) == "working"
+
+    old.send(1)
+    assert "stale fencing token" in old.result()
+    new.send(2)
+    assert new.result() == "none"
+    assert database.ask("SELECT text FROM report") == "2"
 
 
 @pytest.mark.parametrize("row_lock, charges", [("FOR UPDATE", "1"), ("", "3")])
