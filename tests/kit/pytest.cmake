@@ -29,6 +29,6 @@ set(gavel_build_name ${gavel_build_name} CACHE INTERNAL "")
 # gavel_pytest(NAME PATHS...): one ctest test that runs these pytest files. Paths start at tests/.
 function(gavel_pytest name)
     add_test(NAME ${name} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests
-        COMMAND ${GAVEL_PYTHON} -m pytest -q -s -c pytest.ini ${ARGN})
+        COMMAND ${GAVEL_PYTHON} -m pytest -q -s -c pytest.ini --rootdir=. ${ARGN})
     set_tests_properties(${name} PROPERTIES ENVIRONMENT "${gavel_pytest_environment}" SKIP_RETURN_CODE 77)
 endfunction()

@@ -35,7 +35,7 @@ def run(folder: pathlib.Path, *names: str) -> Result:
     for name in names:
         label, function = name.split(".")
         limit = 5 if function == "takes_too_long" else 0
-        lines += [f'add_test({name} "{sys.executable}" -m pytest -q -s -c pytest.ini '
+        lines += [f'add_test({name} "{sys.executable}" -m pytest -q -s -c pytest.ini --rootdir=. '
                   f'kit/fake_failures.py::test_{function})',
                   f'set_tests_properties({name} PROPERTIES LABELS "{label}" WORKING_DIRECTORY '
                   f'"{TESTS}" SKIP_RETURN_CODE 77 ENVIRONMENT '
