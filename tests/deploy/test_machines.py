@@ -79,7 +79,7 @@ def test_an_ordinary_user_follows_the_readme(script: str, tmp_path: Path) -> Non
         if script == STATIC:
             output(*STATIC.split(), cwd=ROOT)
             shutil.copytree(f"{ROOT}/build/static", machine.root / "srv/gavel/build/static")
-        machine.download("git", "sudo", *to_build, "libc6-dev", "dpkg-dev", "procps", "curl", "python3")
+        machine.download("git", "sudo", *to_build, "libc6-dev", "dpkg-dev", "procps", "curl", "python3", "sqlite3")
         machine.boot()
         machine.sh(f"""{INSTALL} git sudo curl python3
             useradd --create-home app && mv /srv/gavel ~app && chown -R app: ~app
