@@ -17,12 +17,13 @@ case $* in
 esac
 cd "$(dirname "$0")/.."
 . deploy/packages.sh
-require_linux
 
 fail() {
     echo "$0: $*" >&2
     exit 1
 }
+
+[ "$(uname -s)" = Linux ] || fail "this is $(uname -s); run it in a git clone on Debian 12"
 
 # expect WHAT FOUND WANTED
 expect() {

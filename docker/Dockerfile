@@ -83,7 +83,7 @@ LABEL org.opencontainers.image.version="$VERSION" org.opencontainers.image.revis
 
 FROM settings
 COPY --from=static-build /rootfs/ /
-# Those of gavel, its libraries (see deploy/static.sh) and the CAs.
+# The licenses of gavel, its libraries (see deploy/static.sh) and the CAs.
 LABEL org.opencontainers.image.licenses="MIT AND Apache-2.0 AND BSD-3-Clause AND curl AND LGPL-2.1-or-later AND PostgreSQL AND MPL-2.0"
 ARG VERSION
 ARG REVISION=unknown

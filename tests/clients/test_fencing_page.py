@@ -184,8 +184,8 @@ def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, 
     assert database.ask("SELECT count(*) FROM charge") == "0"
 
 
-def test_long_work_shuts_out_the_old_leader_when_it_starts(database: PgWire, postgres: Postgres, folder: str,
-                                                           closing: Closing) -> None:
+def test_a_late_write_during_the_successors_work_is_refused(database: PgWire, postgres: Postgres, folder: str,
+                                                            closing: Closing) -> None:
     database.ask("CREATE TABLE report AS SELECT 1 AS id, NULL::text AS text")
     lines = block_with("def export", PAGE) + AROUND_LONG_WORK
     old = closing(Application(DRIVERS["django"], lines, folder, postgres))

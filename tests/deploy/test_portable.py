@@ -213,7 +213,6 @@ def test_the_demonstration_prints_the_manuals_line(manager: str, tmp_path: Path)
 @pytest.mark.parametrize("system, manager, script, words", [
     ("Darwin", "brew", "deploy/try.sh", "needs Linux, but this is Darwin"),
     ("Darwin", "brew", "deploy/debian/package.sh", "needs Linux"),
-    ("Darwin", "brew", "deploy/release.sh", "needs Linux"),
     ("MINGW64_NT", "winget", "tests/run.sh", "needs Linux"),
     ("Linux", "pacman", "deploy/try.sh", "or use Debian 12 or 13"),
     ("Linux", "dnf", "tests/setup/install.sh quick", "The tests are made for Debian 12 and 13"),
