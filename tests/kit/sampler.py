@@ -33,7 +33,7 @@ class Sampler:
         for sidecar in sidecars:
             if "http" in ways:
                 targets.append({"replica": sidecar.identity, "way": "http", "election": election,
-                                "address": ["127.0.0.1", sidecar.http_port]})
+                                "address": ["127.0.0.1", sidecar.http_port], "ephemeral": sidecar.http.endswith(":0")})
             if "socket" in ways:
                 targets.append({"replica": sidecar.identity, "way": "socket",
                                 "election": election, "address": sidecar.socket_path})

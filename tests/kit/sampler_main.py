@@ -6,6 +6,7 @@ Stdin takes one order per line.
 """
 
 import json
+import math
 import selectors
 import sys
 
@@ -25,6 +26,7 @@ def emit(**what):
 class Poller:
     def __init__(self, specs, every_ns):
         self.targets = [Target(s) for s in specs]
+        self.ephemeral = [target for target, spec in zip(self.targets, specs) if spec.get("ephemeral")]
         self.every_ns = every_ns
         self.replicas = {s["replica"]: [0, 0] for s in specs}  # [answers, leader answers]
         self.history = History()
@@ -58,8 +60,11 @@ class Poller:
             target.connect()
             self.selector.register(target.socket, selectors.EVENT_READ, target)
             target.ask()
-        except OSError:
+        except OSError as error:
             self.disconnect(target)
+            # The sidecar has ended, and the kernel may give its port to a sidecar of another test.
+            if isinstance(error, ConnectionRefusedError) and target in self.ephemeral:
+                target.retry_ns = math.inf
 
     def ask(self, target):
         try:

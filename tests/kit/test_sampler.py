@@ -5,17 +5,21 @@ import json
 import os
 import socketserver
 import threading
+from contextlib import closing
+from pathlib import Path
 
 import pytest
 
 from kit.clock import MS, boottime_ns, wait_until
+from kit.ports import free_port
 from kit.sampler import Sampler
 
 
 class Fake:
     """A fake sidecar. `answer` is (token, valid_ms), or None for a follower."""
 
-    def __init__(self, folder, identity, answer):
+    def __init__(self, folder, identity, answer, port=0):
+        self.http = f"localhost:{port}"
         self.identity = identity
         self.answer = answer
         self.gone = False
@@ -46,7 +50,7 @@ class Fake:
                 pass
 
         self.servers = [socketserver.ThreadingUnixStreamServer(self.socket_path, Lines),
-                        http.server.ThreadingHTTPServer(("127.0.0.1", 0), Http)]
+                        http.server.ThreadingHTTPServer(("127.0.0.1", port), Http)]
         self.http_port = self.servers[1].server_port
         for server in self.servers:
             server.daemon_threads = True
@@ -122,3 +126,16 @@ def test_sidecar_restart(fakes, tmp_path):
     wait_until(lambda: any(c.token == 7 for c in list(sampler.changes)), 5)
     sampler.stop()
     again.close()
+
+
+@pytest.mark.parametrize("fixed", [False, True])
+def test_only_a_fixed_port_is_asked_again_after_it_was_closed(fixed: bool, fakes: list[Fake], tmp_path: Path) -> None:
+    ended = Fake(tmp_path, "ended", None, free_port() if fixed else 0)
+    ended.close()
+    with closing(Sampler([fakes[0], ended], ways=("http",))) as sampler:
+        wait_until(lambda: any(change.state == "none" for change in list(sampler.changes)), 5)
+        (tmp_path / "next").mkdir()
+        with closing(Fake(tmp_path / "next", "ended", None, ended.http_port)) as next_owner:
+            rounds = fakes[0].asked + 100
+            wait_until(lambda: fakes[0].asked > rounds, 30)
+            assert (next_owner.asked > 0) == fixed
