@@ -8,6 +8,7 @@ import pytest
 
 from e2e.takeovers import wait_takeover
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
+from kit.gavel_exec import is_running
 from kit.latency import Latency
 from kit.sidecar import GAVEL, LONG, SLACK_MS, TIMING, leaders_at_most, run
 from kit.violation import TooSlow, in_time
@@ -233,15 +234,18 @@ def test_drain_with_a_silent_server(pods, sample, postgres):
     pods = pods("ab", "--drain", "2s")
     leader = wait_one_leader(pods)
     sampler = sample(pods)
-    token = leader.check().token
+    token, backend = leader.check().token, backend_of(postgres)
     postgres.freeze()
     since = boottime_ns()
     leader.terminate()
     assert leader.wait(30) == 0
     in_time(not BOUNDS or boottime_ns() - since < 4 * S)
+    # A late mark may be waiting on the second connection. It is valid until the server notices that the lock is gone.
+    os.kill(backend, signal.SIGCONT)
+    wait_until(lambda: not is_running(backend), 30, "the leader's session ends")
     postgres.thaw()
     assert sampler.wait_for_leader(since, besides=(leader.identity,), timeout=30).token > token
-    assert postgres.row()["prior"] != "clean", "a mark was written while the server was frozen"
+    assert postgres.row()["prior"] != "clean", "a mark was written after both the lease and the session had ended"
     sampler.stop()
 
 
