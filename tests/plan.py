@@ -33,15 +33,16 @@ SLOTS_PER_PROCESSOR = int(os.environ.get("GAVEL_TEST_SLOTS", "7"))
 # The slots of a test, by the start of its name. The first match counts. Other tests take one slot, or
 # their PROCESSORS. ctest starts whatever fits, so those with many slots run late, after the timed ones.
 SLOTS = {
-    r"fuzz\.run|clients\.(fencing|packages)|deploy\.(helm|kubernetes)": SLOTS_PER_PROCESSOR,
+    r"fuzz\.run|clients\.(fencing|packages)|deploy\.(debian|helm|kubernetes)": SLOTS_PER_PROCESSOR,
     r"unit\.(page_threads|test_tls)|contract\.valgrind": SLOTS_PER_PROCESSOR,
     r"unit\.kit|fuzz|deploy\.(machines|oldest|release)": 3,
     r"chaos|clients|contract|deploy|unit|e2e\.(config|readme|redis\.many|url_secrets)": 2,
     r"e2e\.postgres": 1,
 }
 # These only compute, and have no deadlines. They run in two queues, whenever a processor is idle.
-BACKGROUND = r"sim\.|unit\.(lint|core_symbols)|deploy\.debian"
-BACKGROUND_TIMEOUT_S = 1200
+BACKGROUND = r"sim\.|unit\.(lint|core_symbols)"
+# A slow machine is never idle, so they may have to wait until all other tests have ended.
+BACKGROUND_TIMEOUT_S = 3600 * (4 if os.environ.get("GAVEL_LONG") else 1)
 # The longest tests start first, so that none of them is left to run alone at the end.
 FIRST = (r"clients\.languages|e2e\.(jobs\.asan|slow_store|rolling_update|readme|url_secrets|members\.stores)|"
          r"e2e\.whole_chain|deploy\.(pod|machines|oldest|release)")
