@@ -170,7 +170,9 @@ if(gavel_timing)
     set_property(TEST e2e.members.spread.${gavel_build_name} APPEND PROPERTY LABELS long)
     # 100 sidecars and their server need both processors.
     gavel_e2e(lock_crowds 900 e2e/test_lock_crowds.py)
-    set_tests_properties(e2e.lock_crowds.${gavel_build_name} PROPERTIES RUN_SERIAL ON)
+    gavel_e2e(etcd_overload 600 e2e/test_etcd_overload.py)
+    set_tests_properties(e2e.lock_crowds.${gavel_build_name} e2e.etcd_overload.${gavel_build_name}
+        PROPERTIES RUN_SERIAL ON)
     set_property(TEST e2e.lock_crowds.${gavel_build_name} APPEND PROPERTY LABELS long)
     gavel_e2e(rolling_update 600 e2e/test_rolling_update.py) # needs GAVEL_OLD_BIN
 endif()
