@@ -240,8 +240,9 @@ def test_drain_with_a_silent_server(pods, sample, postgres):
     leader.terminate()
     assert leader.wait(30) == 0
     in_time(not BOUNDS or boottime_ns() - since < 4 * S)
-    # A late mark may be waiting on the second connection. It is valid until the server notices that the lock is gone.
-    os.kill(backend, signal.SIGCONT)
+    # A late mark may be waiting on the second connection. It is valid while the leader's session holds the lock.
+    with contextlib.suppress(ProcessLookupError):
+        os.kill(backend, signal.SIGCONT)
     wait_until(lambda: not is_running(backend), 30, "the leader's session ends")
     postgres.thaw()
     assert sampler.wait_for_leader(since, besides=(leader.identity,), timeout=30).token > token

@@ -130,7 +130,9 @@ def test_sidecar_restart(fakes, tmp_path):
 
 @pytest.mark.parametrize("fixed", [False, True])
 def test_only_a_fixed_port_is_asked_again_after_it_was_closed(fixed: bool, fakes: list[Fake], tmp_path: Path) -> None:
-    ended = Fake(tmp_path, "ended", None, free_port() if fixed else 0)
+    ended = Fake(tmp_path, "ended", None, free_port())  # which no other test will take
+    if not fixed:
+        ended.http = "localhost:0"
     ended.close()
     with closing(Sampler([fakes[0], ended], ways=("http",))) as sampler:
         wait_until(lambda: any(change.state == "none" for change in list(sampler.changes)), 5)
