@@ -232,7 +232,7 @@ void plan_make(struct world *world) {
     for (int i = 0; i < plan->hosts; i++) {
         struct host *host = &world->hosts[i];
         host->index = i;
-        snprintf(host->identity, sizeof host->identity, "host-%d", i);
+        snprintf(host->identity, sizeof host->identity, "host-%u", (unsigned)i);
         host->config.identity = host->identity;
     }
 }
