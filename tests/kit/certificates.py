@@ -19,7 +19,8 @@ class Authority:
         self.own = Certificate(folder, name)
         self.file = self.own.certificate
         self._openssl("req", "-x509", *self._new_key(self.own), "-days", "2", "-subj",
-                      f"/CN={name}", "-out", self.file)
+                      f"/CN={name}", "-addext", "keyUsage=keyCertSign,cRLSign",  # Python 3.13 requires it
+                      "-out", self.file)
 
     @staticmethod
     def _new_key(certificate):

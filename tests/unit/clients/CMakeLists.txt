@@ -34,10 +34,10 @@ add_custom_command(OUTPUT ${tsan_program}
         ${CMAKE_SOURCE_DIR}/sidecar/clients/c/page_read.h
     VERBATIM)
 add_custom_target(page_threads_tsan ALL DEPENDS ${tsan_program})
-find_program(SETARCH_PROGRAM setarch)
-mark_as_advanced(SETARCH_PROGRAM)
-if(SETARCH_PROGRAM) # ThreadSanitizer cannot map the address layout of some kernels
-    set(without_layout ${SETARCH_PROGRAM} -R)
+# ThreadSanitizer cannot map the random address layout of some kernels. Containers can't turn it off.
+execute_process(COMMAND setarch -R true RESULT_VARIABLE setarch_status OUTPUT_QUIET ERROR_QUIET)
+if(setarch_status STREQUAL "0")
+    set(without_layout setarch -R)
 endif()
 add_test(NAME unit.page_threads.tsan COMMAND ${without_layout} ${tsan_program} 20000)
 set_tests_properties(unit.page_threads.tsan PROPERTIES LABELS unit TIMEOUT 60)

@@ -9,7 +9,7 @@
 #define CONNECTIONS_MIN 8 /* no server has a lower limit */
 #define BIG_BYTES ((size_t)16 * 1024 * 1024)
 #define REQUEST "GET /a HTTP/1.1\r\nHost: x\r\n\r\n"
-#define REQUEST_BIG "GET /big HTTP/1.1\r\n\r\n"
+#define REQUEST_BIG "GET /big HTTP/1.1\r\nHost: x\r\n\r\n"
 
 struct httpd_fixture {
     uv_loop_t loop;

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <cmocka.h>
+#include <microhttpd.h>
 
 static json_t *parse(const struct reply *reply) {
     json_t *object = json_loads(reply->body, 0, NULL);
@@ -59,6 +60,20 @@ static void expect_problem(struct http_fixture *fixture, const struct error_case
 #define METHOD 405, "Method Not Allowed", CODE_405
 #define MISDIRECTED 421, "Misdirected Request", CODE_421
 
+/* Since version 1.0, libmicrohttpd refuses this request itself, with a text of its own. */
+static void expect_missing_host(struct http_fixture *fixture) {
+    static const struct error_case missing = {"GET /v1/leader HTTP/1.1\r\n\r\n", BAD};
+    struct reply reply;
+    if (MHD_get_version()[0] == '0') {
+        expect_problem(fixture, &missing);
+        return;
+    }
+    http_request(fixture, missing.request, &reply);
+    assert_int_equal(reply.status, missing.status);
+    assert_null(reply_header(&reply, "Fencing-Token"));
+    reply_free(&reply);
+}
+
 static void test_errors(void **state) {
     struct http_fixture *fixture = *state;
     http_set_leader(&fixture->entries[0], 10 * NS_PER_S);
@@ -88,7 +103,6 @@ static void test_errors(void **state) {
         {"GET http://localhost/v1/leader HTTP/1.1\r\n" HOST, BAD},
         {"GET v1/leader HTTP/1.1\r\n" HOST, BAD},
         {"GET * HTTP/1.1\r\n" HOST, BAD},
-        {"GET /v1/leader HTTP/1.1\r\n\r\n", BAD},
         {"GET /v1/leader HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n\r\n", BAD},
         {"GET /v1/leader HTTP/1.1\r\nHost: evil.example\r\n\r\n", MISDIRECTED},
         {"GET //v1/leader/?x=1 HTTP/1.1\r\nHost: evil.example\r\n\r\n", MISDIRECTED},
@@ -98,6 +112,7 @@ static void test_errors(void **state) {
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         expect_problem(fixture, &cases[i]);
     }
+    expect_missing_host(fixture);
     /* Errors hand out no validity. */
     assert_int_equal(fixture->entries[0].handouts.until_ns, 0);
 }

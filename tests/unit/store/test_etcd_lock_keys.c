@@ -14,6 +14,7 @@
 
 struct site {
     struct kv_view view;
+    struct lock_step step; /* `txn` points into it */
     struct kv_txn txn;
 };
 
@@ -22,10 +23,11 @@ static void plan_write(struct site *site, struct lock_step step) {
     assert_true(kv_view_load_head(&site->view, 0, &head));
     step.epoch = head.epoch;
     step.lease_ms = 1000;
+    site->step = step;
     struct kv_plan plan = {.layout = &(struct kv_layout){.names_max = ETCD_LOCK_NAMES_MAX},
                            .view = &site->view,
                            .fresh = &site->view.items,
-                           .step = &step,
+                           .step = &site->step,
                            .site = {.server = "", .identity = "a", .now_us = 1000, .new_epoch = 7},
                            .renews = step.session != 0};
     kv_txn_finish(&site->txn);
