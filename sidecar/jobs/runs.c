@@ -91,6 +91,24 @@ static void yield_to_other_run(struct job *job, const struct caller *caller) {
     }
 }
 
+/* The store has lost our run, and another has got the same token, which can happen while tokens are
+ * ahead of the clock. Our end would be taken for its end, and let a third run start beside it. So
+ * its record stays, unless that would make our due time look unserved. */
+static void yield_to_same_token(struct job *job, const struct caller *caller) {
+    const struct job_record *ours = &job->memory.newest;
+    const struct job_record *other = job->stored;
+    if (caller->phase != CALL_ENDING || !owns_record(job, caller) || other == NULL) {
+        return;
+    }
+    bool shares_token = other->token == ours->token && strcmp(other->id, ours->id) != 0;
+    bool is_earlier = 2 * (ours->due_ms - other->due_ms) >= ours->period_ms;
+    if (shares_token && other->state == JOB_RUNNING && !is_earlier) {
+        job->memory.newest = *other;
+        job->memory.alive_at_ns = 0;
+        job->memory.still_since_ns = job->memory.read_ns;
+    }
+}
+
 void runs_answered(struct job *job, uint32_t server_mark) {
     LIST_EACH (caller, &job->callers, caller, link) {
         if (caller->phase == CALL_WAITING && caller->before.token != 0 &&
@@ -98,6 +116,7 @@ void runs_answered(struct job *job, uint32_t server_mark) {
             caller->phase = CALL_CLAIMING; /* our claim has arrived after all */
         }
         yield_to_other_run(job, caller);
+        yield_to_same_token(job, caller);
         bool ours = owns_record(job, caller);
         bool accepted = ours && job->record.written;
         if (caller->phase == CALL_CLAIMING && ours) {
@@ -194,7 +213,10 @@ static void claim(struct job *job, struct caller *caller, uint32_t server_mark) 
     assert(job->memory.known); /* a new job has an empty record */
     struct job_record record = job_start(&job->memory, &caller->call, job->setup->identity,
                                          server_mark, job->setup->ttl_ns, job_now_ms());
-    record.token = max_u64(record.token, job->setup->token_floor);
+    /* The floor rises too, or each loss of data would repeat the same tokens. It counts seconds, so
+     * that the clock's milliseconds can still catch up with it. */
+    uint64_t floor = job->setup->token_floor + (uint64_t)max_i64(record.started_ms, 0) / 1000;
+    record.token = max_u64(record.token, floor);
     caller->phase = CALL_CLAIMING;
     caller->run = job_run_of(&record);
     caller->claimed_ns = clock_now().boot_ns;

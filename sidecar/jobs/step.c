@@ -225,7 +225,7 @@ bool step_needs_polls(const struct job *job) {
     const struct job_memory *memory = &job->memory;
     bool doubts = job->flaw == NULL && memory->doubt_since_ns != 0 &&
                   memory->read_ns - memory->doubt_since_ns < job->setup->ttl_ns;
-    /* After a loss, the clock can't replace a token that is ahead of it, as with --token-floor. */
+    /* After a loss, the clock may not be able to replace a token that is ahead of it. */
     bool ahead = memory->known && (int64_t)memory->newest.token > job_now_ms();
     return doubts || ahead || !list_is_empty(&job->callers) || job_is_new(job) ||
            job_matters(memory, job_now_ms());

@@ -21,6 +21,7 @@ import concurrent.futures
 import contextlib
 import os
 import pathlib
+import re
 import resource
 import signal
 import subprocess
@@ -84,6 +85,7 @@ PROMISES = {
     'liveness': 'pace-never',
 }
 PROMISES_SEEDS = 300
+RARE_JOBS = re.findall(r'^\d+', (SIM / 'jobs' / 'rare.txt').read_text(), re.M)
 
 # Name, then one or more times: file, old text, new text.
 #
@@ -122,9 +124,9 @@ def run(command, max_s):
     return done
 
 
-def violation(program, seeds, flags, max_s):
+def violation(program, seeds, flags, max_s, first='1'):
     """The first one in so many schedules, or None."""
-    done = run([program, '--seeds', '1', str(max(seeds, 1)), '--whole', *flags], max_s)
+    done = run([program, '--seeds', first, str(max(seeds, 1)), '--whole', *flags], max_s)
     found = [line for line in done.stdout.splitlines() if line.startswith('VIOLATION in seed ')]
     if done.returncode == 1 and found:
         return found[0]
@@ -186,7 +188,12 @@ class Score:
             if program != 'sim':
                 return None
             flags = ['--sessions']
-        return violation(self.link(program, name, changed), self.seeds[program], flags, self.max_s[program])
+        path = self.link(program, name, changed)
+        if program == 'jobs':
+            for seed in RARE_JOBS:
+                if found := violation(path, 1, flags, self.max_s[program], seed):
+                    return found
+        return violation(path, self.seeds[program], flags, self.max_s[program])
 
     def play_members(self, name, changed):
         """The same with the members' group."""

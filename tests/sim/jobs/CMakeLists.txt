@@ -9,9 +9,15 @@ if(GAVEL_SANITIZE)
     set(jobs_seeds 100)
 endif()
 add_test(NAME sim.jobs COMMAND jobs --seeds 1 ${jobs_seeds})
-# A rare schedule: the store loses a token that is ahead of the clock, just before the next due time.
-add_test(NAME sim.jobs.floor COMMAND jobs --seeds 22170 1)
-set_tests_properties(sim.jobs sim.jobs.floor PROPERTIES LABELS sim TIMEOUT 300)
+set_tests_properties(sim.jobs PROPERTIES LABELS sim TIMEOUT 300)
+
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS rare.txt)
+file(STRINGS rare.txt lines REGEX "^[0-9]")
+foreach(line ${lines})
+    string(REGEX MATCH "^[0-9]+" seed "${line}")
+    add_test(NAME sim.jobs.${seed} COMMAND jobs --seeds ${seed} 1)
+    set_tests_properties(sim.jobs.${seed} PROPERTIES LABELS sim TIMEOUT 300)
+endforeach()
 
 if(NOT GAVEL_SANITIZE)
     add_test(NAME sim.jobs.long COMMAND jobs --seeds 1 30000)

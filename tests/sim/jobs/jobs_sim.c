@@ -146,8 +146,8 @@ static void fail(void) {
     }
 }
 
-/* In some schedules, one replica keeps losing its connection, or loses it for good. That excuses
- * nothing for the others. */
+/* In some schedules, one replica keeps losing its connection, or loses it for good. The others must
+ * still get their answers in time. */
 static void keep_failing(void) {
     struct host *host = &world.hosts[1];
     if (world.fault_ns == NEVER_NS || world.now_ns < host->cut_ns + 6 * NS_PER_S) {
@@ -161,6 +161,11 @@ static void keep_failing(void) {
         return;
     }
     trace("%s is cut off until %.3f", host->name, (double)host->cut_ns / NS_PER_S);
+    /* It may be the only one that knows of a lost run. On a fast link, it must still restore that
+     * between two resets. */
+    if (world.lost != 0 && (host->cut_ns == world.end_ns || host->way_ms > 0)) {
+        check_lost();
+    }
 }
 
 /* --- One schedule ----------------------------------------------------------------------------- */

@@ -21,6 +21,8 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-loss-unmarked', 'claim.c', 'hash = fnv32(hash, &now_ns, sizeof now_ns);', 'hash = 1;'),
     ('job-void-by-call', 'claim.c', 'strcmp(record->id, job_void(record, token).id) == 0;', 'token != 0;'),
     # scheduled jobs: the driver
+    ('job-end-hides-next-run', 'runs.c', 'yield_to_same_token(job, caller);', ''),
+    ('job-floor-stands-still', 'runs.c', ' + (uint64_t)max_i64(record.started_ms, 0) / 1000;', ';'),
     ('job-expects-anything', 'jobs_store.c', ' || !store_record_is_same(stored, asked->expected)', ''),
     ('job-never-beats', 'runs.c', 'caller->beat_ns = job->memory.read_ns +', 'caller->beat_ns = NEVER_NS -'),
     ('job-beats-without-pause', 'runs.c', 'caller->beat_ns = job->memory.read_ns +', 'caller->beat_ns = 0 *'),
