@@ -36,6 +36,9 @@
  * - A claim that reached the server too late, or another server than the one that was read, is
  *   taken back. One that is found after an unsure write starts only after another write, because
  *   the server's replicas may lack it.
+ * - Tokens follow the clock, and so does a token floor, so that they rise even after a loss. If a
+ *   new run still gets the token of a lost one, the lost run's end is not written over it. The lost
+ *   run's beats, or a copy that another sidecar writes back, can still replace it.
  */
 #define JOB_ID_DIGITS 32
 #define JOB_PERIOD_MAX_MS INT64_C(34560000000) /* 400 days */

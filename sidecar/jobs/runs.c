@@ -64,6 +64,15 @@ void runs_end(struct job *job, struct caller *caller, enum job_outcome outcome, 
     log_run(job, &caller->run);
 }
 
+static void end_record(struct job_record *record, const struct job_run *run) {
+    record->state = run->outcome == RUN_INTERRUPTED ? JOB_INTERRUPTED : JOB_ENDED;
+    record->status = run->status;
+    record->ended_ms = run->until_ms;
+    if (run->outcome == RUN_EXITED && run->status == 0) {
+        record->success_ms = record->ended_ms;
+    }
+}
+
 static bool is_late(const struct job *job, const struct caller *caller) {
     return clock_now().boot_ns - caller->claimed_ns > lease_ns(job) / 2;
 }
@@ -103,6 +112,8 @@ static void yield_to_same_token(struct job *job, const struct caller *caller) {
     bool shares_token = other->token == ours->token && strcmp(other->id, ours->id) != 0;
     bool is_earlier = 2 * (ours->due_ms - other->due_ms) >= ours->period_ms;
     if (shares_token && other->state == JOB_RUNNING && !is_earlier) {
+        job->memory.former = *ours; /* the other may be a claim that is taken back */
+        end_record(&job->memory.former, &caller->run);
         job->memory.newest = *other;
         job->memory.alive_at_ns = 0;
         job->memory.still_since_ns = job->memory.read_ns;
@@ -149,12 +160,7 @@ static void write_next(struct job *job, const struct caller *caller) {
     if (caller->phase == CALL_VOIDING) {
         record = job_void(&caller->before, run->token);
     } else if (caller->phase == CALL_ENDING) {
-        record.state = run->outcome == RUN_INTERRUPTED ? JOB_INTERRUPTED : JOB_ENDED;
-        record.status = run->status;
-        record.ended_ms = run->until_ms;
-        if (run->outcome == RUN_EXITED && run->status == 0) {
-            record.success_ms = record.ended_ms;
-        }
+        end_record(&record, run);
     }
     if (caller->phase == CALL_VOIDING || is_record_lost(job)) {
         /* The store may have lost newer ones. */

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -79,7 +80,7 @@ def test_tokens_honour_the_floor(pod: Sidecar, folder: str) -> None:
     floor = 9 * 10**13
     plain = ("--socket", pod.socket_path)
     raised = ("--store", f"local:{folder}/locks", "--election", "a", "--token-floor", str(floor))
-    assert token(*plain) < floor <= token(*raised) < token(*raised) < token(*plain)
+    assert token(*plain) < floor + int(time.time()) <= token(*raised) < token(*raised) < token(*plain)
 
 
 def test_shell_syntax_as_the_command(pod: Sidecar, folder: str) -> None:

@@ -2,8 +2,8 @@
  * The promise: at most one start for each due time, no run beside another, tokens that rise, and an
  * answer to each call in time. Excused are only
  * - runs beside one whose host was cut off for a lease, and the order of runs with --overlap,
- * - claims that the store has lost before any living sidecar had read them, and all of them if the
- *   server hides its identity,
+ * - claims that the store has lost, if every sidecar that has read them is dead or cut off, and all
+ *   of them if the server hides its identity,
  * - hosts whose clocks are more than 10 minutes apart.
  */
 #include "jobs_world.h"

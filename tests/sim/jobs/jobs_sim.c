@@ -15,6 +15,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define UP_MS 6000 /* how long a link works that keeps being reset */
+
 struct world world;
 
 void trace(const char *format, ...) {
@@ -150,7 +152,7 @@ static void fail(void) {
  * still get their answers in time. */
 static void keep_failing(void) {
     struct host *host = &world.hosts[1];
-    if (world.fault_ns == NEVER_NS || world.now_ns < host->cut_ns + 6 * NS_PER_S) {
+    if (world.fault_ns == NEVER_NS || world.now_ns < host->cut_ns + UP_MS * NS_PER_MS) {
         return;
     }
     if (world.seed % 20 == 3) {
@@ -161,9 +163,9 @@ static void keep_failing(void) {
         return;
     }
     trace("%s is cut off until %.3f", host->name, (double)host->cut_ns / NS_PER_S);
-    /* It may be the only one that knows of a lost run. On a fast link, it must still restore that
-     * between two resets. */
-    if (world.lost != 0 && (host->cut_ns == world.end_ns || host->way_ms > 0)) {
+    /* It may be the only one that knows of a lost run. It must restore that, unless its link stays
+     * down, or is too slow for a read and a write between two resets. */
+    if (world.lost != 0 && (host->cut_ns == world.end_ns || 4 * host->way_ms > UP_MS)) {
         check_lost();
     }
 }

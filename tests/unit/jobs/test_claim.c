@@ -404,6 +404,15 @@ static void void_claim_does_not_cancel_our_run_with_its_token(void **state) {
     job_remember(&memory, &voided, SERVER + 1, START_NS + 1);
     assert_true(job_must_restore(&memory, &voided, 9, &lost));
     assert_int_equal(lost.state, JOB_RUNNING);
+
+    /* If ours has ended and given way to the claim, we write back ours, and not the claim. */
+    memory.former = ended();
+    memory.newest.id[0] = 'f';
+    for (int i = 2; i < 4; i++) {
+        job_remember(&memory, &voided, SERVER + 1, START_NS + i);
+        assert_true(job_must_restore(&memory, &voided, 9, &lost));
+        assert_string_equal(lost.id, run.id);
+    }
 }
 
 static void token_rises_after_a_loss(void **state) {
