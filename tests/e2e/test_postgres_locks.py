@@ -259,11 +259,13 @@ def test_a_step_that_is_sent_twice_shuts_out_its_first_copy(locker, postgres, cl
     locker("a", postgres.url, *EAGER).lock("x")
     fill_queue(postgres)
     relay = closing(Relay(postgres.port))
-    relay.hold_request_when(lambda data: b" 3000 outsider" in data)
-    outsider = locker("outsider", f"postgres://app@127.0.0.1:{relay.port}/app", *EAGER, "--ttl", "3s")
+    relay.hold_request_when(lambda data: b" 10000 outsider" in data)
+    outsider = locker("outsider", f"postgres://app@127.0.0.1:{relay.port}/app", *EAGER)
+    asked = time.monotonic()
     call = outsider.ask("x")
-    wait_until(lambda: postgres.sql("SELECT 1 FROM gavel_lock WHERE items::text LIKE '%outsider%'"), 8,
+    wait_until(lambda: postgres.sql("SELECT 1 FROM gavel_lock WHERE items::text LIKE '%outsider%'"), 10,
                "the second copy has written a beat")
+    assert time.monotonic() - asked >= 5, "a new waiter gives a busy server half a lease"
     assert relay.holding == 1
     postgres.sql("UPDATE gavel_lock SET items = '{}' WHERE items ? '78'")
     relay.thaw()

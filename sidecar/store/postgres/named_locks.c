@@ -186,9 +186,15 @@ static void send_text(struct pg_named_locks *named, const char *text) {
     }
 }
 
-/* With no reply by this time, the connection may be dead. */
+/* With no reply by this time, the connection may be dead. A new waiter gives it longer, because it
+ * has nothing to lose, and may just be at the back of a crowd. If it sent its step again, it would
+ * get a session, and keep its connection even while it waits outside. */
 static int64_t silent_from_ns(const struct pg_named_locks *named, const struct lock_step *step) {
-    return named->connection.link->sent.boot_ns + max_i64(step->patience_ns, OVERDUE_MIN_NS) +
+    int64_t patience_ns = step->patience_ns;
+    if (step->confirmed == 0 && step->can_wait) {
+        patience_ns *= 3;
+    }
+    return named->connection.link->sent.boot_ns + max_i64(patience_ns, OVERDUE_MIN_NS) +
            2 * named->round_trip_ns;
 }
 
