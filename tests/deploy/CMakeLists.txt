@@ -20,6 +20,7 @@ gavel_deploy(kubernetes 600 deploy/test_kubernetes.py)
 gavel_deploy(lease 600 deploy/test_lease.py)
 gavel_deploy(helm 600 deploy/test_helm.py)
 gavel_deploy(machines 3600 deploy/test_machines.py)
+gavel_deploy(static 600 deploy/test_static.py)
 gavel_deploy(release 3600 deploy/test_release.py)
 gavel_deploy(portable 1800 deploy/test_portable.py)
 gavel_deploy(oldest 1800 deploy/test_oldest.py)
@@ -43,3 +44,5 @@ set_tests_properties(deploy.cluster PROPERTIES RUN_SERIAL ${GAVEL_REPEAT_TESTS})
 set_tests_properties(deploy.image deploy.pod PROPERTIES RESOURCE_LOCK podman)
 # Both build in build/debian.
 set_tests_properties(deploy.debian deploy.machines PROPERTIES RESOURCE_LOCK package)
+# Both need the base systems. Waiting for them must not count against the timeout.
+set_property(TEST deploy.machines deploy.static APPEND PROPERTY RESOURCE_LOCK base_systems)

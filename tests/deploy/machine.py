@@ -16,6 +16,7 @@ from kit.clock import wait_until
 CACHE = Path(os.environ.get("GAVEL_CACHE", "/var/tmp/gavel-test-cache"))
 ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8",
                "DEBIAN_FRONTEND": "noninteractive"}
+NSPAWN_ENVIRONMENT = {**ENVIRONMENT, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"}
 
 
 def skip_reason() -> str | None:
@@ -73,14 +74,19 @@ class Machine:
         for command in (["update"], ["install", "--download-only", "--no-install-recommends", *packages]):
             output("chroot", self.root, "apt-get", "-qq", *command, env=ENVIRONMENT)
 
+    def _nspawn(self) -> list[str]:
+        unit = [] if Path("/run/systemd/system").exists() else ["--keep-unit"]  # only systemd can make a new one
+        return ["systemd-nspawn", "--directory", str(self.root), "--register=no", *unit, "--link-journal=no"]
+
+    def run_unbooted(self, *command: str) -> str:
+        """Runs a command as root, on this host's network."""
+        return output(*self._nspawn(), "--as-pid2", "--console=pipe", *command, env=NSPAWN_ENVIRONMENT)
+
     def boot(self) -> None:
         log = self.root / "boot.log"
-        unit = [] if Path("/run/systemd/system").exists() else ["--keep-unit"]  # only systemd can make a new one
         with open(log, "wb") as console:
             self.process = process = subprocess.Popen(
-                ["systemd-nspawn", "--boot", "--directory", self.root, "--private-network", "--register=no",
-                 *unit, "--link-journal=no", "--console=read-only"],
-                env={**ENVIRONMENT, "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1"},
+                [*self._nspawn(), "--boot", "--private-network", "--console=read-only"], env=NSPAWN_ENVIRONMENT,
                 stdin=subprocess.DEVNULL, stdout=console, stderr=console)
 
         def has_booted() -> bool:

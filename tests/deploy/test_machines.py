@@ -90,6 +90,14 @@ def test_an_ordinary_user_follows_the_readme(script: str, tmp_path: Path) -> Non
         assert machine.sh("git -C gavel status --porcelain", "app") == ""
 
 
+def test_the_unit_tests_pass_on_debian_13(tmp_path: Path) -> None:
+    """Its compiler, sanitizers and libraries are stricter. The machine isn't booted, so that it has a network."""
+    with exclusive(), closing(Machine("trixie", tmp_path / "machine")) as machine:
+        output("git", "clone", "-q", "--depth=1", f"file://{ROOT}", machine.root / "srv/gavel")
+        printed = machine.run_unbooted("sh", "/srv/gavel/tests/run.sh", "unit")
+    assert re.search(r"^[1-9]\d* passed, 0 failed", printed, re.M), printed
+
+
 def from_the_manual(words: str) -> str:
     """The indented block of commands that contains these words."""
     pages = text_of("deploy/install.md") + text_of("deploy/upgrading.md")

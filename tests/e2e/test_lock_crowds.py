@@ -9,13 +9,14 @@ import pytest
 from e2e.crew import Crew
 from e2e.replicas import Closing
 from e2e.test_locks_stores import AT_ONCE, crew_of
+from e2e.test_redlock_locks import url_of
 from kit.clock import boottime_ns, wait_until
 from kit.crowd import PRINT_TIME, Crowd
 from kit.kubernetes import NO_REAL_SERVER, has_real_server
 from kit.locker import Locker
 from kit.postgres_server import Postgres
 from kit.sidecar import GAVEL, Sidecar
-from kit.stores import PostgresStore
+from kit.stores import FiveNodes, PostgresStore
 from kit.violation import in_time
 
 CALLERS = 100
@@ -110,3 +111,11 @@ def test_a_crowd_is_served_and_costs_no_lock(store: str, folder: str, closing: C
         check_connections_of_waiters(crew, crew.store.server, bystander, closing)
     run_sidecars_with_different_names(crew, folder, closing)
     check_renewed(held)
+
+
+@pytest.mark.long
+def test_100_callers_of_one_name_all_run_on_redlock(folder: str, closing: Closing) -> None:
+    url = url_of(closing(FiveNodes(folder)).servers)
+    crowd = closing(Crowd([[GAVEL, "lock", "--store", url, "x", "--", *PRINT_TIME]] * CALLERS, {}))
+    crowd.start()
+    assert len(crowd.waits_s()) == CALLERS

@@ -16,7 +16,6 @@ from e2e.replicas import Closing
 from e2e.test_locks_stores import count_up
 from kit.builds import OLD, require
 from kit.clock import boottime_ns, wait_until
-from kit.crowd import PRINT_TIME, Crowd
 from kit.locker import Locker
 from kit.readme import text_of
 from kit.redis_server import Redis
@@ -173,13 +172,6 @@ def test_one_of_16_calls_that_do_not_wait_wins(down: int, nodes: FiveNodes, star
         calls = [locker.ask(f"race-{race}", 0) for locker in lockers]
         answers = [locker.told(call).split()[0] for locker, call in zip(lockers, calls)]
         assert sorted(answers) == ["busy"] * 15 + ["locked"]
-
-
-@pytest.mark.long
-def test_100_callers_of_one_name_all_run(nodes: FiveNodes, closing: Closing) -> None:
-    crowd = closing(Crowd([[GAVEL, "lock", "--store", url_of(nodes.servers), "x", "--", *PRINT_TIME]] * 100, {}))
-    crowd.start()
-    assert len(crowd.waits_s()) == 100
 
 
 @pytest.mark.long
