@@ -154,10 +154,9 @@ void job_remember(struct job_memory *memory, const struct job_record *stored, ui
     const struct job_record *newest = memory->known ? &memory->newest : NULL;
     assert(sent_ns >= memory->read_ns);
     /* While tokens are ahead of the clock, as with --token-floor, a claim may get the token of a
-     * run that the store has lost. Taking that claim back must not cancel our run. If ours has
-     * given way to it, ours is `former`. */
+     * run that the store has lost. Taking that claim back must not cancel our run. */
     bool is_ours = memory->newest.token == memory->started_token &&
-                   memory->former.token != memory->started_token;
+                   strcmp(memory->newest.id, memory->started_id) == 0;
     if (stored != NULL && newest != NULL && is_void_of(stored, newest->token) && !is_ours) {
         /* It has never been a run, and may have hidden one that the store has lost. */
         bool hid = memory->former.token > stored->token;
@@ -172,7 +171,8 @@ void job_remember(struct job_memory *memory, const struct job_record *stored, ui
         bool beaten = memory->known && server_mark == memory->server_mark &&
                       (job_is_sure(stored, server_mark) || stored->token == memory->newest.token);
         memory->alive_at_ns = beaten ? memory->read_ns : 0;
-        if (newest != NULL && stored->token > newest->token) {
+        bool replaces_ours = is_ours && strcmp(stored->id, memory->started_id) != 0;
+        if (newest != NULL && (stored->token > newest->token || replaces_ours)) {
             memory->former = *newest;
         }
         memory->newest = *stored;

@@ -37,8 +37,9 @@
  *   taken back. One that is found after an unsure write starts only after another write, because
  *   the server's replicas may lack it.
  * - Tokens follow the clock, and so does a token floor, so that they rise even after a loss. If a
- *   new run still gets the token of a lost one, the lost run's end is not written over it. The lost
- *   run's beats, or a copy that another sidecar writes back, can still replace it.
+ *   new run still gets the token of a lost one, the lost run's end is not written over it, even
+ *   if it has yet to start. The lost run's beats, or a copy that another sidecar writes back, can
+ *   still replace it.
  */
 #define JOB_ID_DIGITS 32
 #define JOB_PERIOD_MAX_MS INT64_C(34560000000) /* 400 days */
@@ -107,7 +108,6 @@ struct job_memory {
     bool known;
     struct job_record newest; /* the newest record seen; the store may have lost it since */
     struct job_record former; /* the newest of an earlier run, in case `newest` is made void */
-    uint64_t started_token;   /* of the last run that has started here */
     int64_t read_ns;          /* when the last request was sent that the store has answered */
     int64_t still_since_ns;   /* `newest` hasn't changed since, while the store answered */
     int64_t alive_at_ns;      /* the run has beaten after this; 0: never seen */
@@ -115,6 +115,10 @@ struct job_memory {
     uint64_t doubt_key;       /* what the doubt is about */
     uint32_t server_mark;     /* of the last reply */
     bool unanswered;          /* since the last reply */
+
+    /* The last run that has started here. */
+    uint64_t started_token;
+    char started_id[JOB_ID_DIGITS + 1];
 };
 
 /* The store has replied to a request sent at `sent_ns`. `stored` is the record as it is now; NULL:

@@ -49,6 +49,7 @@ static void start_run(struct job *job, struct caller *caller) {
     char line[JOBS_LINE_SIZE];
     caller->phase = CALL_RUNNING;
     job->memory.started_token = caller->run.token;
+    memcpy(job->memory.started_id, caller->call.id, sizeof job->memory.started_id);
     plan_beat(job, caller);
     update_history(job, caller);
     log_run(job, &caller->run);

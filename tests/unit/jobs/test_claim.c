@@ -401,14 +401,17 @@ static void void_claim_does_not_cancel_our_run_with_its_token(void **state) {
     struct job_record voided = job_void(&before, run.token);
     struct job_memory memory = knowing(&run);
     memory.started_token = run.token;
+    memcpy(memory.started_id, run.id, sizeof run.id);
     job_remember(&memory, &voided, SERVER + 1, START_NS + 1);
     assert_true(job_must_restore(&memory, &voided, 9, &lost));
     assert_int_equal(lost.state, JOB_RUNNING);
 
-    /* If ours has ended and given way to the claim, we write back ours, and not the claim. */
-    memory.former = ended();
-    memory.newest.id[0] = 'f';
-    for (int i = 2; i < 4; i++) {
+    /* Even if the claim has looked newer, we write back our run, and not the claim. */
+    struct job_record claim = run;
+    claim.id[0] = 'f';
+    claim.beats++;
+    job_remember(&memory, &claim, SERVER + 1, START_NS + 2);
+    for (int i = 3; i < 5; i++) {
         job_remember(&memory, &voided, SERVER + 1, START_NS + i);
         assert_true(job_must_restore(&memory, &voided, 9, &lost));
         assert_string_equal(lost.id, run.id);
