@@ -186,16 +186,16 @@ static void send_text(struct pg_named_locks *named, const char *text) {
     }
 }
 
-/* With no reply by this time, the connection may be dead. A new waiter gives it longer, because it
- * has nothing to lose, and may just be at the back of a crowd. If it sent its step again, it would
- * get a session, and keep its connection even while it waits outside. */
+/* A new waiter holds no lock, and may just be at the back of a crowd. If it sent its step again, it
+ * would get a session, and keep its connection even while it waits outside. */
+static int64_t extra_patience_ns(const struct lock_step *step) {
+    return step->confirmed == 0 && step->can_wait ? 2 * step->patience_ns : 0;
+}
+
+/* With no reply by this time, the connection may be dead. */
 static int64_t silent_from_ns(const struct pg_named_locks *named, const struct lock_step *step) {
-    int64_t patience_ns = step->patience_ns;
-    if (step->confirmed == 0 && step->can_wait) {
-        patience_ns *= 3;
-    }
-    return named->connection.link->sent.boot_ns + max_i64(patience_ns, OVERDUE_MIN_NS) +
-           2 * named->round_trip_ns;
+    return named->connection.link->sent.boot_ns + max_i64(step->patience_ns, OVERDUE_MIN_NS) +
+           extra_patience_ns(step) + 2 * named->round_trip_ns;
 }
 
 /* When a new connection is opened beside the busy one. */
@@ -377,6 +377,9 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     pg_connection_cancel(&named->connection);
     int64_t sent_ns =
         request != NULL && request->sent.boot_ns != 0 ? request->sent.boot_ns : link->sent.boot_ns;
+    if (request != NULL) { /* our own longer wait must not make later renewals more patient */
+        sent_ns = min_i64(sent_ns + extra_patience_ns(request->step), link->sent.boot_ns);
+    }
     named->round_trip_ns = max_i64(clock_now().boot_ns - sent_ns, named->round_trip_ns / 2);
     if (PQtransactionStatus(link->conn) != PQTRANS_IDLE) { /* the error has freed the header */
         send_text(named, "ROLLBACK");
