@@ -19,6 +19,7 @@ from kit.clock import boottime_ns, wait_until
 from kit.locker import Locker
 from kit.readme import text_of
 from kit.redis_server import Redis
+from kit.relay import Relay
 from kit.schedule import RawCall
 from kit.sidecar import GAVEL, GAVELCTL, LONG, Sidecar, run
 from kit.stores import FiveNodes
@@ -110,15 +111,19 @@ def test_a_majority_refuses(command: tuple[str, ...], answer: str, nodes: FiveNo
     assert re.match("failed " + answer, locker.attempt("x", None))
 
 
-@pytest.mark.parametrize("full", [1, 5])
-def test_dead_sessions_that_fill_a_table_go(full: int, nodes: FiveNodes, start: Start, closing: Closing) -> None:
+@pytest.mark.parametrize("full, delay_ms", [(1, 0), (1, 60), (5, 0)])
+def test_dead_sessions_that_fill_a_table_go(full: int, delay_ms: int, nodes: FiveNodes, start: Start,
+                                            closing: Closing) -> None:
     ids = [f"{i:016x}" for i in range(1, 1001)]
     beat_us = time.time_ns() // 1000 - 60_000_000
     for server in nodes.servers[:full]:
         server.cli("HSET", VOTES, "sessions", "".join(ids),
                    *(word for each in ids for word in (f"s:{each}", f"{beat_us} 500 dead")))
-    locker = closing(Locker(start("pod-a", *AT_ONCE, store=url_of(nodes.servers)).socket_path))
-    assert locker.attempt("x", None).startswith("locked")
+    relay = closing(Relay(nodes.server.port))
+    relay.delay(reply_ms=delay_ms)
+    pod = start("pod-a", *AT_ONCE, store=f"{url_of(nodes.servers[1:])},redis://127.0.0.1:{relay.port}")
+    pod.wait_leader(PATIENCE_S)
+    assert closing(Locker(pod.socket_path)).attempt("x", None).startswith("locked")
     wait_until(lambda: nodes.server.cli("HLEN", VOTES) < len(ids), PATIENCE_S)
 
 

@@ -56,6 +56,7 @@ static void observe_session(struct voters *voters, const struct fan_request *req
     struct voter *voter = &voters->nodes[request->node];
     const struct lock_step *step = &request->locks.step;
     enum lock_verdict verdict = step->result.verdict;
+    voter->full = verdict == LOCK_STEP_FULL;
     if (verdict == LOCK_STEP_DONE) {
         voter->confirmed = true;
     } else if (verdict == LOCK_STEP_GONE && request->locks.restores) {

@@ -16,6 +16,7 @@ struct voter {
     bool open;            /* it has said so */
     bool must_close;      /* its table may have gone back */
     bool wakes;           /* it announces our turns */
+    bool full;            /* it had no room for our session when we last asked */
     int64_t strangers_ns; /* until then, node_step.has_strangers counts as true */
 
     /* Our session there, in this epoch. */

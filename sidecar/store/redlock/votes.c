@@ -533,6 +533,12 @@ static bool needs_slow_nodes(const struct vote *vote, unsigned voting) {
         step->removal_count > 0) {
         return true;
     }
+    /* Only its own survey shows the dead sessions that fill a node, and they make it slow. */
+    FAN_EACH (node, vote->task.slow) {
+        if (step->survey && vote->voters->nodes[node].full) {
+            return true;
+        }
+    }
     LIST_EACH (claim, &vote->voters->claims.unsettled, claim, link) {
         if (claim->asked == NULL) {
             continue;
