@@ -56,7 +56,6 @@ static void observe_session(struct voters *voters, const struct fan_request *req
     struct voter *voter = &voters->nodes[request->node];
     const struct lock_step *step = &request->locks.step;
     enum lock_verdict verdict = step->result.verdict;
-    voter->full = verdict == LOCK_STEP_FULL;
     if (verdict == LOCK_STEP_DONE) {
         voter->confirmed = true;
     } else if (verdict == LOCK_STEP_GONE && request->locks.restores) {
@@ -92,6 +91,10 @@ static void observe(void *observer, const struct fan_request *request) {
     voters->floor = max_u64(voters->floor, step->result.token);
     if (step->survey) {
         voter->strangers_ns = request->locks.has_strangers ? now_ns + CLOSED_NS : 0;
+        voter->session_sum = 0;
+        LIST_EACH (session, &request->locks.table.sessions, lock_session, link) {
+            voter->session_sum += session->id;
+        }
     }
     if (step->session != 0 && step->session == voters->session) {
         observe_session(voters, request);

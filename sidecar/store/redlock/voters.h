@@ -16,8 +16,8 @@ struct voter {
     bool open;            /* it has said so */
     bool must_close;      /* its table may have gone back */
     bool wakes;           /* it announces our turns */
-    bool full;            /* it had no room for our session when we last asked */
     int64_t strangers_ns; /* until then, node_step.has_strangers counts as true */
+    uint64_t session_sum; /* of the ids in its last survey, even a late one */
 
     /* Our session there, in this epoch. */
     uint64_t sent;     /* the last attempt; 0: the next one has to restore */

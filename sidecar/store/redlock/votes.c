@@ -525,6 +525,16 @@ static void with_majority(struct vote *vote, const struct turnout *turnout, bool
     }
 }
 
+static bool has_other_sessions(const struct vote *vote, size_t node, unsigned voting) {
+    const struct voter *nodes = vote->voters->nodes;
+    FAN_EACH (other, voting) {
+        if (nodes[other].session_sum == nodes[node].session_sum) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Whether a slow node's reply might decide something. It can't overturn the refusal of a majority.
  * And of several rivals, those that have got one of the other nodes ask again. */
 static bool needs_slow_nodes(const struct vote *vote, unsigned voting) {
@@ -533,9 +543,9 @@ static bool needs_slow_nodes(const struct vote *vote, unsigned voting) {
         step->removal_count > 0) {
         return true;
     }
-    /* Only its own survey shows the dead sessions that fill a node, and they make it slow. */
+    /* A dead session is only removed if every survey shows it for a whole lease. */
     FAN_EACH (node, vote->task.slow) {
-        if (step->survey && vote->voters->nodes[node].full) {
+        if (step->survey && has_other_sessions(vote, node, voting)) {
             return true;
         }
     }

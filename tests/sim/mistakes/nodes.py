@@ -64,6 +64,7 @@ CHANGES: list[tuple[str, str, str, str]] = [
     ('other-slot-is-busy', 'votes.c', 'vote->redraws < REDRAWS_MAX', 'false'),
     ('redraws-cost-the-lease', 'votes.c', 'rounds += vote->redraws;', ''),
     ('vote-awaits-slow-node', 'votes.c', 'spared = task->slow;', ''),
+    ('slow-node-never-surveyed', 'votes.c', 'step->survey && has_other_sessions(vote, node, voting)', 'false'),
     ('slow-vote-never-decides', 'votes.c', '(is_open && !asks_again)', 'false'),
     ('slow-node-never-stands-in', 'votes.c', '!needs_slow_nodes(vote, turnout.voting)',
      '(!is_majority(vote, turnout.voting) || !needs_slow_nodes(vote, turnout.voting))'),
