@@ -154,9 +154,11 @@ void job_remember(struct job_memory *memory, const struct job_record *stored, ui
     const struct job_record *newest = memory->known ? &memory->newest : NULL;
     assert(sent_ns >= memory->read_ns);
     /* While tokens are ahead of the clock, as with --token-floor, a claim may get the token of a
-     * run that the store has lost. Taking that claim back must not cancel our run. */
-    bool is_ours = memory->newest.token == memory->started_token &&
-                   strcmp(memory->newest.id, memory->started_id) == 0;
+     * run that the store has lost. Taking that claim back must not cancel our run. A void record
+     * has lost its run's id. */
+    bool is_ours =
+        memory->newest.token == memory->started_token &&
+        (memory->newest.state == JOB_VOID || strcmp(memory->newest.id, memory->started_id) == 0);
     if (stored != NULL && newest != NULL && is_void_of(stored, newest->token) && !is_ours) {
         /* It has never been a run, and may have hidden one that the store has lost. */
         bool hid = memory->former.token > stored->token;

@@ -416,6 +416,12 @@ static void void_claim_does_not_cancel_our_run_with_its_token(void **state) {
         assert_true(job_must_restore(&memory, &voided, 9, &lost));
         assert_string_equal(lost.id, run.id);
     }
+
+    /* Our run may be known only from the record that took a later claim back. */
+    memory.newest = job_void(&run, run.token + 1);
+    job_remember(&memory, &voided, SERVER + 1, START_NS + 5);
+    assert_true(job_must_restore(&memory, &voided, 9, &lost));
+    assert_int_equal(lost.token, run.token);
 }
 
 static void token_rises_after_a_loss(void **state) {
