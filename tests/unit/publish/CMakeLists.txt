@@ -1,4 +1,5 @@
 add_library(publish_socket_kit STATIC socket_kit.c)
+target_include_directories(publish_socket_kit PUBLIC ${CMAKE_SOURCE_DIR}/tests)
 target_link_libraries(publish_socket_kit PUBLIC gavel_publish PkgConfig::CMOCKA)
 
 gavel_unit_test(test_board test_board.c gavel_publish)

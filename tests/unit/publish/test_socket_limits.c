@@ -1,3 +1,4 @@
+#include "kit/open_files.h"
 #include "socket_kit.h"
 
 #include <stdlib.h>
@@ -110,13 +111,6 @@ static void crowd_close(struct peer **crowd) {
         peer_close(crowd[i]);
     }
     free(crowd);
-}
-
-static void raise_descriptor_limit(void) {
-    struct rlimit limit;
-    assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
-    limit.rlim_cur = limit.rlim_max < 4096 ? limit.rlim_max : 4096;
-    assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
 }
 
 /* The oldest of these clients are evicted, so others still get replies. */
@@ -289,7 +283,7 @@ static void test_out_of_descriptors(void **state) {
 #define QUICK_TEST(name) cmocka_unit_test_setup_teardown(name, setup_quick, rig_teardown)
 
 int main(void) {
-    raise_descriptor_limit();
+    assert_true(raise_descriptor_limit(4096));
     const struct CMUnitTest tests[] = {
         QUICK_TEST(test_timeout_of_first_request),
         QUICK_TEST(test_no_timeout_after_a_stall),

@@ -2,6 +2,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "http_kit.h"
+#include "kit/open_files.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -328,6 +329,7 @@ static void invalid_queries(void **state) {
 
 int main(void) {
     log_setup(true, LOG_ERROR);
+    assert_true(raise_descriptor_limit(8192));
 #define TEST(name) cmocka_unit_test_setup_teardown(name, http_setup_fixture, http_teardown_fixture)
     const struct CMUnitTest tests[] = {
         TEST(a_change_ends_the_wait),
