@@ -74,14 +74,10 @@ class Pairing:
         require(clients)
         require(sidecars)
         self.clients, self.sidecars, self._folder, self._closing = clients, sidecars, folder, closing
-        self.has_jobs, self.is_current = (clients.is_at_least(0, n) and sidecars.is_at_least(0, n) for n in (2, 3))
+        self.is_current = V0_2 not in (clients, sidecars)
 
     def commands(self, name: str) -> dict[str, list[str]]:
-        return commands_of(self.clients, name, compiled=self.is_current and OLD in (self.clients, self.sidecars))
-
-    def require_current(self) -> None:
-        if not self.is_current:
-            pytest.skip(f"GAVEL_OLD_BIN names {OLD.version}, which does not have this")
+        return commands_of(self.clients, name, compiled=self.is_current)
 
     def start_crew(self, elections: list[str], ttl_s: float) -> None:
         self.crew = Crew("redis", self._folder, self._closing, elections, ttl_s)
@@ -135,8 +131,7 @@ def test_elections_and_jobs(pairing: Pairing) -> None:
     pairing.start_crew(languages, ttl_s=2)  # a job's first run waits this long
     a = pairing.add("a")
     programs = [pairing.start("program", language, a, language) for language in languages]
-    if pairing.has_jobs:
-        check_job(pairing, a, programs)
+    check_job(pairing, a, programs)
     if pairing.is_current:
         for program in programs:
             wait_answer(program, "holder", "a", "true", "http://a")
@@ -169,7 +164,6 @@ def test_elections_and_jobs(pairing: Pairing) -> None:
 @pytest.mark.parametrize("case", CURRENT)
 def test_locks(pairing: Pairing, closing: Closing) -> None:
     """Each language has a lock of its own. The shell's client only calls gavelctl."""
-    pairing.require_current()
     kinds = list(pairing.commands("locks"))
     pairing.start_crew(["a"], LOCK_LEASE_S)
     pod = pairing.add("a")
@@ -207,7 +201,6 @@ def test_locks(pairing: Pairing, closing: Closing) -> None:
 
 @pytest.mark.parametrize("case", CURRENT)
 def test_page(pairing: Pairing, closing: Closing) -> None:
-    pairing.require_current()
     pairing.start_crew(["a"], ttl_s=10)
     token = pairing.add("a").wait_leader(PATIENCE_S).token
     pairing.add("b")
@@ -241,12 +234,11 @@ def test_gavelctl(pairing: Pairing) -> None:
     assert token in ctl(a, "wait").split() and token in ctl(a, "check").split() and token in ctl(a, "status").split()
     ctl(b, "wait", "--for", "ready")
     ctl(b, "check", status=1)
-    if pairing.has_jobs:
-        job = ("job", "report", "--once-per", "24h")
-        assert ctl(a, *job, "--", "sh", "-c", "echo ran; exit 3", status=3) == "ran\n"
-        assert ctl(b, *job, "--", "echo", "ran") == ""
-        assert ctl(b, *job, "--now", "--", "sh", "-c", "echo ran; exit 3", status=3) == "ran\n"
-        assert {"report", "failed"} <= set(ctl(b, "jobs").split())
+    job = ("job", "report", "--once-per", "24h")
+    assert ctl(a, *job, "--", "sh", "-c", "echo ran; exit 3", status=3) == "ran\n"
+    assert ctl(b, *job, "--", "echo", "ran") == ""
+    assert ctl(b, *job, "--now", "--", "sh", "-c", "echo ran; exit 3", status=3) == "ran\n"
+    assert {"report", "failed"} <= set(ctl(b, "jobs").split())
     if pairing.is_current:
         assert "failed" in ctl(b, "jobs", "--runs", "report")
         ctl(b, "jobs", "--forget", "report")

@@ -154,19 +154,6 @@ def test_pods_can_be_created_if_the_upgrade_from_the_old_chart_changes_the_accou
     namespace.create_pod()
 
 
-def with_changes_since_0_5(objects: dict[str, Json]) -> dict[str, Json]:
-    """All that an upgrade may change, for an application with a probe on port 8080."""
-    pod = objects["Deployment"]["spec"]["template"]["spec"]
-    if pod.setdefault("serviceAccountName", "default") != "default":
-        pod["serviceAccount"] = pod["serviceAccountName"]
-    sidecar = (pod.get("initContainers") or pod["containers"])[0]
-    if sidecar["env"][-1]["name"] == "GAVEL_FOLLOW_POD":
-        sidecar["env"].append({"name": "GAVEL_FOLLOW_PORT", "value": "8080"})
-    if "restartPolicy" not in sidecar:
-        sidecar["lifecycle"]["preStop"]["exec"]["command"][3:] = ["--timeout", "30s"]
-    return objects
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("reuses", [False, True], ids=["same-values", "reuse-values"])
 @pytest.mark.parametrize("settings", [
@@ -189,7 +176,7 @@ def test_an_old_release_upgrades_without_a_new_right(namespace: Namespace, old_c
         namespace.deploy("", "--reuse-values")
     else:
         namespace.deploy(settings)
-    assert namespace.objects() == with_changes_since_0_5(old)
+    assert namespace.objects() == old
     namespace.create_pod()
 
 

@@ -44,13 +44,13 @@ def check_listed(pod: Sidecar, other: Sidecar, priority: int, version: str) -> N
     assert 0 <= seconds_ago(members_of(pod)[other.identity]["last_beat"]) < PATIENCE_S
 
 
-def check_change(pods: list[Sidecar], previous: Sidecar, leader: Sidecar, lease: str, *whys: str | None) -> None:
+def check_change(pods: list[Sidecar], previous: Sidecar, leader: Sidecar, lease: str, why: str | None) -> None:
     """The new leader writes the entry, and all of `pods` must read it."""
     token = leader.wait_leader(PATIENCE_S).token
     for pod in pods:
         change = wait_change(pod, token)
         assert pick(change, "election holder previous_holder previous_lease") == \
-            ("a", leader.identity, previous.identity, lease) and change["why"] in whys, (pod.identity, change)
+            ("a", leader.identity, previous.identity, lease) and change["why"] == why, (pod.identity, change)
         assert 0 <= seconds_ago(change["at"]) < PATIENCE_S, change
 
 

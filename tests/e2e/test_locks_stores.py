@@ -100,8 +100,6 @@ def test_a_silent_store_is_named(store: str, folder: str, closing: Closing) -> N
 def test_a_release_on_lock_files_wakes_only_the_next_waiter(version: str, folder: str, closing: Closing) -> None:
     build = OLD if version == "old" else NEW
     require(build)
-    if not build.is_at_least(0, 3):
-        pytest.skip(f"GAVEL_OLD_BIN names {OLD.version}, which does not have this")
     crew = crew_of("local", folder, closing, ttl_s=10)
     pods = [crew.add("a", *AT_ONCE), crew.add("b", *AT_ONCE, binary=build.gavel), crew.add("c", *AT_ONCE)]
     holder, waiter, bystander = (closing(Locker(pod.socket_path)) for pod in pods)

@@ -27,7 +27,6 @@ from kit.sidecar import Sidecar
 from kit.stores import Closable
 
 STORES = ("etcd", "kubernetes", "postgres", "cluster", "sentinel", "redis", "local", "redlock")
-FIRST_VERSION = {"etcd": (0, 2), "kubernetes": (0, 2), "cluster": (0, 3)}
 AT_ONCE = 8  # they mostly wait for leases
 TTL_S = 2
 Thing = TypeVar("Thing", bound=Closable)
@@ -43,10 +42,7 @@ def restart(pod: Sidecar, build: Build) -> None:
 def replace_replicas(store: str, before: Build, after: Build, folder: str, closing: Closing) -> None:
     """Replica a runs the version `before` until the end, and b the version `after`. So each takeover changes the
     version. What only one of them does here, the other version does in the opposite direction."""
-    has_work = store != "redlock" or all(build is NEW or build.is_at_least(0, 5) for build in (before, after))
-    has_jobs = has_work and all(build.is_at_least(0, 2) for build in (before, after))
-    has_members = all(build.is_at_least(0, 3) for build in (before, after))
-    has_details, has_locks = has_jobs and has_members, has_members and has_work
+    has_details = has_members = has_locks = V0_2 not in (before, after)
     crew = crew_of(store, folder, closing, TTL_S)
 
     def add(identity: str, build: Build, priority: int) -> Sidecar:
@@ -66,9 +62,8 @@ def replace_replicas(store: str, before: Build, after: Build, folder: str, closi
     jobs = MixedJobs([a, b])
     if has_details:
         check_details(a, b, "timed-out", "failed", "succeeded")
-    if has_jobs:
-        jobs.check_once()
-        jobs.check_no_overlap()
+    jobs.check_once()
+    jobs.check_no_overlap()
     if has_members:
         members.check_listed(b, a, 7, before.version)
         members.check_listed(a, b, -2, after.version)
@@ -98,13 +93,11 @@ def replace_replicas(store: str, before: Build, after: Build, folder: str, closi
     b.wait_leader(PATIENCE_S)
     if has_members:
         members.wait_removed(b, a)
-        # 0.3.0 names no reason while the store still has the record that a left when it was killed.
-        members.check_change([b], a, b, "released", *(["shutdown"] if after.is_at_least(0, 4) else ["shutdown", None]))
+        members.check_change([b], a, b, "released", "shutdown")
     restart(a, after)
     if has_members:
         members.check_same_history([a, b], 6)
-    if has_jobs:
-        jobs.check_once()
+    jobs.check_once()
     sampler.stop()
 
 
@@ -136,9 +129,6 @@ def share_elections(store: str, before: Build, after: Build, folder: str, closin
 def play(scenario: Scenario, store: str, before: Build, after: Build) -> None:
     require(before)
     require(after)
-    needed = (0, 3) if scenario is share_elections else FIRST_VERSION.get(store, ())
-    if not OLD.is_at_least(*needed):
-        pytest.skip(f"GAVEL_OLD_BIN names {OLD.version}, which does not have this")
     with tempfile.TemporaryDirectory(prefix="gv-") as folder, contextlib.ExitStack() as things:
         def closing(thing: Thing) -> Thing:
             things.callback(thing.close)

@@ -1,5 +1,6 @@
 """This build and released ones, for the tests of compatibility. setup/build_old.sh makes the released ones.
-GAVEL_OLD_BIN names the folder of the previous version, which may also be a build folder in its own source tree."""
+GAVEL_OLD_BIN names the folder of the previous version, which may also be a build folder in its own source tree.
+Until the next release, NEW and OLD have the same version number."""
 
 import dataclasses
 import functools
@@ -35,9 +36,6 @@ class Build:
     @functools.cached_property
     def version(self) -> str:
         return str(run(self.gavel, "--version").stdout.split()[1])
-
-    def is_at_least(self, *numbers: int) -> bool:
-        return tuple(map(int, self.version.split(".")[:len(numbers)])) >= numbers
 
 
 NEW = Build(BIN)
