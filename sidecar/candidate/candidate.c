@@ -379,6 +379,9 @@ static void record_reply(struct candidate *candidate, const struct store_event *
     if (event->reply.outcome == OUTCOME_YES && event->op != OP_RELEASE) {
         counters->elections[candidate->index].last_renewal_real_ns = now.real_ns;
     }
+    if (event->op == OP_ACQUIRE && candidate->election.op_retries && reply_is_free(&event->reply)) {
+        return; /* the next acquire shows whether the problem is over */
+    }
     board_set_problem(entry_of(candidate), event->text);
     entry_of(candidate)->other_program = event->reply.other_program;
     uint64_t suppressed = 0;

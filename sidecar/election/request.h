@@ -39,6 +39,7 @@ struct store_request {
                           * the last lease ended cleanly, the end recorded with a new grant (or when
                           * a renewal has to recreate the record) is not before now + W */
     bool take;           /* acquire: false only reads the current state */
+    bool retry;          /* acquire without `take`: if the lock is free, one with it follows */
     bool watch;          /* acquire: report the holder's activity */
     bool touch;          /* renew: also write to the row, see notes_extend_lease() */
     bool raise_token;    /* renew: issue a new token */

@@ -75,6 +75,9 @@ static void update_status(struct store_call *call, struct store_event *event) {
     if (call->lane == LANE_ADVICE || call->kind == CALL_LOCKS) {
         return;
     }
+    if (call->request.retry && reply_is_free(&event->reply)) {
+        return; /* the store may still refuse writes, which the next acquire shows */
+    }
     if (store->type->ops->report != NULL) {
         store->type->ops->report(call, event);
     } else {

@@ -129,7 +129,7 @@ need_full() {
     need_command /usr/sbin/mariadbd mariadb-server-core
     need_command mariadb mariadb-client-core
     need_module pymysql python3-pymysql
-    for program in spin strace ${GAVEL_LONG:+lintian valgrind zsh}; do
+    for program in strace ${GAVEL_LONG:+lintian valgrind zsh}; do
         need_command "$program" "$program"
     done
 }

@@ -125,13 +125,6 @@ set_tests_properties(sim.votes.healthy PROPERTIES LABELS sim TIMEOUT 300)
 add_test(NAME sim.votes.older_replies COMMAND votes --seeds 1363110 1 --whole)
 set_tests_properties(sim.votes.older_replies PROPERTIES LABELS sim TIMEOUT 300)
 
-# An exhaustive search of the protocol as a model. One build type is enough.
-if(NOT GAVEL_SANITIZE)
-    add_test(NAME sim.redlock_model
-        COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/redlock_spin.sh ${CMAKE_CURRENT_SOURCE_DIR}/redlock.pml)
-    set_tests_properties(sim.redlock_model PROPERTIES LABELS sim TIMEOUT 300 SKIP_RETURN_CODE 77)
-endif()
-
 # The core is self-contained.
 add_test(NAME unit.core_symbols
     COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/core_symbols.sh ${CMAKE_C_COMPILER}

@@ -228,6 +228,10 @@ bool kube_lease_parse(const json_t *lease, struct cas_record *record) {
     (void)snprintf(record->version, sizeof record->version, "%s", version);
     (void)json_dump_callback(spec, add_to_digest, &record->digest, JSON_SORT_KEYS);
     cas_set_holder(record, holder);
+    const char *uid = rest_text(json_object_get(lease, "metadata"), "uid");
+    if (uid[0] != '\0') {
+        record->birth = fnv64(FNV64_START, uid, strlen(uid));
+    }
 
     /* Other programs keep the annotations, so they count only while they match the spec. */
     uint64_t grants = 0;

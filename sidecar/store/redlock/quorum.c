@@ -55,7 +55,6 @@ void quorum_granted(struct quorum *quorum, size_t index, const struct store_repl
         node->prior_clean = reply->prior == PRIOR_CLEAN;
         node->prior_token = reply->prior_token;
     }
-    node->in_doubt = false;
     record_yes(node, reply);
 }
 

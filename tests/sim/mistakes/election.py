@@ -39,6 +39,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('nonce-reused', 'election.c', 'if (nonce_is_ended(election, election->nonce)) {', 'if (true) {',
      'election.c', 'memcpy(election->nonce, step->event->random, NONCE_BYTES);',
      'if (election->ended_count++ == 0) memcpy(election->nonce, step->event->random, NONCE_BYTES);'),
+    ('retry-takes', 'election.c', 'take && !election->op_retries;', 'take;'),
     ('seen-token-forgotten', 'election.c', 'step->actions.request.seen_token = election->seen_token;',
      'step->actions.request.seen_token = 0;'),
     # the attached application

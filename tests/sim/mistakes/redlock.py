@@ -13,6 +13,8 @@ CHANGES: list[tuple[str, ...]] = [
      'round->list_conflict = false && ('),
     ('quorum-mark-any', 'round.c', 'return waited || quorum_counts(node, round->wait_ns);',
      'return waited || node->held;'),
+    ('quorum-mark-in-doubt', 'round.c', 'grant->token || node->in_doubt) {', 'grant->token) {'),
+    ('round-resend-takes', 'round.c', 'grant != NULL && grant->nodes[index].in_doubt', 'false'),
     ('quorum-late-proves', 'round.c',
      'bool never_led = slot != ENDED_NONCES && round->unreported[slot];', 'bool never_led = true;'),
     ('round-good-for-ttl', 'round.c', 'round->config.ttl_ns - round->config.margin_ns,',

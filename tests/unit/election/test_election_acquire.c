@@ -93,6 +93,45 @@ static void a_retry_keeps_the_nonce(void **state) {
     assert_memory_equal(driver.request.nonce, first.nonce, NONCE_BYTES);
 }
 
+/* Returns the first acquire, which gets no reply. Its retry is pending afterwards. */
+static struct store_request retry_on_redis(struct driver *driver) {
+    driver_config(driver);
+    driver->config.takes_once = true;
+    driver_start(driver);
+    struct store_request first = driver->request;
+    assert_true(first.take);
+    for (int i = 0; i < 2; i++) {
+        driver_unsure(driver);
+        driver_sleep_to_op(driver);
+        assert_memory_equal(driver->request.nonce, first.nonce, NONCE_BYTES);
+        assert_true(driver->request.retry && !driver->request.take);
+    }
+    return first;
+}
+
+static void a_retry_that_only_looks_finds_our_lock(void **state) {
+    (void)state;
+    struct driver driver;
+    (void)retry_on_redis(&driver);
+    driver_answer(&driver, reply_yes(&driver, PRIOR_CLEAN));
+    assert_state(&driver, STATE_LEADER);
+}
+
+static void a_fresh_nonce_takes_what_a_retry_finds_free(void **state) {
+    (void)state;
+    struct driver driver;
+    struct store_request first = retry_on_redis(&driver);
+    struct store_request next = driver_answer(&driver, reply_no(&driver)).request;
+    assert_true(next.op == OP_ACQUIRE && next.take);
+    assert_memory_not_equal(next.nonce, first.nonce, NONCE_BYTES);
+    assert_state(&driver, STATE_UNKNOWN); /* the store may still refuse writes */
+
+    struct store_reply late = reply_held(&driver, "pod-a");
+    memcpy(late.holder_nonce, first.nonce, NONCE_BYTES);
+    next = driver_answer(&driver, late).request;
+    assert_true(next.op == OP_RELEASE && !next.clean);
+}
+
 /* Doubles from 20 to 500 ms; the random half keeps replicas apart. */
 static void retries_back_off_with_jitter(void **state) {
     (void)state;
@@ -381,6 +420,8 @@ int main(void) {
         cmocka_unit_test(refusal_makes_a_follower_that_shows_the_holder),
         cmocka_unit_test(unsure_reply_changes_no_state),
         cmocka_unit_test(a_retry_keeps_the_nonce),
+        cmocka_unit_test(a_retry_that_only_looks_finds_our_lock),
+        cmocka_unit_test(a_fresh_nonce_takes_what_a_retry_finds_free),
         cmocka_unit_test(retries_back_off_with_jitter),
         cmocka_unit_test(definite_reply_resets_the_backoff),
         cmocka_unit_test(backoff_is_capped_at_a_tenth_of_the_ttl),

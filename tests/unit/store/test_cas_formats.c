@@ -52,6 +52,15 @@ static struct cas_record patched(const char *patch) {
     return record;
 }
 
+static void only_a_new_uid_is_a_new_birth(void **state) {
+    (void)state;
+    uint64_t birth = patched("{'metadata':{'uid':'a1'}}").birth;
+    assert_int_not_equal(birth, 0);
+    assert_int_equal(patched("{'metadata':{'uid':'a1','resourceVersion':'10'}}").birth, birth);
+    assert_int_not_equal(patched("{'metadata':{'uid':'a2'}}").birth, birth);
+    assert_int_equal(patched("{}").birth, 0);
+}
+
 static void lease_has_this_format(void **state) {
     (void)state;
     json_t *expected = json_of(
@@ -136,6 +145,7 @@ static void etcd_value_has_this_format(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_a_new_uid_is_a_new_birth),
         cmocka_unit_test(lease_has_this_format),
         cmocka_unit_test(leases_that_others_have_changed),
         cmocka_unit_test(only_the_spec_shows_a_foreign_renewal),
