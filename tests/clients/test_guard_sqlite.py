@@ -6,6 +6,7 @@ import sqlite3
 import pytest
 
 from clients.fences import read_guard
+from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
 
 CALL = "REPLACE INTO gavel_fence VALUES ('billing', {})"
@@ -29,12 +30,14 @@ def test_racing_leaders(folder: str, journal: str) -> None:
 @pytest.mark.parametrize("token, message", [
     (TOKEN - 1, "stale"), ("'9'", "stale"), (TOKEN * 10, "looks like a lock's"),
     *((token, "invalid") for token in (0, -1, "NULL", "'abc'", "''", TOKEN + 0.5, 10**14 + 1))])
-def test_a_refusal_rolls_back(folder: str, token: object, message: str) -> None:
+def test_a_refusal_leaves_the_rollback_to_the_caller(folder: str, token: object, message: str) -> None:
+    """If the guard ended the transaction, JDBC's ROLLBACK would fail, and it would never begin another."""
     with contextlib.closing(connect(folder)) as connection:
         execute(connection, CALL.format(TOKEN))
         with pytest.raises(sqlite3.IntegrityError, match=message):
             execute(connection, "BEGIN IMMEDIATE", "INSERT INTO entry VALUES (0, 0)", CALL.format(token))
-        assert execute(connection, "SELECT * FROM entry") == []
+        assert execute(connection, "SELECT fence_token FROM gavel_fence") == [(TOKEN,)]
+        assert execute(connection, "ROLLBACK", "SELECT * FROM entry") == []
 
 
 def test_accepted_tokens(folder: str) -> None:
@@ -44,3 +47,25 @@ def test_accepted_tokens(folder: str) -> None:
         for token in (1, TOKEN, TOKEN, str(TOKEN + 1), float(TOKEN + 2)):
             connection.execute(CALL.format("?"), (token,))
             assert execute(connection, "SELECT min(fence_token) FROM gavel_fence") == [(int(token),)]
+
+
+@pytest.mark.parametrize("around", ["{}", "BEGIN; {} COMMIT;"], ids=["alone", "in a migration"])
+def test_the_file_replaces_the_released_trigger(folder: str, around: str) -> None:
+    released = released_guard("sqlite.sql", "0.6.0")
+    with contextlib.closing(sqlite3.connect(f"{folder}/app.db", isolation_level=None)) as connection:
+        connection.executescript(released + CALL.format(TOKEN))
+        connection.executescript(around.format(read_guard("sqlite.sql")))
+        assert not connection.in_transaction
+        connection.executescript(released)  # as an old replica may do
+        with pytest.raises(sqlite3.IntegrityError, match="stale"):
+            execute(connection, "BEGIN", CALL.format(TOKEN - 1))
+        assert connection.in_transaction
+
+
+def test_others_never_see_the_table_without_its_trigger(folder: str) -> None:
+    with contextlib.closing(connect(folder)) as installer, contextlib.closing(connect(folder)) as other:
+        seen: list[object] = []
+        installer.set_trace_callback(
+            lambda _: seen.append(execute(other, "SELECT name FROM sqlite_master WHERE type = 'trigger'")))
+        installer.executescript(read_guard("sqlite.sql"))
+        assert len(seen) > 2 and all(triggers == [("gavel_guard",)] for triggers in seen)

@@ -1,13 +1,13 @@
 -- Fencing guard for SQLite: refuses the writes of a replaced leader, however late they arrive.
--- Install it with `sqlite3 FILE < sqlite.sql`. Running it again changes nothing. Then write like this:
+-- Install it with `sqlite3 -bail FILE < sqlite.sql`. Running it again is harmless. Then write like this:
 --
 --   BEGIN IMMEDIATE;
 --   REPLACE INTO gavel_fence VALUES ('billing', ?);   -- with the token
 --   ...
 --   COMMIT;
 --
--- A refusal rolls the transaction back. Stop there, because later statements would run without the guard; the sqlite3
--- shell needs -bail for that. A trigger can't detect autocommit, so without BEGIN the guard protects nothing.
+-- After an error, send ROLLBACK, as frameworks do. Later statements would run without the guard, so the sqlite3 shell
+-- needs -bail. A trigger can't detect autocommit, so without BEGIN the guard protects nothing.
 --
 -- A leader that freezes in a transaction blocks all other writers of the file, until it goes on or is killed.
 CREATE TABLE IF NOT EXISTS gavel_fence (
@@ -15,18 +15,25 @@ CREATE TABLE IF NOT EXISTS gavel_fence (
     fence_token integer NOT NULL
 );
 
-CREATE TRIGGER IF NOT EXISTS gavel_guard BEFORE INSERT ON gavel_fence
+-- Replace the trigger in one transaction, so that no token gets past in between. Unlike BEGIN, a savepoint also works
+-- inside the transaction of a migration.
+SAVEPOINT gavel_install;
+DROP TRIGGER IF EXISTS gavel_guard;
+
+-- Never use RAISE(ROLLBACK) here. JDBC and Python would miss the end of their transaction, and stay in autocommit.
+CREATE TRIGGER gavel_guard BEFORE INSERT ON gavel_fence
 BEGIN
     -- Clients return 0 when they do not lead. A token above the maximum would lock out all later leaders.
-    SELECT RAISE(ROLLBACK, 'invalid fencing token: tokens are numbers from 1 to 10^14')
+    SELECT RAISE(ABORT, 'invalid fencing token: tokens are numbers from 1 to 10^14')
      WHERE typeof(NEW.fence_token) <> 'integer' OR NEW.fence_token NOT BETWEEN 1 AND 100000000000000;
 
-    SELECT RAISE(ROLLBACK, 'stale fencing token: a newer leader, or a job on the same fence, has written')
+    SELECT RAISE(ABORT, 'stale fencing token: a newer leader, or a job on the same fence, has written')
       FROM gavel_fence
      WHERE election = NEW.election AND NEW.fence_token < fence_token;
 
     -- An election's tokens follow the clock in milliseconds. A lock's are ten times as large.
-    SELECT RAISE(ROLLBACK, 'the token looks like a lock''s, and would lock out all leaders: use another fence')
+    SELECT RAISE(ABORT, 'the token looks like a lock''s, and would lock out all leaders: use another fence')
       FROM gavel_fence
      WHERE election = NEW.election AND fence_token >= 1000000000000 AND NEW.fence_token >= 5 * fence_token;
 END;
+RELEASE gavel_install;
