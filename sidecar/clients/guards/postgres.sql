@@ -1,5 +1,11 @@
 -- Fencing guard for PostgreSQL: refuses the writes of a replaced leader, however late they arrive.
--- Run this file once. Running it again is harmless. Then start each transaction that writes like this:
+-- Run this file. Running it again is harmless. Then add this trigger to each table that the leader writes,
+-- so that a write outside the guarded transaction fails:
+--
+--     CREATE TRIGGER require_guard BEFORE INSERT OR UPDATE OR DELETE ON charge
+--         FOR EACH ROW EXECUTE FUNCTION gavel_require_guard();
+--
+-- Start each transaction that writes like this:
 --
 --     BEGIN;
 --     SET LOCAL idle_in_transaction_session_timeout = '5s';
@@ -65,7 +71,8 @@ $$;
 
 -- Shows this transaction's fence and token to a successor, which can't see uncommitted rows but can read
 -- pg_locks. The mark is two advisory locks: the fence's key, and the key XOR (#) the token. They are
--- shared, so they block nobody, and they end with the transaction.
+-- shared, so they block nobody, and they end with the transaction. Never wait for them, because any login
+-- can hold an advisory lock. A transaction without its mark is still guarded, but can't be evicted.
 CREATE OR REPLACE FUNCTION gavel_guard_mark(fence text, token bigint) RETURNS void
 LANGUAGE plpgsql AS $$
 DECLARE
@@ -75,8 +82,8 @@ DECLARE
 BEGIN
     -- Without the limit, a transaction through thousands of fences would fill the server's lock table.
     IF cardinality(marks) < 16 AND mark <> ALL (marks) THEN
-        PERFORM pg_advisory_xact_lock_shared(mark),
-                pg_advisory_xact_lock_shared(fence_key),
+        PERFORM pg_try_advisory_xact_lock_shared(mark),
+                pg_try_advisory_xact_lock_shared(fence_key),
                 set_config('gavel.marks', array_append(marks, mark)::text, true);
     END IF;
 END $$;
@@ -207,11 +214,8 @@ END $body$
 
 $procedure$, quote_ident(current_schema()) || ', pg_temp'); END $install$;
 
--- An optional trigger for tables that only leaders write. It refuses a write unless the transaction has
--- called gavel_guard. A rollback to a savepoint undoes the setting together with the row's lock.
---
---     CREATE TRIGGER require_guard BEFORE INSERT OR UPDATE OR DELETE ON charge
---         FOR EACH ROW EXECUTE FUNCTION gavel_require_guard();
+-- The trigger for your tables. It refuses a write unless the transaction has called gavel_guard. A rollback
+-- to a savepoint undoes the setting together with the row's lock.
 CREATE OR REPLACE FUNCTION gavel_require_guard() RETURNS trigger
 LANGUAGE plpgsql AS $$
 BEGIN
