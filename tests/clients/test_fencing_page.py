@@ -13,9 +13,10 @@ import pytest
 
 from clients.fences import read_guard
 from clients.languages import CLIENTS
+from clients.released_guards import COMMITS, released_guard
 from e2e.replicas import Closing
 from kit.clock import wait_until
-from kit.pg_wire import PgWire
+from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres
 from kit.readme import block_with
 from kit.sidecar import Sidecar
@@ -144,7 +145,8 @@ def driver(request: pytest.FixtureRequest, folder: str) -> Driver:
 def database(postgres: Postgres, closing: Closing) -> PgWire:
     session = closing(PgWire(postgres.port, "app", "app"))
     session.ask(read_guard("postgres.sql"))
-    session.ask("CREATE TABLE charge (id serial, invoice int, token bigint);"
+    session.ask(block_with("EXECUTE FUNCTION", PAGE))
+    session.ask("ALTER TABLE charge ADD invoice int;"
                 "CREATE TABLE invoice AS SELECT generate_series(1, 2) AS id, false AS paid")
     return session
 
@@ -182,6 +184,42 @@ def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, 
     application = closing(Application(driver, lines, folder, postgres))
     assert block_with("ERROR:  gavel_guard", PAGE).removeprefix("ERROR:").strip() in application.save(TOKEN)
     assert database.ask("SELECT count(*) FROM charge") == "0"
+
+
+@pytest.mark.parametrize("cure, read", [("session.expire_all()", "2"), ("", "1")])
+def test_sqlalchemy_reads_again_after_the_guard(database: PgWire, postgres: Postgres, folder: str, closing: Closing,
+                                                cure: str, read: str) -> None:
+    database.ask("SET LOCAL gavel.fenced = on; INSERT INTO charge (token) VALUES (1)")
+    lines = block_with("Session(engine)", PAGE).replace("session.expire_all()", cure)
+    lines = lines.replace("session.begin():", "session.begin():\n            early = session.get(Charge, 1)")
+    lines = lines.replace("Charge(token=token)", "Charge(token=session.query(Charge).filter_by(id=1).one().token)")
+    application = closing(Application(DRIVERS["sqlalchemy"], lines, folder, postgres))
+
+    old = closing(PgWire(postgres.port, "app", "app"))
+    old.ask(f"BEGIN; CALL gavel_guard('billing', {TOKEN}); UPDATE charge SET token = 2")
+    application.send(TOKEN)
+    wait_for_blocked(database, 1)
+    old.ask("COMMIT")
+    assert application.result() == "true"
+    assert database.ask("SELECT token FROM charge WHERE id = 2") == read
+
+
+@pytest.mark.parametrize("version", COMMITS)
+def test_the_file_upgrades_a_released_guard(postgres: Postgres, closing: Closing, version: str) -> None:
+    released = released_guard("postgres.sql", version)
+    postgres.sql("CREATE ROLE writer LOGIN; GRANT USAGE ON SCHEMA public TO writer")
+    owner, writer = (closing(PgWire(postgres.port, role, "app")) for role in ("app", "writer"))
+    owner.ask(released + "GRANT SELECT, INSERT, UPDATE ON gavel_fence TO writer")
+    writer.ask(f"SELECT gavel_fence('billing', {TOKEN})")
+
+    owner.ask(read_guard("postgres.sql") + block_with("EXECUTE FUNCTION", PAGE))
+    owner.ask("GRANT INSERT ON charge TO writer; GRANT USAGE ON charge_id_seq TO writer")
+    owner.ask("SELECT pg_advisory_lock(gavel_guard_key('billing'))")  # this stalled the guard of 0.6.0
+    writer.ask(f"SET statement_timeout = '20s'; SELECT gavel_fence('billing', {TOKEN})")
+    transaction = block_with("VALUES ($1);", PAGE)
+    writer.ask(transaction.replace("$1", str(TOKEN)))
+    with pytest.raises(PgError, match="stale"):
+        writer.ask(transaction.replace("$1", str(TOKEN - 1)))
 
 
 def test_a_late_write_during_the_successors_work_is_refused(database: PgWire, postgres: Postgres, folder: str,

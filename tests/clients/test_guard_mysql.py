@@ -1,52 +1,66 @@
 """guards/mysql.sql on Debian's MariaDB, and with --long on conda-forge's MySQL."""
 
-import contextlib
-import os
 import re
-import tempfile
+import subprocess
 from collections.abc import Callable, Iterator
 
 import pymysql
 import pytest
 
+from clients.careless_race import careless_race
 from clients.fences import read_guard
+from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
-from kit.daemon import TOOLS
-from kit.mysql_server import MARIADB, Mysql
+from kit.mysql_server import Mysql, running
+from kit.readme import block_with, text_of
 
 GUARD = read_guard("mysql.sql")
+PAGE = "deploy/fencing.md"
+TRIGGERS = block_with("CALL gavel_require_guard", PAGE)  # with their table
 CALL = "CALL gavel_guard('billing', {})"
 WRITE = "INSERT INTO entry VALUES (0, 0)"
+CHARGE = "INSERT INTO charge (token) VALUES (0)"
 LEVEL = "SET SESSION TRANSACTION ISOLATION LEVEL "
-Connect = Callable[[], pymysql.Connection]
+LEVELS = ["READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
+Connect = Callable[..., pymysql.Connection]
 
 
 @pytest.fixture(scope="module", params=["mariadb", pytest.param("mysql", marks=pytest.mark.long)])
 def server(request: pytest.FixtureRequest) -> Iterator[Mysql]:
-    program = MARIADB
-    if request.param == "mysql":
-        program = os.path.realpath(f"{TOOLS}/newest-mysql-server/mysqld")
-        if not os.path.exists(program):
-            pytest.skip("no newest mysql-server; tests/run.sh --long installs it with micromamba")
-    with tempfile.TemporaryDirectory(prefix="gv-") as folder, contextlib.closing(Mysql(folder, program)) as started:
-        started.run_script(GUARD + """
-            SELECT version();
-            CREATE TABLE entry (seen bigint, token bigint);
-            CREATE USER app@localhost;
-            GRANT EXECUTE ON PROCEDURE gavel_guard TO app@localhost;
-            GRANT SELECT, INSERT, UPDATE ON gavel_fence TO app@localhost;
-            GRANT SELECT, INSERT ON entry TO app@localhost;""")
+    with running(request.param) as started:
+        started.run_script("SELECT version(); CREATE USER owner@localhost; GRANT ALL ON app.* TO owner@localhost")
         yield started
+
+
+def install(server: Mysql, guard: str) -> None:
+    """Starts afresh. The owner may not create triggers, and `app` gets only the documented rights."""
+    server.run_script("DROP DATABASE app; CREATE DATABASE app; DROP USER IF EXISTS app@localhost")
+    server.run_script(guard, user="owner")
+    server.run_script("""
+        CREATE TABLE entry (seen bigint, token bigint);
+        CREATE USER app@localhost;
+        GRANT EXECUTE ON PROCEDURE gavel_guard TO app@localhost;
+        GRANT SELECT, INSERT, UPDATE ON gavel_fence TO app@localhost;
+        GRANT SELECT, INSERT ON entry TO app@localhost;""")
+
+
+def add_charge(server: Mysql, triggers: str = TRIGGERS) -> None:
+    server.run_script(triggers + "GRANT SELECT, INSERT, UPDATE, DELETE ON charge TO app@localhost;")
+
+
+def assert_trigger_refuses(connection: pymysql.Connection, *statements: str) -> None:
+    with pytest.raises(pymysql.Error, match="without gavel_guard"):
+        execute(connection, *statements)
+    connection.rollback()
 
 
 @pytest.fixture
 def connect(server: Mysql) -> Iterator[Connect]:
-    """Empties the tables. Connects with only the documented rights."""
-    server.run_script("DELETE FROM gavel_fence; DELETE FROM entry")
+    install(server, GUARD)
     connections = []
 
-    def add() -> pymysql.Connection:
-        connection = server.connect("app")
+    def add(user: str = "app") -> pymysql.Connection:
+        connection = server.connect(user)
         connections.append(connection)
         return connection
     yield add
@@ -55,7 +69,7 @@ def connect(server: Mysql) -> Iterator[Connect]:
             connection.close()
 
 
-@pytest.mark.parametrize("level", ["READ UNCOMMITTED", "READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"])
+@pytest.mark.parametrize("level", LEVELS)
 def test_racing_leaders(connect: Connect, level: str) -> None:
     race(connect, CALL, LEVEL + level).assert_safe()
 
@@ -110,11 +124,27 @@ def test_names_are_compared_exactly(connect: Connect) -> None:
         execute(connect(), "BEGIN", "CALL gavel_guard(_latin1 x'e9', 1)")
 
 
-def test_installing_again_keeps_tokens_and_rights(server: Mysql, connect: Connect) -> None:
-    execute(connect(), "BEGIN", CALL.format(TOKEN), "COMMIT")
-    server.run_script(GUARD)
+@pytest.mark.parametrize("version", ["0.6.0", "this"])
+def test_installing_again_keeps_tokens_and_rights(server: Mysql, connect: Connect, version: str) -> None:
+    before = GUARD if version == "this" else released_guard("mysql.sql", version)
+    install(server, before)
+    running_leader = connect()
+    execute(running_leader, "BEGIN", CALL.format(TOKEN), "COMMIT")
+    server.run_script(GUARD, user="owner")
+    add_charge(server)
+    server.run_script(before, user="owner")  # as an old replica may do
     with pytest.raises(pymysql.Error, match="stale"):
         execute(connect(), "BEGIN", CALL.format(TOKEN - 1))
+    for leader in (running_leader, connect()):
+        execute(leader, "BEGIN", CALL.format(TOKEN), CHARGE, "COMMIT")
+        assert_trigger_refuses(leader, CHARGE)
+
+
+def test_the_file_for_migrations_has_the_same_statements() -> None:
+    def statements(text: str, separator: str) -> list[str]:
+        parts = re.split(separator, text[text.index("CREATE TABLE IF"):], flags=re.MULTILINE)
+        return [part.strip("\n;") for part in parts if part.strip()]
+    assert statements(read_guard("mysql_migration.sql"), "-- next statement") == statements(GUARD, "^DELIMITER .*|//$")
 
 
 @pytest.mark.parametrize("frozen", ["idle", "sending", "receiving"])
@@ -127,3 +157,61 @@ def test_the_documented_timeouts_end_a_frozen_leader(server: Mysql, connect: Con
     old._sock.sendall({"idle": b"", "sending": packet[:10], "receiving": packet}[frozen])
     assert execute(connect(), "SET innodb_lock_wait_timeout = 20", "BEGIN", CALL.format(TOKEN + 1),
                    "SELECT * FROM entry") == []
+
+
+def test_the_installation_ends_with_the_refusals_on_the_page(server: Mysql, connect: Connect) -> None:
+    add_charge(server)
+    done = subprocess.run([*server.client("app"), "--force"], input=block_with("START TRANSACTION; CALL", PAGE),
+                          capture_output=True, text=True, timeout=60)
+    errors = re.findall("^ERROR.*", re.sub(r" at line \d+", "", done.stderr), re.MULTILINE)
+    assert errors == block_with("ERROR 1644", PAGE).splitlines()
+    assert execute(connect(), "BEGIN", CALL.format(TOKEN), "SELECT token FROM charge") == [(2,)]
+
+
+@pytest.mark.parametrize("level", LEVELS)
+def test_the_triggers_stop_careless_leaders(server: Mysql, connect: Connect, level: str) -> None:
+    add_charge(server)
+    late_writes, outcomes = careless_race(connect, CALL, LEVEL + level)
+    assert late_writes == 0 and outcomes["ignored refusal: refused"] > 0
+
+
+def test_careless_leaders_write_late_without_the_triggers(server: Mysql, connect: Connect) -> None:
+    add_charge(server, TRIGGERS.splitlines()[0])
+    late_writes, _ = careless_race(connect, CALL)
+    assert late_writes > 0
+
+
+@pytest.mark.parametrize("write", [CHARGE, CHARGE.replace("INTO", "IGNORE INTO"), "UPDATE charge SET token = 1",
+                                   "DELETE FROM charge"])
+def test_the_triggers_refuse_a_late_write_on_any_connection(server: Mysql, connect: Connect, write: str) -> None:
+    add_charge(server)
+    used, refused, used_by_a_job, reconnected, successor = (connect() for _ in range(5))
+    execute(used, "BEGIN", CALL.format(TOKEN), CHARGE, write, CHARGE, "COMMIT")
+    assert_trigger_refuses(used, write)  # with autocommit, even before it is late
+    execute(used_by_a_job, "BEGIN", f"CALL gavel_guard('job/overdue', {TOKEN})", "COMMIT")
+    execute(successor, "BEGIN", CALL.format(TOKEN + 1), "COMMIT")
+    with pytest.raises(pymysql.Error, match="stale"):
+        execute(refused, "BEGIN", CALL.format(TOKEN))
+    refused.rollback()
+    for connection in (used, refused, used_by_a_job, reconnected):
+        assert_trigger_refuses(connection, write)
+        assert_trigger_refuses(connection, "BEGIN", write)
+
+
+def test_a_write_without_the_call_holds_up_the_successor(server: Mysql, connect: Connect) -> None:
+    add_charge(server)
+    execute(connect(), "BEGIN", CALL.format(TOKEN), "COMMIT", "BEGIN", CHARGE)
+    with pytest.raises(pymysql.Error, match="Lock wait timeout"):
+        execute(connect(), "SET innodb_lock_wait_timeout = 1", "BEGIN", CALL.format(TOKEN + 1))
+
+
+def test_the_exceptions_for_other_code(server: Mysql, connect: Connect) -> None:
+    page = text_of(PAGE)
+    (one_login,) = re.findall(r"`(IF\(USER.*?)`", page)
+    add_charge(server, TRIGGERS.replace("'billing'", one_login.replace("billing@", "app@").replace("g'", "g%'")))
+    execute(connect("owner"), CHARGE)
+    client = connect()
+    assert_trigger_refuses(client, CHARGE)
+    execute(client, *re.findall("`(SET @gavel_fenced.*?)`", page), CHARGE, "SET @gavel_fenced = FALSE")
+    assert_trigger_refuses(client, CHARGE)
+    execute(client, "BEGIN", "CALL gavel_guard('billing/7', 1)", CHARGE, "COMMIT")

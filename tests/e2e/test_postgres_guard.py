@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import re
 import subprocess
 import tempfile
 import time
@@ -16,7 +17,7 @@ from kit.clock import wait_until
 from kit.daemon import TOOLS
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres, make_cluster, psql_program
-from kit.readme import block_with, text_of
+from kit.readme import block_with, blocks_in, text_of
 from kit.violation import in_time
 
 pytestmark = pytest.mark.quick
@@ -25,7 +26,7 @@ GUARD = text_of("sidecar/clients/guards/postgres.sql")
 PAGE = "deploy/fencing.md"
 OLD = 1_798_459_200_000
 NEW = OLD + 1
-WRITE = "INSERT INTO charge VALUES (1)"
+WRITE = "INSERT INTO charge (token) VALUES (1)"
 
 
 def guard(token: int | str, fence: str = "billing", evict_after: str | None = None) -> str:
@@ -88,7 +89,7 @@ def connect(server: Postgres, closing: Closing) -> Connect:
     def connect_as(role: str = "app", database: str = "app") -> Client:
         return closing(Client(server, role, database))
     server.sql("DROP SCHEMA public CASCADE; CREATE SCHEMA public AUTHORIZATION app")
-    connect_as().commit(GUARD, "CREATE TABLE charge (amount int)")
+    connect_as().commit(GUARD, "CREATE TABLE charge (token bigint)")
     return connect_as
 
 
@@ -230,17 +231,55 @@ def test_only_the_first_16_fences_take_room_in_the_lock_table(connect: Connect) 
     assert client.ask("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND pid = pg_backend_pid()") == "32"
 
 
+@pytest.mark.parametrize("key", ["gavel_guard_key('billing')", f"gavel_guard_key('billing') # {OLD}"])
+def test_a_stranger_s_advisory_lock_does_not_stall_the_guard(connect: Connect, key: str) -> None:
+    connect().ask(f"SELECT pg_advisory_lock({key})")
+    client = connect()
+    client.commit("SET LOCAL lock_timeout = '1s'", guard(OLD))
+    client.assert_refused("55000", guard(OLD - 1))
+
+
+def add_the_trigger(server: Postgres, condition: str = "") -> None:
+    lines = block_with("EXECUTE FUNCTION", PAGE).replace("EXECUTE", f"{condition} EXECUTE")
+    server.sql(f"DROP TABLE charge; {lines}", role="app")
+
+
+def test_the_installation_ends_with_the_refusals_on_the_page(connect: Connect, server: Postgres) -> None:
+    add_the_trigger(server)
+    done = subprocess.run([psql_program(), "-X", server.url], input=block_with("BEGIN; CALL", PAGE),
+                          capture_output=True, text=True, timeout=30)
+    assert re.findall("ERROR:.*", done.stderr) == block_with("ERROR:  stale", PAGE).splitlines()
+    assert connect().begin(guard(OLD)).ask("SELECT string_agg(token::text, ' ') FROM charge") == "2"
+
+
+def test_the_trigger_of_the_guide_for_kubernetes(connect: Connect, server: Postgres) -> None:
+    (block,) = [block for block in blocks_in(text_of("deploy/kubernetes/README.md")) if "TRIGGER" in block.text]
+    env = {"DATABASE_URL": server.url, "PATH": f"{os.path.dirname(psql_program())}:{os.environ['PATH']}"}
+    printed = subprocess.check_output(["sh", "-ec", block.text], env=env, text=True, timeout=30)
+    assert printed == block.output
+
+
 def test_the_trigger(connect: Connect, server: Postgres) -> None:
-    run_from_page(server, "CREATE TRIGGER require_guard")
+    add_the_trigger(server)
     client = connect()
     client.assert_refused("25000 INSERT on charge", WRITE)
-    client.commit(guard(OLD), WRITE, "UPDATE charge SET amount = 2")
-    assert client.ask("SELECT amount FROM charge") == "2"
-    client.assert_refused("25000 UPDATE", "UPDATE charge SET amount = 3")
+    client.begin(guard(OLD), WRITE, "UPDATE charge SET token = 2")
+    with pytest.raises(PgError, match="25000"):
+        connect().ask(WRITE)  # as on another connection of the pool, or after a reconnect
+    client.ask("COMMIT")
+    assert client.ask("SELECT token FROM charge") == "2"
+    client.assert_refused("25000 UPDATE", "UPDATE charge SET token = 3")
     client.assert_refused("25000 DELETE", older_call(OLD), "DELETE FROM charge")
     client.assert_refused("25000", "SAVEPOINT s", guard(OLD), "ROLLBACK TO s", WRITE)
     client.commit("SET LOCAL gavel.fenced = on", "DELETE FROM charge")
     assert client.ask("SELECT count(*) FROM charge") == "0"
+
+
+def test_the_trigger_for_one_login(connect: Connect, server: Postgres) -> None:
+    (condition,) = re.findall("`(WHEN .*?)`", text_of(PAGE))
+    add_the_trigger(server, condition.replace("billing", "app"))
+    connect("super").commit(WRITE)
+    connect().assert_refused("25000", WRITE)
 
 
 def test_a_jump_is_taken_for_a_lock_s_token_until_the_fence_is_raised(connect: Connect, server: Postgres) -> None:

@@ -96,8 +96,14 @@ need_frameworks() {
 need_drivers() {
     need_module django python3-django
     need_module sqlalchemy python3-sqlalchemy
+    need_command alembic alembic
     need_module psycopg2 python3-psycopg2
     [ -e /usr/share/java/postgresql.jar ] || missing="$missing libpostgresql-jdbc-java"
+    [ -n "${GAVEL_LONG:-}" ] || return 0
+    [ -d /usr/share/php/Illuminate/Database ] || missing="$missing php-illuminate-database"
+    for driver in pgsql mysql; do
+        php -m 2>/dev/null | grep -qx pdo_$driver || missing="$missing php-$driver"
+    done
 }
 
 need_quick() {

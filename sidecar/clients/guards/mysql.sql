@@ -1,5 +1,6 @@
 -- Fencing guard for MySQL and MariaDB: refuses the writes of a replaced leader, however late they arrive.
--- Install it with `mysql DATABASE < mysql.sql`. Running it again changes nothing. Then write like this:
+-- Install it with `mysql DATABASE < mysql.sql`, or give mysql_migration.sql to a migration tool. Running it again is
+-- harmless. Then add the triggers that deploy/fencing.md shows, and write like this:
 --
 --   START TRANSACTION;
 --   CALL gavel_guard('billing', ?);   -- with the token, before the first read
@@ -8,7 +9,7 @@
 --
 -- After an error, send ROLLBACK, as frameworks do. Until then, the connection can't write.
 --
--- The caller needs EXECUTE on the procedure, and SELECT, INSERT and UPDATE on gavel_fence. Your tables must use InnoDB.
+-- The caller needs EXECUTE on gavel_guard, and SELECT, INSERT and UPDATE on gavel_fence. Your tables must use InnoDB.
 -- A statement that commits implicitly, such as TRUNCATE or CREATE TABLE, ends the protection.
 --
 -- The fence stays locked until the transaction ends, so a leader that freezes in it holds up its successor. Let the
@@ -16,6 +17,7 @@
 --   MariaDB: SET idle_transaction_timeout = 5, net_read_timeout = 5, net_write_timeout = 5;
 --   MySQL: SET wait_timeout = 5, net_read_timeout = 5, net_write_timeout = 5;
 -- wait_timeout also closes connections that are idle outside a transaction.
+
 CREATE TABLE IF NOT EXISTS gavel_fence (
     election    varbinary(255) PRIMARY KEY, -- binary, so that case and trailing spaces count
     fence_token bigint NOT NULL,
@@ -23,6 +25,7 @@ CREATE TABLE IF NOT EXISTS gavel_fence (
 ) ENGINE = InnoDB;
 
 DELIMITER //
+-- An existing procedure is kept, because dropping it would revoke its grants.
 CREATE PROCEDURE IF NOT EXISTS gavel_guard(fence text CHARACTER SET utf8mb4, token bigint)
 MODIFIES SQL DATA SQL SECURITY INVOKER
 BEGIN
@@ -85,5 +88,40 @@ BEGIN
     END IF;
 
     UPDATE gavel_fence SET fence_token = token, version = version + 1 WHERE election = fence_key;
+END//
+
+-- The triggers on your tables call this, with a LIKE pattern for the fence. NULL turns the check off.
+-- A trigger can't tell which transaction has called gavel_guard, so this repeats the check with the connection's last
+-- token. The trigger gavel_remember stores that token. It is not in this file, because with a binary log only an
+-- administrator may create triggers.
+CREATE PROCEDURE IF NOT EXISTS gavel_require_guard(fences text CHARACTER SET utf8mb4)
+READS SQL DATA SQL SECURITY INVOKER
+body: BEGIN
+    DECLARE is_mysql boolean DEFAULT FALSE /*!80000 OR TRUE */; -- only MySQL runs the text of such a comment
+    DECLARE in_transaction boolean DEFAULT FALSE;
+    DECLARE highest_token bigint;
+    DECLARE refused_by_mariadb CONDITION FOR 1568;
+    DECLARE refused_by_mysql CONDITION FOR 1766;
+    DECLARE CONTINUE HANDLER FOR refused_by_mariadb, refused_by_mysql SET in_transaction = TRUE;
+
+    IF fences IS NULL OR @gavel_fenced THEN
+        LEAVE body;
+    END IF;
+
+    -- In a trigger, a savepoint can't detect autocommit. So try a harmless setting that is refused in a transaction.
+    IF is_mysql THEN
+        SET in_transaction = FALSE /*!80000 , session_track_gtids = @@session_track_gtids */;
+    ELSE
+        SET TRANSACTION READ WRITE;
+    END IF;
+
+    -- The lock keeps a successor out until this write is committed.
+    IF in_transaction AND @gavel_last_fence LIKE CAST(fences AS binary) THEN
+        SELECT MAX(fence_token) INTO highest_token FROM gavel_fence WHERE election = @gavel_last_fence FOR UPDATE;
+    END IF;
+    IF (highest_token = @gavel_last_token) IS NOT TRUE THEN
+        SIGNAL SQLSTATE '25000' SET MESSAGE_TEXT =
+            'write without gavel_guard in the same transaction, or on another fence than the trigger names';
+    END IF;
 END//
 DELIMITER ;
