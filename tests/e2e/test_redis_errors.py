@@ -2,13 +2,18 @@
 itself once the cause is gone."""
 
 import os
+from collections.abc import Callable
 
 import pytest
 
 from e2e.faults import QUICK, assert_alive, pause, requests, start_pair, wait_reason
-from kit.clock import boottime_ns, wait_stopped, wait_until
+from e2e.replicas import Closing
+from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.fake_redis import FakeRedis, array, error
+from kit.interceptor import RedisInterceptor
+from kit.redis_server import Redis
 from kit.resp import Resp, RespError
+from kit.sidecar import Sidecar
 
 # Redis 6.2 wraps errors inside scripts in this text. Redis 7.0 appends the second one.
 WRAPPED = "ERR Error running script (call to f_4f0dd4d7fbd5a27b): @user_script:171: "
@@ -184,6 +189,9 @@ def test_foreign_script_longer_than_the_lease(redis, start, sample):
 
 def refuse_writes(redis, folder, how):
     """Makes the server refuse writes. Returns a function that ends this."""
+    if how == "OOM":
+        redis.cli("CONFIG", "SET", "maxmemory", "1")
+        return lambda: redis.cli("CONFIG", "SET", "maxmemory", "0")
     if how == "NOREPLICAS":
         redis.cli("CONFIG", "SET", "min-replicas-to-write", "1")
         return lambda: redis.cli("CONFIG", "SET", "min-replicas-to-write", "0")
@@ -240,6 +248,35 @@ def test_server_without_free_memory(redis, start, sample, timely):
     assert follower.wait_leader().token > token
     assert_alive(follower)
     sampler.stop()
+
+
+@pytest.mark.parametrize("how", ["OOM", "MISCONF", "NOREPLICAS"])
+def test_free_lock_on_a_server_that_refuses_writes(redis: Redis, start: Callable[..., Sidecar], closing: Closing,
+                                                   folder: str, how: str) -> None:
+    """Each acquire fails, but the look that follows it succeeds. That must not count as a recovery."""
+    server = closing(RedisInterceptor(redis))
+    path = server.paths["pod-a"]
+    end = refuse_writes(redis, folder, how)
+    since = boottime_ns()
+    a = start("pod-a", store=server.url)
+    wait_until(lambda: a.event("store", reason="store-refused"))
+
+    request = path.catch("acquire", "look")
+    for _ in range(16):  # holding each request shows the effect of the reply before it, however brief
+        status = a.status()
+        assert (status["state"], status["reason"]) == ("unknown", "store-refused") and how in status["detail"]
+        assert a.metrics()["gavel_store_up"] == 0
+        trap = path.trap("acquire", "look")
+        request.deliver()
+        request = trap.wait()
+    seconds = (boottime_ns() - since) / S
+    assert path.requests <= 2 * (6 + seconds / 0.25), "after five short pauses, each must be 250 ms or more"
+    assert len(a.event("store")) <= 1 + seconds and not a.event("state")
+
+    end()
+    request.deliver()
+    a.wait_state("pending")
+    assert a.metrics()["gavel_store_up"] == 1
 
 
 def test_replies_that_no_script_sends(closing, start):

@@ -15,9 +15,13 @@ def joined(*parts: str) -> bytes:
     return text
 
 
+def script_text(name: str) -> bytes:
+    return joined("server", "common", name)
+
+
 def is_script(name):
     """Returns a function that tells whether data calls this script, by hash or with its full
     text."""
-    body = joined("server", "common", name)
+    body = script_text(name)
     sha1 = hashlib.sha1(body).hexdigest().encode()
     return lambda data: sha1 in data or body in data
