@@ -408,7 +408,7 @@ components:
       in: query
       description: >-
         Announces work of up to 24h. After a yes, this replica doesn't step down until you ask with `work` again, or this
-        time is over. 0s says that you have finished. The lease can still be lost, so send the token with each write.
+        time is over. 0s or 0 says that you have finished. The lease can still be lost, so send the token with each write.
       schema: {$ref: "#/components/schemas/Duration"}
     LockName: {name: name, in: query, required: true, description: "The lock, such as `..`.", schema: {type: string}}
     CallerId:

@@ -95,6 +95,10 @@ static bool parse_duration(const char *value, size_t length, int64_t *ns) {
     }
     memcpy(text, value, length);
     text[length] = '\0';
+    if (strcmp(text, "0") == 0) { /* zero is the same in every unit */
+        *ns = 0;
+        return true;
+    }
     return duration_parse(text, ns) == NULL;
 }
 

@@ -43,6 +43,7 @@ def test_each_path_for_one_election_takes_work(crew: Crew) -> None:
         assert 86_000_000 < pod.request(path + "?work=24h").json()["work_ms"] <= 86_400_000
         plain = pod.request("/v1/leader").json()
         assert plain["work_ms"] > 86_000_000 and plain["valid_for_ms"] <= 100
+    assert pod.request("/v1/leader?work=0").json()["work_ms"] == 0
     reply = crew.add("follower").request("/v1/leader?work=5m")
     assert (reply.status, reply.json()["work_ms"]) == (503, 0)
 

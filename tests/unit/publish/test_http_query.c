@@ -22,6 +22,7 @@ static void accepts_valid_queries(void **state) {
         {"index=17&wait=10s", true, 17, 10 * S},
         {"wait=1.5s&index=0", true, 0, 3 * S / 2},
         {"index=1&wait=0s", true, 1, 0},
+        {"index=1&wait=0", true, 1, 0},
         {"index=1&wait=30s", true, 1, HTTP_WAIT_MAX_NS},
         {"index=1&wait=10h", true, 1, HTTP_WAIT_MAX_NS},
         {"index=18446744073709551615", true, UINT64_MAX, HTTP_WAIT_MAX_NS},
