@@ -69,6 +69,7 @@ struct board {
     size_t hashed; /* how many entries board_find() has put into its table */
     struct list observers;
     bool notifying;                    /* inside a callback of an observer */
+    size_t long_polls;                 /* open ones that count as asking */
     struct pages *pages;               /* NULL: no shared pages */
     const struct lock_counters *locks; /* may be NULL */
     uint32_t process_warnings;         /* enum warning; shown with every election */
@@ -127,7 +128,7 @@ struct answer board_answer(struct board *board, struct board_entry *entry);
 struct answer board_answer_app(struct board *board, struct board_entry *entry);
 
 /* An application has asked who leads, which shows that it runs. Also call it when the count of long
- * polls or of watchers has changed. Requests of people and of monitoring don't count. */
+ * polls or of watchers has changed. Requests of people, web pages and monitoring don't count. */
 static inline void board_asked(const struct board *board) {
     if (board->asked != NULL) {
         board->asked(board->context);

@@ -37,6 +37,11 @@ struct http_api {
     void *context;
 };
 
+/* A web page that shows the leader must not keep a dead application's replica leading. */
+static bool counts_as_asking(const struct httpd_request *request) {
+    return !request->from_browser;
+}
+
 /* ---- Waiting for a change ---- */
 
 /* Waiters resumed per loop iteration, at some 30 us each. A change that many are waiting for must
@@ -48,6 +53,7 @@ struct waiter {
     struct http_api *api;
     struct list_link link;
     bool listed; /* still waiting */
+    bool asks;   /* it counts as asking */
     struct board_entry *entry;
     uint64_t index;
     int64_t until_ns; /* CLOCK_BOOTTIME */
@@ -67,7 +73,10 @@ static void on_wait_ended(struct httpd_hold *hold) {
     remove_waiter(waiter);
     assert(waiter->api->counters->waiters > 0);
     waiter->api->counters->waiters--;
-    board_asked(waiter->api->board);
+    if (waiter->asks) {
+        waiter->api->board->long_polls--;
+        board_asked(waiter->api->board);
+    }
     free(waiter);
 }
 
@@ -108,8 +117,8 @@ static void on_board_changed(struct board_observer *observer, struct board_entry
 
 /* Holds the request until the index of `entry` changes, for at most `wait_ns`. Returns false if too
  * many requests are waiting. */
-static bool wait_for_change(struct http_api *api, struct board_entry *entry, int64_t wait_ns,
-                            struct httpd_reply *reply) {
+static bool wait_for_change(struct http_api *api, const struct httpd_request *request,
+                            struct board_entry *entry, int64_t wait_ns, struct httpd_reply *reply) {
     assert(wait_ns > 0);
     if (!httpd_can_hold(api->httpd)) {
         return false;
@@ -118,12 +127,16 @@ static bool wait_for_change(struct http_api *api, struct board_entry *entry, int
     *waiter = (struct waiter){.hold = {.ended = on_wait_ended},
                               .api = api,
                               .listed = true,
+                              .asks = counts_as_asking(request),
                               .entry = entry,
                               .index = entry->view.index,
                               .until_ns = clock_now().boot_ns + wait_ns};
     list_append(&api->waiters, &waiter->link);
     api->counters->waiters++;
-    board_asked(api->board);
+    if (waiter->asks) {
+        api->board->long_polls++;
+        board_asked(api->board);
+    }
     reply->hold = &waiter->hold;
     wake_by(api, waiter->until_ns);
     return true;
@@ -357,7 +370,7 @@ static void answer_election(struct http_api *api, const struct httpd_request *re
                             const struct http_query *query, struct board_entry *entry,
                             struct httpd_reply *reply) {
     bool wait = wants_to_wait(request, query, entry);
-    if (wait && wait_for_change(api, entry, query->wait_ns, reply)) {
+    if (wait && wait_for_change(api, request, entry, query->wait_ns, reply)) {
         return;
     }
     reply_election(reply, api->board, entry);
@@ -371,7 +384,7 @@ static void answer_one(struct http_api *api, const struct httpd_request *request
                        struct httpd_reply *reply) {
     enum board_find_error why = BOARD_FOUND;
     struct board_entry *entry = board_find(api->board, path->name, strlen(path->name), &why);
-    if (why == BOARD_FOUND && path->route != ROUTE_JOBS) {
+    if (why == BOARD_FOUND && path->route != ROUTE_JOBS && counts_as_asking(request)) {
         board_asked(api->board);
     }
     if (why == BOARD_FOUND && query->has_work) {
@@ -397,8 +410,8 @@ static void answer_one(struct http_api *api, const struct httpd_request *request
 
 /* The routes that describe all elections, or the one in ?election=NAME. Only the list records a
  * validity. */
-static void answer_report(struct board *board, const struct http_path *path,
-                          struct httpd_reply *reply) {
+static void answer_report(struct board *board, const struct httpd_request *request,
+                          const struct http_path *path, struct httpd_reply *reply) {
     enum http_route route = path->route;
     const struct board_entry *entry = NULL;
     if (board->count == 0 && route != ROUTE_UI_STATUS && route != ROUTE_LIST) {
@@ -414,7 +427,9 @@ static void answer_report(struct board *board, const struct http_path *path,
         }
     }
     if (route == ROUTE_LIST) {
-        board_asked(board);
+        if (counts_as_asking(request)) {
+            board_asked(board);
+        }
         reply_list(reply, board, entry);
         return;
     }
@@ -459,7 +474,7 @@ static void answer(struct http_api *api, const struct httpd_request *request,
         reply_page(reply);
     } else if (path.route == ROUTE_LIST || path.route == ROUTE_MEMBERS ||
                path.route == ROUTE_HISTORY || path.route == ROUTE_UI_STATUS) {
-        answer_report(api->board, &path, reply);
+        answer_report(api->board, request, &path, reply);
     } else {
         answer_one(api, request, &path, &query, reply);
     }

@@ -17,6 +17,7 @@ from kit.sidecar import GAVEL, Sidecar, run
 
 TIMEOUT = ("--ask-timeout", "2s")
 STEP_DOWN_S = 3
+BROWSERS = ({"Origin": "null"}, {"Sec-Fetch-Site": "cross-site"})
 
 
 class Poller:
@@ -75,11 +76,14 @@ def test_one_request_is_enough_for_a_leader(ask: str, folder: str, closing: Clos
     wait_leads(pod)
     for path in ("/ui", "/ui/status", "/v1/members", "/v1/history", "/v1/elections/a/jobs", "/v1/elections/other"):
         pod.request(path)
+    for headers in BROWSERS:
+        for path in ("/v1/leader", "/", "/v1/elections", f"/v1/elections/a?index={pod.status()['index']}&wait=10ms"):
+            assert pod.request(path, headers=headers).status == 200
     for path in ("/leader", "/metrics", "/readyz"):
         pod.probe(path)
     ctl_ok(pod, "status")
     ctl_ok(pod, "wait", "--for", "ready")
-    assert not members_of(pod)["a"]["asked"], "monitoring counts as asking"
+    assert not members_of(pod)["a"]["asked"], "monitoring or a web page counts as asking"
     if ask == "check":
         pod.check()
     else:
@@ -92,17 +96,23 @@ def test_open_connections_ask_until_they_close(folder: str, closing: Closing) ->
     crew = Crew("redis", folder, closing)
     leader = crew.add("leader")
     wait_leads(leader)
+    shown = crew.add("shown", *TIMEOUT)
+    shown.wait_state("follower", PATIENCE_S)
     polled, watched, attached = pods = [crew.add(name, *TIMEOUT) for name in ("polled", "watched", "attached")]
     polled.wait_state("follower", PATIENCE_S)
     with contextlib.ExitStack() as stack:
-        path = f"/v1/elections/a?index={polled.status()['index']}&wait=300s"
-        long_poll = stack.enter_context(socket.create_connection(("127.0.0.1", polled.http_port)))
-        long_poll.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+        for pod, header in (polled, ""), (shown, "Origin: null\r\n"):
+            path = f"/v1/elections/a?index={pod.status()['index']}&wait=300s"
+            long_poll = stack.enter_context(socket.create_connection(("127.0.0.1", pod.http_port)))
+            long_poll.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n{header}\r\n".encode())
+        wait_until(lambda: shown.metrics()["gavel_watchers"] == 1)
+        shown.check()  # a single request must not turn the web page's long poll into the application's
         stack.enter_context(watched.connection()).sendall(b"watch\n")
         stack.enter_context(attached.connection()).sendall(b"attach\n")
         assert_stays(leader, 3)
         for pod in pods:
             wait_member(pod, pod.identity, asked=True, condition="ready")
+        wait_member(shown, "shown", asked=False)
     for pod in pods:
         wait_member(pod, pod.identity, asked=False)
 
