@@ -46,7 +46,9 @@ static const char *const doubt_texts[DOUBT_COUNT] = {
 static const struct {
     const char *name, *text;
 } warnings[WARNING_COUNT] = {
-    {"identity-not-unique", "two replicas have the same identity"},
+    {"identity-not-unique",
+     "two replicas have the same identity, so neither hands over to the other "
+     "when its application fails, even with --ask-timeout or --follow-port"},
     {"local-store-in-a-pod", "each pod may have its own lock file, and lead"},
     {"store-replicated-async", "a failover of the store may lose the lease"},
     {"eviction-policy", "Redis may evict the lease"},
@@ -62,6 +64,7 @@ static const struct {
     {"tls-unverified", "the store's certificate is not verified"},
     {"follow-port-failed", "--follow-port has no effect, because the kernel lists no sockets"},
     {"label-failed", "this pod's label can't be changed, so a Service may select the wrong pods"},
+    {"port-never-open", "the application keeps asking, but has never listened on --follow-port"},
 };
 
 static const char *const safety_names[FAILOVER_COUNT] = {

@@ -101,8 +101,9 @@ enum warning {
     WARNING_TLS_UNVERIFIED = 1 << 13,
     WARNING_FOLLOW_PORT_FAILED = 1 << 14,
     WARNING_LABEL_FAILED = 1 << 15,
+    WARNING_PORT_NEVER_OPEN = 1 << 16,
 };
-#define WARNING_COUNT 16
+#define WARNING_COUNT 17
 /* "identity-not-unique" for bit 0, and so on. Static strings. */
 const char *warning_name(unsigned bit_index);
 /* What it means, as a clause for people. */

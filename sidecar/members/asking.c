@@ -41,13 +41,26 @@ static void extend_series(struct group *group) {
     bool after_gap = asking->last_ns == 0 || now_ns - asking->last_ns >= window_ns(group);
     if (after_gap && !group->self.asked) { /* announced work bridges a gap */
         asking->first_ns = now_ns;
+    } else if (after_gap) {
+        asking->bridged_ns = now_ns;
     }
     asking->last_ns = now_ns;
+}
+
+/* An application that has kept asking for a whole window runs, so it should listen by now. */
+static void check_port(struct group *group) {
+    struct asking *asking = &group->asking;
+    if (asking_misses_port(asking) && !asking->port_was_open && !asking->port_seems_wrong &&
+        asking->last_ns - asking->first_ns >= window_ns(group)) {
+        asking->port_seems_wrong = true;
+        group_wake_at(group, group->now.boot_ns);
+    }
 }
 
 void asking_note_ask(struct group *group, bool open) {
     group->asking.open = open;
     extend_series(group);
+    check_port(group);
     bool turns_asked = !group->self.asked && has_enough_asks(group);
     bool turns_steady = group->self.asked_briefly && asks_steadily(group);
     if (turns_asked || turns_steady) {
@@ -74,6 +87,10 @@ void asking_note_port(struct group *group, enum port_state port) {
     if (port == PORT_CLOSED && !group->asking.port_closed) {
         group->asking.port_closed_ns = group->now.boot_ns;
     }
+    if (port == PORT_OPEN) {
+        work_note_open_port(group);
+        group->asking.port_seems_wrong = false;
+    }
     group->asking.port_closed = port == PORT_CLOSED;
     group->asking.port_was_open |= port == PORT_OPEN;
     group_wake_at(group, group->now.boot_ns);
@@ -84,6 +101,9 @@ void asking_step(struct group *group) {
     struct member_record *self = &group->self;
     if (asks_all_the_time(asking)) {
         extend_series(group);
+    }
+    if (asking->open) {
+        check_port(group);
     }
     int64_t since_ns = max_i64(asking->last_ns, group->started_ns);
     bool quiet = group_reached(group, since_ns + window_ns(group)) && !work_is_in_progress(group);
@@ -106,7 +126,10 @@ static bool has_timed_out(const struct group *group) {
 }
 
 enum member_cause asking_cause(const struct group *group) {
-    if (asking_misses_port(&group->asking)) {
+    /* A wrong port would keep all replicas unready, so that --ask-timeout found no successor. */
+    bool ignores_port = group->asking.port_seems_wrong && group->config.ask_timeout_ns > 0;
+    if ((asking_misses_port(&group->asking) && !ignores_port) ||
+        group->asking.lost_port_count > 0) {
         return CAUSE_PORT_CLOSED;
     }
     return has_timed_out(group) ? CAUSE_NOT_ASKED : CAUSE_NONE;

@@ -233,6 +233,7 @@ static void update_standing(struct group *group, struct candidacy *candidacy) {
                                 .second_leader = second_leader,
                                 .work_until_ns = work_deadline_ns(group, candidacy),
                                 .ends_soon = candidacy->ends_soon,
+                                .work_not_ended = work_is_not_ended(candidacy),
                                 .holder_doubt = doubt,
                                 .holder_not_asked = not_asked,
                                 .condition = member_cause_condition(group->self.cause),
@@ -250,6 +251,7 @@ void candidacy_advise(struct group *group, struct candidacy *candidacy) {
                                       candidacy_name(group, candidacy), group->now.real_ns);
     group->paused_count = group->paused_count - before.paused + advice->paused;
     rank_advise(group, candidacy, advice);
+    work_settle(group, candidacy);
     update_standing(group, candidacy);
     if (advice->pending != before.pending || advice->paused != before.paused ||
         candidacy->ends_soon != ended_soon || advice->graces != before.graces ||

@@ -148,7 +148,7 @@ void group_end_work(struct group *group, size_t election, struct instant now) {
     if (!candidacy->leads && candidacy->work.until_ns == 0) {
         return;
     }
-    candidacy->work.until_ns = 0;
+    work_end(group, candidacy);
     /* We must not step down for a timeout that this very request has ended. */
     asking_step(group);
     update_cause(group);
@@ -160,8 +160,7 @@ void group_begin_work(struct group *group, size_t election, int64_t length_ns, s
     struct candidacy *candidacy = &group->candidacies[election];
     assert(candidacy->leads);
     group->now = now;
-    candidacy->work = (struct work){
-        .until_ns = now.boot_ns + length_ns, .length_ns = length_ns, .token = candidacy->token};
+    work_begin(group, candidacy, length_ns);
     candidacy_advise(group, candidacy);
 }
 

@@ -8,6 +8,7 @@
 #include "base/timer.h"
 #include "members/history.h"
 #include "members/listing.h"
+#include "members/work.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -59,11 +60,18 @@ static bool address_is_shared(const struct group *group) {
 }
 
 static void set_warning(struct members *members, enum warning warning, bool on) {
-    uint32_t *warnings = &members->setup.board->process_warnings;
-    if (((*warnings & warning) != 0) != on) {
-        *warnings ^= warning;
-        log_event(on ? LOG_WARN : LOG_INFO, on ? "warning" : "warning-over",
-                  LOG_TEXT("code", warning_name((unsigned)__builtin_ctz(warning))));
+    struct board *board = members->setup.board;
+    unsigned bit = (unsigned)__builtin_ctz(warning);
+    char text[BOARD_WARNING_SIZE];
+    if (((board->process_warnings & warning) != 0) == on) {
+        return;
+    }
+    board->process_warnings ^= warning;
+    if (on) {
+        log_event(LOG_WARN, "warning", LOG_TEXT("code", warning_name(bit)),
+                  LOG_TEXT("detail", board_warning_text(board, bit, text)));
+    } else {
+        log_event(LOG_INFO, "warning-over", LOG_TEXT("code", warning_name(bit)));
     }
 }
 
@@ -84,6 +92,7 @@ static void show_trouble(struct members *members) {
     set_warning(members, WARNING_MEMBERS_UNAVAILABLE, troubled && needs_records(members));
     set_warning(members, WARNING_IDENTITY_NOT_UNIQUE, group_has_twin(&members->group));
     set_warning(members, WARNING_ADDRESS_NOT_UNIQUE, address_is_shared(&members->group));
+    set_warning(members, WARNING_PORT_NEVER_OPEN, members->group.asking.port_seems_wrong);
 }
 
 static void show_standing(struct members *members, size_t election) {
@@ -97,8 +106,9 @@ static void show_standings(struct members *members) {
     }
 }
 
-static void log_condition(struct members *members) {
+static void show_condition(struct members *members) {
     enum member_cause cause = members->group.self.cause;
+    members->setup.board->leaving = member_cause_condition(cause) == CONDITION_LEAVING;
     if (cause != members->logged_cause) {
         members->logged_cause = cause;
         log_event(LOG_INFO, "condition",
@@ -181,7 +191,7 @@ static void step(struct members *members) {
     }
     show_standings(members);
     show_trouble(members);
-    log_condition(members);
+    show_condition(members);
     log_overlap(members);
     bool stops = !members->stopped &&
                  (group_has_stopped(&members->group) || now.boot_ns >= members->give_up_ns);
@@ -277,7 +287,7 @@ void members_lock_took(struct members *members, int64_t took_ns) {
 
 void members_set_cause(struct members *members, enum member_cause cause) {
     group_set_cause(&members->group, cause, clock_now());
-    log_condition(members);
+    show_condition(members);
     arm(members);
 }
 
@@ -293,14 +303,20 @@ void members_end_work(struct members *members, size_t election) {
 }
 
 void members_begin_work(struct members *members, size_t election, int64_t length_ns) {
+    const struct candidacy *candidacy = &members->group.candidacies[election];
     group_begin_work(&members->group, election, length_ns, clock_now());
+    if (candidacy->work.unended == WORK_UNENDED_REPORTED) {
+        log_event(LOG_INFO, "work-not-ended",
+                  LOG_TEXT("election", candidacy_name(&members->group, candidacy)),
+                  LOG_TEXT("detail", WORK_NOT_ENDED_TEXT));
+    }
     show_standing(members, election);
     arm(members);
 }
 
 void members_order(struct members *members, const struct order_request *request) {
     group_order(&members->group, request, clock_now());
-    log_condition(members);
+    show_condition(members);
     arm(members);
 }
 
@@ -346,6 +362,7 @@ struct members *members_create(const struct members_setup *setup) {
     config.reply = on_reply;
     config.context = members;
     members->setup = *setup;
+    setup->board->follow_port = setup->follow_port;
     members->batch = (struct store_batch){.done = on_exchanged, .context = members};
     members->stop_at_ns = members->give_up_ns = NEVER_NS;
     members->port = follows_port(setup) ? port_look(setup->follow_port) : PORT_UNKNOWN;

@@ -11,7 +11,6 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define UNREADY_NS (3 * NS_PER_S)
 #define TOGETHER_NS (2500 * NS_PER_MS) /* applications that stall so far apart stall together */
 #define WARMED_UP_NS (10 * NS_PER_S)   /* of leading; a port that closes later means a crash */
 #define UNSTARTED_NS (15 * NS_PER_S)   /* see accepts_brief_asks() */
@@ -287,6 +286,7 @@ static bool accepts_brief_asks(struct group *group, const struct member *member)
 
 /* Lets the last reading of the page expire while we wait to step down, instead of afterwards. */
 static void expect_step_down(struct group *group, struct candidacy *candidacy, int64_t due_ns) {
+    due_ns = max_i64(due_ns, work_deadline_ns(group, candidacy));
     if (asking_cause(group) != CAUSE_NONE && asking_app_is_down(group) &&
         group_reached(group, max_i64(due_ns, candidacy->next_try_ns) - UNREADY_NS)) {
         candidacy->ends_soon = true;

@@ -12,6 +12,7 @@
 /* The data of a group, which all files of this folder share. group.h has the interface. */
 
 #define ALL_ELECTIONS SIZE_MAX
+#define UNREADY_NS (3 * NS_PER_S) /* an unready leader normally steps down after this time */
 
 /* All pointers must stay valid. The callbacks may only call group_cancel(). */
 struct group_config {
@@ -43,7 +44,9 @@ struct group_config {
 struct work {
     int64_t until_ns; /* 0: it has ended */
     int64_t length_ns;
-    uint64_t token; /* of the grant under which it began; 0: there has been none */
+    uint64_t token;   /* of the grant under which it began; 0: there has been none */
+    bool lost_port;   /* the port has come back, after so long that a step down was due */
+    unsigned unended; /* pieces in a row that may have ended in a crash; see work_end() */
 };
 
 /* This replica's place in one election. Identities are hashes. */
@@ -132,10 +135,13 @@ struct history {
 /* What we have seen of our application. An ask about any election counts for all. */
 struct asking {
     int64_t first_ns, last_ns; /* of the latest series of asks; 0: nobody has ever asked */
+    int64_t bridged_ns;        /* the last ask after a gap that only announced work has bridged */
     bool open;                 /* a long poll or a watch is */
     size_t attached_count;     /* elections with an attached application */
     bool port_closed, port_was_open;
+    bool port_seems_wrong;  /* it has never been open, although the application keeps asking */
     int64_t port_closed_ns; /* when it last closed */
+    size_t lost_port_count; /* elections whose work has `lost_port` */
 };
 
 /* Under `gavelctl exec`, a follower's command doesn't run, so it cannot listen. */

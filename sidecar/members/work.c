@@ -3,8 +3,37 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-/* An application may close its port at SIGTERM. The preStop hook may run this much later. */
-#define HOOK_DELAY_NS (3 * NS_PER_S)
+/* A server closes its port at SIGTERM and works on, often without a preStop hook to tell us so.
+ * This is the default grace period of a pod, after which the kubelet kills it. */
+#define SHUTDOWN_NS (30 * NS_PER_S)
+
+static int64_t began_ns(const struct work *work) {
+    return work->until_ns - work->length_ns;
+}
+
+void work_begin(struct group *group, struct candidacy *candidacy, int64_t length_ns) {
+    struct work *work = &candidacy->work;
+    assert(work->until_ns == 0);
+    work->until_ns = group->now.boot_ns + length_ns;
+    work->length_ns = length_ns;
+    work->token = candidacy->token;
+}
+
+/* After work=0s, the next announcement finds no open piece, which resets the count. */
+void work_end(const struct group *group, struct candidacy *candidacy) {
+    struct work *work = &candidacy->work;
+    int64_t doubt_ns = max_i64(group->asking.bridged_ns, group->asking.port_closed_ns);
+    if (work->until_ns != 0 && doubt_ns > began_ns(work)) {
+        work->unended++;
+    } else {
+        work->unended = 0;
+    }
+    work->until_ns = 0;
+}
+
+bool work_is_not_ended(const struct candidacy *candidacy) {
+    return candidacy->work.until_ns != 0 && candidacy->work.unended >= WORK_UNENDED_REPORTED;
+}
 
 void work_step(struct group *group, struct candidacy *candidacy) {
     struct work *work = &candidacy->work;
@@ -23,16 +52,40 @@ void work_step(struct group *group, struct candidacy *candidacy) {
 }
 
 /* This goes by the port and not by our cause, in which --follow-pod hides the port. */
-static bool app_has_crashed(const struct group *group) {
+static bool app_may_have_crashed(const struct group *group) {
     bool leaving = member_cause_condition(group->given_cause) == CONDITION_LEAVING;
     return group->asking.port_was_open && asking_misses_port(&group->asking) && !leaving;
 }
 
 int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy) {
-    if (candidacy->work.until_ns != 0 && app_has_crashed(group)) {
-        return min_i64(candidacy->work.until_ns, group->asking.port_closed_ns + HOOK_DELAY_NS);
+    const struct work *work = &candidacy->work;
+    if (work->until_ns != 0 && app_may_have_crashed(group)) {
+        int64_t alive_ns = max_i64(group->asking.port_closed_ns, began_ns(work));
+        return min_i64(work->until_ns, alive_ns + SHUTDOWN_NS);
     }
-    return candidacy->work.until_ns;
+    return work->until_ns;
+}
+
+void work_note_open_port(struct group *group) {
+    if (!app_may_have_crashed(group) ||
+        group->now.boot_ns < group->asking.port_closed_ns + UNREADY_NS) {
+        return;
+    }
+    for (size_t i = 0; i < group->config.election_count; i++) {
+        struct work *work = &group->candidacies[i].work;
+        if (work->until_ns != 0 && !work->lost_port) {
+            work->lost_port = true;
+            group->asking.lost_port_count++;
+        }
+    }
+}
+
+void work_settle(struct group *group, struct candidacy *candidacy) {
+    if (candidacy->work.lost_port && candidacy->work.until_ns == 0) {
+        candidacy->work.lost_port = false;
+        group->asking.lost_port_count--;
+        group_wake_at(group, group->now.boot_ns);
+    }
 }
 
 static bool is_at_work(struct group *group, const struct candidacy *candidacy) {

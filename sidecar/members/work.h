@@ -9,8 +9,27 @@
  * and the validity of answers don't depend on it.
  */
 
+/* The application announces a piece of work. The last one must have ended. */
+void work_begin(struct group *group, struct candidacy *candidacy, int64_t length_ns);
+/* The application has sent work=, with any time. If it had been silent for a whole window or its
+ * port had closed, it may have crashed and been restarted. Such pieces are counted in `unended`. */
+void work_end(const struct group *group, struct candidacy *candidacy);
+
+#define WORK_UNENDED_REPORTED 3
+
+/* Whether so many pieces in a row have ended like that, and only by the next announcement. A
+ * healthy loop with long pieces may look the same, so this is no reason to step down. */
+bool work_is_not_ended(const struct candidacy *candidacy);
+
 /* Ends work whose time is over, and work that the election has overtaken. */
 void work_step(struct group *group, struct candidacy *candidacy);
+
+/* Call this before the port is noted as open. A step down for a closed port waits for the work, and
+ * a restarted application must not escape it by listening again. So the port goes on counting as
+ * closed until the piece has ended. */
+void work_note_open_port(struct group *group);
+/* Call this after the advice, which has carried out that step down if there is a successor. */
+void work_settle(struct group *group, struct candidacy *candidacy);
 
 /* Until when a step down has to wait, which may be in the past; 0: no work is announced. */
 int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy);

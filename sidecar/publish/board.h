@@ -73,6 +73,8 @@ struct board {
     struct pages *pages;               /* NULL: no shared pages */
     const struct lock_counters *locks; /* may be NULL */
     uint32_t process_warnings;         /* enum warning; shown with every election */
+    uint16_t follow_port;              /* 0: off */
+    bool leaving;                      /* this replica is, even if it doesn't compete */
     /* For the verdict. The four pointers may be NULL together. */
     const struct counters *counters;
     const bool *store_up;
@@ -153,6 +155,12 @@ int64_t board_unplanned_change_ms(const struct board *board, const struct board_
 
 /* For how long a step down still waits for announced work, rounded up; 0: it doesn't. */
 int64_t board_work_ms(const struct board_entry *entry, const struct answer *answer);
+
+#define BOARD_WARNING_SIZE 200
+
+/* Like warning_text(), but with the setting that the warning is about. Returns `text`. */
+const char *board_warning_text(const struct board *board, unsigned bit,
+                               char text[BOARD_WARNING_SIZE]);
 
 /* This replica's condition in the election. */
 enum condition board_condition(const struct board_entry *entry);

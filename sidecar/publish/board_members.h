@@ -10,6 +10,9 @@
 #define MEMBERS_ELSEWHERE_TEXT                                                                     \
     "If the replicas have several elections, name the first with --members"
 #define TWO_LEADERS_FIX_TEXT "compare lock_space in the status of both leaders"
+#define WORK_NOT_ENDED_TEXT                                                                        \
+    "the leader's application keeps announcing work without ending it, so it may crash in each "   \
+    "piece; if it is healthy, let it end each piece with work=0s"
 
 /* Why the private sidecar of a command cannot tell whether the holder of a lock is alive. */
 enum holder_doubt {
@@ -27,6 +30,7 @@ struct board_standing {
     enum holder_doubt holder_doubt;
     bool holder_not_asked; /* the holder is quiet, but a standby is asked */
     bool ends_soon;        /* this replica is about to step down for a failed application */
+    bool work_not_ended;   /* our application may be crashing in each piece of announced work */
     bool counted;          /* `standbys` is known */
     uint8_t standbys;      /* ready members other than the holder */
 };

@@ -150,6 +150,9 @@ static void examine_holder(const struct scope *scope, const struct board_member 
         add(scope, LEVEL_NOTICE, "holder-not-asked", "",
             "the leader's application has not asked lately, so it is busy or down");
     }
+    if (standing->work_not_ended) {
+        add(scope, LEVEL_NOTICE, "work-not-ended", "", WORK_NOT_ENDED_TEXT);
+    }
     if (standing->second_leader != NULL) {
         add(scope, LEVEL_CRITICAL, "two-leaders", "", "%s leads too; %s", standing->second_leader,
             TWO_LEADERS_FIX_TEXT);
@@ -376,8 +379,9 @@ void findings_examine_process(struct findings *findings, const struct board *boa
     examine_recent(&scope);
     for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
         if (((warnings | board->process_warnings) >> bit & 1U) != 0) {
-            add(&scope, LEVEL_WARNING, "warning", warning_name(bit), "%s (%s)", warning_text(bit),
-                warning_name(bit));
+            char text[BOARD_WARNING_SIZE];
+            add(&scope, LEVEL_WARNING, "warning", warning_name(bit), "%s (%s)",
+                board_warning_text(board, bit, text), warning_name(bit));
         }
     }
 }

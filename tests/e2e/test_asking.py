@@ -159,6 +159,24 @@ def test_hung_and_dead_applications_are_replaced(store: str, folder: str, closin
     assert wait_change(third, wait_leads(third))["why"] == "port-closed"
 
 
+def test_a_wrong_port_is_named_and_leaves_the_timeout_in_effect(folder: str, closing: Closing) -> None:
+    crew = Crew("redis", folder, closing)
+    server, follow = reserve_port(closing)
+    dies = crew.add("dies", *TIMEOUT, *follow)
+    poller = closing(Poller(dies))
+    wait_leads(dies)
+    other = crew.add("other", *TIMEOUT, *follow)
+    closing(Poller(other))
+    wait_member(dies, "other", condition="ready")
+    (warning,) = other.event("warning", level="warn", code="port-never-open")
+    assert f"--follow-port {follow[1]}," in warning["detail"] and warning["detail"] in other.ask("overview")
+    assert other.metrics()['gavel_warning{code="port-never-open"}'] == 1
+    poller.close()
+    assert wait_change(other, wait_leads(other))["why"] == "not-asked"
+    server.listen()
+    wait_until(lambda: "port-never-open" not in other.status()["warnings"], PATIENCE_S, "it is over", poll=0.1)
+
+
 @pytest.mark.parametrize("host", ["0.0.0.0", "127.0.0.2", "::"])
 def test_only_a_listener_opens_the_port(host: str, folder: str, closing: Closing) -> None:
     try:

@@ -7,7 +7,7 @@ import pytest
 
 from e2e.crew import PATIENCE_S, Crew, ctl, ctl_ok
 from e2e.replicas import Closing
-from e2e.test_asking import assert_stays, reserve_port, wait_leads, wait_member
+from e2e.test_asking import BROWSERS, STEP_DOWN_S, TIMEOUT, assert_stays, finding, reserve_port, wait_leads, wait_member
 from e2e.test_members_stores import STORES
 from kit.builds import OLD, require
 from kit.clock import MS, wait_until
@@ -56,7 +56,7 @@ def test_a_refused_request_leaves_the_work_alone(crew: Crew) -> None:
         reply = pod.request(target)
         assert reply.status == 400 and "work" in reply.json()["detail"], target
     assert pod.probe("/leader?work=0s").status == 400
-    for headers in {"Origin": "null"}, {"Sec-Fetch-Site": "cross-site"}:
+    for headers in BROWSERS:
         for method in "GET", "HEAD", "OPTIONS":
             assert pod.request("/v1/leader?work=1h", method, headers=headers).status == 403
         assert pod.request("/v1/leader", headers=headers).status == 200
@@ -136,7 +136,33 @@ def test_a_failed_check_does_not_wait(crew: Crew, folder: str, closing: Closing)
     wait_until(lambda: pod.event("state", reason="app-unhealthy"), PATIENCE_S, "the step down", poll=0.1)
 
 
-def test_a_crash_ends_the_work_and_shortens_the_page(crew: Crew, closing: Closing) -> None:
+def test_work_goes_on_behind_a_closed_port(crew: Crew, closing: Closing) -> None:
+    server, follow = reserve_port(closing)
+    server.listen()
+    busy = at_work(crew, *follow)
+    other = crew.add("other")
+    wait_member(busy, "other", condition="ready")
+    server.close()
+    wait_member(busy, "busy", reason="port-closed")
+    assert_stays(busy, STEP_DOWN_S + 1)
+    assert 0 < busy.status()["work_ms"] < 30_000
+    assert not announce(busy, "0s")
+    wait_leads(other)
+
+
+def test_pieces_that_are_never_ended_get_a_notice(crew: Crew) -> None:
+    pod = at_work(crew, *TIMEOUT)
+    for _ in range(3):
+        assert not finding(pod, "work-not-ended")
+        assert_stays(pod, 2.1)
+        assert announce(pod)
+    found = finding(pod, "work-not-ended")
+    assert found and found["level"] == "notice" and "work=0s" in found["text"]
+    wait_until(lambda: pod.event("work-not-ended", election="a"))
+    assert announce(pod, "0s") and not finding(pod, "work-not-ended")
+
+
+def test_a_crash_shortens_the_page_before_the_work_ends(crew: Crew, closing: Closing) -> None:
     server, follow = reserve_port(closing)
     server.listen()
     busy = at_work(crew, *follow)
@@ -144,6 +170,7 @@ def test_a_crash_ends_the_work_and_shortens_the_page(crew: Crew, closing: Closin
     wait_member(busy, "other", condition="ready")
     page = closing(PageReader(busy.page_path()))
     assert page.wait_leader().valid_ns > 5 * MS
+    assert announce(busy, "4s")
     server.close()
     wait_until(lambda: 0 < page.check().valid_ns <= 5 * MS, PATIENCE_S, "a short reading", poll=0.05)
     wait_leads(other)

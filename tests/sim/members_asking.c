@@ -227,14 +227,54 @@ static void play_crash_loop(struct scene *scene) {
                     "an application in a crash loop still leads");
 }
 
+static void require_port_warning(struct scene *scene, bool expected) {
+    for (int i = 0; i < scene->cluster.replica_count; i++) {
+        cluster_require(&scene->cluster,
+                        scene->cluster.replicas[i].group.asking.port_seems_wrong == expected,
+                        expected ? "a wrong port is not reported" : "a false port-never-open");
+    }
+}
+
+/* The applications poll or watch, but never listen on the port. In the end they may after all. */
+static void play_wrong_port(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    bool times_out = rng_chance(&cluster->rng, 700);
+    bool watches = rng_chance(&cluster->rng, 300);
+    start_all(scene, times_out ? scene->timeout_ns : 0, PORT_CLOSED);
+    int64_t window_ns = times_out ? scene->timeout_ns : WINDOW_TTLS * cluster->ttl_ns;
+    for (int i = 0; i < cluster->replica_count; i++) {
+        ask(scene, i, watches);
+        set_period(scene, i, watches ? 0 : NS_PER_S);
+    }
+    run_for(scene, window_ns - NS_PER_S);
+    require_port_warning(scene, false);
+    settle(scene);
+    require_port_warning(scene, true);
+    require_first_grant(scene, "a wrong port has moved leadership");
+    bool ready = candidacy_of(scene, 0)->standing.condition == CONDITION_READY;
+    cluster_require(cluster, ready == times_out, "a wrong port gives the wrong condition");
+    if (times_out) {
+        set_period(scene, 0, 0);
+        ask(scene, 0, false);
+        run_for(scene, scene->timeout_ns);
+        require_handover(scene);
+    }
+    for (int i = 0; i < cluster->replica_count; i++) {
+        set_port(scene, i, PORT_OPEN);
+        set_port(scene, i, PORT_CLOSED);
+    }
+    settle(scene);
+    require_port_warning(scene, false);
+}
+
 /* The leader's port has never been open when the others' ports open. */
 static void play_slow_start(struct scene *scene) {
     struct cluster *cluster = &scene->cluster;
     bool migrates = rng_chance(&cluster->rng, 600);
     bool attached = rng_chance(&cluster->rng, 300);
     bool times_out = rng_chance(&cluster->rng, 400);
-    set_periods(scene, 1, NS_PER_S);
     start_all(scene, times_out ? scene->timeout_ns : 0, PORT_CLOSED);
+    set_periods(scene, 1, NS_PER_S);
     if (migrates) {
         ask(scene, 0, false);
     }
@@ -247,6 +287,7 @@ static void play_slow_start(struct scene *scene) {
     run_for(scene, scene->timeout_ns + WINDOW_TTLS * cluster->ttl_ns);
     bool ready = candidacy_of(scene, 0)->standing.condition == CONDITION_READY;
     cluster_require(cluster, ready == attached, "a closed port gives the wrong condition");
+    require_port_warning(scene, false);
     if (attached || (migrates && !times_out)) {
         require_first_grant(scene, "an application is deposed before it listens");
     } else {
@@ -335,8 +376,9 @@ static void play_late_beat(struct scene *scene) {
 
 bool asking_run(const struct schedule *schedule, struct stats *stats) {
     static void (*const plays[])(struct scene *) = {
-        play_race,       play_long_work,    play_hang,      play_crash,    play_crash_loop,
-        play_slow_start, play_common_stall, play_rare_asks, play_two_keys, play_late_beat};
+        play_race,       play_long_work,  play_hang,         play_crash,
+        play_crash_loop, play_slow_start, play_common_stall, play_rare_asks,
+        play_two_keys,   play_late_beat,  play_wrong_port};
     static const int64_t ttls_s[] = {1, 3, 10, 10, 15, 60};
     static struct scene scene;
     struct cluster *cluster = &scene.cluster;

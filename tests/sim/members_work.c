@@ -9,6 +9,7 @@
 
 #define S NS_PER_S
 #define PATIENCE_NS (3 * S)
+#define SHUTDOWN_NS (30 * S) /* for which work may go on behind a closed port */
 #define SLACK_NS (S / 4)
 
 struct app {
@@ -57,6 +58,10 @@ static bool leads(const struct scene *scene, int index) {
 
 static bool ends_soon(struct scene *scene, int index) {
     return group_of(scene, index)->candidacies[scene->election].standing.ends_soon;
+}
+
+static bool reports_unended_work(struct scene *scene) {
+    return group_of(scene, 0)->candidacies[scene->election].standing.work_not_ended;
 }
 
 static unsigned handovers(const struct scene *scene) {
@@ -247,8 +252,12 @@ static void play_overrun(struct scene *scene) {
 }
 
 static void play_crash_in_work(struct scene *scene) {
-    scene->announced_ns = 300 * S;
     start_all(scene, true);
+    group_set_cause(group_of(scene, 0), CAUSE_POD_NOT_READY, scene->cluster.now);
+    run_for(scene, S);
+    require(scene, !ends_soon(scene, 0), "the page's validity is cut beside a running application");
+    group_set_cause(group_of(scene, 0), CAUSE_NONE, scene->cluster.now);
+    scene->announced_ns = 300 * S;
     begin_slow_piece(scene, 200 * S);
     set_port(scene, 0, PORT_CLOSED); /* only for a moment */
     run_for(scene, 2 * S);
@@ -258,7 +267,71 @@ static void play_crash_in_work(struct scene *scene) {
     if (toss(scene)) {
         group_set_cause(group_of(scene, 0), CAUSE_POD_NOT_READY, scene->cluster.now);
     }
-    require_step_down_at(scene, 0, now_ns(scene) + PATIENCE_NS);
+    require_step_down_at(scene, 0, now_ns(scene) + SHUTDOWN_NS);
+}
+
+/* The server closes its port at SIGTERM, and may begin one more piece just afterwards. Only after a
+ * hook may the piece outlast the default grace period. */
+static void play_shutdown_in_work(struct scene *scene) {
+    bool has_hook = toss(scene);
+    scene->announced_ns = 300 * S;
+    start_all(scene, true);
+    if (toss(scene)) {
+        set_port(scene, 0, PORT_CLOSED);
+    }
+    begin_slow_piece(scene, has_hook ? 200 * S : SHUTDOWN_NS - SLACK_NS);
+    set_port(scene, 0, PORT_CLOSED);
+    if (has_hook) {
+        run_for(scene, between(scene, 0, SHUTDOWN_NS - S));
+        order(scene, ORDER_LEAVE, 0);
+    }
+    run_until(scene, scene->apps[0].busy_until_ns + SLACK_NS);
+    require(scene, !leads(scene, 0), "the next piece begins behind a closed port");
+}
+
+/* The application is back before the sidecar has given up on its work. */
+static void play_restart_in_work(struct scene *scene) {
+    bool alone = toss(scene);
+    bool brief = toss(scene);
+    if (alone) {
+        scene->cluster.replica_count = 1;
+    }
+    scene->announced_ns = 300 * S;
+    start_all(scene, true);
+    begin_slow_piece(scene, 200 * S);
+    crash(scene, 0);
+    run_for(scene, brief ? 2 * S : between(scene, PATIENCE_NS + SLACK_NS, SHUTDOWN_NS - S));
+    set_port(scene, 0, PORT_OPEN);
+    run_for(scene, between(scene, S, 60 * S));
+    require(scene, leads(scene, 0), "a port that has come back ends the work");
+    require(scene, ask(scene, 0) == (alone || brief), "a restart has the wrong effect on the lead");
+    run_for(scene, SLACK_NS);
+    require(scene, group_of(scene, 0)->self.cause == CAUSE_NONE, "an open port counts as closed");
+}
+
+/* Each piece is followed by the next announcement, after a crash or not. */
+static void play_unended_pieces(struct scene *scene) {
+    bool silent = toss(scene), closes = toss(scene), says_done = toss(scene);
+    scene->announced_ns = 300 * S;
+    start_all(scene, true);
+    scene->apps[0] = (struct app){.runs = false};
+    (void)ask(scene, 0);
+    for (int piece = 1; piece <= 6; piece++) {
+        run_for(scene, silent ? scene->timeout_ns + S : S);
+        set_port(scene, 0, closes ? PORT_CLOSED : PORT_OPEN);
+        run_for(scene, SLACK_NS);
+        set_port(scene, 0, PORT_OPEN);
+        if (says_done) {
+            group_asked(group_of(scene, 0), false, scene->cluster.now);
+            group_end_work(group_of(scene, 0), scene->election, scene->cluster.now);
+        }
+        require(scene, ask(scene, 0), "work that is not ended has moved leadership");
+        bool expected = piece >= 3 && (silent || closes) && !says_done;
+        require(scene, reports_unended_work(scene) == expected,
+                expected ? "crashes in each piece are not reported" : "a false work-not-ended");
+    }
+    group_end_work(group_of(scene, 0), scene->election, scene->cluster.now);
+    require(scene, !reports_unended_work(scene), "work-not-ended outlasts work=0s");
 }
 
 /* The sidecar freezes for longer than its lease. Then it is alone, and gets the next grant. */
@@ -420,9 +493,10 @@ static void play_new_follower(struct scene *scene) {
 
 bool work_run(const struct schedule *schedule, struct stats *stats) {
     static void (*const plays[])(struct scene *) = {
-        play_planned_handover, play_better_member,     play_overrun,     play_crash_in_work,
-        play_lost_lease,       play_repeated_failures, play_slow_pieces, play_closed_warm_up,
-        play_bursts,           play_long_bursts,       play_new_follower};
+        play_planned_handover, play_better_member,     play_overrun,      play_crash_in_work,
+        play_lost_lease,       play_repeated_failures, play_slow_pieces,  play_closed_warm_up,
+        play_bursts,           play_long_bursts,       play_new_follower, play_shutdown_in_work,
+        play_restart_in_work,  play_unended_pieces};
     static struct scene scene;
     struct cluster *cluster = &scene.cluster;
     scene = (struct scene){.slow_ns = S};
