@@ -22,6 +22,7 @@ struct caller {
     uint64_t id;
     struct job_call call;
     int64_t called_ns; /* BOOTTIME, like the other times */
+    int64_t free_ns;   /* since when nothing has kept the job from starting; 0: something does */
     enum phase phase;
     bool gone;
     struct job_run run; /* from CALL_CLAIMING on */

@@ -152,6 +152,10 @@ bool job_matters(const struct job_memory *memory, int64_t now_ms);
 #define JOB_WAIT_NEWER_TEXT                                                                        \
     "the job is new, or the store may have lost its last run; checking takes one ttl"
 
+/* The message of a leaving replica. Without the semicolon, `gavelctl job` of 0.6.0 would add advice
+ * about the store. */
+#define JOB_LEAVING_TEXT "this replica is leaving; it runs the job only if no other one does"
+
 enum job_verdict {
     JOB_START,
     JOB_RESUME,     /* this call has started the run that is going on */

@@ -10,6 +10,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#define HEAD_START_NS (2 * NS_PER_S) /* of the other replicas over one that is leaving */
+
 static void log_run(const struct job *job, const struct job_run *run) {
     bool bad = run->outcome == RUN_INTERRUPTED || run->outcome == RUN_TIMED_OUT || run->status != 0;
     int64_t took_ms = run->outcome != RUN_OPEN ? run->until_ms - run->started_ms : 0;
@@ -260,6 +262,17 @@ static void explain_wait(const struct job *job, struct caller *caller, enum job_
     calls_tell(job, caller, text);
 }
 
+/* A leaving replica may be stopped during the run, so the others go first. There may be none, so it
+ * only waits. The time counts from when the job is free, because all calls may have waited for
+ * that. Returns when the caller may claim the run. */
+static int64_t turn_ns(const struct job *job, const struct caller *caller) {
+    const bool *leaving = job->setup->leaving;
+    if (leaving == NULL || !*leaving || caller->call.now) {
+        return 0;
+    }
+    return caller->free_ns + min_i64(HEAD_START_NS, caller->call.period_ms * NS_PER_MS / 2);
+}
+
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
     bool runs_here = calls_first(job, CALL_RUNNING) != NULL;
@@ -274,6 +287,11 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         if (verdict == JOB_BUSY && awaits_beat(job, caller)) {
             verdict = JOB_WATCH;
         }
+        if (verdict != JOB_START) {
+            caller->free_ns = 0;
+        } else if (caller->free_ns == 0) {
+            caller->free_ns = clock_now().boot_ns;
+        }
         if (verdict == JOB_RESUME) {
             resume(job, caller);
             return;
@@ -283,6 +301,9 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         } else if (verdict != JOB_START) {
             explain_wait(job, caller, verdict, server_mark);
             job->due_ns = min_i64(job->due_ns, until_ns);
+        } else if (clock_now().boot_ns < turn_ns(job, caller)) {
+            calls_tell(job, caller, JOB_LEAVING_TEXT);
+            job->due_ns = min_i64(job->due_ns, turn_ns(job, caller));
         } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
             earliest = caller;
         }

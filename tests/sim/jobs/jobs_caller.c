@@ -119,6 +119,11 @@ static void handle_line(struct call *call, const struct line *line) {
     } else if (strcmp(text, "ok") == 0) {
         call->superseded = true;
         call->reconnect_ns = NEVER_NS;
+    } else if (strcmp(text, "wait " JOB_LEAVING_TEXT) == 0) {
+        check_held(call);
+        if (call->held_ns == 0) {
+            call->held_ns = world.now_ns;
+        }
     } else if (strncmp(text, "wait ", 5) != 0) {
         violate("unexpected line: %s", text);
     }

@@ -1,6 +1,6 @@
 /*
- * The promise: at most one start for each due time, no run beside another, tokens that rise, and an
- * answer to each call in time. Excused are only
+ * The promise: at most one start for each due time, no run beside another, tokens that rise, an
+ * answer to each call in time, and a head start over hosts that are leaving. Excused are only
  * - runs beside one whose host was cut off for a lease, and the order of runs with --overlap,
  * - claims that the store has lost, if every sidecar that has read them is dead or cut off, and all
  *   of them if the server hides its identity,
@@ -181,6 +181,14 @@ static void check_due(const struct claim *claim) {
     }
 }
 
+/* It counts from when the job was free, however long the call had waited for that. */
+static void check_head_start(const struct call *call) {
+    bool waited = call->held_ns != 0 && world.now_ns - call->held_ns >= HEAD_START_NS;
+    if (world.hosts[call->host].leaving && !call->call.now && !waited) {
+        violate("call %d starts on a leaving host before the others had their turn", call->serial);
+    }
+}
+
 void check_start(struct call *call, uint64_t token) {
     for (int i = 0; i < world.claim_count; i++) {
         if (world.claims[i].token == token && world.claims[i].serial == call->serial) {
@@ -206,6 +214,7 @@ void check_start(struct call *call, uint64_t token) {
         }
     }
     check_due(claim);
+    check_head_start(call);
     claim->start_ns = world.now_ns;
     world.starts++;
 }
@@ -233,6 +242,12 @@ void check_skipped(const struct call *call, bool busy) {
             busy ? "is running" : "has run");
 }
 
+void check_held(const struct call *call) {
+    if (!world.hosts[call->host].leaving || call->call.now) {
+        violate("call %d has to let the others go first", call->serial);
+    }
+}
+
 /* With a sidecar and a store that answers each request, each call has an answer within a lease and
  * two ttls. */
 void check_decided(const struct call *call) {
@@ -245,6 +260,9 @@ void check_decided(const struct call *call) {
     }
     if (world.brief) { /* the next run may die before it beats */
         most_ns += lease_ns;
+    }
+    if (host->leaving) {
+        most_ns += HEAD_START_NS;
     }
     if (world.slow) { /* a part of each round trip does not count as watching */
         most_ns *= 2;

@@ -91,6 +91,7 @@ void host_start(int index) {
                                .patience_ns = attempt_ns < 2 * NS_PER_S ? attempt_ns : 2 * NS_PER_S,
                                .one_server = world.one_server,
                                .brief = world.brief,
+                               .leaving = &host->leaving,
                                .reply = caller_reply};
     host->jobs = jobs_create(&setup);
     jobs_start(host->jobs, &host->store);

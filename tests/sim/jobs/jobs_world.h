@@ -28,6 +28,7 @@ struct host {
     int64_t ahead_ns; /* of its wall clock */
     bool up;          /* false: crashed, with everything on it */
     bool old;         /* its sidecar is of a release that knows no jobs */
+    bool leaving;     /* as after gavelctl resign --leaving */
     struct jobs *jobs;
     bool drained;
     int64_t started_ns, drain_ns; /* of its sidecar; drain_ns is NEVER_NS until it drains */
@@ -50,6 +51,7 @@ struct host {
 };
 #define DRAIN_NS (5 * NS_PER_S)
 #define GOOD_NS (10 * NS_PER_S)
+#define HEAD_START_NS (2 * NS_PER_S) /* of the other hosts over one that is leaving */
 
 enum stage { FREE, ASKING, RUNNING, REPORTING };
 
@@ -60,6 +62,7 @@ struct call {
     int serial;
     struct job_call call;
     int64_t made_ns;
+    int64_t held_ns;     /* when it was first told that the others go first; 0: never */
     uint64_t connection; /* 0: none */
     bool known;          /* this connection has received "run" */
     int64_t reconnect_ns;
@@ -108,7 +111,7 @@ struct line {
     int64_t at_ns;
     uint64_t connection;
     bool last;
-    char text[40];
+    char text[80];
 };
 
 struct world {
@@ -203,6 +206,7 @@ void check_written(const struct job_record *record);
 void check_lost(void);
 void check_start(struct call *call, uint64_t token);
 void check_skipped(const struct call *call, bool busy);
+void check_held(const struct call *call);
 void check_decided(const struct call *call);
 void check_drained(int host);
 void check_end(void);

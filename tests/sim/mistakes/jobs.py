@@ -33,6 +33,12 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-claim-unconfirmed', 'runs.c', '} else if (job->record.written) {', '} else {'),
     ('job-stale-claim-counts', 'runs.c', 'yield_to_other_run(job, caller);', ''),
     ('job-overlap-ignored', 'runs.c', '(runs_here && !caller->call.overlap)', 'runs_here'),
+    # a replica that is leaving
+    ('job-leaving-goes-first', 'runs.c', 'leaving == NULL || !*leaving', 'true'),
+    ('job-all-wait', 'runs.c', ' || !*leaving', ''),
+    ('job-now-waits', 'runs.c', '!*leaving || caller->call.now', '!*leaving'),
+    ('job-head-start-from-call', 'runs.c', 'return caller->free_ns +', 'return caller->called_ns +'),
+    ('job-leaving-never-runs', 'runs.c', '} else if (caller->free_ns == 0) {', '} else {'),
     # brief sidecars
     ('job-brief-gives-way', 'runs.c', 'verdict == JOB_BUSY && awaits_beat(job, caller)', 'false'),
     ('job-brief-exits-at-once', 'jobs.c', 'if (owes && ', 'if (false && '),
