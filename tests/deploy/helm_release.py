@@ -66,9 +66,10 @@ def load_old_gavel(cluster: Cluster, folder: Path) -> None:
     cluster.load("{repository}:{tag}".format(**OLD_IMAGE), folder / "gavel", GAVEL_CONFIG)
 
 
-def status_of(host: str, path: str) -> int:
+def status_of(host: str, path: str, timeout_s: float = 1) -> int:
     """0: no reply."""
-    with contextlib.suppress(*UNREACHABLE), contextlib.closing(http.client.HTTPConnection(host, 8080, 1)) as server:
+    server = http.client.HTTPConnection(host, 8080, timeout_s)
+    with contextlib.suppress(*UNREACHABLE), contextlib.closing(server):
         server.request("GET", path)
         return server.getresponse().status
     return 0
@@ -201,6 +202,17 @@ class OldRelease(Release):
     def install(self, values: Json) -> None:
         pinned = {**values, "gavel": {**values.get("gavel", {}), "image": OLD_IMAGE}}
         self.helm("install", "app", f"{OLD.source}/deploy/helm/gavel", "--values", "-", text=json.dumps(pinned))
+
+
+class HooklessRelease(Release):
+    """Its sidecars have no preStop hook, so they don't learn that their pod is terminating."""
+
+    def install(self, values: Json) -> None:
+        super().install({**values, "replicas": 0})
+        path = f"/apis/apps/v1/namespaces/{self.namespace}/deployments/app"
+        (sidecar,) = self.cluster.call("GET", path)["spec"]["template"]["spec"]["initContainers"]
+        del sidecar["lifecycle"]
+        self.cluster.call("PATCH", path, {"spec": {"replicas": 3, "template": {"spec": {"initContainers": [sidecar]}}}})
 
 
 class QuotaRelease(Release):

@@ -17,8 +17,8 @@ from functools import partial
 
 import pytest
 
-from deploy.helm_release import (CHART, MIGRATOR, PATIENCE_S, OldRelease, OwnChartRelease, QuotaRelease, Release,
-                                 is_ready, load_images, load_old_gavel, status_of)
+from deploy.helm_release import (CHART, MIGRATOR, PATIENCE_S, HooklessRelease, OldRelease, OwnChartRelease,
+                                 QuotaRelease, Release, is_ready, load_images, load_old_gavel, status_of)
 from deploy.node_store import NodeStore
 from kit.builds import OLD, require
 from kit.clock import wait_until
@@ -29,6 +29,7 @@ from kit.json_http import Json
 REPETITIONS = int(os.environ.get("GAVEL_REPETITIONS", "1"))
 AT_ONCE = int(os.environ.get("GAVEL_AT_ONCE", "5"))
 TTL_S, VALID_FOR_S, WORK_S = 15, 2, 20
+SHUTDOWN_S = 30  # for which announced work may go on behind a closed port
 Figures = dict[str, Future[list[float]]]  # by case
 SKIP_REASON = skip_reason() or (None if find_program("helm") else "helm is not in PATH")
 pytestmark = [pytest.mark.long, pytest.mark.skipif(SKIP_REASON is not None, reason=str(SKIP_REASON))]
@@ -50,6 +51,19 @@ def eviction(release: Release) -> float:
     return release.longest_gap(began)
 
 
+def liveness_restart(release: Release) -> float:
+    """The kubelet stops only the application, so the sidecar's hook doesn't run."""
+    began, leader = time.time(), release.settle()
+
+    def restarts() -> int:
+        return int(release.pods()[leader]["status"]["containerStatuses"][0]["restartCount"])
+    before = restarts()
+    status_of(release.pods()[leader]["status"]["podIP"], "/unready")
+    wait_until(lambda: restarts() > before, PATIENCE_S, "the application is restarted", poll=0.5)
+    release.settle()
+    return release.longest_gap(began)
+
+
 def during_work(event: Callable[[Release], float], release: Release) -> float:
     """The event begins in the first third of a piece of announced work. No piece may be cut short."""
     def pieces() -> list[float]:
@@ -62,6 +76,28 @@ def during_work(event: Callable[[Release], float], release: Release) -> float:
     gap = event(release)
     assert min(pieces()[:-1]) > WORK_S - 1
     return gap
+
+
+def lost_jobs(release: Release) -> float:
+    """1 if nobody finishes a job that falls due at the end of a rollout. The last old pod calls first."""
+    old = set(release.pods())
+    if not any('"job-started"' in log.read_text() for log in release.logs.glob("*.gavel.*")):
+        assert status_of(release.pods()[min(old)]["status"]["podIP"], "/job", PATIENCE_S) == 200  # a new job is late
+    release.roll_out()
+
+    def staying() -> set[str]:
+        return {name for name, pod in release.pods().items() if "deletionTimestamp" not in pod["metadata"]}
+    last = wait_until(lambda: len(left := staying() & old) == 1 and left.pop(), PATIENCE_S, "one is left", poll=0.2)
+    log = release.logs / f"{last}.gavel.0.log"
+    wait_until(lambda: "resign-leaving" in log.read_text(), PATIENCE_S, "its hook has run", poll=0.05)
+    pods = release.pods()
+    with ThreadPoolExecutor() as pool:
+        calls = []
+        for name in last, *(set(pods) - old):
+            calls.append(pool.submit(status_of, pods[name]["status"]["podIP"], "/job", PATIENCE_S))
+            time.sleep(0.2)
+    release.settle(without=old)
+    return [call.result() for call in calls].count(200) != 1
 
 
 def upgrade(release: Release) -> float:
@@ -234,6 +270,8 @@ def polling(case: Case, store: str) -> Case:
 
 WORKS = f"-work={WORK_S}s"
 FOLLOWS_POD = {"gavel": {"followPod": True}}
+LIVENESS = {"livenessProbe": {"httpGet": {"path": "/ready", "port": 8080}, "periodSeconds": 1}}
+SLEEPS = {"lifecycle": {"preStop": {"sleep": {"seconds": 5}}}}
 PLAIN = {"gavel": {"nativeSidecar": False}}
 WAITS = {"gavel": {"waitForStore": True}}
 LIMITED = {"resources": {"requests": {"cpu": "10m"}, "limits": {"cpu": "100m"}}}
@@ -242,12 +280,18 @@ TABLE = {
     "rollout": Case(rollout, 5, ["-start=20s"]),
     "rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS]),
     "eviction-in-work": Case(partial(during_work, eviction), 5, [WORKS]),
+    "liveness-in-work": Case(partial(during_work, liveness_restart), 5, [WORKS], LIVENESS),
+    "hookless-rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS], kind=HooklessRelease),
+    "hookless-eviction-in-work": Case(partial(during_work, eviction), 5, [WORKS], kind=HooklessRelease),
+    "hookless-liveness-in-work": Case(partial(during_work, liveness_restart), 5, [WORKS], LIVENESS,
+                                      kind=HooklessRelease),
+    "job-in-rollout": Case(lost_jobs, 0, [], SLEEPS),
     "eviction": Case(eviction, 5, ["-start=20s"]),
     "hang": Case(partial(failure, "/hang"), 14.5, [], values={"gavel": {"askTimeout": "10s"}}),
     "crash": Case(partial(failure, "/crash"), 5.5, []),
-    "crash-in-work": Case(partial(failure, "/crash"), 5.5, [WORKS]),
+    "crash-in-work": Case(partial(failure, "/crash"), SHUTDOWN_S + 2.5, [WORKS]),
     "crash-follow-pod": Case(partial(failure, "/crash"), 5.5, [], values=FOLLOWS_POD),
-    "crash-in-work-follow-pod": Case(partial(failure, "/crash"), 5.5, [WORKS], values=FOLLOWS_POD),
+    "crash-in-work-follow-pod": Case(partial(failure, "/crash"), SHUTDOWN_S + 2.5, [WORKS], values=FOLLOWS_POD),
     "exit-in-work": Case(eviction, 5, [WORKS, "-abandon"]),
     "plain-rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS, "-say-done"], values=PLAIN, repetitions=1),
 }

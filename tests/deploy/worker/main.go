@@ -24,6 +24,7 @@ import (
 )
 
 const crashed = "/state/crashed" // outlives the container
+const jobTime = 8 * time.Second
 
 var (
 	attach     = flag.Bool("attach", false, "use the client's Run instead of asking over HTTP")
@@ -100,10 +101,26 @@ func work(ctx context.Context, report net.Conn, allowed permit) {
 	}
 }
 
+// runJob calls a job that takes jobTime, and replies with 200 after a run, or with 204 if it was skipped.
+func runJob(w http.ResponseWriter) {
+	ran, err := gavel.New(gavel.Options{}).Job("report", jobTime, func(uint64) error {
+		time.Sleep(jobTime)
+		return nil
+	})
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	} else if !ran {
+		w.WriteHeader(http.StatusNoContent)
+	}
+}
+
 func serve(w http.ResponseWriter, request *http.Request) {
 	switch request.URL.Path {
 	case "/crash":
 		log.Fatal("crashing for good: ", os.WriteFile(crashed, nil, 0o600))
+	case "/job":
+		runJob(w)
+		return
 	case "/hang":
 		hung.Store(true)
 	case "/unready":
