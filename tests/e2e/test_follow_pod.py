@@ -12,6 +12,7 @@ import pytest
 from kit.clock import wait_until
 from kit.json_http import Json
 from kit.kubernetes import POD_RULE, FakeKubernetes, lease_rules
+from kit.schedule import RawCall
 from kit.sidecar import LONG, Sidecar
 
 Start = Callable[..., Sidecar]
@@ -73,6 +74,9 @@ def test_one_watch_brings_each_change(pods: Pods) -> None:
         expect(a, "ready" if ready else "unready")
     pods.call("PATCH", PODS + "/pod-a", {"metadata": {"deletionTimestamp": "2030-01-01T00:00:00Z"}})
     expect(a, "leaving")
+    with contextlib.closing(RawCall(a)) as call:
+        call.ask("report", 3_600_000)
+        assert call.lines.readline().startswith(b"wait this replica is leaving")
     assert a.stop() == 0
     assert states(a) == ["unready", "ready", "unready", "terminating"] and not a.event("pod-unknown")
     assert [request.verb for request in pods.requests()] == ["get", "watch"]

@@ -120,6 +120,15 @@ def seventh_failure(habits: Habits, options: Sequence[str], stage: Stage) -> str
     return f"the failures cost {costs} s"
 
 
+def wrong_port(stage: Stage) -> str:
+    port = str(free_port())
+    leader, follower = stage.start(2, Habits(), *TIMEOUT, "--follow-port", port)
+    cost = cost_of_failure(leader, follower)
+    assert f"--follow-port {port}," in ctl_ok(follower.pod, "status", "--json")
+    in_time(cost <= 15, cost)
+    return f"a failure costs {cost} s"
+
+
 def blocked_dependency(stage: Stage) -> str:
     apps = stage.start(3, Habits("?work=5m", [300]), *TIMEOUT)
     time.sleep(WATCH_S)
@@ -175,6 +184,7 @@ def mixed_versions(stage: Stage) -> str:
 SCENES: dict[str, Callable[[Stage], str]] = {
     "seventh-crash": functools.partial(seventh_failure, Habits(), ("--follow-port", "PORT")),
     "seventh-hang": functools.partial(seventh_failure, Habits("?work=5s"), TIMEOUT),
+    "wrong-port": wrong_port,
     "blocked-dependency": blocked_dependency,
     "never-started": never_started,
     "plain-sidecar": plain_sidecar,
