@@ -118,6 +118,15 @@ static void inform_members(struct candidate *candidate, const struct store_reply
     members_observe(setup->members, candidate->index, &candidate->election);
 }
 
+/* The end of --drain, if a step down is renewing the lease for the application's work. Otherwise 0.
+ * An application that has missed a beat gets no more time. */
+static int64_t app_finish_by_ns(const struct election *election) {
+    bool steps_down = election->grant == GRANT_HELD && election->leaving != LEAVING_NO;
+    bool works = election->app_token == election->view.token;
+    bool silent = election->app_silent || election->app_cut;
+    return steps_down && works && !silent ? election->leave_by_ns : 0;
+}
+
 static void notify_application(struct candidate *candidate,
                                const struct election_actions *actions) {
     struct socket_server *socket = candidate->all->socket;
@@ -134,7 +143,7 @@ static void notify_application(struct candidate *candidate,
                   LOG_NUMBER("within_ms", left_ns > 0 ? left_ns / NS_PER_MS : 0));
         socket_revoke(socket, candidate->index, actions->revoke_token, actions->revoke_by_ns);
     }
-    socket_lease(socket, candidate->index);
+    socket_lease(socket, candidate->index, app_finish_by_ns(&candidate->election));
 }
 
 static void send_deferred_release(void *context) {

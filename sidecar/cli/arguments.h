@@ -94,6 +94,7 @@ struct arguments {
     char *private_argv[PRIVATE_WORDS_MAX + 1]; /* the sidecar's options, NULL-terminated */
     int private_link;                          /* readable once it has ended */
     int64_t private_ttl_ns;
+    int64_t private_drain_ns;
 };
 
 /* Returns false if the program should exit with *status: 0 after --help, else 64. Errors are

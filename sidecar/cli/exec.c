@@ -74,6 +74,9 @@ static void handle_revoke(struct exec *exec, const struct gavel_line *line) {
     if (line->token == command->lease.token) {
         deadline->boot_ns = min_i64(deadline->boot_ns, gavel_deadline_ns(line->time_ns));
         command_lose_lease(command);
+        if (command_runs(command)) {
+            gavel_send(exec->supervisor.connection.fd, "lease"); /* asks for "extend" lines */
+        }
     }
 }
 
@@ -86,6 +89,8 @@ static void on_line(struct supervisor *supervisor, const struct gavel_line *line
         command_extend(&supervisor->command, line);
     } else if (line->kind == GAVEL_LINE_REVOKE) {
         handle_revoke(exec, line);
+    } else if (line->kind == GAVEL_LINE_EXTEND) {
+        command_extend_shutdown(&supervisor->command, line);
     } else if (line->kind == GAVEL_LINE_BEAT && line->time_ns > 0) {
         exec->beat_every_ns = line->time_ns / 4;
         exec->beat_ns = gavel_now_ns();
@@ -231,9 +236,10 @@ static int64_t step(struct supervisor *supervisor) {
 static const char help[] =
     "Attaches to the sidecar and runs CMD only while this replica leads, with the fencing token\n"
     "in GAVEL_TOKEN. When leadership is lost, CMD gets SIGTERM, then SIGKILL with all its\n"
-    "descendants, before another replica may lead. SIGTERM is sent max(1 s, ttl/10) before the\n"
-    "lease's deadline (ttl/5 if the ttl is below 5 s), SIGKILL 50 ms before it. CMD is started\n"
-    "again at the next election. Signals are forwarded to CMD; a standby ignores SIGHUP.\n"
+    "descendants, before another replica may lead. At a handover, CMD has the sidecar's --drain\n"
+    "to finish. If the lease can't be renewed, SIGTERM is sent max(1 s, ttl/10) before its\n"
+    "deadline (ttl/5 if the ttl is below 5 s), SIGKILL 50 ms before it. CMD is started again at\n"
+    "the next election. Signals are forwarded to CMD; a standby ignores SIGHUP.\n"
     "\n"
     DESCENDANTS_HELP "\n"
     "exec consists of two processes. If one is killed, the other kills CMD and its descendants.\n"

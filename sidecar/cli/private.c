@@ -273,6 +273,7 @@ static bool spawn(struct arguments *arguments, struct private_config *loaded) {
     sidecar.stop_ns = loaded->config.drain_ns + EXIT_NS;
     arguments->private_has_log = loaded->has_log;
     arguments->private_ttl_ns = loaded->config.ttl_ns;
+    arguments->private_drain_ns = loaded->config.drain_ns;
     return await_start() && atexit(stop) == 0;
 }
 

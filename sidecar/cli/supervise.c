@@ -16,6 +16,7 @@ static void set_rules(struct command_rules *rules, const struct arguments *argum
     rules->single_child = arguments->single_child;
     rules->allow_setuid = arguments->allow_setuid;
     rules->max_time_ns = arguments->max_time_ns;
+    rules->drain_ns = arguments->private_drain_ns;
 }
 
 int supervise(struct supervisor *supervisor) {

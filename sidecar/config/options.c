@@ -244,7 +244,7 @@ const struct option options[OPTION_COUNT] = {
                       .topic = TOPIC_ELECTIONS,
                       .value = "TIME|none",
                       .default_text = "10s",
-                      .help = "how long a shutdown waits for the application to stop "
+                      .help = "how long a shutdown or handover waits for the application to stop "
                               "leading. none: release the lease at once; use it only if "
                               "the application has certainly stopped by then",
                       .parse = parse_drain,

@@ -70,8 +70,10 @@ void socket_resigned(struct socket_server *server, size_t election);
 /* Tells the attached application to stop working under `token` by `by_ns` (BOOTTIME). */
 void socket_revoke(struct socket_server *server, size_t election, uint64_t token, int64_t by_ns);
 
-/* Reports an extended lease to the attached application, if it has asked for the lease. */
-void socket_lease(struct socket_server *server, size_t election);
+/* Reports an extended lease to the attached application, if it has asked for the lease. Call it
+ * after each step. After a revoke, `finish_by_ns` (BOOTTIME) limits the extension, and 0 allows
+ * none. The earliest limit counts, so a second request to step down gives the work no more time. */
+void socket_lease(struct socket_server *server, size_t election, int64_t finish_by_ns);
 
 /* Refuses resign, attach and job requests from now on, including pending ones, with
  * "shutting-down". Other requests still work. */

@@ -2,6 +2,7 @@
 #include "publish/socket_attach.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/parse.h"
 #include "publish/peer.h"
 
@@ -19,11 +20,13 @@ struct attachment {
     bool send_beat; /* the required interval */
     bool send_lease;
 
-    bool wants_lease; /* has asked for the lease */
-    bool resigning;   /* waits for its resignation to complete */
+    bool wants_lease;     /* has asked for the lease */
+    bool wants_extension; /* has asked again after a revoke */
+    bool resigning;       /* waits for its resignation to complete */
     uint64_t revoke_token;
     int64_t revoke_by_ns;     /* BOOTTIME */
-    int64_t sent_deadline_ns; /* deadline and token of the last lease line */
+    int64_t extend_by_ns;     /* no extend line goes beyond this; BOOTTIME */
+    int64_t sent_deadline_ns; /* the lease's deadline and token at the last lease or extend line */
     uint64_t sent_token;
 };
 
@@ -56,14 +59,21 @@ struct answer attach_answer(const struct client *client, struct board_entry *ent
 }
 
 /* Formats the remaining lease, and records it as validity handed out to the application. It may
- * exceed --valid-for, because the application is sent a revoke line. Returns 0 if not leader. */
+ * exceed --valid-for, because the application is sent a revoke line. After that line the verb is
+ * "extend", because a client that has just sent "done" would start its work again at "lease".
+ * Returns 0 if there is no time to hand out. */
 static size_t lease_line(struct client *client, char *line, size_t size) {
     struct board_entry *entry = client->entry;
     struct instant now = clock_now();
     struct attachment *attach = client->state;
     bool doubted = entry->handouts.doubted_ns > entry->view.doubt_seen_ns;
     int64_t left_ns = lease_remaining_ns(&entry->view.lease, now);
-    if (entry->view.state != STATE_LEADER || doubted || left_ns < NS_PER_MS) {
+    bool leads = entry->view.state == STATE_LEADER;
+    if (!leads) {
+        left_ns =
+            attach->wants_extension ? min_i64(left_ns, attach->extend_by_ns - now.boot_ns) : 0;
+    }
+    if (doubted || left_ns < NS_PER_MS) {
         return 0;
     }
     left_ns -= left_ns % NS_PER_MS;
@@ -73,9 +83,9 @@ static size_t lease_line(struct client *client, char *line, size_t size) {
     }
     attach->sent_deadline_ns = entry->view.lease.boot_deadline_ns;
     attach->sent_token = entry->view.token;
-    return (size_t)snprintf(line, size, "lease %" PRIu64 " %" PRId64 " %" PRId64 " %" PRId64 "\n",
-                            entry->view.token, left_ns / NS_PER_MS, deadline_ns,
-                            client->setup->ttl_ns / NS_PER_MS);
+    return (size_t)snprintf(line, size, "%s %" PRIu64 " %" PRId64 " %" PRId64 " %" PRId64 "\n",
+                            leads ? "lease" : "extend", entry->view.token, left_ns / NS_PER_MS,
+                            deadline_ns, client->setup->ttl_ns / NS_PER_MS);
 }
 
 static size_t revoke_line(const struct client *client, char *line, size_t size) {
@@ -123,10 +133,24 @@ static void attach_refresh(struct client *client) {
     const struct view *view = &client->entry->view;
     bool newer = view->lease.boot_deadline_ns != attach->sent_deadline_ns ||
                  view->token != attach->sent_token;
-    if (attach->wants_lease && view->state == STATE_LEADER && newer) {
+    bool wanted = view->state == STATE_LEADER ? attach->wants_lease : attach->wants_extension;
+    if (wanted && newer) {
         attach->send_lease = true;
         attach_push(client);
     }
+}
+
+/* Asking for an extension takes no new word, because an older sidecar would close the connection.
+ * A client that asks only once never gets one, even if its request arrives after the revoke. */
+static void request_lease(struct client *client) {
+    struct attachment *attach = client->state;
+    const struct view *view = &client->entry->view;
+    attach->wants_extension = view->state == STATE_RESIGNING && view->token == attach->sent_token;
+    attach->wants_lease = true;
+    attach->sent_deadline_ns = 0;
+    attach->send_beat = client->setup->app_timeout_ns > 0;
+    attach_push(client);
+    attach_refresh(client);
 }
 
 /* Ignores a word that a later version may add. */
@@ -148,11 +172,7 @@ static void attach_handle_line(struct client *client, struct span line) {
         attach->resigning = true;
         report_event(client, APP_RESIGNS, 0);
     } else if (span_is(line, "lease")) {
-        attach->wants_lease = true;
-        attach->sent_deadline_ns = 0;
-        attach->send_beat = client->setup->app_timeout_ns > 0;
-        attach_push(client);
-        attach_refresh(client);
+        request_lease(client);
     } else if (line.length > 5 && line.length <= 5 + TOKEN_DIGITS &&
                memcmp(line.text, "done ", 5) == 0 &&
                parse_whole(line.text + 5, line.length - 5, UINT64_MAX, &token)) {
@@ -223,9 +243,17 @@ void socket_revoke(struct socket_server *server, size_t election, uint64_t token
     }
 }
 
-void socket_lease(struct socket_server *server, size_t election) {
+void socket_lease(struct socket_server *server, size_t election, int64_t finish_by_ns) {
     struct client *client = attached_to(server, election);
-    if (client != NULL) {
-        attach_refresh(client);
+    if (client == NULL) {
+        return;
     }
+    struct attachment *attach = client->state;
+    if (client->entry->view.state == STATE_LEADER) {
+        attach->wants_extension = false;
+        attach->extend_by_ns = NEVER_NS;
+    } else {
+        attach->extend_by_ns = min_i64(attach->extend_by_ns, finish_by_ns);
+    }
+    attach_refresh(client);
 }

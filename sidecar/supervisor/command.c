@@ -13,7 +13,7 @@
 
 #define KILL_BEFORE_NS (50 * NS_PER_MS) /* the command is killed this long before the deadline */
 #define BACKGROUND_NS NS_PER_S          /* for descendants of a command that has ended by itself */
-#define SHUTDOWN_NS (30 * NS_PER_S)     /* for those of a command that was asked to end */
+#define SHUTDOWN_NS (30 * NS_PER_S)     /* at least, for those of one that was asked to end */
 #define LIMIT_GRACE_MAX_NS (10 * NS_PER_S) /* from SIGTERM to SIGKILL at the time limit */
 #define QUIT_WINDOW_NS                                                                             \
     (2 * NS_PER_S) /* a command that outlives SIGQUIT for longer was not stopping */
@@ -45,11 +45,12 @@ static bool lease_is_over(const struct command *command) {
 /* When SIGKILL is due for another reason than the lease. */
 static int64_t kill_ns(const struct command *command) {
     const struct command_run *run = &command->run;
-    if (run->ended_ns == 0 || !command->rules.leased) {
+    if (run->ended_ns == 0 || !command->rules.leased || run->draining) {
         return run->limit_kill_ns;
     }
+    int64_t shutdown_ns = max_i64(SHUTDOWN_NS, command->rules.drain_ns);
     return min_i64(run->limit_kill_ns,
-                   run->ended_ns + (run->shutting_down ? SHUTDOWN_NS : BACKGROUND_NS));
+                   run->ended_ns + (run->shutting_down ? shutdown_ns : BACKGROUND_NS));
 }
 
 static struct gavel_instant kill_at(const struct command *command) {
@@ -62,8 +63,8 @@ static struct gavel_instant kill_at(const struct command *command) {
                                   deadline->real_ns - KILL_BEFORE_NS};
 }
 
-/* Once the command should stop, its deadline is final. Otherwise a command that ignores SIGTERM
- * would run for as long as the lease is extended. */
+/* Once the command should stop, a lease no longer counts. Otherwise a command that ignores SIGTERM
+ * would run for as long as this replica leads. */
 void command_extend(struct command *command, const struct gavel_line *line) {
     bool ending = command->run.final_deadline || lease_is_over(command);
     if (command_runs(command) && (ending || line->token != command->lease.token)) {
@@ -72,6 +73,15 @@ void command_extend(struct command *command, const struct gavel_line *line) {
     command->other_clock = gavel_clock_differs(&command->clock, line);
     if (!command->other_clock) {
         (void)gavel_lease_update(&command->lease, line);
+    }
+}
+
+/* The sidecar ends these lines at --drain. One that arrives after the deadline revives nothing. */
+void command_extend_shutdown(struct command *command, const struct gavel_line *line) {
+    struct command_run *run = &command->run;
+    bool finishing = run->running && run->final_deadline && run->shutting_down && !run->killing;
+    if (finishing && line->token == command->lease.token && !lease_is_over(command)) {
+        run->draining |= gavel_lease_update(&command->lease, line);
     }
 }
 

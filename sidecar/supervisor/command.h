@@ -14,8 +14,9 @@
  * What happens to the descendants depends on how the command itself has ended:
  * - By itself. They get SIGTERM, and SIGKILL a second later, unless `spares_background` is set.
  * - After SIGTERM or SIGINT. `npm start` and `sh -c` die at once, while the real worker is still
- *   shutting down. So descendants that have had no SIGTERM get one, and SIGKILL follows after 30 s.
- *   In a job this concerns only the command's process group, and there is no SIGKILL.
+ *   shutting down. So descendants that have had no SIGTERM get one, and SIGKILL follows after 30 s
+ *   or a longer --drain. In a job this concerns only the command's process group, and there is no
+ *   SIGKILL.
  * - Soon after SIGQUIT. The same, but the SIGTERM is delayed.
  * The lease's deadline and `max_time_ns` apply throughout.
  */
@@ -31,6 +32,7 @@ struct command_rules {
     bool single_child;           /* signals go to the command alone until it has ended */
     bool allow_setuid;
     int64_t max_time_ns; /* 0: no limit */
+    int64_t drain_ns;    /* of a private sidecar; otherwise 0 */
 };
 
 struct command {
@@ -51,7 +53,8 @@ struct command {
 
         /* The rest is private. */
         bool shutting_down;    /* it was asked to end, by anybody */
-        bool final_deadline;   /* the lease is no longer extended */
+        bool final_deadline;   /* only command_extend_shutdown() still extends the lease */
+        bool draining;         /* it has done so, and the sidecar limits the shutdown */
         bool sigterm_sent;     /* to any of its processes, for whatever reason */
         bool sigterm_received; /* by gavel */
         bool group_terminated; /* its process group has had SIGTERM */
@@ -82,6 +85,8 @@ static inline bool command_runs(const struct command *command) {
 
 /* Takes over a lease that the sidecar has just sent. */
 void command_extend(struct command *command, const struct gavel_line *line);
+/* Takes over an "extend" line, which gives a command that is shutting down more time. */
+void command_extend_shutdown(struct command *command, const struct gavel_line *line);
 /* Whether it does not run, and enough of the lease is left to start it. */
 bool command_can_start(const struct command *command);
 /* The lease has ended or is about to: sends SIGTERM, once. */

@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
@@ -16,7 +17,8 @@ from e2e.crew import PATIENCE_S, Crew
 from e2e.mixed_members import wait_member
 from e2e.replicas import Closing
 from kit.builds import NEW, OLD, V0_2, Build, require
-from kit.clock import S, wait_until
+from kit.clock import S, boottime_ns, wait_until
+from kit.daemon import Daemon
 from kit.locker import Locker
 from kit.page import PageReader
 from kit.sidecar import Sidecar, clean_env, run
@@ -159,6 +161,35 @@ def test_elections_and_jobs(pairing: Pairing) -> None:
         b.wait_leader(PATIENCE_S, program.language)
         program.wait_for("change", "false")
         assert program.ask("is_leader") == "false"
+
+
+@pytest.mark.parametrize("case", CURRENT)
+def test_no_client_leads_during_a_long_handover(pairing: Pairing, closing: Closing) -> None:
+    """The sidecar renews the lease several times between `revoke` and `done`."""
+    languages = [language for language in pairing.commands("program") if language != "sh"]
+    pairing.start_crew([*languages, "exec"], ttl_s=3)
+    a = pairing.add("a")
+    programs = [pairing.start("program", language, a, language) for language in languages]
+    for program in programs:
+        program.send("run")
+    command = closing(Daemon([pairing.clients.gavelctl, "exec", "--socket", a.socket_path, "exec", "--", "sh", "-c",
+                              "trap 'sleep 0.5; echo stopped; exit' TERM; echo started; sleep 600 & wait"],
+                             a.folder + "/exec.log", env=clean_env()))
+    for program in programs:
+        program.wait_for("started")
+    wait_until(command.log, PATIENCE_S, "the command starts")
+    a.terminate()
+    until_ns = boottime_ns() + 4 * S
+    for program in programs:
+        program.wait_for("cancelled")
+    while boottime_ns() < until_ns:
+        assert all(program.ask("is_leader") == "false" for program in programs)
+        time.sleep(0.1)
+    for program in programs:
+        program.send("finish")
+    assert a.wait() == 0 and not a.event("left-to-lapse")
+    assert [len(program.lines("started")) for program in programs] == [1] * len(programs)
+    assert [word for word in command.log().split() if word in ("started", "stopped")] == ["started", "stopped"]
 
 
 @pytest.mark.parametrize("case", CURRENT)

@@ -82,11 +82,12 @@ need_long() {
     need_module rq python3-rq
 }
 
-# For the examples in deploy/frameworks.md.
+# For the examples in deploy/frameworks.md, and for real workers under exec.
 need_frameworks() {
     need_command alembic alembic
     need_command ruby ruby
     need_command php php-cli
+    need_command sidekiq ruby-sidekiq
     need_module celery python3-celery
     need_module redis python3-redis
     need_module psycopg2 python3-psycopg2

@@ -520,6 +520,7 @@ static struct gavel_line parse_line(const char *text) {
         [GAVEL_LINE_ERROR] = "error W *",
         [GAVEL_LINE_LEASE] = "lease T M D L",
         [GAVEL_LINE_REVOKE] = "revoke T M",
+        [GAVEL_LINE_EXTEND] = "extend T M D L",
         [GAVEL_LINE_BEAT] = "beat M",
         [GAVEL_LINE_RUN] = "run T",
         [GAVEL_LINE_DONE] = "done W M",
@@ -654,7 +655,8 @@ struct gavel_lease gavel_lease_since(struct gavel_instant since, const struct ga
 }
 
 bool gavel_lease_update(struct gavel_lease *lease, const struct gavel_line *line) {
-    assert(line->kind == GAVEL_LINE_LEADER || line->kind == GAVEL_LINE_LEASE);
+    assert(line->kind == GAVEL_LINE_LEADER || line->kind == GAVEL_LINE_LEASE ||
+           line->kind == GAVEL_LINE_EXTEND);
     struct gavel_instant now = gavel_now();
     int64_t left_ns = line->deadline_ns - now.boot_ns;
     if (left_ns > line->time_ns) {

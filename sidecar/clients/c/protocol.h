@@ -103,6 +103,7 @@ enum gavel_line_kind {
     GAVEL_LINE_ERROR,
     GAVEL_LINE_LEASE,
     GAVEL_LINE_REVOKE,
+    GAVEL_LINE_EXTEND, /* has the fields of a lease, but is not a yes */
     GAVEL_LINE_BEAT,
     GAVEL_LINE_RUN,
     GAVEL_LINE_DONE,

@@ -39,7 +39,8 @@ static void check_line(const struct gavel_line *line) {
     check_text(line->word, sizeof line->word);
     check_text(line->text, sizeof line->text);
     require(line->time_ns >= 0 && line->ttl_ns >= 0);
-    if (line->kind == GAVEL_LINE_LEADER || line->kind == GAVEL_LINE_LEASE) {
+    if (line->kind == GAVEL_LINE_LEADER || line->kind == GAVEL_LINE_LEASE ||
+        line->kind == GAVEL_LINE_EXTEND) {
         check_lease(line);
     } else if (line->kind == GAVEL_LINE_REVOKE) {
         require(line->token > 0);

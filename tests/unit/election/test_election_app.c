@@ -212,6 +212,23 @@ static void revoke_is_repeated_if_the_deadline_moves_up(void **state) {
     assert_false(driver.last.revoke);
 }
 
+static void revoke_is_repeated_after_an_extension(void **state) {
+    (void)state;
+    struct driver driver;
+    driver_config(&driver);
+    driver.config.drain_ns = 60 * S;
+    lead_attached(&driver);
+    int64_t first_ns = driver_event(&driver, EVENT_RESIGN).revoke_by_ns;
+    while (driver.now.boot_ns < first_ns) {
+        driver_sleep_to_op(&driver);
+        assert_false(driver_yes(&driver).revoke);
+        driver.handouts.app_until_ns = driver.election.view.lease.boot_deadline_ns;
+    }
+    driver.now.real_ns += 20 * S;
+    assert_true(driver_tick(&driver).revoke);
+    assert_int_equal(driver.last.revoke_by_ns, driver.now.boot_ns);
+}
+
 static void application_keeps_its_validity_after_a_loss(void **state) {
     (void)state;
     struct driver driver;
@@ -439,6 +456,7 @@ int main(void) {
         cmocka_unit_test(drain_without_done_leaves_the_lease_to_expire),
         cmocka_unit_test(resignation_without_done_waits_for_the_expiry),
         cmocka_unit_test(revoke_is_repeated_if_the_deadline_moves_up),
+        cmocka_unit_test(revoke_is_repeated_after_an_extension),
         cmocka_unit_test(application_keeps_its_validity_after_a_loss),
         cmocka_unit_test(vm_pause_ends_the_validity_after_a_loss),
         cmocka_unit_test(done_after_a_loss_allows_an_acquire_at_once),

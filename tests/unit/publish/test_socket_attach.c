@@ -156,7 +156,7 @@ static void test_lease(void **state) {
     struct rig *rig = *state;
     struct peer *peer = attach(rig);
     rig_lead(rig, 0, 5, 8 * NS_PER_S, true);
-    socket_lease(rig->server, 0);
+    socket_lease(rig->server, 0, 0);
     rig_run_for(rig, 20);
     assert_false(peer_has_line(peer)); /* the lease is sent only on request */
     peer_send(peer, "lease\n");
@@ -172,13 +172,81 @@ static void test_lease(void **state) {
     assert_true(deadline_ns <= rig->entries[0].view.lease.boot_deadline_ns);
     assert_true(rig->entries[0].handouts.app_until_ns == deadline_ns);
     rig_lead(rig, 0, 5, 9 * NS_PER_S, false); /* renewed */
-    socket_lease(rig->server, 0);
+    socket_lease(rig->server, 0, 0);
     peer_expect_prefix(rig, peer, "lease 5 ");
-    socket_lease(rig->server, 0); /* not extended */
+    socket_lease(rig->server, 0, 0); /* not extended */
     rig_follow(rig, 0, "pod-b");
-    socket_lease(rig->server, 0);
+    socket_lease(rig->server, 0, 0);
     rig_run_for(rig, 20);
     assert_false(peer_has_line(peer));
+    peer_close(peer);
+}
+
+/* Steps down from token 5. The peer has asked for the lease if `asked`, and has read the revoke. */
+static struct peer *revoke_lease(struct rig *rig, bool asked, int64_t finish_by_ns) {
+    struct peer *peer = attach(rig);
+    rig_lead(rig, 0, 5, 8 * NS_PER_S, true);
+    socket_lease(rig->server, 0, 0);
+    if (asked) {
+        peer_send(peer, "lease\n");
+        peer_expect_prefix(rig, peer, "lease 5 ");
+    }
+    rig_state(rig, 0, STATE_RESIGNING);
+    socket_revoke(rig->server, 0, 5, 0);
+    socket_lease(rig->server, 0, finish_by_ns);
+    peer_expect_prefix(rig, peer, "revoke 5 ");
+    return peer;
+}
+
+static void renew(struct rig *rig, int64_t good_for_ns, int64_t finish_by_ns) {
+    lease_extend(&rig->entries[0].view.lease, clock_now(), good_for_ns);
+    socket_lease(rig->server, 0, finish_by_ns);
+}
+
+/* The deadline in the next line is `limit_ns`, rounded down to milliseconds from now. */
+static void expect_extension(struct rig *rig, struct peer *peer, int64_t limit_ns) {
+    int64_t deadline_ns = 0;
+    assert_int_equal(sscanf(peer_line(rig, peer), "extend 5 %*d %" SCNd64, &deadline_ns), 1);
+    assert_in_range(deadline_ns, limit_ns - 2 * NS_PER_MS, limit_ns);
+    assert_true(rig->entries[0].handouts.app_until_ns >= deadline_ns);
+}
+
+static void expect_silence(struct rig *rig, struct peer *peer) {
+    rig_run_for(rig, 20);
+    assert_false(peer_has_line(peer));
+}
+
+static void test_extension_ends_with_the_lease_or_the_first_limit(void **state) {
+    struct rig *rig = *state;
+    const struct lease *lease = &rig->entries[0].view.lease;
+    int64_t limit_ns = clock_now().boot_ns + 100 * NS_PER_S;
+    struct peer *peer = revoke_lease(rig, true, limit_ns);
+    peer_send(peer, "lease\n");
+    expect_extension(rig, peer, lease->boot_deadline_ns);
+    renew(rig, 50 * NS_PER_S, limit_ns);
+    expect_extension(rig, peer, lease->boot_deadline_ns);
+    renew(rig, 200 * NS_PER_S, limit_ns + 50 * NS_PER_S);
+    expect_extension(rig, peer, limit_ns);
+    renew(rig, 300 * NS_PER_S, 0); /* as after `done` */
+    expect_silence(rig, peer);
+    peer_close(peer);
+}
+
+static void test_no_extension_without_a_second_request(void **state) {
+    struct rig *rig = *state;
+    struct peer *peer = revoke_lease(rig, true, NEVER_NS);
+    renew(rig, 50 * NS_PER_S, NEVER_NS);
+    expect_silence(rig, peer);
+    peer_close(peer);
+}
+
+static void test_no_extension_for_a_late_first_request(void **state) {
+    struct rig *rig = *state;
+    struct peer *peer = revoke_lease(rig, false, NEVER_NS);
+    peer_send(peer, "lease\n");
+    expect_silence(rig, peer);
+    renew(rig, 50 * NS_PER_S, NEVER_NS);
+    expect_silence(rig, peer);
     peer_close(peer);
 }
 
@@ -224,6 +292,9 @@ int main(void) {
         RIG_TEST(test_separate_record_of_validity),
         RIG_TEST(test_half_closed_is_not_gone),
         RIG_TEST(test_lease),
+        RIG_TEST(test_extension_ends_with_the_lease_or_the_first_limit),
+        RIG_TEST(test_no_extension_without_a_second_request),
+        RIG_TEST(test_no_extension_for_a_late_first_request),
         RIG_TEST(test_drain),
         cmocka_unit_test(test_client_that_does_not_read),
     };
