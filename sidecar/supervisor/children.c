@@ -64,7 +64,7 @@ void children_aim_fuse(const int fuse[2], pid_t group) {
 static void run_child(const struct children_setup *setup, pid_t parent) {
     char text[24];
     sigset_t none;
-    bool limited = setup->kill_at.boot_ns != NEVER_NS;
+    bool limited = setup->is_late != NULL;
     if (limited && !setup->allow_setuid && geteuid() != 0) {
         (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); /* we could not kill a setuid program */
     }
@@ -83,7 +83,7 @@ static void run_child(const struct children_setup *setup, pid_t parent) {
     (void)signal(SIGTTOU, SIG_DFL);
     (void)sigemptyset(&none);
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
-    if (gavel_left_ns(setup->kill_at) <= 0) {
+    if (limited && setup->is_late(setup->context)) {
         (void)raise(SIGKILL); /* we were stopped for too long after the fork */
     }
     (void)execvp(setup->argv[0], setup->argv);

@@ -32,9 +32,10 @@ struct children_setup {
     const char *name; /* starts each message */
     char *const *argv;
     uint64_t token; /* for GAVEL_TOKEN */
-    /* If the new process only gets to run then or later, it kills itself instead of executing the
-     * command. With NEVER_NS it is never killed, and outlives us. */
-    struct gavel_instant kill_at;
+    /* Called in the new process. On true, that kills itself instead of executing the command. With
+     * NULL it is never killed, and outlives us. */
+    bool (*is_late)(void *context);
+    void *context;
     bool allow_setuid;
     const int *fuse; /* is aimed at the command */
 };

@@ -88,7 +88,7 @@ void command_extend_shutdown(struct command *command, const struct gavel_line *l
 int64_t command_arm(struct command *command) {
     const struct command_run *run = &command->run;
     if (!run->running) {
-        return NEVER_NS;
+        return guard_is_sweeping(&command->guard) ? gavel_deadline_ns(KILL_RETRY_NS) : NEVER_NS;
     }
     guard_kill_at(&command->guard, kill_at(command));
     int64_t due_ns = min_i64(kill_ns(command), min_i64(run->limit_ns, run->terminate_ns));
@@ -123,8 +123,12 @@ bool command_prepare(struct command *command) {
 
 bool command_can_start(const struct command *command) {
     assert(command->rules.leased);
-    return !command_runs(command) &&
+    return !command_runs(command) && !guard_is_sweeping(&command->guard) &&
            lease_left_ns(command) > command->lease.grace_ns + KILL_BEFORE_NS;
+}
+
+static bool is_late(void *guard) {
+    return guard_claim_kill(guard);
 }
 
 bool command_start(struct command *command, uint64_t token) {
@@ -137,11 +141,13 @@ bool command_start(struct command *command, uint64_t token) {
         run->limit_ns = gavel_deadline_ns(rules->max_time_ns);
         run->limit_kill_ns = run->limit_ns + min_i64(rules->max_time_ns, LIMIT_GRACE_MAX_NS);
     }
+    (void)guard_has_killed(&command->guard); /* that was the last run */
     guard_kill_at(&command->guard, kill_at(command));
     struct children_setup setup = {.name = rules->name,
                                    .argv = rules->argv,
                                    .token = token,
-                                   .kill_at = rules->leased ? kill_at(command) : never,
+                                   .is_late = rules->leased ? is_late : NULL,
+                                   .context = &command->guard,
                                    .allow_setuid = rules->allow_setuid,
                                    .fuse = command->guard.fuse};
     run->running = children_start(&command->children, &setup);

@@ -29,6 +29,7 @@ struct guard_shared {
     _Atomic int64_t real_ns;
     _Atomic pid_t supervisor; /* 0: it has not started, or the reaper has seen it end */
     atomic_bool killed;
+    atomic_bool sweeping; /* the guard may be killing all descendants of the supervisor */
     atomic_bool spares;
     atomic_bool store_failed;
 };
@@ -46,6 +47,16 @@ struct watch {
     int attachment;    /* copy of its descriptor; -1: none */
     int kill_retry_ms; /* until the next SIGKILL; 0: none was sent */
 };
+
+/* Records a kill if the deadline has passed, so the caller must kill then. */
+static bool claim_kill(struct guard_shared *shared) {
+    struct gavel_instant when = {atomic_load(&shared->boot_ns), atomic_load(&shared->real_ns)};
+    bool due = when.boot_ns != NEVER_NS && gavel_left_ns(when) <= 0;
+    if (due) {
+        atomic_store(&shared->killed, true);
+    }
+    return due;
+}
 
 /* --- called by the supervisor --------------------------------------------------------------- */
 
@@ -73,6 +84,14 @@ void guard_report_store_failure(struct guard *guard) {
 
 bool guard_has_killed(struct guard *guard) {
     return atomic_exchange(&guard->shared->killed, false);
+}
+
+bool guard_is_sweeping(const struct guard *guard) {
+    return atomic_load(&guard->shared->sweeping);
+}
+
+bool guard_claim_kill(struct guard *guard) {
+    return claim_kill(guard->shared);
 }
 
 int guard_signal(struct guard *guard) {
@@ -141,8 +160,13 @@ static int enforce_deadline(struct watch *watch) {
         int64_t left_ms = (left_ns + NS_PER_MS - 1) / NS_PER_MS;
         return left_ms < SLEEP_MAX_MS ? (int)left_ms : SLEEP_MAX_MS;
     }
-    atomic_store(&shared->killed, true);
-    children_kill_below(supervisor);
+    /* The supervisor clears the deadline and then reads this flag, and we do the reverse. So either
+     * we see that the run is over, or it waits for us before it starts the next one. */
+    atomic_store(&shared->sweeping, true);
+    if (claim_kill(shared)) {
+        children_kill_below(supervisor);
+    }
+    atomic_store(&shared->sweeping, false);
     watch->kill_retry_ms = watch->kill_retry_ms == 0 ? KILL_RETRY_MS : watch->kill_retry_ms * 2;
     watch->kill_retry_ms =
         watch->kill_retry_ms < KILL_RETRY_MAX_MS ? watch->kill_retry_ms : KILL_RETRY_MAX_MS;
@@ -311,6 +335,7 @@ bool guard_start(struct guard *guard, const char *name) {
     atomic_init(&shared->real_ns, NEVER_NS);
     atomic_init(&shared->supervisor, 0);
     atomic_init(&shared->killed, false);
+    atomic_init(&shared->sweeping, false);
     atomic_init(&shared->spares, false);
     atomic_init(&shared->store_failed, false);
     terminal_open(name);

@@ -59,6 +59,13 @@ void guard_report_store_failure(struct guard *guard);
 /* Whether the guard has killed the command since the last call. */
 bool guard_has_killed(struct guard *guard);
 
+/* Whether it is still killing the last run, and so would kill a new command too. */
+bool guard_is_sweeping(const struct guard *guard);
+
+/* For a new process, just before it executes the command. Returns true if the deadline has passed.
+ * The process must then kill itself, which counts for guard_has_killed(). */
+bool guard_claim_kill(struct guard *guard);
+
 /* Returns the next signal received by the guard, 0 if there is none, or GUARD_GONE. */
 int guard_signal(struct guard *guard);
 

@@ -10,13 +10,17 @@ import socket
 import subprocess
 import sys
 import time
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
+from e2e.replicas import Closing
 from kit.clock import MS, boottime_ns, wait_stopped, wait_until
+from kit.daemon import Daemon
 from kit.gavel_exec import CHILD, Exec, Writes, children_of, is_running
 from kit.relay import Relay
-from kit.sidecar import GAVELCTL, LONG, clean_env
+from kit.sidecar import GAVELCTL, LONG, Sidecar, clean_env
 from kit.violation import must_stop
 
 pytestmark = pytest.mark.quick
@@ -93,6 +97,71 @@ def test_frozen_guard(two):
         gavel_exec.process.send_signal(signal.SIGCONT)
     wait_for_the_other_command(beats, old, "kill of the supervisor")
     assert gavel_exec.wait() == 125
+
+
+@pytest.fixture
+def stall_at(folder: str, closing: Closing) -> Callable[..., Daemon]:
+    """stall_at(pod, call, *options) runs exec under strace, which stops a process after its first such system call."""
+    if not shutil.which("strace") or subprocess.run(["strace", "-o", os.devnull, "true"], check=False).returncode != 0:
+        pytest.skip("strace is not permitted")
+
+    def run(pod: Sidecar, call: str, *options: str) -> Daemon:
+        return closing(Daemon(
+            ["strace", "-D", *options, "-o", folder + "/trace", f"--trace={call}",
+             f"--inject={call}:signal=STOP:when=1", GAVELCTL, "exec", "--socket", pod.socket_path, "--",
+             "sh", "-c", "echo $$; exec sleep 600"],
+            folder + "/pids", env=clean_env({"ASAN_OPTIONS": "detect_leaks=0"})))
+    return run
+
+
+def wait_stalled(folder: str) -> None:
+    wait_until(lambda: os.path.exists(folder + "/trace") and "stopped by SIGSTOP" in Path(folder, "trace").read_text(),
+               20, "strace stops the process")
+
+
+def wait_renewals(pod: Sidecar, guard: Daemon) -> None:
+    """Waits until the sidecar has led for longer than one lease of 1 s."""
+    until_ns = pod.wait_leader().deadline + 1000 * MS
+    wait_until(lambda: pod.check().deadline > until_ns or not guard.running, 20, "it leads on", poll=0.05)
+    guard.assert_running()
+
+
+@pytest.mark.full
+def test_a_guard_that_stalls_while_it_kills_spares_the_next_command(start: Callable[..., Sidecar], folder: str,
+                                                                    stall_at: Callable[..., Daemon]) -> None:
+    pod = start("pod-a", "--ttl", "1s", "--mode", "efficiency")
+    guard = stall_at(pod, "kill")
+    first = int(wait_until(guard.log, 20).split()[0])
+    (supervisor,) = children_of(guard.process.pid)
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        wait_stalled(folder)
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
+    wait_until(lambda: first not in children_of(supervisor), 20)
+    wait_renewals(pod, guard)
+    guard.thaw()
+    wait_renewals(pod, guard)
+    assert any(map(is_running, children_of(supervisor)))
+
+
+@pytest.mark.full
+def test_a_command_that_stalls_before_it_starts_is_no_crash(start: Callable[..., Sidecar], folder: str,
+                                                            stall_at: Callable[..., Daemon]) -> None:
+    """The deadline that it was started with passes meanwhile."""
+    pod = start("pod-a", "--ttl", "1s", "--mode", "efficiency")
+    guard = stall_at(pod, "getppid", "--follow-forks")
+    wait_stalled(folder)
+    (supervisor,) = children_of(guard.process.pid)
+    wait_renewals(pod, guard)
+
+    def has_started() -> bool:
+        guard.assert_running()
+        for child in children_of(supervisor):
+            os.kill(child, signal.SIGCONT)
+        return bool(guard.log())
+    wait_until(has_started, 20, "the command runs")
+    assert guard.log().split()[0].isdigit()
 
 
 def test_command_that_got_sigterm_is_killed_and_restarted(start, redis, folder, closing):
