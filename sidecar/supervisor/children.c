@@ -141,6 +141,22 @@ void children_signal_group(const struct children *children, int number) {
     }
 }
 
+void children_pass_request(struct children *children, int number) {
+    assert(number == SIGTTIN || number == SIGTTOU);
+    if (children->main != 0) {
+        children->resumes = true;
+        (void)kill(children->main, number);
+    }
+}
+
+static void handle_stop(struct children *children, pid_t child, int number) {
+    if (child == children->main && children->resumes && (number == SIGTTIN || number == SIGTTOU)) {
+        children->resumes = false;
+        (void)kill(child, SIGCONT);
+    }
+    terminal_child_stopped(number);
+}
+
 /* Processes found and killed so far. The first one is the root, which is spared. */
 struct found {
     pid_t processes[FOUND_MAX];
@@ -341,7 +357,7 @@ bool children_reap(struct children *children) {
     pid_t ended;
     while ((ended = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
         if (WIFSTOPPED(status)) {
-            terminal_child_stopped(WSTOPSIG(status));
+            handle_stop(children, ended, WSTOPSIG(status));
             continue;
         }
         terminal_child_ended(ended);

@@ -18,6 +18,7 @@ struct children {
     int status;    /* exit status of the command as in a shell, once it has ended */
     int signal;    /* signal that ended it; 0: none */
     size_t killed; /* orphans that died of SIGKILL */
+    bool resumes;  /* if the command is stopped, continue it */
 };
 
 /* From now on, this process adopts its orphaned descendants. Returns false and sets errno on
@@ -45,6 +46,10 @@ struct children_setup {
 bool children_start(struct children *children, const struct children_setup *setup);
 
 void children_signal_group(const struct children *children, int number);
+
+/* Passes on SIGTTIN or SIGTTOU, which Sidekiq and gunicorn take as requests. They stop any process
+ * without a handler, so only the command itself gets them, and it is continued if it stops. */
+void children_pass_request(struct children *children, int number);
 
 /* Sends a signal once to each descendant of this process, but to those in the command's process
  * group only `with_group`. Returns the number of all descendants. */

@@ -214,6 +214,10 @@ static void request_shutdown(struct command *command) {
 void command_forward(struct command *command, int number) {
     struct command_run *run = &command->run;
     assert(run->running);
+    if (number == SIGTTIN || number == SIGTTOU) {
+        children_pass_request(&command->children, number);
+        return;
+    }
     if (number == SIGQUIT && run->ended_ns == 0) {
         /* It stops php-fpm, but Java only prints its threads. reap() sees which it was. */
         run->quit_until_ns = gavel_deadline_ns(QUIT_WINDOW_NS);

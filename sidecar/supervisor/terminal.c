@@ -220,7 +220,7 @@ void terminal_abandon(void) {
 bool terminal_takes_signal(int number, bool typed) {
     bool wanted = number == SIGTTIN || number == SIGTTOU; /* by another process of our group */
     if (shared == NULL) {
-        return wanted;
+        return wanted && typed;
     }
     if (wanted && (give_back() || tcgetpgrp(tty) == callers_group)) {
         continue_group(callers_group);

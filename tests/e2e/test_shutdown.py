@@ -18,7 +18,7 @@ import pytest
 from e2e.crew import PATIENCE_S, ctl
 from e2e.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
-from kit.gavel_exec import Exec, is_running
+from kit.gavel_exec import Exec, children_of, is_running
 from kit.readme import framework
 from kit.redis_server import Redis
 from kit.sidecar import GAVELCTL, Sidecar, clean_env
@@ -258,6 +258,23 @@ def test_a_thread_dump_is_no_shutdown(host: Host) -> None:
     time.sleep(2.1)  # an earlier end counts as caused by SIGQUIT
     command.process.send_signal(signal.SIGUSR2)
     assert command.wait() == 0 and "ended 1 process that the command had left running" in command.error
+
+
+@pytest.mark.parametrize("verb", OPTIONS)
+@pytest.mark.parametrize("name, has_handler", [("TTIN", True), ("TTOU", True), ("TTIN", False)])
+def test_job_control_signals_stop_nothing_without_a_terminal(verb: str, name: str, has_handler: bool,
+                                                             host: Host) -> None:
+    """Sidekiq prints its threads at SIGTTIN, and gunicorn changes its number of workers."""
+    trap = f"trap 'echo got >>log' {name if has_handler else 'CONT'}"
+    script = f"{PYTHON} 0 & {trap}; until wait $!; do :; done"
+    command = host.closing(Exec(host.pod.socket_path, "sh", "-c", script, options=OPTIONS[verb], verb=verb,
+                                cwd=host.folder, start_new_session=True))
+    host.wait_logged("working")
+    command.process.send_signal(signal.Signals["SIG" + name])
+    host.wait_logged("got")
+    (shell,) = children_of(command.supervisor())
+    os.kill(children_of(shell)[0], signal.SIGTERM)
+    assert command.wait() == 0 and host.log() == ["working", "got", "SIGTERM", "finished"]
 
 
 @pytest.mark.quick
