@@ -1,6 +1,7 @@
 /* Runs a command only while this replica leads. */
 #include "base/hint.h"
 #include "base/minmax.h"
+#include "base/notify.h"
 #include "base/released.h"
 #include "cli/cli.h"
 #include "cli/request.h"
@@ -21,9 +22,30 @@ struct exec {
     bool attached;                /* received "ok" */
     int64_t attach_ns;            /* the next attempt to attach; NEVER_NS: none */
     int64_t beat_every_ns;
-    int64_t beat_ns;  /* NEVER_NS: the sidecar expects no beats */
-    uint64_t revoked; /* token to confirm with "done"; 0: none */
+    int64_t beat_ns;   /* NEVER_NS: the sidecar expects no beats */
+    uint64_t revoked;  /* token to confirm with "done"; 0: none */
+    int64_t notify_ns; /* the next message to systemd; NEVER_NS: none */
 };
+
+/* --- systemd ---------------------------------------------------------------------------------- */
+
+/* A standby has no command that could report to systemd, so exec does that itself. */
+static struct notify service_manager;
+
+/* Runs in the guard, because systemd listens to the unit's main process. */
+static void send_notification(void) {
+    static bool is_ready;
+    notify_send(&service_manager, is_ready ? "WATCHDOG=1" : "READY=1");
+    is_ready = true;
+}
+
+static void notify_if_due(struct exec *exec, int64_t now_ns) {
+    int64_t every_ns = service_manager.watchdog_ns;
+    if (now_ns >= exec->notify_ns) {
+        exec->notify_ns = every_ns > 0 ? now_ns + every_ns : NEVER_NS;
+        guard_beat(&exec->supervisor.command.guard);
+    }
+}
 
 /* --- The attachment --------------------------------------------------------------------------- */
 
@@ -229,7 +251,8 @@ static int64_t step(struct supervisor *supervisor) {
         exec->beat_ns = now_ns + exec->beat_every_ns;
         gavel_send(fd, "beat");
     }
-    return min_i64(exec->attach_ns, exec->beat_ns);
+    notify_if_due(exec, now_ns);
+    return min_i64(min_i64(exec->attach_ns, exec->beat_ns), exec->notify_ns);
 }
 
 /* clang-format off */
@@ -280,9 +303,13 @@ int cli_exec(int argc, char **argv) {
     if (!arguments_parse(&arguments, argc, argv, &status)) {
         return status;
     }
+    notify_init(&service_manager);
     struct exec exec = {
-        .supervisor = {.ops = &ops, .arguments = &arguments, .command.rules.leased = true},
+        .supervisor = {.ops = &ops,
+                       .arguments = &arguments,
+                       .command = {.rules.leased = true, .guard.on_beat = send_notification}},
         .attach_ns = NEVER_NS,
-        .beat_ns = NEVER_NS};
+        .beat_ns = NEVER_NS,
+        .notify_ns = service_manager.fd >= 0 ? 0 : NEVER_NS};
     return supervise(&exec.supervisor);
 }

@@ -154,7 +154,7 @@ static _Noreturn void run_sidecar(struct private_config *loaded, enum private_us
     streams_list_inherited();
     ignore_signals();
     (void)prctl(PR_SET_NAME, "gavel-sidecar", 0, 0, 0);
-    (void)unsetenv("NOTIFY_SOCKET"); /* that is for CMD */
+    (void)unsetenv("NOTIFY_SOCKET"); /* that is for exec and CMD */
     start_log(loaded);
     sidecar.identity = private_identity_take_over();
     int status = sidecar_run(&loaded->config, &owner);

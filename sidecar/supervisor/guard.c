@@ -32,6 +32,7 @@ struct guard_shared {
     atomic_bool sweeping; /* the guard may be killing all descendants of the supervisor */
     atomic_bool spares;
     atomic_bool store_failed;
+    atomic_bool beat;
 };
 
 /* State of the guard, and of the reaper. */
@@ -40,6 +41,7 @@ struct watch {
     bool has_reaper;
     const char *name;
     void (*on_end)(bool store_failed);
+    void (*on_beat)(void);
     struct guard_shared *shared;
     int signals; /* signalfd */
     int channel; /* -1: the supervisor has closed it */
@@ -80,6 +82,13 @@ void guard_spare(struct guard *guard) {
 
 void guard_report_store_failure(struct guard *guard) {
     atomic_store(&guard->shared->store_failed, true);
+}
+
+void guard_beat(struct guard *guard) {
+    assert(guard->on_beat != NULL);
+    if (!atomic_exchange(&guard->shared->beat, true)) {
+        (void)descriptor_send(guard->channel, -1);
+    }
 }
 
 bool guard_has_killed(struct guard *guard) {
@@ -262,6 +271,9 @@ static _Noreturn void run_guard(struct watch *watch) {
     for (;;) {
         forward_signals(watch);
         receive_descriptors(watch);
+        if (atomic_exchange(&watch->shared->beat, false)) {
+            watch->on_beat();
+        }
         (void)children_reap(&watch->tree);
         if (watch->tree.main == 0 && watch->has_reaper) {
             follow_reaper(watch);
@@ -338,12 +350,14 @@ bool guard_start(struct guard *guard, const char *name) {
     atomic_init(&shared->sweeping, false);
     atomic_init(&shared->spares, false);
     atomic_init(&shared->store_failed, false);
+    atomic_init(&shared->beat, false);
     terminal_open(name);
     (void)fflush(NULL);
     guard->process = getpid();
     struct watch watch = {.has_reaper = children_exist(),
                           .name = name,
                           .on_end = guard->on_end,
+                          .on_beat = guard->on_beat,
                           .shared = shared,
                           .signals = signals,
                           .channel = ends[1],

@@ -30,6 +30,8 @@ struct guard {
     /* Set this before the start, or leave it NULL. The guard calls it when the command has ended,
      * before it closes the connection. For `store_failed`, see guard_report_store_failure(). */
     void (*on_end)(bool store_failed);
+    /* The same. The guard calls it soon after guard_beat(). */
+    void (*on_beat)(void);
     pid_t process;
     int channel; /* messages; closed when the guard ends */
     struct guard_shared *shared;
@@ -55,6 +57,9 @@ void guard_spare(struct guard *guard);
 
 /* The supervisor is about to exit because of the store, so waiting for a release is pointless. */
 void guard_report_store_failure(struct guard *guard);
+
+/* Makes the guard call on_beat, which shows that both processes run. */
+void guard_beat(struct guard *guard);
 
 /* Whether the guard has killed the command since the last call. */
 bool guard_has_killed(struct guard *guard);
