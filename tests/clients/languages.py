@@ -9,7 +9,8 @@
                  job undecided WHY (after $JOB_TIMEOUT_MS)
     schedule  -> called true|false, after a call of a job in each second; each run appends the second
                  in which it was due, and its token, to the file $RUNS
-    finish    -> stopped N NS when work returns; returned when run() returns
+    finish    -> stopped N NS when work returns; returned when run() returns; refused when it fails, as
+                 the work does with FAILS=1
 
 With THROWS=1, callbacks and the logger fail; with SLOW=1, callbacks are slow; with EXITS=1, work ends its
 thread. JOB_NAME names the job, and JOB_OPTIONS=1 adds overlap and overdue-after.

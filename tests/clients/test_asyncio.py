@@ -138,6 +138,25 @@ async def test_an_error_ends_run(fake: FakeSidecar, gavel: client.AsyncGavel) ->
 
 
 @in_loop
+async def test_an_error_of_cancelled_work_is_only_logged(fake: FakeSidecar, gavel: client.AsyncGavel,
+                                                         caplog: pytest.LogCaptureFixture) -> None:
+    async def work(leadership: client.Leadership) -> str:
+        if leadership.token == 8:
+            return "second call"
+        fake.attached[-1].sendall(b"revoke 7 60000\n")
+        try:
+            return await asyncio.Future()
+        finally:
+            raise ConnectionError("the cleanup has failed")
+    run = asyncio.create_task(gavel.run(work))
+    await grant(fake, 7)
+    await until(lambda: b"done 7\n" in fake.received or run.done())
+    await grant(fake, 8)
+    assert await run == "second call"
+    assert "ConnectionError: the cleanup has failed" in caplog.text
+
+
+@in_loop
 async def test_on_revoke_is_awaited(fake: FakeSidecar, gavel: client.AsyncGavel) -> None:
     stopped = asyncio.Event()
     gavel.attach(lambda token: stopped.wait())

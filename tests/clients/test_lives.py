@@ -1,6 +1,7 @@
 """How run() starts and ends: one at a time, and never longer than its attachment."""
 
 import os
+import re
 import socket
 from collections.abc import Callable
 
@@ -102,6 +103,25 @@ def test_a_forked_child_that_returns_from_work_leaves_run(attached):  # noqa: F8
     assert b"done 7\n" not in client.fake.received and not client.disconnected()
     client.program.send("finish")
     client.program.wait_for("returned")
+
+
+def test_only_an_error_of_work_that_was_not_cancelled_ends_run(attached: Start) -> None:  # noqa: F811
+    for client in attached("run", env={"FAILS": "1"}):
+        program = client.program
+        program.expected_errors = ("",)  # the stack trace
+        client.lease(7)
+        program.wait_for("started", "7")
+        client.revoke(7)
+        program.wait_for("cancelled", "7")
+        program.send("finish")
+        client.wait_received(b"done 7\n")
+        client.lease(8)
+        program.wait_for("started", "8")
+        program.send("finish")
+        program.wait_for("returned" if client.language == "c" else "refused")
+        if client.language != "c":
+            wait_until(lambda: re.search("gavel ignores an error of cancelled work: .*as the test wants",
+                                         " ".join(map(" ".join, program.errors))), 20, f"{client.language} logs it")
 
 
 def test_work_that_ends_its_thread(attached: Start) -> None:  # noqa: F811

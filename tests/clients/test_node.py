@@ -1,10 +1,12 @@
 """Cases only for the Node client, whose clock is a file."""
 
 import os
+import re
 import resource
 import signal
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -51,6 +53,27 @@ def test_a_pause_between_two_clocks_loses_no_lock(start) -> None:
     pod = start("pod-a", "--ttl", "10s", "--mode", "efficiency")
     subprocess.run(["node", os.path.join(PROGRAMS, "slow_clock.mjs"), pod.socket_path],
                    env=clean_env({"GAVEL_CLIENTS": CLIENTS}), check=True, timeout=60)
+
+
+def find_codes(pattern: str, path: str) -> set[str]:
+    """The quoted words in the pattern's group. It must match somewhere."""
+    parts = re.findall(pattern, Path(CLIENTS, path).read_text(), re.MULTILINE | re.DOTALL)
+    assert parts, f"{path} has no {pattern}"
+    return set(re.findall(r"""['"]([a-z]+(?:-[a-z]+)*)['"]""", " ".join(parts)))
+
+
+def test_the_types_have_exactly_the_codes_that_can_occur() -> None:
+    (table,) = re.findall(r"^const PROBLEMS = \{.*?^\}", Path(CLIENTS, "node/gavel.mjs").read_text(),
+                          re.MULTILINE | re.DOTALL)
+    problems = set(re.findall(r"^  '?([a-z-]+)'?: ", table, re.MULTILINE))
+    assert find_codes(r"interface Problem \{(.*?)/\*\*", "node/gavel.d.mts") == problems
+
+    own = find_codes(r"(?:new LockError\([\w.()]+, |super\(name, |\[code, why\] = \[)('.*?')", "node/gavel.mjs")
+    of_elections = {"unknown-election", "name-needed", "not-ready", "other-clock"}
+    of_sidecar = find_codes(r'\[CALL_CAUSE_\w+\] = \{(".*?")', "../locks/locks.c")
+    only_in_wait_or_lost = {"table-new", "expired", "broken", "forgotten"}
+    assert find_codes(r"type LockCode =(.*?)\n\n", "node/gavel.d.mts") == (
+        own | (problems - of_elections) | (of_sidecar - only_in_wait_or_lost))
 
 
 def run_script(script: str, *arguments: str, module: str = "gavel.mjs") -> str:

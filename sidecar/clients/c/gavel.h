@@ -130,7 +130,8 @@ void gavel_detach(struct gavel *gavel);
  *
  * Work is cancelled between ttl/10 and ttl/5 before leadership ends and must return soon after
  * that, because it cannot be killed (`gavelctl exec` can kill). If it returns without being
- * cancelled, leadership is given up and gavel_run() returns its result.
+ * cancelled, leadership is given up and gavel_run() returns its result. The result of cancelled
+ * work is dropped, so the work must log its own errors.
  *
  * Returns -1 with errno if it cannot start (EBUSY: another gavel_run() has not ended yet), or after
  * gavel_stop() or gavel_detach() (ECANCELED).

@@ -1672,7 +1672,7 @@ func (g *Gavel) Detach() {
 // Run attaches, and calls work each time this replica becomes leader. The context passed to work is
 // cancelled a tenth to a fifth of the ttl before the lease ends. Work must return soon after that,
 // because it cannot be killed (`gavelctl exec` can do that). When work returns on its own, leadership
-// is released, and Run returns its error.
+// is released, and Run returns its error. An error of cancelled work is only logged, and Run goes on.
 //
 // When ctx is done, the work is cancelled and Run returns. It fails with ErrRuns while another Run is
 // active, and with a *Problem if this is not Linux.
@@ -1719,6 +1719,9 @@ func (g *Gavel) Run(ctx context.Context, work func(ctx context.Context, token ui
 			return err
 		}
 		g.workStopped(current)
+		if err != nil && !errors.Is(err, context.Canceled) && !errors.Is(err, ErrNotLeader) {
+			log.Print("gavel ignores an error of cancelled work: ", err)
+		}
 	}
 }
 

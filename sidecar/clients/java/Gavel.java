@@ -355,8 +355,12 @@ public class Gavel implements Closeable {
     }
 
     private static void warn(String text) {
+        warn(text, null);
+    }
+
+    private static void warn(String text, Throwable cause) {
         try {
-            System.getLogger("gavel").log(System.Logger.Level.WARNING, text);
+            System.getLogger("gavel").log(System.Logger.Level.WARNING, text, cause);
         } catch (RuntimeException | Error e) { // of the application's log handler
             reportError(e);
         }
@@ -1501,7 +1505,7 @@ public class Gavel implements Closeable {
      * <p>Work is cancelled a tenth to a fifth of the ttl before the lease ends: its thread is
      * interrupted, and leadership.cancelled() returns true. It must return soon after that, because
      * it cannot be killed ({@code gavelctl exec} can do that). When it returns on its own,
-     * leadership is released.
+     * leadership is released. An exception of cancelled work is only logged, and run() goes on.
      *
      * @throws IllegalStateException while another run() is active
      * @throws UnsupportedOperationException on other systems than Linux
@@ -1513,15 +1517,18 @@ public class Gavel implements Closeable {
         beginRun();
         try {
             for (Leadership current = waitToLead(); current != null; current = waitToLead()) {
+                Exception failure = null;
                 try {
                     work.run(current);
-                } catch (NotLeader | InterruptedException e) {
+                } catch (Exception e) {
                     if (!current.cancelled()) {
                         throw e;
                     }
+                    failure = e;
                 }
                 boolean cancelled = current.cancelled();
-                workStopped(current);
+                workStopped(current); // clears the interrupt, which could break a log handler
+                warnOfCancelledWork(failure);
                 if (!cancelled) {
                     return;
                 }
@@ -1530,6 +1537,13 @@ public class Gavel implements Closeable {
             if (endRun()) {
                 detach();
             }
+        }
+    }
+
+    /** Each library has its own exception for an interrupted call, so we can't tell those from real failures. */
+    private static void warnOfCancelledWork(Exception e) {
+        if (e != null && !(e instanceof NotLeader || e instanceof InterruptedException)) {
+            warn("gavel ignores an error of cancelled work: " + e, e);
         }
     }
 

@@ -10,7 +10,7 @@ export class Undecided extends Error {
 
 export type LockCode = 'busy' | 'lost' | 'closed' | 'too-old' | 'bad-request' | 'other-slots' | 'too-many'
   | 'no-socket' | 'no-permission' | 'several-sockets' | 'no-reply' | 'shutting-down'
-  | 'store-unavailable' | 'store-refused' | 'unsupported' | 'needs-linux'
+  | 'store-unavailable' | 'store-refused' | 'unsupported' | 'needs-linux' | 'already-held'
 
 /** A call of lock() has failed. Unless this is a LockLost, the work has not started. */
 export class LockError extends Error {
@@ -149,7 +149,8 @@ export class Gavel {
 
   /**
    * Attaches, and calls work each time this replica becomes leader. Resolves to the result of work that
-   * returns on its own, or to undefined after detach() or close(). Rejects on other systems than Linux.
+   * returns on its own, or to undefined after detach() or close(). An error of cancelled work only causes a
+   * warning. Rejects with any other error of the work, and on other systems than Linux.
    */
   run<T> (work: (leadership: Leadership) => T | PromiseLike<T>): Promise<T | undefined>
 }

@@ -28,6 +28,7 @@ import { connect, Socket } from 'node:net'
 import { userInfo } from 'node:os'
 import { dirname, isAbsolute } from 'node:path'
 import { setImmediate } from 'node:timers' // tests often replace the global one
+import { inspect } from 'node:util'
 import { Worker } from 'node:worker_threads'
 
 const RETRY_MS = 100 // between attempts to reach the sidecar
@@ -567,6 +568,15 @@ class LockCall {
 
 function warnOfWait (what, why) {
   process.emitWarning(`gavel waits for ${what}: ${why}`, { type: 'GavelWarning', code: 'waits' })
+}
+
+/** Each library has its own error for a cancelled call, so we can't tell those from real failures. */
+function warnOfCancelledWork (error) {
+  if (error instanceof NotLeader || error?.name === 'AbortError') return
+  // Not the whole error: that of an HTTP client may contain the request's credentials.
+  const text = typeof error?.stack === 'string' ? error.stack : inspect(error, { depth: 0 })
+  process.emitWarning(`gavel ignores an error of cancelled work: ${text}`,
+    { type: 'GavelWarning', code: 'work-failed' })
 }
 
 /** Whether the command that has set LOCKS_HELD_BY_GAVEL is an ancestor. at(1) and pm2 pass the variable to others. */
@@ -1253,7 +1263,8 @@ export class Gavel {
    * The signal is aborted a tenth to a fifth of the ttl before the lease ends. Work must return soon
    * after that, because it cannot be killed (`gavelctl exec` can do that). Call require() before each
    * effect: it returns the token, or throws NotLeader once the work is cancelled. When work returns on
-   * its own, leadership is released, and run() resolves to the result.
+   * its own, leadership is released, and run() resolves to the result. An error of cancelled work only
+   * causes a warning, and run() goes on.
    *
    * Rejects while another run() is active, and on other systems than Linux.
    */
@@ -1277,7 +1288,9 @@ export class Gavel {
         try {
           result = await work({ token: leadership.token, signal, require })
         } catch (error) {
-          if (!signal.aborted || !(error instanceof NotLeader || error?.name === 'AbortError')) throw error
+          this.#cancelIfDue()
+          if (!signal.aborted) throw error
+          warnOfCancelledWork(error)
         }
         this.#cancelIfDue()
         if (!signal.aborted) return result

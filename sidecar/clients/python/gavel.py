@@ -643,11 +643,17 @@ def _report_error(error: BaseException) -> None:
         pass
 
 
-def _warn(message: str, *arguments: object) -> None:
+def _warn(message: str, *arguments: object, error: Exception | None = None) -> None:
     try:
-        _log.warning(message, *arguments)
+        _log.warning(message, *arguments, exc_info=error)
     except Exception as failure:  # of the application's handler or filter
         _report_error(failure)
+
+
+def _warn_of_cancelled_work(error: Exception) -> None:
+    """Each library has its own error for a cancelled call, so we can't tell those from real failures."""
+    if not isinstance(error, NotLeader):
+        _warn("gavel ignores an error of cancelled work: %r", error, error=error)
 
 
 def _exit_status(error: object) -> int:
@@ -1501,8 +1507,9 @@ class Gavel:
 
         Work must check leadership.cancelled() and return soon after it is True, because it cannot be
         killed (`gavelctl exec` can do that). When work returns on its own or raises an exception,
-        leadership is released, and run() returns the result or raises the exception. detach() and
-        close() end run(), which then returns None.
+        leadership is released, and run() returns the result or raises the exception. If work was
+        cancelled, its exception is only logged, and run() goes on. detach() and close() end run(), which
+        then returns None.
 
         Raises RuntimeError if a thread cannot be started, while another run() is active, or if this is not Linux.
         """
@@ -1514,9 +1521,10 @@ class Gavel:
                     return None
                 try:
                     result = _refuse_coroutine(work(leadership))
-                except NotLeader:
+                except Exception as error:
                     if not leadership.cancelled():
                         raise
+                    _warn_of_cancelled_work(error)
                 cancelled = leadership.cancelled()
                 self._work_stopped()
                 if not cancelled:
@@ -1908,8 +1916,12 @@ class AsyncGavel:
                 task = asyncio.ensure_future(work(leadership))
                 if await self._supervise(task, leadership, changed):
                     return task.result()
-                with contextlib.suppress(NotLeader, asyncio.CancelledError):
+                try:
                     task.result()
+                except asyncio.CancelledError:
+                    pass
+                except Exception as error:
+                    _warn_of_cancelled_work(error)
                 gavel._work_stopped()
             return None
         finally:

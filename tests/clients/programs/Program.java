@@ -108,6 +108,9 @@ public final class Program {
             FINISH.acquireUninterruptibly();
         }
         say("stopped", leadership.token(), nowNs());
+        if (System.getenv("FAILS") != null) {
+            throw new IllegalStateException("as the test wants");
+        }
     }
 
     public static void main(String[] arguments) throws Exception {

@@ -73,6 +73,9 @@ func work(ctx context.Context, token uint64) error {
 	case <-finish:
 	}
 	fmt.Println("stopped", token, nowNs())
+	if os.Getenv("FAILS") != "" {
+		return errFails
+	}
 	return nil
 }
 

@@ -28,6 +28,7 @@ async function work ({ token, signal }) {
   await finish.promise
   renew()
   say('stopped', token, nowNs())
+  if (process.env.FAILS) throw new RangeError('as the test wants')
   return 'returned'
 }
 

@@ -73,11 +73,16 @@ def work(leadership):
     finish.wait()
     finish.clear()
     say("stopped", leadership.token, now_ns())
+    if "FAILS" in os.environ:
+        raise ValueError("as the test wants")
 
 
 def run():
-    gavel.run(work)
-    say("returned")
+    try:
+        gavel.run(work)
+        say("returned")
+    except ValueError:
+        say("refused")
 
 
 def work_on_job(token):
