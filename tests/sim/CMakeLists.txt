@@ -2,7 +2,8 @@
 #   build/release/tests/sim/sim --hours 1
 add_library(gavel_sim STATIC
     apps.c cas_client.c cas_faults.c cas_rival.c cas_server.c
-    checks.c clocks.c faults.c host.c lasting.c legal.c model_store.c network.c past.c plan.c queue.c
+    checks.c clocks.c faults.c host.c lasting.c legal.c network.c past.c plan.c queue.c
+    model_cas.c model_seat.c model_session.c model_store.c
     members_checks.c members_faults.c members_host.c members_plan.c members_rank.c members_rest.c
     members_store.c
     readers.c resource.c scenarios.c scenarios_late.c scenarios_loss.c scenarios_notes.c

@@ -40,7 +40,6 @@ void cas_server_put(struct world *world, struct cas_record record, const char *b
 /* Goes back to an older record. Requests in flight are lost, and no watch is notified. */
 void cas_server_restore(struct world *world, const struct cas_record *backup);
 
-struct cas_condition cas_condition_of(const struct cas_record *record);
 bool cas_server_matches(const struct world *world, const struct cas_condition *condition);
 
 /* --- Faults ----------------------------------------------------------------------------------- */

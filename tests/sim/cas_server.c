@@ -5,36 +5,8 @@
 
 #include <string.h>
 
-/* Versions are opaque to the protocol. These have one letter for every four bits. */
-#define VERSION_LETTERS 4
-
-static void set_revision(struct cas_record *record, uint64_t revision) {
-    memset(record->version, 0, sizeof record->version);
-    for (int i = 0; i < VERSION_LETTERS; i++) {
-        record->version[i] = (char)('@' | (revision >> 4 * i & 15));
-    }
-}
-
-static uint64_t revision_of(const struct cas_record *record) {
-    uint64_t revision = 0;
-    for (int i = 0; i < VERSION_LETTERS; i++) {
-        revision |= (uint64_t)(record->version[i] & 15) << 4 * i;
-    }
-    return revision;
-}
-
-struct cas_condition cas_condition_of(const struct cas_record *record) {
-    uint64_t nonce = 0;
-    memcpy(&nonce, record->nonce, sizeof nonce);
-    uint64_t hash = rng_mix(rng_mix(nonce ^ record->token) ^ record->beat);
-    return (struct cas_condition){.revision = revision_of(record),
-                                  .contents = rng_mix(hash ^ record->digest) ^ record->state};
-}
-
 bool cas_server_matches(const struct world *world, const struct cas_condition *condition) {
-    struct cas_condition current = cas_condition_of(&world->cas.record);
-    return current.revision == condition->revision &&
-           (world->cas.kubernetes || current.contents == condition->contents);
+    return model_cas_matches(&world->cas.record, condition, world->cas.kubernetes);
 }
 
 static void trace_record(const struct world *world, const char *by) {
@@ -44,7 +16,7 @@ static void trace_record(const struct world *world, const char *by) {
     world_trace(world, "  store: %s by %s, nonce %02x%02x, token %llu, ttl %lld ms, version %llu",
                 states[record->state], by, record->nonce[0], record->nonce[1],
                 (unsigned long long)record->token, (long long)(record->ttl_ns / NS_PER_MS),
-                (unsigned long long)revision_of(record));
+                (unsigned long long)model_cas_revision(record));
 }
 
 /* Events may be lost, late and out of order, as they are across reconnects. */
@@ -64,9 +36,8 @@ static void notify_watches(struct world *world) {
 
 void cas_server_put(struct world *world, struct cas_record record, const char *by) {
     struct cas_server *server = &world->cas;
-    set_revision(&record, record.state == CAS_ABSENT ? 0 : ++server->revision);
     server->backups[server->backup_count++ % BACKUPS_MAX] = server->record;
-    server->record = record;
+    model_cas_put(&server->record, record, &server->revision, server->kubernetes);
     trace_record(world, by);
     notify_watches(world);
 }
@@ -74,7 +45,8 @@ void cas_server_put(struct world *world, struct cas_record record, const char *b
 void cas_server_restore(struct world *world, const struct cas_record *backup) {
     world->cas.record = *backup;
     if (!world->cas.kubernetes) {
-        world->cas.revision = revision_of(backup); /* the next ones are issued a second time */
+        world->cas.revision =
+            model_cas_revision(backup); /* the next ones are issued a second time */
     }
     world->cas.creation = (struct message){.at_ns = 0};
     queue_drop(&world->queue, MESSAGE_REQUEST);

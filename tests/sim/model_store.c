@@ -1,6 +1,8 @@
 #include "model_store.h"
 
-#include <stdio.h>
+#include "base/minmax.h"
+
+#include <assert.h>
 #include <string.h>
 
 int64_t model_store_now_us(const struct model_store *store, int64_t true_ns) {
@@ -19,6 +21,41 @@ void model_store_expire(struct model_store *store, int64_t true_ns) {
     if (store->key.present && store->key.expires_ms >= 0 && now_ms > store->key.expires_ms) {
         store->key.present = false;
     }
+}
+
+/* Names are put together by hand, because snprintf() would slow the search down. An
+ * identity has one letter for every four bits. */
+#define ID_LETTERS 4
+
+void server_id_format(struct server_id server, char text[SERVER_ID_MAX]) {
+    memset(text, 0, SERVER_ID_MAX);
+    if (server.run == 0) {
+        return;
+    }
+    text[ID_LETTERS] = ':';
+    for (int i = 0; i < ID_LETTERS; i++) {
+        text[i] = (char)('@' | (server.run >> 4 * i & 15));
+        text[ID_LETTERS + 1 + i] = (char)('@' | (server.repl >> 4 * i & 15));
+    }
+}
+
+struct server_id server_id_parse(const char text[SERVER_ID_MAX]) {
+    struct server_id server = {0, 0};
+    for (int i = 0; i < ID_LETTERS; i++) {
+        server.run |= (unsigned)(text[i] & 15) << 4 * i;
+        server.repl |= (unsigned)(text[ID_LETTERS + 1 + i] & 15) << 4 * i;
+    }
+    return server;
+}
+
+void model_store_name_server(const struct model_store *store, char text[SERVER_ID_MAX]) {
+    server_id_format(store->server, text);
+}
+
+void model_store_name_host(int host, char text[IDENTITY_MAX + 1]) {
+    assert(host >= 0 && host <= 9);
+    memcpy(text, "host-0", sizeof "host-0");
+    text[5] = (char)('0' + host);
 }
 
 static bool same_server(struct server_id a, struct server_id b) {
@@ -55,6 +92,7 @@ static uint64_t mint(struct script *script) {
     uint64_t seen = script->request->seen_token + 1;
     token = clock_ms > token ? clock_ms : token;
     token = seen > token ? seen : token;
+    token = max_u64(token, script->request->token_floor);
     script->result->minted = true;
     return token;
 }
@@ -178,7 +216,7 @@ static void notify_holder(struct script *script) {
     if (key->expires_ms >= 0) {
         reply->expires_in_ns = (key->expires_ms - script->now_us / 1000) * NS_PER_MS;
     }
-    snprintf(reply->holder, sizeof reply->holder, "host-%d", key->host);
+    model_store_name_host(key->host, reply->holder);
 }
 
 /* A follower limits a key that would outlive the ttl in its value. */
@@ -234,13 +272,6 @@ static void renew(struct script *script) {
     }
     reply->outcome = OUTCOME_YES;
     reply->token = key->token;
-}
-
-void model_store_name_server(const struct model_store *store, char text[SERVER_ID_MAX]) {
-    memset(text, 0, SERVER_ID_MAX);
-    if (store->server.run != 0) {
-        snprintf(text, SERVER_ID_MAX, "run%u:repl%u", store->server.run, store->server.repl);
-    }
 }
 
 static void release(struct script *script) {

@@ -54,6 +54,7 @@ struct lock_request {
     int64_t ttl_ns;
     int64_t wait_ns; /* W, as known to the candidate */
     uint64_t seen_token;
+    uint64_t token_floor;       /* no new token is lower */
     uint64_t token;             /* release: the grant's */
     uint64_t min_token;         /* in a quorum: minimum token, which a restored key gets as well */
     unsigned nodes;             /* in a quorum: the node list, one bit per node; 0: single server */
@@ -86,6 +87,13 @@ void model_store_apply(struct model_store *store, const struct lock_request *req
 
 /* The server's identity. */
 void model_store_name_server(const struct model_store *store, char text[SERVER_ID_MAX]);
+
+/* An identity as text, and back. Its numbers must be below 65536. */
+void server_id_format(struct server_id server, char text[SERVER_ID_MAX]);
+struct server_id server_id_parse(const char text[SERVER_ID_MAX]);
+
+/* "host-0". */
+void model_store_name_host(int host, char text[IDENTITY_MAX + 1]);
 
 /* The server's clock. */
 int64_t model_store_now_us(const struct model_store *store, int64_t true_ns);

@@ -1,8 +1,8 @@
 #ifndef GAVEL_SIM_QUEUE_H
 #define GAVEL_SIM_QUEUE_H
 
+#include "model_cas.h"
 #include "model_store.h"
-#include "store/kv/cas_lease.h"
 
 struct world;
 struct message;
@@ -24,13 +24,7 @@ enum message_type {
     MESSAGE_CALL,    /* the next step of a fault or a scenario */
 };
 
-/* What a write expects of a compare-and-swap record. */
-struct cas_condition {
-    uint64_t revision; /* 0: absent */
-    uint64_t contents; /* a hash */
-};
-
-/* A read or write of such a record, its reply, or an event of a watch. */
+/* A read or write of a compare-and-swap record, its reply, or an event of a watch. */
 struct cas_message {
     bool write, written;
     int64_t sent_ns; /* of this attempt, by the sender's BOOTTIME */

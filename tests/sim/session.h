@@ -1,6 +1,7 @@
 #ifndef GAVEL_SIM_SESSION_H
 #define GAVEL_SIM_SESSION_H
 
+#include "model_seat.h"
 #include "world.h"
 
 /*
@@ -13,29 +14,10 @@
  * The polls of followers are left out: they only repeat the NO of an earlier try.
  */
 
-enum session_stage {
-    STAGE_OVER,
-    STAGE_TRY,
-    STAGE_LOOK,
-    STAGE_PROBE,
-    STAGE_CONFIRM, /* a probe beside a write; it does not read the row */
-    STAGE_MINT,
-    STAGE_RAISE,
-    STAGE_MARK,
-    STAGE_UNLOCK,
-    STAGE_GIVE_UP, /* unlocks, and the reply is unsure */
-    STAGE_TOUCH,
-};
-
 /* --- Server ----------------------------------------------------------------------------------- */
 
 unsigned session_open(struct world *world, const struct host *host);
 bool session_is_open(const struct world *world, unsigned session);
-
-static inline bool session_is_of_row(int stage) {
-    return stage == STAGE_MINT || stage == STAGE_RAISE || stage == STAGE_MARK ||
-           stage == STAGE_TOUCH;
-}
 
 /* The arrival time of a message planned for `at_ns`. Messages of one connection stay in order, so
  * it is after `*last_ns`. */

@@ -5,8 +5,6 @@
 #include "network.h"
 #include "past.h"
 
-#include <string.h>
-
 /* Closes the connection. The server notices unless the host is cut off. */
 static void hang_up(struct world *world, struct host *host,
                     void (*end)(struct world *world, const struct message *)) {
@@ -47,39 +45,6 @@ void session_lost(struct world *world, struct host *host) {
     }
 }
 
-/* The first stage of the operation, based on what the process knows. */
-static enum session_stage first_stage(const struct host *host) {
-    const struct lock_request *request = &host->op_request;
-    const struct sim_seat *seat = &host->seat;
-    bool ours = seat->held && memcmp(seat->nonce, request->nonce, NONCE_BYTES) == 0;
-    switch (request->op) {
-    case OP_ACQUIRE:
-        if (ours && seat->minted && host->config.notes) {
-            return STAGE_TOUCH;
-        }
-        return ours ? STAGE_PROBE : !seat->held && request->take ? STAGE_TRY : STAGE_LOOK;
-    case OP_RENEW:
-        if (ours && seat->minted && request->raise_token) {
-            return STAGE_RAISE;
-        }
-        if (ours && seat->minted && request->touch) {
-            return STAGE_TOUCH;
-        }
-        return ours ? STAGE_PROBE : STAGE_LOOK;
-    case OP_RELEASE:
-        if (request->clean && request->token != 0 && request->server[0] != '\0' &&
-            (ours || !request->late)) {
-            return STAGE_MARK;
-        }
-        return ours ? STAGE_UNLOCK : STAGE_LOOK;
-    case OP_NONE:
-    case OP_RECORDS:
-    case OP_LOCKS:
-        break;
-    }
-    return STAGE_OVER;
-}
-
 /* The lease counts from this probe. */
 static void send_confirm(struct world *world, struct host *host) {
     int stage = host->op_request.stage;
@@ -118,11 +83,7 @@ static void other_election_sends(struct world *world, const struct message *mess
 
 static void send_stage(struct world *world, struct host *host, enum session_stage stage) {
     struct lock_request *request = &host->op_request;
-    request->stage = (int)stage;
-    request->session = host->seat.session;
-    if (stage == STAGE_PROBE) {
-        request->token = host->seat.minted ? host->seat.token : 0;
-    }
+    seat_prepare(&host->seat, request, stage);
     if (host->seat.silent_since_ns == 0) {
         host->seat.silent_since_ns = host_now(world, host).boot_ns;
     }
@@ -131,7 +92,7 @@ static void send_stage(struct world *world, struct host *host, enum session_stag
     if (session_is_of_row((int)stage)) {
         host->op_wrote = host_now(world, host);
     }
-    if (stage == STAGE_RAISE || stage == STAGE_TOUCH || (stage == STAGE_MINT && slow)) {
+    if (seat_needs_confirm(stage, slow)) {
         request->stage = STAGE_CONFIRM;
         if (world->plan.shared_sessions && rng_chance(&world->rng, 300)) {
             world_call(world, rng_between(&world->rng, 1, host->config.ttl_ns / 5), confirm_late,
@@ -153,7 +114,8 @@ void session_send(struct world *world, struct host *host) {
     host->op_wrote = (struct instant){0, 0};
     host->op_row = (struct lock_row){.token = 0};
     if (host->seat.session != 0) {
-        send_stage(world, host, first_stage(host));
+        send_stage(world, host,
+                   seat_first_stage(&host->seat, &host->op_request, host->config.notes));
     }
 }
 
@@ -205,9 +167,6 @@ void session_request(struct world *world, const struct message *message) {
                     ? session
                     : 0; /* whether this session holds the lock */
     back.body.reply = result.reply;
-    if (back.code == STAGE_TRY && result.reply.outcome == OUTCOME_YES) {
-        memcpy(back.body.reply.holder_nonce, message->body.request.nonce, NONCE_BYTES);
-    }
     network_reply(world, &back);
     if (request->stage == world->doomed_stage && request->stage != STAGE_OVER) {
         world->doomed_stage = STAGE_OVER;
@@ -216,122 +175,34 @@ void session_request(struct world *world, const struct message *message) {
     }
 }
 
-static void unsure(struct message *message) {
-    message->body.reply =
-        (struct store_reply){.outcome = OUTCOME_UNSURE, .reason = REASON_STORE_REFUSED};
+static struct seat_reply seat_reply_of(const struct message *message, struct store_reply *reply) {
+    return (struct seat_reply){.stage = (enum session_stage)message->code,
+                               .session = message->session,
+                               .holds = message->life != 0,
+                               .reply = reply};
 }
 
-/* Completes the reply to an acquire. */
-static void tell_grant(const struct sim_seat *seat, struct store_reply *reply) {
-    reply->prior = seat->prior;
-    reply->doubt = seat->doubt;
-    reply->longest_ttl_ns = seat->longest_ttl_ns;
-}
-
-/* Learns the state of the lock from any reply on its connection, even a late one. */
 void session_learn(struct host *host, const struct message *message) {
-    struct sim_seat *seat = &host->seat;
-    const struct store_reply *reply = &message->body.reply;
-    if (message->session != seat->session || reply->outcome == OUTCOME_UNSURE) {
-        return; /* it says nothing about the lock */
-    }
-    if (message->code == STAGE_TRY && reply->outcome == OUTCOME_YES &&
-        message->life == seat->session) {
-        seat->held = true;
-        seat->minted = false;
-        memcpy(seat->nonce, reply->holder_nonce, NONCE_BYTES);
-    } else if (message->code == STAGE_UNLOCK || message->code == STAGE_GIVE_UP ||
-               ((message->code == STAGE_PROBE || message->code == STAGE_CONFIRM) &&
-                message->life == 0)) {
-        seat->held = seat->minted = false;
-    }
-}
-
-/* The network may drop the reply to a try, and deliver a later one on the same connection. TCP
- * can't do that: the real client has read the first reply by now, and so can release its lock. */
-static void learn_dropped_try(struct host *host, const struct message *message) {
-    struct sim_seat *seat = &host->seat;
-    const struct store_reply *reply = &message->body.reply;
-    bool is_ours = seat->session != 0 && message->life == seat->session;
-    if (message->code == STAGE_LOOK && host->op_request.op == OP_RELEASE && is_ours &&
-        !seat->held && reply->holder_nonce_known) {
-        seat->held = true;
-        seat->minted = false;
-        memcpy(seat->nonce, reply->holder_nonce, NONCE_BYTES);
-    }
-}
-
-static enum session_stage after_lock(const struct host *host, enum session_stage stage,
-                                     const struct store_reply *reply) {
-    bool yes = reply->outcome == OUTCOME_YES;
-    bool minted = host->seat.minted;
-    if (yes && (stage == STAGE_TRY || (stage == STAGE_PROBE && !minted))) {
-        return STAGE_MINT;
-    }
-    return STAGE_OVER;
-}
-
-static enum session_stage after_row(struct host *host, enum session_stage stage,
-                                    const struct store_reply *reply) {
-    struct sim_seat *seat = &host->seat;
-    bool yes = reply->outcome == OUTCOME_YES;
-    if (stage == STAGE_MARK) {
-        return host->op_request.session != 0 && seat->held ? STAGE_UNLOCK : STAGE_LOOK;
-    }
-    if (!yes) {
-        return stage == STAGE_MINT ? STAGE_GIVE_UP : STAGE_OVER;
-    }
-    seat->minted = true;
-    seat->token = reply->token;
-    if (stage == STAGE_MINT) {
-        host->op_row = reply->row;
-        seat->prior = reply->prior;
-        seat->doubt = reply->doubt;
-        seat->longest_ttl_ns = reply->longest_ttl_ns;
-    }
-    return STAGE_OVER;
+    struct store_reply reply = message->body.reply;
+    struct seat_reply late = seat_reply_of(message, &reply);
+    seat_learn(&host->seat, &late);
 }
 
 bool session_reply(struct world *world, struct host *host, struct message *message) {
-    enum session_stage stage = (enum session_stage)message->code;
     struct store_reply *reply = &message->body.reply;
-    bool of_row = session_is_of_row((int)stage);
     if (message->flag) {
         session_lost(world, host);
-        unsure(message);
+        *reply = (struct store_reply){.outcome = OUTCOME_UNSURE, .reason = REASON_STORE_REFUSED};
         return true;
     }
     host->seat.silent_since_ns = 0;
-    session_learn(host, message);
-    learn_dropped_try(host, message);
-    if (stage == STAGE_CONFIRM && host->op_request.stage == STAGE_GIVE_UP) {
-        return false;
-    }
-    if (stage == STAGE_GIVE_UP) {
-        unsure(message);
-        return true;
-    }
-    if (reply->outcome == OUTCOME_UNSURE && !(stage == STAGE_MINT && host->seat.held)) {
-        return true;
-    }
-    enum session_stage next =
-        of_row ? after_row(host, stage, reply) : after_lock(host, stage, reply);
-    if (next != STAGE_OVER) {
-        send_stage(world, host, next);
-        return false;
-    }
-    if (host->op_request.stage == STAGE_CONFIRM && reply->outcome == OUTCOME_YES) {
-        host->op_request.stage = STAGE_OVER; /* the other reply of the pair completes it */
-        return false;
-    }
-    if ((host->op_request.op == OP_ACQUIRE || stage == STAGE_CONFIRM) &&
-        reply->outcome == OUTCOME_YES) {
-        reply->token = host->seat.token;
-        reply->row = host->op_row;
-        tell_grant(&host->seat, reply);
+    struct seat_reply current = seat_reply_of(message, reply);
+    struct seat_step step = seat_replied(&host->seat, &host->op_request, &host->op_row, &current);
+    if (step.next != STAGE_OVER) {
+        send_stage(world, host, step.next);
     }
     reply->wrote = host->op_wrote;
-    return true;
+    return step.done;
 }
 
 /* Closing the connection releases the lock, so wait until no lease can be running. */

@@ -1,6 +1,7 @@
 #ifndef GAVEL_SIM_WORLD_H
 #define GAVEL_SIM_WORLD_H
 
+#include "model_seat.h"
 #include "net/patience.h"
 #include "queue.h"
 #include "rng.h"
@@ -70,21 +71,6 @@ struct sim_app {
     uint64_t token; /* it works under this token; 0: it does not work */
     unsigned char nonce[NONCE_BYTES];
     int64_t until_ns; /* end of its validity, in true time */
-};
-
-/* What a process knows about its lock and connection. */
-struct sim_seat {
-    unsigned session; /* 0: none */
-    bool held, minted;
-    bool terminated; /* the server has said that it ends the session */
-    unsigned char nonce[NONCE_BYTES];
-    uint64_t token;
-    enum prior prior;
-    enum prior_doubt doubt;
-    int64_t longest_ttl_ns;
-    int64_t arrives_ns,
-        answered_ns;         /* true time of the last messages, to keep a connection in order */
-    int64_t silent_since_ns; /* BOOTTIME of the oldest unanswered message; 0: none */
 };
 
 /* The store of a process on a compare-and-swap record. */

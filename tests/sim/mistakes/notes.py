@@ -22,8 +22,9 @@ CHANGES: list[tuple[str, ...]] = [
      '&election->notes, reply, election->config->ttl_ns,'),
     ('notes-no-raise', 'election.c', 'election->waits = doubt != DOUBT_NONE ||',
      'election->waits = (doubt != DOUBT_NONE && shortcut.wait_end_ns > step->now_ns) ||'),
-    ('notes-row-not-locked', 'session_server.c', 'reply->row = row_of(record);',
-     'reply->row = row_of(request->waited_on != 0 ? &work->world->commit.before : record);'),
+    ('notes-row-not-locked', 'session_server.c', 'commit_row(world, request, record, &before);',
+     'if (result->granted && request->waited_on != 0) result->reply.row = model_session_row(&world->commit.before);\n'
+     'commit_row(world, request, record, &before);'),
     # the own note
     ('notes-own-for-ever', NOTES, OWN_LEASE, 'false'),
     ('notes-own-boot-only', NOTES, OWN_LEASE, 'lease_is_over(&notes->own.lease, now)'),
@@ -51,8 +52,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-activity-ignored', NOTES, 'reply->activity != seen->activity', 'seen->activity == 0'),
     ('notes-unknown-is-silent', NOTES, 'if (reply->activity != 0) {', 'if (true) {'),
     ('notes-no-marker', 'session_server.c', ' && holder->marked', ''),
-    ('notes-other-holder', 'session_server.c', 'find(work->world, work->record->session)',
-     'find(work->world, work->record->session - 1)'),
+    ('notes-other-holder', 'session_server.c', 'find(world, record->session)', 'find(world, record->session - 1)'),
     # the holder's promise
     ('notes-no-promise', NOTES, RUNS, 'if (true) {',
      'election.c', 'request.touch = election->config->notes', 'request.touch = false'),
@@ -61,7 +61,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-no-touch', 'election.c', 'request.touch = election->config->notes', 'request.touch = false'),
     # the late mark
     ('late-mark-without-lock', 'election.c', 'request.late = late;', 'request.late = false;'),
-    ('late-mark-lock-not-checked', 'session_server.c', 'request->late && !work->own', 'false'),
+    ('late-mark-lock-not-checked', 'model_session.c', 'request->late && !work->own', 'false'),
     ('late-mark-app-ignored', 'election.c', 'notes && election->app_token == 0;', 'notes;'),
     # repeated losses
     ('losses-alone-ignored', 'turn.c', ' && !election->advice.alone', ''),

@@ -1,0 +1,51 @@
+#include "model_cas.h"
+
+#include "rng.h"
+
+#include <string.h>
+
+/* Versions are opaque to the protocol. These have one letter for every four bits. */
+#define VERSION_LETTERS 4
+
+void model_cas_set_revision(struct cas_record *record, uint64_t revision) {
+    memset(record->version, 0, sizeof record->version);
+    for (int i = 0; i < VERSION_LETTERS; i++) {
+        record->version[i] = (char)('@' | (revision >> 4 * i & 15));
+    }
+}
+
+uint64_t model_cas_revision(const struct cas_record *record) {
+    uint64_t revision = 0;
+    for (int i = 0; i < VERSION_LETTERS; i++) {
+        revision |= (uint64_t)(record->version[i] & 15) << 4 * i;
+    }
+    return revision;
+}
+
+struct cas_condition cas_condition_of(const struct cas_record *record) {
+    uint64_t nonce = 0;
+    memcpy(&nonce, record->nonce, sizeof nonce);
+    uint64_t hash = rng_mix(rng_mix(nonce ^ record->token) ^ record->beat);
+    return (struct cas_condition){.revision = model_cas_revision(record),
+                                  .contents = rng_mix(hash ^ record->digest) ^ record->state};
+}
+
+bool model_cas_matches(const struct cas_record *current, const struct cas_condition *condition,
+                       bool kubernetes) {
+    struct cas_condition actual = cas_condition_of(current);
+    return actual.revision == condition->revision &&
+           (kubernetes || actual.contents == condition->contents);
+}
+
+void model_cas_put(struct cas_record *current, struct cas_record record, uint64_t *revision,
+                   bool kubernetes) {
+    if (record.state == CAS_ABSENT) {
+        model_cas_set_revision(&record, 0);
+    } else {
+        model_cas_set_revision(&record, ++*revision);
+        if (kubernetes) { /* its uid */
+            record.birth = current->state == CAS_ABSENT ? *revision : current->birth;
+        }
+    }
+    *current = record;
+}
