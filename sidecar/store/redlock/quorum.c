@@ -27,6 +27,13 @@ static bool continues_lease(const struct quorum *quorum, const struct quorum_nod
     return node->held && same && reply->sent.boot_ns - node->sent.boot_ns < quorum->good_for_ns;
 }
 
+/* Whether a lease that counts from `sent` still runs. Only REALTIME shows the pause of a virtual
+ * machine. */
+static bool still_runs(const struct quorum *quorum, struct instant sent, struct instant now) {
+    return now.boot_ns - sent.boot_ns < quorum->good_for_ns &&
+           now.real_ns - sent.real_ns < quorum->good_for_ns;
+}
+
 static void record_yes(struct quorum_node *node, const struct store_reply *reply) {
     node->held = true;
     node->refused = false;
@@ -46,11 +53,18 @@ static void start_lease(struct quorum_node *node, enum prior_doubt doubt, int64_
 }
 
 void quorum_granted(struct quorum *quorum, size_t index, const struct store_reply *reply,
-                    enum prior_doubt doubt, int64_t arrived_ns) {
+                    enum prior_doubt doubt, struct instant arrived) {
     struct quorum_node *node = &quorum->nodes[index];
     assert(index < quorum->count && reply->outcome == OUTCOME_YES);
-    if (!continues_lease(quorum, node, reply) || reply->token != node->token) {
-        start_lease(node, doubt, arrived_ns);
+    /* Once the grant's lease is over, the node's proof may be about a leader that came after us. If
+     * the node counted at once, we could lead again with a token below that leader's. */
+    if (doubt == DOUBT_NONE && quorum->first_yes_ns != 0 &&
+        !still_runs(quorum, quorum->reported_sent, arrived)) {
+        doubt = DOUBT_UNCLEAN;
+    }
+    if (!continues_lease(quorum, node, reply) || reply->token != node->token ||
+        !still_runs(quorum, node->sent, arrived)) {
+        start_lease(node, doubt, arrived.boot_ns);
         node->prior_expired = reply->prior == PRIOR_END;
         node->prior_clean = reply->prior == PRIOR_CLEAN;
         node->prior_token = reply->prior_token;
@@ -58,12 +72,19 @@ void quorum_granted(struct quorum *quorum, size_t index, const struct store_repl
     record_yes(node, reply);
 }
 
+/*
+ * A renewal never creates the key, so its YES usually proves that the key was there all the time.
+ * On a node in doubt it doesn't. Our key may have expired, a rival may have counted the node, and
+ * after a flush our late restore may have brought the key back. So there the YES must arrive while
+ * the last one is still good, because until then no rival can count the node.
+ */
 void quorum_renewed(struct quorum *quorum, size_t index, const struct store_reply *reply,
-                    int64_t arrived_ns) {
+                    struct instant arrived) {
     struct quorum_node *node = &quorum->nodes[index];
     assert(index < quorum->count && reply->outcome == OUTCOME_YES);
-    if (!continues_lease(quorum, node, reply) || reply->token < node->token) {
-        start_lease(node, DOUBT_NO_RECORD, arrived_ns);
+    bool may_be_back = node->in_doubt && !still_runs(quorum, node->sent, arrived);
+    if (!continues_lease(quorum, node, reply) || reply->token < node->token || may_be_back) {
+        start_lease(node, DOUBT_NO_RECORD, arrived.boot_ns);
     }
     record_yes(node, reply);
 }

@@ -109,7 +109,7 @@ bool round_next(struct round *round, int64_t now_ns, size_t *node, struct store_
 
 /* The reply to the node's pending request. Call it exactly once per request. */
 void round_on_reply(struct round *round, size_t node, const struct store_reply *reply,
-                    enum round_list_diff lists, int64_t now_ns);
+                    enum round_list_diff lists, struct instant now);
 
 /*
  * A node has published the release of `nonce`; `clean` tells whether it wrote the clean mark. If a

@@ -15,9 +15,13 @@ static struct quorum five(void) {
     return quorum;
 }
 
+static struct instant at(int64_t boot_ns) {
+    return (struct instant){boot_ns, boot_ns + 1000 * S};
+}
+
 static struct store_reply yes_from(const char *server, int64_t sent_ns, uint64_t token) {
     struct store_reply reply = {.outcome = OUTCOME_YES, .token = token};
-    reply.sent = (struct instant){sent_ns, sent_ns + 1000 * S};
+    reply.sent = at(sent_ns);
     strncpy(reply.server, server, SERVER_ID_MAX - 1);
     return reply;
 }
@@ -25,12 +29,12 @@ static struct store_reply yes_from(const char *server, int64_t sent_ns, uint64_t
 static void grant(struct quorum *quorum, size_t node, int64_t sent_ns, enum prior_doubt doubt) {
     static const char *const servers[] = {"a:1", "b:1", "c:1", "d:1", "e:1"};
     struct store_reply reply = yes_from(servers[node], sent_ns, 100 + node);
-    quorum_granted(quorum, node, &reply, doubt, sent_ns + 1 * MS);
+    quorum_granted(quorum, node, &reply, doubt, at(sent_ns + 1 * MS));
 }
 
 static void renew(struct quorum *quorum, size_t node, const char *server, int64_t sent_ns) {
     struct store_reply reply = yes_from(server, sent_ns, 100 + node);
-    quorum_renewed(quorum, node, &reply, sent_ns + 1 * MS);
+    quorum_renewed(quorum, node, &reply, at(sent_ns + 1 * MS));
 }
 
 static const struct quorum_rule any = {.counting = false};
@@ -66,6 +70,46 @@ static void node_without_proof_counts_after_the_wait(void **state) {
     /* Not yet, if W turns out to be longer. */
     struct quorum_rule longer = {.counting = true, .wait_ns = WAIT + 1};
     assert_int_equal(quorum_votes(&quorum, &longer), 2);
+}
+
+enum yes_kind { RENEWAL, RENEWAL_IN_DOUBT, RESTORE };
+
+/* The node's last YES was sent at 1000 s, and this one at 1005 s. */
+static bool counts_after(enum yes_kind kind, struct instant arrived) {
+    struct quorum quorum = five();
+    grant(&quorum, 0, 1000 * S, DOUBT_NONE);
+    quorum.nodes[0].in_doubt = kind == RENEWAL_IN_DOUBT;
+    struct store_reply reply = yes_from("a:1", 1005 * S, 100);
+    if (kind == RESTORE) {
+        quorum_granted(&quorum, 0, &reply, DOUBT_NO_RECORD, arrived);
+    } else {
+        quorum_renewed(&quorum, 0, &reply, arrived);
+    }
+    return quorum_counts(&quorum.nodes[0], WAIT);
+}
+
+static void key_that_may_have_come_back_must_answer_within_its_lease(void **state) {
+    (void)state;
+    struct instant after_pause = {1005 * S, at(1008 * S).real_ns};
+    struct instant after_step_back = {1008 * S, at(1005 * S).real_ns};
+    for (enum yes_kind kind = RENEWAL; kind <= RESTORE; kind++) {
+        assert_true(counts_after(kind, at(1007 * S)));
+        assert_int_equal(counts_after(kind, after_pause), kind == RENEWAL);
+        assert_int_equal(counts_after(kind, after_step_back), kind == RENEWAL);
+    }
+}
+
+static void proof_counts_only_within_the_lease_of_the_grant(void **state) {
+    (void)state;
+    struct quorum quorum = five();
+    quorum.first_yes_ns = 1000 * S;
+    quorum.reported_sent = at(1000 * S);
+    grant(&quorum, 0, 1005 * S, DOUBT_NONE);
+    assert_true(quorum_counts(&quorum.nodes[0], WAIT));
+    struct store_reply reply = yes_from("b:1", 1005 * S, 101);
+    struct instant after_pause = {1005 * S, at(1008 * S).real_ns};
+    quorum_granted(&quorum, 1, &reply, DOUBT_NONE, after_pause);
+    assert_false(quorum_counts(&quorum.nodes[1], WAIT));
 }
 
 static void restarted_node_is_a_new_grant(void **state) {
@@ -110,7 +154,7 @@ static void repeated_acquire_changes_nothing(void **state) {
     assert_true(quorum_counts(&quorum.nodes[0], WAIT));
     /* Another token means that the lock was lost and taken again. */
     struct store_reply other = yes_from("a:1", 1002 * S, 999);
-    quorum_granted(&quorum, 0, &other, DOUBT_UNCLEAN, 1002 * S);
+    quorum_granted(&quorum, 0, &other, DOUBT_UNCLEAN, at(1002 * S));
     assert_false(quorum_counts(&quorum.nodes[0], WAIT));
 }
 
@@ -135,14 +179,14 @@ static void names_of_one_server_share_a_vote(void **state) {
     struct quorum quorum = five();
     struct store_reply reply = yes_from("a:1", 1000 * S, 5);
     for (size_t i = 0; i < 3; i++) {
-        quorum_granted(&quorum, i, &reply, DOUBT_NONE, 1000 * S);
+        quorum_granted(&quorum, i, &reply, DOUBT_NONE, at(1000 * S));
     }
     assert_int_equal(quorum_votes(&quorum, &counting), 1);
     reply = yes_from("a:2", 1000 * S, 5); /* same process, another replication id */
-    quorum_granted(&quorum, 3, &reply, DOUBT_NONE, 1000 * S);
+    quorum_granted(&quorum, 3, &reply, DOUBT_NONE, at(1000 * S));
     assert_int_equal(quorum_votes(&quorum, &counting), 1);
     reply = yes_from("ab:1", 1000 * S, 5);
-    quorum_granted(&quorum, 4, &reply, DOUBT_NONE, 1000 * S);
+    quorum_granted(&quorum, 4, &reply, DOUBT_NONE, at(1000 * S));
     assert_int_equal(quorum_votes(&quorum, &counting), 2);
 }
 
@@ -151,7 +195,7 @@ static void servers_without_identity_share_a_vote(void **state) {
     struct quorum quorum = five();
     struct store_reply reply = yes_from("", 1000 * S, 5);
     for (size_t i = 0; i < 5; i++) {
-        quorum_granted(&quorum, i, &reply, DOUBT_UNKNOWN_SERVER, 1000 * S);
+        quorum_granted(&quorum, i, &reply, DOUBT_UNKNOWN_SERVER, at(1000 * S));
     }
     assert_int_equal(quorum_votes(&quorum, &any), 1);
 }
@@ -172,7 +216,7 @@ static void hidden_servers_vote_by_their_id(void **state) {
         for (size_t node = 0; node < 5; node++) {
             struct store_reply reply =
                 yes_from(cases[i].servers[node], (int64_t)(1 + (node * 3) % 5), 7);
-            quorum_granted(&quorum, node, &reply, DOUBT_UNKNOWN_SERVER, 10);
+            quorum_granted(&quorum, node, &reply, DOUBT_UNKNOWN_SERVER, at(10));
         }
         assert_int_equal(quorum_votes(&quorum, &any), cases[i].votes);
     }
@@ -209,6 +253,8 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(majority_counts_configured_nodes),
         cmocka_unit_test(node_without_proof_counts_after_the_wait),
+        cmocka_unit_test(key_that_may_have_come_back_must_answer_within_its_lease),
+        cmocka_unit_test(proof_counts_only_within_the_lease_of_the_grant),
         cmocka_unit_test(restarted_node_is_a_new_grant),
         cmocka_unit_test(gap_longer_than_the_lease_is_a_new_grant),
         cmocka_unit_test(yes_after_a_no_is_a_new_grant),
