@@ -14,6 +14,7 @@ if(GAVEL_SANITIZE MATCHES "address")
 endif()
 add_subdirectory(kit)
 add_subdirectory(sim)
+add_subdirectory(search)
 if(GAVEL_REPEAT_TESTS)
     pkg_check_modules(CMOCKA REQUIRED IMPORTED_TARGET cmocka)
     # cmocka 2 deprecates assert_in_range(), but cmocka 1 lacks its successors.

@@ -40,7 +40,7 @@ SLOTS = {
     r"e2e\.postgres": 1,
 }
 # These only compute, and have no deadlines. They run in two queues, whenever a processor is idle.
-BACKGROUND = r"sim\.|unit\.(lint|core_symbols)"
+BACKGROUND = r"sim\.|search\.|unit\.(lint|core_symbols)"
 # A slow machine is never idle, so they may have to wait until all other tests have ended.
 BACKGROUND_TIMEOUT_S = 3600 * (4 if os.environ.get("GAVEL_LONG") else 1)
 # The longest tests start first, so that none of them is left to run alone at the end.

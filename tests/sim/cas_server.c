@@ -16,7 +16,7 @@ static void trace_record(const struct world *world, const char *by) {
     world_trace(world, "  store: %s by %s, nonce %02x%02x, token %llu, ttl %lld ms, version %llu",
                 states[record->state], by, record->nonce[0], record->nonce[1],
                 (unsigned long long)record->token, (long long)(record->ttl_ns / NS_PER_MS),
-                (unsigned long long)model_cas_revision(record));
+                (unsigned long long)model_cas_revision(record->version));
 }
 
 /* Events may be lost, late and out of order, as they are across reconnects. */
@@ -46,7 +46,7 @@ void cas_server_restore(struct world *world, const struct cas_record *backup) {
     world->cas.record = *backup;
     if (!world->cas.kubernetes) {
         world->cas.revision =
-            model_cas_revision(backup); /* the next ones are issued a second time */
+            model_cas_revision(backup->version); /* the next ones are issued a second time */
     }
     world->cas.creation = (struct message){.at_ns = 0};
     queue_drop(&world->queue, MESSAGE_REQUEST);

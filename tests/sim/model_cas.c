@@ -7,17 +7,17 @@
 /* Versions are opaque to the protocol. These have one letter for every four bits. */
 #define VERSION_LETTERS 4
 
-void model_cas_set_revision(struct cas_record *record, uint64_t revision) {
-    memset(record->version, 0, sizeof record->version);
+void model_cas_set_revision(char version[CAS_VERSION_MAX], uint64_t revision) {
+    memset(version, 0, CAS_VERSION_MAX);
     for (int i = 0; i < VERSION_LETTERS; i++) {
-        record->version[i] = (char)('@' | (revision >> 4 * i & 15));
+        version[i] = (char)('@' | (revision >> 4 * i & 15));
     }
 }
 
-uint64_t model_cas_revision(const struct cas_record *record) {
+uint64_t model_cas_revision(const char version[CAS_VERSION_MAX]) {
     uint64_t revision = 0;
     for (int i = 0; i < VERSION_LETTERS; i++) {
-        revision |= (uint64_t)(record->version[i] & 15) << 4 * i;
+        revision |= (uint64_t)(version[i] & 15) << 4 * i;
     }
     return revision;
 }
@@ -26,7 +26,7 @@ struct cas_condition cas_condition_of(const struct cas_record *record) {
     uint64_t nonce = 0;
     memcpy(&nonce, record->nonce, sizeof nonce);
     uint64_t hash = rng_mix(rng_mix(nonce ^ record->token) ^ record->beat);
-    return (struct cas_condition){.revision = model_cas_revision(record),
+    return (struct cas_condition){.revision = model_cas_revision(record->version),
                                   .contents = rng_mix(hash ^ record->digest) ^ record->state};
 }
 
@@ -40,9 +40,9 @@ bool model_cas_matches(const struct cas_record *current, const struct cas_condit
 void model_cas_put(struct cas_record *current, struct cas_record record, uint64_t *revision,
                    bool kubernetes) {
     if (record.state == CAS_ABSENT) {
-        model_cas_set_revision(&record, 0);
+        model_cas_set_revision(record.version, 0);
     } else {
-        model_cas_set_revision(&record, ++*revision);
+        model_cas_set_revision(record.version, ++*revision);
         if (kubernetes) { /* its uid */
             record.birth = current->state == CAS_ABSENT ? *revision : current->birth;
         }

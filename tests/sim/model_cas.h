@@ -12,8 +12,8 @@ struct cas_condition {
 };
 
 /* A version stands for a revision below 65536. */
-void model_cas_set_revision(struct cas_record *record, uint64_t revision);
-uint64_t model_cas_revision(const struct cas_record *record);
+void model_cas_set_revision(char version[CAS_VERSION_MAX], uint64_t revision);
+uint64_t model_cas_revision(const char version[CAS_VERSION_MAX]);
 
 struct cas_condition cas_condition_of(const struct cas_record *record);
 

@@ -1,0 +1,355 @@
+/* The fold of the election, and of its requests and replies. */
+#include "fold.h"
+
+#include "replica.h"
+
+/* --- Leases and answers ----------------------------------------------------------------------- */
+
+#define LEASE_FIELDS(FIELD, ARRAY)                                                                 \
+    FIELD(boot_deadline_ns, fold_time)                                                             \
+    FIELD(real_deadline_ns, fold_wall_time)                                                        \
+    FIELD(latched_ns, fold_time)
+
+static void fold_lease(struct fold *fold, struct lease *it) {
+    if (it->boot_deadline_ns + MARGIN_NS <= fold->now.boot_ns) { /* the store's lease is over too */
+        CLEAR(*it);
+    }
+    FOLD_FIELDS(struct lease, LEASE_FIELDS);
+}
+
+#define VIEW_FIELDS(FIELD, ARRAY)                                                                  \
+    FIELD(state, KEEP)                                                                             \
+    FIELD(reason, ERASE)                                                                           \
+    FIELD(doubt, ERASE)                                                                            \
+    FIELD(sit_out, ERASE)                                                                          \
+    FIELD(token, fold_token)                                                                       \
+    FIELD(lease, fold_lease)                                                                       \
+    FIELD(valid_for_ns, FIXED)                                                                     \
+    FIELD(wait_until_ns, ERASE)                                                                    \
+    FIELD(since_real_ns, ERASE)                                                                    \
+    FIELD(granted_ms, ERASE)                                                                       \
+    FIELD(holder_since_ms, ERASE)                                                                  \
+    FIELD(doubt_seen_ns, fold_time)                                                                \
+    FIELD(index, ERASE)                                                                            \
+    FIELD(warnings, ERASE)                                                                         \
+    FIELD(safety, ERASE)                                                                           \
+    ARRAY(holder, ERASE)
+
+static void fold_view(struct fold *fold, struct view *it) {
+    if (it->state == STATE_FOLLOWER) {
+        it->state = STATE_UNKNOWN; /* only readers see a difference */
+    }
+    FOLD_FIELDS(struct view, VIEW_FIELDS);
+}
+
+#define HANDOUTS_FIELDS(FIELD, ARRAY)                                                              \
+    FIELD(until_ns, fold_deadline)                                                                 \
+    FIELD(app_until_ns, fold_deadline)                                                             \
+    FIELD(doubted_ns, fold_time)
+
+void fold_handouts(struct fold *fold, struct handouts *it) {
+    FOLD_FIELDS(struct handouts, HANDOUTS_FIELDS);
+}
+
+/* --- Proofs ----------------------------------------------------------------------------------- */
+
+#define VOUCH_FIELDS(FIELD, ARRAY)                                                                 \
+    ARRAY(server, fold_server_name)                                                                \
+    FIELD(first_ns, fold_time)                                                                     \
+    FIELD(newest_ns, fold_time)                                                                    \
+    FIELD(span_start_ns, fold_time)                                                                \
+    FIELD(wait_ns, KEEP)                                                                           \
+    ARRAY(spans, KEEP)
+
+static void fold_vouch(struct fold *fold, struct vouch *it) {
+    int64_t now_ns = fold->now.boot_ns;
+    /* Without real samples, see decide_vouching(). After a gap, the next one starts a new series.
+     */
+    if (!fold_if(fold, scope.samples && it->first_ns != 0 && now_ns - it->newest_ns <= TTL_NS)) {
+        CLEAR(*it);
+        return;
+    }
+    fold_forget(fold, &it->first_ns, now_ns - TTL_NS);
+    fold_forget(fold, &it->span_start_ns, now_ns - TTL_NS);
+    int64_t offset_ns = fold->clocks[fold->node].now_ns - now_ns; /* it becomes 0 */
+    for (size_t i = 0; i < sizeof it->spans / sizeof *it->spans; i++) {
+        if (it->spans[i].min_ns <= it->spans[i].max_ns) {
+            it->spans[i].min_ns -= offset_ns;
+            it->spans[i].max_ns -= offset_ns;
+        }
+    }
+    FOLD_FIELDS(struct vouch, VOUCH_FIELDS);
+}
+
+#define PROOF_FIELDS(FIELD, ARRAY)                                                                 \
+    FIELD(vouch, fold_vouch)                                                                       \
+    FIELD(held_seen_us, fold_server_us)                                                            \
+    ARRAY(held_server, fold_server_name)
+
+void fold_proof(struct fold *fold, struct proof *it) {
+    if (!scope_goes_back()) { /* then no recorded end is before a time at which the lock was held */
+        it->held_seen_us = 0;
+        CLEAR(it->held_server);
+    }
+    FOLD_FIELDS(struct proof, PROOF_FIELDS);
+}
+
+/* --- Notes ------------------------------------------------------------------------------------ */
+
+#define ROW_FIELDS(FIELD, ARRAY)                                                                   \
+    FIELD(token, fold_token)                                                                       \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(revision, fold_number)                                                                   \
+    FIELD(connection, fold_number)                                                                 \
+    FIELD(clean, KEEP)
+
+void fold_row(struct fold *fold, struct lock_row *it) {
+    FOLD_FIELDS(struct lock_row, ROW_FIELDS);
+}
+
+#define OWN_NOTE_FIELDS(FIELD, ARRAY)                                                              \
+    FIELD(token, fold_token)                                                                       \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(lease, fold_lease)                                                                       \
+    FIELD(app_works, KEEP)                                                                         \
+    FIELD(terminated, KEEP)
+
+static void fold_own_note(struct fold *fold, struct own_note *it) {
+    if (fold_if(fold, it->token != 0)) {
+        FOLD_FIELDS(struct own_note, OWN_NOTE_FIELDS);
+    }
+}
+
+#define ROW_NOTES_FIELDS(FIELD, ARRAY)                                                             \
+    FIELD(row, fold_row)                                                                           \
+    ARRAY(server, fold_server_name)                                                                \
+    FIELD(free_ns, fold_time)                                                                      \
+    FIELD(activity, fold_signed_number)                                                            \
+    FIELD(silent_from_ns, fold_time)                                                               \
+    FIELD(silent_until_ns, fold_time)
+
+static void fold_row_notes(struct fold *fold, struct row_notes *it) {
+    if (!fold_if(fold, it->row.token != 0)) {
+        CLEAR(*it);
+        return;
+    }
+    fold_forget(fold, &it->free_ns, fold->now.boot_ns - TTL_NS);
+    if (it->silent_until_ns - it->silent_from_ns >= TTL_NS) { /* it can only get longer */
+        it->silent_until_ns = fold->now.boot_ns;
+        fold_forget(fold, &it->silent_from_ns, NEVER_NS);
+    } else if (!scope.short_ttl) { /* until the next look, no silence is as good as a short one */
+        fold_forget(fold, &it->silent_from_ns, fold->asked_ns - TTL_NS);
+        it->silent_until_ns = it->silent_from_ns;
+    }
+    FOLD_FIELDS(struct row_notes, ROW_NOTES_FIELDS);
+}
+
+#define NOTES_FIELDS(FIELD, ARRAY)                                                                 \
+    FIELD(own, fold_own_note)                                                                      \
+    FIELD(seen, fold_row_notes)                                                                    \
+    FIELD(last_look, ERASE)                                                                        \
+    FIELD(watched_ns, ERASE)
+
+static void fold_notes(struct fold *fold, struct notes *it) {
+    notes_check_clocks(it, fold->now); /* the next step begins with that */
+    FOLD_FIELDS(struct notes, NOTES_FIELDS);
+}
+
+/* --- The election ----------------------------------------------------------------------------- */
+
+#define ELECTION_FIELDS(FIELD, ARRAY)                                                              \
+    FIELD(config, FIXED)                                                                           \
+    FIELD(view, fold_view)                                                                         \
+    FIELD(op, KEEP)                                                                                \
+    FIELD(op_raises, KEEP)                                                                         \
+    FIELD(op_takes, KEEP)                                                                          \
+    FIELD(op_retries, KEEP)                                                                        \
+    FIELD(grant, KEEP)                                                                             \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(waits, KEEP)                                                                             \
+    FIELD(wait_from_ns, fold_time)                                                                 \
+    FIELD(wait_until_ns, fold_time)                                                                \
+    FIELD(shortcut_ns, fold_time)                                                                  \
+    ARRAY(grant_server, fold_server_name)                                                          \
+    FIELD(leaving, KEEP)                                                                           \
+    FIELD(leave_by_ns, ERASE)                                                                      \
+    FIELD(sit_out_until_ns, ERASE)                                                                 \
+    FIELD(sits_out, ERASE)                                                                         \
+    FIELD(no_mark, KEEP)                                                                           \
+    FIELD(advice, ERASE)                                                                           \
+    FIELD(vacant_since_ns, ERASE)                                                                  \
+    FIELD(gave_way, ERASE)                                                                         \
+    FIELD(unreliable, ERASE)                                                                       \
+    ARRAY(lost_ns, ERASE)                                                                          \
+    FIELD(app_required, KEEP)                                                                      \
+    FIELD(app_attached, KEEP)                                                                      \
+    FIELD(app_hung, KEEP)                                                                          \
+    FIELD(app_unhealthy, KEEP)                                                                     \
+    FIELD(app_silent, KEEP)                                                                        \
+    FIELD(app_cut, KEEP)                                                                           \
+    FIELD(app_revoked, KEEP)                                                                       \
+    FIELD(app_token, fold_token)                                                                   \
+    FIELD(app_until_ns, fold_deadline)                                                             \
+    FIELD(app_stop_ns, fold_deadline)                                                              \
+    FIELD(pace_slot, ERASE)                                                                        \
+    FIELD(next_op_ns, ERASE)                                                                       \
+    FIELD(op_started_ns, fold_time)                                                                \
+    FIELD(release_seen, ERASE)                                                                     \
+    FIELD(release_clean, ERASE)                                                                    \
+    FIELD(settings_refused, ERASE)                                                                 \
+    FIELD(failures, KEEP)                                                                          \
+    FIELD(seen_token, fold_seen_token)                                                             \
+    FIELD(longest_ttl_ns, KEEP)                                                                    \
+    FIELD(last_reply_ns, ERASE)                                                                    \
+    FIELD(duplicate_since_ns, ERASE)                                                               \
+    FIELD(proof, fold_proof)                                                                       \
+    FIELD(notes, fold_notes)                                                                       \
+    FIELD(no_store_clock, ERASE)                                                                   \
+    ARRAY(ended, APART)                                                                            \
+    FIELD(ended_count, APART)                                                                      \
+    FIELD(wake_ns, ERASE)                                                                          \
+    FIELD(handed_out_until_ns, fold_deadline)
+
+/* The end of the wait is compared with now, and with the time of the request in flight. */
+static void forget_wait(const struct fold *fold, struct election *it) {
+    if (!it->waits) {
+        it->wait_from_ns = 0;
+    }
+    if (!it->waits || it->wait_from_ns == NEVER_NS) {
+        it->wait_until_ns = 0;
+        it->shortcut_ns = 0;
+        return;
+    }
+    if (it->wait_until_ns <= fold->asked_ns) {
+        it->wait_until_ns = 0;
+    }
+    if (it->shortcut_ns <= fold->asked_ns || it->wait_from_ns + TTL_NS <= fold->asked_ns) {
+        it->shortcut_ns = 0;
+        fold_forget(fold, &it->wait_from_ns, NEVER_NS);
+    }
+}
+
+/* More failures than these only slow the pace. */
+static unsigned failures_max(const struct election *it) {
+    if (it->grant == GRANT_RELEASING) {
+        return 3; /* then it gives up */
+    }
+    if (it->grant == GRANT_REQUESTED || scope.budget[FAULT_TWICE] > 0) {
+        return 1; /* then it remembers a nonce that was refused */
+    }
+    return it->view.state == STATE_PENDING ? 1
+                                           : 0; /* then a reply doesn't start the next request */
+}
+
+void fold_election(struct fold *fold, struct election *it) {
+    forget_wait(fold, it);
+    it->op_raises = it->op_raises && it->op == OP_RENEW;
+    it->op_takes = it->op_takes && it->op == OP_ACQUIRE;
+    it->op_retries = it->op_retries && it->op == OP_ACQUIRE;
+    if (it->op == OP_NONE) {
+        it->op_started_ns = 0;
+    }
+    if (it->failures > failures_max(it)) {
+        it->failures = failures_max(it);
+    }
+    if (it->longest_ttl_ns <= it->config->ttl_ns) {
+        it->longest_ttl_ns = 0;
+    }
+    if (it->grant == GRANT_NONE || it->grant == GRANT_REQUESTED) {
+        CLEAR(it->grant_server);
+    }
+    if (it->grant == GRANT_NONE && it->op == OP_NONE) {
+        CLEAR(it->nonce);
+    }
+    FOLD_FIELDS(struct election, ELECTION_FIELDS);
+}
+
+void fold_ended(struct fold *fold, unsigned char nonces[ENDED_NONCES][NONCE_BYTES], bool *flags,
+                unsigned *count) {
+    unsigned kept = 0;
+    for (unsigned i = 0; i < *count && i < ENDED_NONCES; i++) {
+        if (!fold_knows_nonce(fold, nonces[i])) {
+            continue;
+        }
+        memmove(nonces[kept], nonces[i], NONCE_BYTES);
+        fold_nonce(fold, &nonces[kept]);
+        if (flags != NULL) {
+            flags[kept] = fold_if(fold, flags[i]);
+        }
+        kept++;
+    }
+    *count = kept;
+    KEEP(fold, count);
+}
+
+/* --- Requests and replies --------------------------------------------------------------------- */
+
+#define REQUEST_FIELDS(FIELD, ARRAY)                                                               \
+    FIELD(op, KEEP)                                                                                \
+    FIELD(election, FIXED)                                                                         \
+    FIELD(timeout_ns, KEEP)                                                                        \
+    FIELD(patience_ns, KEEP)                                                                       \
+    FIELD(done, FIXED)                                                                             \
+    FIELD(context, FIXED)                                                                          \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(seen_token, fold_seen_token)                                                             \
+    FIELD(wait_ns, KEEP)                                                                           \
+    FIELD(take, KEEP)                                                                              \
+    FIELD(retry, ERASE)                                                                            \
+    FIELD(watch, KEEP)                                                                             \
+    FIELD(touch, KEEP)                                                                             \
+    FIELD(raise_token, KEEP)                                                                       \
+    FIELD(clean, KEEP)                                                                             \
+    FIELD(late, KEEP)                                                                              \
+    FIELD(token, fold_token)                                                                       \
+    ARRAY(server, fold_server_name)
+
+void fold_store_request(struct fold *fold, struct store_request *it) {
+    FOLD_FIELDS(struct store_request, REQUEST_FIELDS);
+}
+
+#define REPLY_FIELDS(FIELD, ARRAY)                                                                 \
+    FIELD(outcome, KEEP)                                                                           \
+    FIELD(reason, ERASE)                                                                           \
+    FIELD(overloaded, ERASE)                                                                       \
+    FIELD(denied, KEEP)                                                                            \
+    FIELD(sent, fold_instant)                                                                      \
+    FIELD(token, fold_token)                                                                       \
+    FIELD(longest_ttl_ns, KEEP)                                                                    \
+    FIELD(server_now_us, fold_server_us)                                                           \
+    ARRAY(server, fold_server_name)                                                                \
+    FIELD(warnings, ERASE)                                                                         \
+    FIELD(safety, ERASE)                                                                           \
+    FIELD(held_since_ms, ERASE)                                                                    \
+    FIELD(prior, KEEP)                                                                             \
+    FIELD(doubt, KEEP)                                                                             \
+    FIELD(prior_end_us, fold_server_us)                                                            \
+    FIELD(prior_token, ERASE)                                                                      \
+    FIELD(prior_expired, ERASE)                                                                    \
+    FIELD(vouched, ERASE)                                                                          \
+    FIELD(wait_until_ns, fold_time)                                                                \
+    FIELD(row, fold_row)                                                                           \
+    FIELD(activity, fold_signed_number)                                                            \
+    FIELD(wrote, fold_instant)                                                                     \
+    FIELD(terminated, KEEP)                                                                        \
+    FIELD(held, KEEP)                                                                              \
+    FIELD(other_program, ERASE)                                                                    \
+    FIELD(holder_nonce_known, KEEP)                                                                \
+    ARRAY(holder_nonce, fold_nonce)                                                                \
+    FIELD(expires_in_ns, KEEP)                                                                     \
+    FIELD(poll_ns, ERASE)                                                                          \
+    ARRAY(holder, ERASE)
+
+void fold_store_reply(struct fold *fold, struct store_reply *it) {
+    /* Redlock takes a young key for a rival's. Otherwise the expiry only sets the pace. */
+    bool young = scope.store == &redlock_model && it->expires_in_ns > TTL_NS / 2;
+    if (!scope.short_ttl) {
+        it->expires_in_ns = young ? TTL_NS : 0;
+    }
+    if (!scope.samples && it->server_now_us != 0) { /* it is only compared with the end */
+        int64_t side_us = it->prior_end_us >= it->server_now_us ? 1 : -1;
+        it->server_now_us = fold->clocks[fold->node].now_ns / NS_PER_US;
+        it->prior_end_us = it->prior == PRIOR_END ? it->server_now_us + side_us : 0;
+    }
+    FOLD_FIELDS(struct store_reply, REPLY_FIELDS);
+}

@@ -1,0 +1,164 @@
+/* The fold of the models of Redis and PostgreSQL. */
+#include "fold.h"
+
+/* --- Servers ---------------------------------------------------------------------------------- */
+
+#define KEY_FIELDS(FIELD, ARRAY)                                                                   \
+    FIELD(present, KEEP)                                                                           \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(host, ERASE)                                                                             \
+    FIELD(token, fold_token)                                                                       \
+    FIELD(ttl_ns, KEEP)                                                                            \
+    FIELD(session, fold_number)                                                                    \
+    FIELD(expires_ms, fold_expiry)
+
+static void fold_expiry(struct fold *fold, int64_t *expires_ms) {
+    if (fold_if(fold, *expires_ms >= 0)) {
+        fold_server_ms(fold, expires_ms);
+    }
+}
+
+static void fold_key(struct fold *fold, struct lock_key *it) {
+    if (fold_if(fold, it->present)) {
+        FOLD_FIELDS(struct lock_key, KEY_FIELDS);
+    } else {
+        CLEAR(*it);
+    }
+}
+
+#define RECORD_FIELDS(FIELD, ARRAY)                                                                \
+    FIELD(present, KEEP)                                                                           \
+    FIELD(complete, KEEP)                                                                          \
+    FIELD(clean, KEEP)                                                                             \
+    FIELD(token, fold_token)                                                                       \
+    FIELD(end_us, fold_server_us)                                                                  \
+    FIELD(ttl_ns, KEEP)                                                                            \
+    FIELD(server, fold_server_id)                                                                  \
+    FIELD(nodes, KEEP)                                                                             \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(kept, KEEP)                                                                              \
+    FIELD(session, fold_number)                                                                    \
+    FIELD(revision, fold_number)
+
+static void fold_data(struct fold *fold, struct lock_key *key, struct lock_record *it) {
+    int64_t now_us = fold->clocks[fold->node].now_ns / NS_PER_US;
+    bool is_redis = scope.store != &postgres_model;
+    if (is_redis && !scope_goes_back() && key->expires_ms < now_us / 1000) {
+        key->present = false; /* in a backup */
+    }
+    if (is_redis && !key->present) { /* the next grant rewrites these */
+        CLEAR(it->nonce);
+        it->kept = PRIOR_NONE;
+    }
+    if (it->clean || (it->end_us < now_us && !scope_goes_back())) {
+        it->end_us = 0;
+    }
+    fold_key(fold, key);
+    if (fold_if(fold, it->present)) {
+        FOLD_FIELDS(struct lock_record, RECORD_FIELDS);
+    }
+}
+
+void fold_lock_servers(struct fold *fold, struct world *world) {
+    for (fold->node = 0; fold->node < scope.store->nodes; fold->node++) {
+        struct model_store *server = &world->nodes[fold->node];
+        fold_server_id(fold, &server->server);
+        fold_data(fold, &server->key, &server->record);
+    }
+    fold->node = world->backup.node;
+    if (world->backup.use != FREE) {
+        KEEP(fold, &world->backup.node);
+        fold_data(fold, &world->backup.key, &world->backup.record);
+    }
+    for (int place = 0; place < scope.replicas; place++) {
+        fold_number(fold, &world->sessions[fold->order[place]]);
+    }
+    fold_signed_number(fold, &world->activity);
+}
+
+/* --- Messages --------------------------------------------------------------------------------- */
+
+#define LOCK_REQUEST_FIELDS(FIELD, ARRAY)                                                          \
+    FIELD(op, KEEP)                                                                                \
+    FIELD(host, FIXED)                                                                             \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(ttl_ns, FIXED)                                                                           \
+    FIELD(wait_ns, KEEP)                                                                           \
+    FIELD(seen_token, fold_seen_token)                                                             \
+    FIELD(token_floor, FIXED)                                                                      \
+    FIELD(token, fold_token)                                                                       \
+    FIELD(min_token, fold_token)                                                                   \
+    FIELD(nodes, FIXED)                                                                            \
+    ARRAY(server, fold_server_name)                                                                \
+    FIELD(take, KEEP)                                                                              \
+    FIELD(raise_token, KEEP)                                                                       \
+    FIELD(clean, KEEP)                                                                             \
+    FIELD(late, KEEP)                                                                              \
+    FIELD(watch, KEEP)                                                                             \
+    FIELD(touch, KEEP)                                                                             \
+    FIELD(waited_on, FIXED)                                                                        \
+    FIELD(saw_lock, FIXED)                                                                         \
+    FIELD(stage, KEEP)                                                                             \
+    FIELD(session, fold_number)
+
+static void fold_lock_request(struct fold *fold, struct lock_request *it) {
+    FOLD_FIELDS(struct lock_request, LOCK_REQUEST_FIELDS);
+}
+
+void fold_lock_message(struct fold *fold, struct request *request) {
+    fold_lock_request(fold, &request->lock);
+}
+
+#define ANSWER_FIELDS(FIELD, ARRAY)                                                                \
+    FIELD(reply, fold_store_reply)                                                                 \
+    FIELD(holds, KEEP)                                                                             \
+    FIELD(reset, KEEP)
+
+void fold_lock_answer(struct fold *fold, struct link *link) {
+    struct lock_request *request = &link->request.lock;
+    *request = (struct lock_request){
+        .op = request->op, .stage = request->stage, .session = request->session};
+    fold_lock_request(fold, request);
+    struct lock_answer *it = &link->answer.lock;
+    FOLD_FIELDS(struct lock_answer, ANSWER_FIELDS);
+}
+
+/* --- A sidecar's PostgreSQL store ------------------------------------------------------------- */
+
+#define SEAT_FIELDS(FIELD, ARRAY)                                                                  \
+    FIELD(session, fold_number)                                                                    \
+    FIELD(held, KEEP)                                                                              \
+    FIELD(minted, KEEP)                                                                            \
+    FIELD(terminated, FIXED)                                                                       \
+    ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(token, fold_token)                                                                       \
+    FIELD(prior, KEEP)                                                                             \
+    FIELD(doubt, KEEP)                                                                             \
+    FIELD(longest_ttl_ns, KEEP)                                                                    \
+    FIELD(arrives_ns, FIXED)                                                                       \
+    FIELD(answered_ns, FIXED)                                                                      \
+    FIELD(silent_since_ns, FIXED)
+
+static void fold_seat(struct fold *fold, struct sim_seat *it) {
+    FOLD_FIELDS(struct sim_seat, SEAT_FIELDS);
+}
+
+#define CLIENT_FIELDS(FIELD, ARRAY)                                                                \
+    FIELD(seat, fold_seat)                                                                         \
+    FIELD(op, fold_lock_request)                                                                   \
+    FIELD(sent, fold_instant)                                                                      \
+    FIELD(wrote, fold_instant)                                                                     \
+    FIELD(replaced, fold_row)
+
+void fold_postgres_client(struct fold *fold, struct replica *replica) {
+    struct postgres_client *it = &replica->client.postgres;
+    struct sim_seat *seat = &it->seat;
+    if (!seat->held && it->op.op == OP_NONE) {
+        *seat = (struct sim_seat){.session = seat->session};
+    }
+    if (replica->election.grant != GRANT_REQUESTED) { /* the election reads them only for a grant */
+        seat->prior = PRIOR_NONE;
+        seat->doubt = DOUBT_NONE;
+    }
+    FOLD_FIELDS(struct postgres_client, CLIENT_FIELDS);
+}

@@ -1,0 +1,65 @@
+#include "pace.h"
+
+#include "choices.h"
+#include "election/pace.h"
+#include "world.h"
+
+#define LATER_NS (1000 * START_NS)
+
+void pace_override(struct election *election, struct election_event *event) {
+    bool due = event->type == EVENT_TICK;
+    event->advice.pending = !due; /* so a follower sends nothing */
+    election->next_op_ns = due ? event->now.boot_ns : LATER_NS;
+    election->leave_by_ns = LATER_NS;
+    election->sit_out_until_ns = 0;
+    election->notes.watched_ns = 0;
+    /* A replica that comes back may be one that keeps losing its grants. */
+    bool comes_back = election->notes.own.token != 0 && event->type == EVENT_REPLY &&
+                      event->reply.outcome == OUTCOME_YES &&
+                      lease_remaining_ns(&election->notes.own.lease, event->now) > 0;
+    election->unreliable = comes_back && choose(2) == 1;
+}
+
+/* The linker calls this instead of turn_ns(). */
+int64_t __wrap_turn_ns(const struct election *election, int64_t now_ns);
+
+int64_t __wrap_turn_ns(const struct election *election, int64_t now_ns) {
+    (void)now_ns;
+    return election->advice.graces > 0 ? LATER_NS : 0;
+}
+
+int64_t pace_renewal_ns(const struct election *election, const struct election_event *event) {
+    (void)election;
+    return pace_after_grant_ns(event);
+}
+
+int64_t pace_poll_ns(const struct election *election, const struct election_event *event) {
+    return pace_renewal_ns(election, event);
+}
+
+int64_t pace_retry_ns(const struct election *election, const struct election_event *event) {
+    return pace_renewal_ns(election, event);
+}
+
+int64_t pace_after_release_ns(const struct election *election, const struct election_event *event,
+                              bool clean) {
+    (void)clean;
+    return pace_renewal_ns(election, event);
+}
+
+int64_t pace_resigned_pause_ns(const struct election *election,
+                               const struct election_event *event) {
+    return pace_renewal_ns(election, event);
+}
+
+int64_t pace_after_grant_ns(const struct election_event *event) {
+    (void)event;
+    return LATER_NS;
+}
+
+void pace_limit_request(const struct election *election, int64_t now_ns,
+                        struct store_request *request) {
+    (void)now_ns;
+    request->patience_ns = election_attempt_ns(election->config);
+    request->timeout_ns = election->config->ttl_ns - election->config->margin_ns;
+}

@@ -1,0 +1,55 @@
+"""Faults that run.py plants in the core. Each is a list of changes: file, old text, new text."""
+
+Change = tuple[str, str, str]
+
+ELECTION = "sidecar/election/election.c"
+ROUND = "sidecar/store/redlock/round.c"
+QUORUM = "sidecar/store/redlock/quorum.c"
+CAS_LEASE = "sidecar/store/kv/cas_lease.c"
+
+# These take out the rules for late requests, one by one.
+RETRY_TAKES: list[Change] = [(ELECTION, "election->config->takes_once", "false")]
+
+REDLOCK_RETRY_TAKES: list[Change] = [
+    *RETRY_TAKES,
+    (ROUND, "grant->token || node->in_doubt) {", "grant->token) {"),
+    (ROUND, "node->proved && !node->in_doubt", "node->proved"),
+    (ROUND, "grant != NULL && grant->nodes[index].in_doubt", "false"),
+    (ROUND, "grant->nonce, node);\n        }\n",
+     "grant->nonce, no ? node : NULL);\n        }\n        node->in_doubt = false;\n"),
+    (ROUND, "    end_grant(round, grant, grant->first_yes_ns == 0);\n    if (no) {",
+     "    if (no) {\n        end_grant(round, grant, grant->first_yes_ns == 0);"),
+    (ROUND, "        node->repair = node->repair && request->op != OP_RELEASE;", """
+        bool same = memcmp(node->release.nonce, request->nonce, NONCE_BYTES) == 0;
+        node->release.due = node->release.due && !(same && request->op == OP_ACQUIRE);
+        node->repair = node->repair && request->op != OP_RELEASE;"""),
+]
+
+LATE_COPY_IS_OURS: list[Change] = [(CAS_LEASE, "!is_late_copy(lease);", "true;")]
+
+PROOF_AFTER_LEASE: list[Change] = [(QUORUM, "doubt = DOUBT_UNCLEAN;", "")]
+
+# A rule that would let a leader outlast a quick rolling restart of Redlock's nodes: a node that counted for it
+# keeps counting after a restart, if it replies while the lease from its last YES still runs.
+RESTARTED_NODE_COUNTS: list[Change] = [
+    (QUORUM, "void quorum_granted(", """
+static bool is_one_server(const char *a, const char *b);
+
+static bool may_resume(const struct quorum *quorum, size_t index, const struct store_reply *reply, int64_t now_ns) {
+    const struct quorum_node *node = &quorum->nodes[index];
+    for (size_t i = 0; i < quorum->count; i++) {
+        if (i != index && is_one_server(quorum->nodes[i].server, node->server)) {
+            return false;
+        }
+    }
+    bool counted = node->proved || node->sent.boot_ns >= node->granted_ns + 10 * NS_PER_S;
+    return node->server[0] != '\\0' && !is_one_server(node->server, reply->server) && quorum->counted && counted &&
+           now_ns - node->sent.boot_ns < quorum->good_for_ns;
+}
+
+void quorum_granted("""),
+    (QUORUM, "        start_lease(node, doubt, ",
+     "if (!may_resume(quorum, index, reply, arrived.boot_ns)) start_lease(node, doubt, "),
+    (QUORUM, "start_lease(node, DOUBT_NO_RECORD, ",
+     "if (!may_resume(quorum, index, reply, arrived.boot_ns)) start_lease(node, DOUBT_NO_RECORD, "),
+]

@@ -1,0 +1,143 @@
+"""The searches that the tests run, in groups. README.md lists what they leave out."""
+
+import dataclasses
+import itertools
+
+import planted
+from planted import Change
+
+
+@dataclasses.dataclass
+class Search:
+    words: str
+    finds: str = ""  # the violation that it must find; empty: it must end complete and safe
+    title: str = ""
+    planted: list[Change] = dataclasses.field(default_factory=list)
+
+
+def safe(*lines: str) -> list[Search]:
+    return [Search(words) for words in lines]
+
+
+def two_leaders(title: str, words: str, changes: list[Change] | None = None) -> Search:
+    return Search(words, "two leaders", title, changes or [])
+
+
+# Two grants and nothing that they don't need. That lets a search get deep enough for five or more faults.
+DEEP = "attempt=2 look=0 yes=0 only-overlaps"
+AT_X = "one-node one-link"
+THREE_FLUSHES_ON_REDLOCK = f"redlock flush=3 stick=2 only-acquires split {AT_X} tick=3 {DEEP}"
+ALIAS_AFTER_RESTART = f"redlock restart=1 alias=1 delay=1 split one-link tick=2 {DEEP}"
+PAUSE_ON_REDLOCK = f"redlock vm=1 lose=1 resign=1 split {AT_X} attempt=2 look=0 yes=0"
+
+QUICK = safe(
+    "redis flush=any stick=3",
+    "redis delay=1 flush=1 resign=1",
+    "redis vm=2 drift=1 delete=1 grid=3",
+    "redis failover=1 lose=1 crash=1",
+    "redis step=1",
+    "redis app=1 delete=1",
+    "redis replicas=3 stick=1 flush=1",
+    "postgres delay=1 delete=1",
+    "postgres failover=1 delete=1",
+    "postgres stick=1 delete=1 resign=1",
+    "postgres replicas=3 delete=1",
+    f"etcd flush=3 twice=2 empty {DEEP}",
+    "etcd delay=1 flush=1",
+    f"kubernetes flush=3 twice=2 label=1 empty {DEEP}",
+    "kubernetes hint=1 flush=1",
+    "redlock flush=1",
+    f"redlock restart=1 split {AT_X}",
+    PAUSE_ON_REDLOCK,
+)
+
+MANY = "delay=2 lose=2 stick=2 twice=1 resign=2 crash=1 vm=1 drift=1 flush=2 delete=2 walks=5000"
+WALKS = safe(
+    f"redis {MANY} restart=1 failover=1",
+    f"redis {MANY} step=1 back=1 app=2 grid=3",
+    f"postgres {MANY} restart=1",
+    f"postgres {MANY} failover=1 dump=1 app=2 grid=3 replicas=3",
+    f"etcd {MANY} hint=2 label=1",
+    f"kubernetes {MANY} hint=2 label=1 app=2 grid=3 empty",
+    f"redlock {MANY} restart=1 failover=1 hint=1 alias=1",
+    f"redlock {MANY} restart=1 split",
+    f"redlock {MANY} step=1 app=1 grid=3 silent",
+)
+
+# Each drops one of the README's conditions for "never two leaders".
+CONDITIONS = [
+    two_leaders("A replica uses --mode efficiency", "redis efficiency delete=1"),
+    two_leaders("The replicas use different stores, or two masters", "redis alias=1"),
+    two_leaders("They have different ttls", "redis short-ttl flush=1"),
+    two_leaders("A clock drifts too far", "redis drift=3 grid=3"),
+    two_leaders("No clock shows a pause", "redis freeze=1"),
+    two_leaders("Redis's clock is set back and forward again", f"redis back=1 step=1 {DEEP.replace('look=0', '')}"),
+    two_leaders("Redis is rolled back", "redis rollback=1"),
+    two_leaders("One server of Redlock is rolled back", f"redlock rollback=1 split {AT_X} {DEEP}"),
+    two_leaders("PostgreSQL's row is restored", "postgres rollback=1 delete=1"),
+    two_leaders("etcd is restored", "etcd rollback=1"),
+    two_leaders("A Lease is restored", "kubernetes rollback=1"),
+    two_leaders("A server of Redlock loses its data again and again",
+                f"redlock flush=any stick=2 only-acquires empty split {AT_X} tick=3 {DEEP}"),
+    two_leaders("A proxy sends requests to Redis twice", f"redis twice=2 flush=3 {DEEP}"),
+]
+
+PLANTED = [
+    two_leaders("On Redis, a retry creates the key", "redis flush=3 stick=2", planted.RETRY_TAKES),
+    two_leaders("On Redlock, a retry creates the key", THREE_FLUSHES_ON_REDLOCK, planted.REDLOCK_RETRY_TAKES),
+    two_leaders("On etcd, a late copy counts as the grant", f"etcd flush=3 twice=2 empty {DEEP}",
+                planted.LATE_COPY_IS_OURS),
+    two_leaders("On Kubernetes too", f"kubernetes flush=3 twice=2 empty {DEEP}", planted.LATE_COPY_IS_OURS),
+    two_leaders("A restarted node keeps counting", ALIAS_AFTER_RESTART, planted.RESTARTED_NODE_COUNTS),
+    Search(PAUSE_ON_REDLOCK, "a new leader whose token doesn't rise", "A node's proof counts after the grant's lease",
+           planted.PROOF_AFTER_LEASE),
+]
+
+# --- Single kinds and pairs ---
+
+COMMON = ["delay", "lose", "stick", "resign", "crash", "app", "vm", "drift", "flush", "delete"]
+KINDS = {
+    "redis": [*COMMON, "restart", "failover", "step", "back"],
+    "postgres": [*COMMON, "twice", "restart", "failover", "dump"],
+    "etcd": [*COMMON, "twice", "hint", "label"],
+    "kubernetes": [*COMMON, "twice", "hint", "label"],
+    "redlock": [*COMMON, "hint", "restart", "failover", "step", "back", "alias"],
+}
+
+
+def pairs(store: str) -> list[str]:
+    """One fault of each of two kinds, or two of one kind. A clock that steps back and forward breaks a condition."""
+    return [f"{a}=2" if a == b else f"{a}=1 {b}=1"
+            for a, b in itertools.combinations_with_replacement(KINDS[store], 2) if {a, b} != {"step", "back"}]
+
+
+def wide(store: str, *more: str) -> list[Search]:
+    singles = [f"{kind}=1 grid=3" for kind in KINDS[store]]
+    return safe(*(f"{store} {words}" for words in [*singles, *pairs(store), *more]))
+
+
+# On Redlock, a search with two faults has about as many states as the product of these factors, times 2,000.
+FACTORS = {"delay": 3000, "lose": 9, "stick": 90, "resign": 2, "crash": 1.4, "app": 40, "vm": 2, "drift": 2, "flush": 4,
+           "delete": 5, "hint": 1, "restart": 6, "failover": 17, "step": 150, "back": 200, "alias": 22}
+FACTOR_MAX = 400  # about a minute
+
+
+def wide_on_redlock() -> list[Search]:
+    singles = [f"{kind}=1 {AT_X if FACTORS[kind] > 50 else ''}" for kind in KINDS["redlock"]]
+    twos = [f"{a}=2" if a == b else f"{a}=1 {b}=1" for a, b in itertools.combinations_with_replacement(FACTORS, 2)
+            if FACTORS[a] * FACTORS[b] <= FACTOR_MAX]
+    return safe(*(f"redlock {words}" for words in singles), *(f"redlock {words} {AT_X}" for words in twos),
+                THREE_FLUSHES_ON_REDLOCK, ALIAS_AFTER_RESTART)
+
+
+GROUPS = {
+    "quick": QUICK,
+    "walks": WALKS,
+    "conditions": CONDITIONS,
+    "planted": PLANTED,
+    "wide/redis": wide("redis", "replicas=3 delay=1 flush=1", "replicas=3 failover=1 resign=1", "counters stick=1"),
+    "wide/postgres": wide("postgres", "replicas=3 delete=2", "replicas=3 stick=1 delete=1", "counters stick=1"),
+    "wide/etcd": wide("etcd", "replicas=3 twice=1 flush=1"),
+    "wide/kubernetes": wide("kubernetes", "replicas=3 twice=1 flush=1"),
+    "wide/redlock": wide_on_redlock(),
+}
