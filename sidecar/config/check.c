@@ -793,6 +793,29 @@ static void check_store_limits(struct checker *checker) {
     }
 }
 
+static bool is_given_by_name(const struct checker *checker, const char *name) {
+    for (size_t id = 0; option_at(id) != NULL; id++) {
+        if (strcmp(option_at(id)->name, name) == 0) {
+            return is_given(checker, id);
+        }
+    }
+    return false;
+}
+
+static void check_ignored_parameters(struct checker *checker) {
+    static const char move[] =
+        ". That is a move: stop all running replicas first, or they and the new ones each elect a "
+        "leader. \"To another store\" in deploy/migrating.md has steps that keep the application "
+        "serving";
+    const struct url_ignored *ignored = &checker->url.ignored;
+    if (ignored->text[0] == '\0' ||
+        (ignored->option != NULL && is_given_by_name(checker, ignored->option))) {
+        return;
+    }
+    report_warning(checker->report, "%s: %s%s", checker->config->settings[OPTION_STORE].key,
+                   ignored->text, ignored->moves ? move : "");
+}
+
 static void check_store(struct checker *checker) {
     if (!is_bad(checker, OPTION_STORE)) {
         check_tls(checker);
@@ -800,6 +823,7 @@ static void check_store(struct checker *checker) {
         check_sentinel_login(checker);
         check_store_limits(checker);
         check_store_options(checker);
+        check_ignored_parameters(checker);
     }
 }
 

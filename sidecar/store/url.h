@@ -40,4 +40,11 @@ bool url_word_is(struct span given, const char *word);
 /* Whether a parameter's value switches something off, or is empty. */
 bool url_value_is_off(struct span value);
 
+/* A warning about parameters that choose where the data is in other drivers, but not in gavel. */
+struct url_ignored {
+    char text[900];     /* what gavel uses, and what to write instead; empty: no warning */
+    const char *option; /* no warning if the user has set this one, without "--"; may be NULL */
+    bool moves;         /* replicas that follow the advice don't see those that don't */
+};
+
 #endif

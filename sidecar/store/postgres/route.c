@@ -266,6 +266,9 @@ bool pg_url_parse(const char *url, struct store_url *parsed, struct error *error
     char *translated = pg_url_translate(url, error);
     memset(parsed, 0, sizeof *parsed);
     bool valid = translated != NULL && parse_libpq(translated, parsed, error);
+    if (valid) {
+        pg_url_find_ignored(url, &parsed->ignored);
+    }
     memory_free_secret(translated);
     return valid;
 }

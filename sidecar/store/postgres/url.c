@@ -38,7 +38,7 @@ bool pg_url_claims(const char *url) {
 }
 
 /* Parameters that other drivers read, in the form of url_word_is(). They are about pools,
- * caches, the application's tables and its sessions, so they mean nothing to gavel. */
+ * caches, the application's tables and its sessions, so gavel doesn't use them. */
 static const char *const ignored[] = {
     /* Prisma */
     "schema", "connectionlimit", "pooltimeout", "sockettimeout", "pgbouncer", "statementcachesize",
@@ -238,6 +238,59 @@ bool pg_url_sets(const char *url, const char *name) {
         found = found || span_is(parameter.name, name) || (tls && strcmp(name, "sslmode") == 0);
     }
     return found;
+}
+
+/* The value of search_path in the server's options, as in "-c search_path=a". */
+static struct span search_path_in(struct span options) {
+    static const char name[] = "search_path";
+    const char *end = options.text + options.length;
+    const char *at = memmem(options.text, options.length, name, strlen(name));
+    if (at == NULL) {
+        return span_of("");
+    }
+    at += strlen(name);
+    if (at == end || parse_percent(&at, end) != '=') {
+        return span_of("");
+    }
+    const char *space = memmem(at, (size_t)(end - at), "%20", strlen("%20"));
+    return (struct span){at, (size_t)((space != NULL ? space : end) - at)};
+}
+
+/* Returns the parameter's usual name if it chooses a schema other than public, or else NULL. */
+static const char *chooses_schema(const struct url_parameter *parameter) {
+    static const char *const names[][2] = {{"schema", "schema"},
+                                           {"currentschema", "currentSchema"},
+                                           {"searchpath", "search_path"},
+                                           {"schemasearchpath", "schema_search_path"},
+                                           {"options", "search_path"}};
+    bool options = span_is(parameter->name, "options");
+    struct span schema = options ? search_path_in(parameter->value) : parameter->value;
+    if (schema.length == 0 || span_is(schema, "public")) {
+        return NULL;
+    }
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (url_word_is(parameter->name, names[i][0])) {
+            return names[i][1];
+        }
+    }
+    return NULL;
+}
+
+void pg_url_find_ignored(const char *url, struct url_ignored *warning) {
+    struct url parts = pg_url_split(url);
+    struct url_parameter parameter;
+    const char *name = NULL;
+    while (name == NULL && url_parameter_next(&parts.query, &parameter)) {
+        name = chooses_schema(&parameter);
+    }
+    *warning = (struct url_ignored){.option = "pg-schema", .moves = true};
+    if (name != NULL) {
+        (void)snprintf(warning->text, sizeof warning->text,
+                       "gavel ignores \"%s\" in the URL, and keeps its tables in public. To keep "
+                       "them there without this warning, set --pg-schema public. To use another "
+                       "schema, name that instead",
+                       name);
+    }
 }
 
 char *pg_url_translate(const char *url, struct error *error) {

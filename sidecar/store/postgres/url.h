@@ -13,6 +13,8 @@ struct url pg_url_split(const char *url);
 /* For such a URL: whether it has parameters, and whether it sets the password or one of them. */
 bool pg_url_has_query(const char *url);
 bool pg_url_sets(const char *url, const char *name);
+/* Finds a parameter with which other drivers choose a schema other than public. */
+void pg_url_find_ignored(const char *url, struct url_ignored *warning);
 
 /*
  * Translates a URL written for another driver into one for libpq. One that libpq accepts stays as

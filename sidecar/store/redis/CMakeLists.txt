@@ -40,8 +40,8 @@ endforeach()
 file(CONFIGURE OUTPUT ${scripts_c} CONTENT "${scripts_text}" @ONLY)
 
 add_library(gavel_store_redis STATIC
-    ${scripts_c} batch.c cell_script.c cluster.c connector.c dialer.c handshake.c listeners.c lock_script.c
-    master.c paste.c pipeline.c protocol.c redis.c requests.c scout.c sentinel.c slots.c stream.c subscriber.c
-    timing.c turns.c url.c)
+    ${scripts_c} batch.c cell_script.c cluster.c connector.c dialer.c handshake.c ignored.c listeners.c
+    lock_script.c master.c paste.c pipeline.c protocol.c redis.c requests.c scout.c sentinel.c slots.c stream.c
+    subscriber.c timing.c turns.c url.c)
 target_link_libraries(gavel_store_redis PUBLIC
     gavel_flags gavel_election gavel_store_common PkgConfig::HIREDIS)

@@ -135,10 +135,7 @@ static bool parse_sentinels(struct span list, struct redis_url *url, struct erro
 }
 
 static bool parse_master(struct span master, struct redis_url *url, struct error *error) {
-    /* The characters that Sentinel allows in a name. */
-    static const char allowed[] =
-        "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_";
-    if (master.length == 0 || strspn(master.text, allowed) < master.length) {
+    if (master.length == 0 || strspn(master.text, REDIS_MASTER_CHARACTERS) < master.length) {
         error_set(error, "store URL: the name of the master must follow the Sentinels, "
                          "as in redis+sentinel://host1,host2,host3/mymaster");
         return false;
@@ -198,7 +195,7 @@ static bool skips_check(const struct url_parameter *parameter) {
 }
 
 /* Parses what follows the ?. Drivers have many parameters, for pools, timeouts and protocols. As
- * redis-cli does, gavel ignores them. `chosen`: the path names a database. */
+ * redis-cli does, gavel ignores them; see also ignored.h. `chosen`: the path names a database. */
 static bool parse_query(const char *query, bool chosen, struct redis_url *url,
                         struct error *error) {
     struct url_parameter parameter;

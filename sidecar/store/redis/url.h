@@ -10,6 +10,8 @@
 #define REDIS_SECRET_MAX 512 /* bytes of a user name or password */
 #define REDIS_HOST_MAX 255
 #define REDIS_MASTER_MAX 128 /* characters of the master's name in Sentinel */
+/* Those that Sentinel allows in that name. */
+#define REDIS_MASTER_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
 #define REDIS_SENTINELS_MAX 16
 
 struct redis_endpoint {
