@@ -13,7 +13,11 @@ spec:
   matchConditions:
     - name: has-an-election
       expression: object.metadata.?annotations['gavel/election'].hasValue()
-    # The second policy below refuses a pod without a store, and says why.
+    # The second policy below refuses a pod that fails one of the next two, and says why.
+    - name: is-not-for-windows
+      expression: >-
+        object.spec.?os.name.orValue('') != 'windows' &&
+        object.spec.?nodeSelector['kubernetes.io/os'].orValue('') != 'windows'
     - name: has-a-store
       expression: >-
         ['gavel/store', 'gavel/store-secret'].exists(key, object.metadata.?annotations[key].orValue('') != '')
@@ -65,6 +69,21 @@ spec:
       expression: |
         (dyn(variables.podFields) + dyn(variables.storeFile) + dyn(variables.socketMode))
           .filter(variable, !variables.options.exists(option, option.name == variable.name))
+    # If the pod has a budget for a resource, the sidecar shares it. A request of its own might not fit.
+    - name: unbudgeted
+      expression: |
+        ['cpu', 'memory'].filter(name,
+          !object.spec.?resources.requests[name].hasValue() && !object.spec.?resources.limits[name].hasValue())
+    # The pod keeps the QoS class Guaranteed only if the sidecar's requests also equal its limits.
+    - name: isGuaranteed
+      expression: |
+        (object.spec.?initContainers.orValue([]) + object.spec.containers).all(container, ['cpu', 'memory'].all(name,
+          container.?resources.requests[name].hasValue() && container.?resources.limits[name].hasValue() &&
+          quantity(string(container.resources.requests[name])) == quantity(string(container.resources.limits[name]))))
+    - name: limits
+      expression: "variables.isGuaranteed ? {'cpu': '100m', 'memory': '64Mi'} : {'memory': '64Mi'}"
+    - name: requests
+      expression: "variables.isGuaranteed ? variables.limits : {'cpu': '10m', 'memory': '24Mi'}"
     - name: container
       expression: |
         {
@@ -83,7 +102,9 @@ spec:
           'livenessProbe': dyn({
             'httpGet': dyn({'path': dyn('/livez'), 'port': dyn(variables.port)}),
             'timeoutSeconds': dyn(2)}),
-          'resources': dyn({'requests': {'cpu': '10m', 'memory': '24Mi'}, 'limits': {'memory': '64Mi'}}),
+          'resources': dyn({
+            'requests': variables.requests.transformMap(name, amount, name in variables.unbudgeted, amount),
+            'limits': variables.limits.transformMap(name, amount, name in variables.unbudgeted, amount)}),
           'securityContext': dyn({
             'runAsNonRoot': dyn(true),
             'allowPrivilegeEscalation': dyn(false),
@@ -168,10 +189,39 @@ spec:
       expression: variables.given.filter(key, key in ['gavel/store', 'gavel/store-secret'])
     - name: wantsSidecar
       expression: "'gavel/election' in variables.annotations"
+    # The same test as in has-no-sidecar above.
     - name: hasSidecar
       expression: |
-        (variables.pod.spec.?initContainers.orValue([]) + variables.pod.spec.containers)
-          .exists(container, container.name == 'gavel')
+        (variables.pod.spec.?initContainers.orValue([]) + variables.pod.spec.containers).exists(container,
+          container.name == 'gavel' || (
+            container.?image.orValue('').matches('(^|/)gavel([:@][^/]*)?$') &&
+            (container.?command.orValue(['gavel']) + container.?args.orValue([])).join(' ')
+              .matches('^([^ ]*/)?gavel($| run| --)')))
+    - name: needsSidecar
+      expression: variables.wantsSidecar && !variables.hasSidecar
+    - name: isForWindows
+      expression: |
+        variables.pod.spec.?os.name.orValue('') == 'windows' ||
+        variables.pod.spec.?nodeSelector[?'kubernetes.io/os'].orValue('') == 'windows'
+    # The annotations of the pods that an update replaces, if those may run beside the new ones.
+    - name: running
+      expression: |
+        oldObject == null || dyn(object).spec.?strategy.?type.orValue('') == 'Recreate' ||
+        dyn(object).spec.?replicas.orValue(1) == 0 ||
+        dyn(oldObject).spec.?replicas.orValue(1) + dyn(oldObject).?status.?replicas.orValue(0) == 0 ? dyn({}) :
+        dyn(oldObject).spec.?jobTemplate.spec.template.or(dyn(oldObject).spec.?template).metadata.?annotations.orValue({})
+    - name: defaults
+      expression: "{'gavel/namespace': string(request.namespace), 'gavel/pg-schema': 'public', 'gavel/pg-key': 'hash'}"
+    - name: moved
+      expression: |
+        !variables.wantsSidecar || !('gavel/election' in variables.running) ? [] :
+        ['gavel/store', 'gavel/store-secret', 'gavel/namespace', 'gavel/pg-schema', 'gavel/pg-key'].filter(key,
+          (variables.running[?key].orValue('') != '' ? variables.running[key] : variables.defaults[?key].orValue('')) !=
+          (key in variables.given ? variables.annotations[key] : variables.defaults[?key].orValue('')))
+    - name: elections
+      expression: |
+        [variables.running, variables.annotations]
+          .map(each, string(each[?'gavel/election'].orValue('')).split(',').filter(name, name != ''))
   validations:
     - expression: |
         !variables.given.exists(key, key.endsWith('-password')) &&
@@ -186,7 +236,7 @@ spec:
       message: the pods get no sidecar; add gavel/election to the annotations of the pod template
     - expression: "!variables.wantsSidecar || 'gavel/election' in variables.given || 'gavel/no-election' in variables.given"
       message: gavel/election is empty; set it to the name of the election
-    - expression: "!variables.wantsSidecar || variables.hasSidecar || variables.stores != []"
+    - expression: "!variables.needsSidecar || variables.stores != []"
       message: gavel/election needs a store; set gavel/store-secret to a Secret with the key url, or gavel/store to a URL
     - expression: size(variables.stores) < 2
       message: gavel/store and gavel/store-secret are both set; remove one of them
@@ -200,6 +250,24 @@ spec:
       message: gavel/health must have the form :PORT, because the kubelet probes that port
     - expression: variables.annotations[?'gavel/socket'].orValue('') != 'off'
       message: gavel/socket is off, but the startup probe and the preStop hook need it; remove that annotation
+    - expression: "!(variables.needsSidecar && variables.isForWindows)"
+      message: gavel runs only on Linux, and this pod is for Windows; remove its gavel/ annotations
+    - expression: "!variables.needsSidecar || request.kind.kind != 'Pod' || variables.stores == [] || variables.isForWindows"
+      message: the pod got no sidecar, because the MutatingAdmissionPolicy gavel is not in effect; it needs Kubernetes 1.36
+    # The rest apply only to workloads, so they are warnings. A pod that shares the socket may run `gavelctl job`.
+    - expression: |
+        !variables.needsSidecar || request.kind.kind != 'CronJob' || 'gavel/no-election' in variables.given ||
+        variables.pod.spec.?volumes.orValue([]).exists(volume, volume.name == 'gavel')
+      message: a new leader waits 10 s, so a CronJob that asks once never gets a yes; run its command with `gavel job`
+    - expression: variables.moved == []
+      messageExpression: |
+        variables.moved[0] + ' changes; unless it means the same store, old and new pods each elect a leader; ' +
+        'stop the old pods first, as by scaling to 0'
+    # Adding elections is safe, and so is removing some. Both at once may be a new name for the same work.
+    - expression: |
+        sets.contains(variables.elections[0], variables.elections[1]) ||
+        sets.contains(variables.elections[1], variables.elections[0])
+      message: gavel/election changes, so old and new pods each elect a leader; stop the old pods first, as by scaling to 0
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

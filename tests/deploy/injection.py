@@ -1,5 +1,7 @@
 """deploy/kubernetes/inject.yaml on a real API server."""
 
+from collections.abc import Iterable
+
 import yaml
 
 from kit.clock import wait_until
@@ -27,16 +29,25 @@ def try_pod(server: RealKubernetes, manifest: Json) -> Json:
     return server.api("POST", "/api/v1/namespaces/default/pods?dryRun=All", manifest)[1]
 
 
-def install_policy(server: RealKubernetes) -> None:
-    for manifest in yaml.safe_load_all(text_of(POLICY)):
+def apply_objects(server: RealKubernetes, manifests: Iterable[Json]) -> None:
+    for manifest in manifests:
         assert manifest["apiVersion"] == "admissionregistration.k8s.io/v1"
         if manifest["kind"].startswith("Mutating"):
             manifest["apiVersion"] += "beta1"  # the tests' server is older than 1.36
-        collection = (manifest["kind"].lower() + "s").replace("policys", "policies")
-        server.call("POST", f"/apis/{manifest['apiVersion']}/{collection}?fieldValidation=Strict", manifest)
+        collection = f"/apis/{manifest['apiVersion']}/{manifest['kind'].lower()}s".replace("policys", "policies")
+        path = f"{collection}/{manifest['metadata']['name']}"
+        if server.api("GET", path)[0] == 200:
+            server.call("PATCH", path + "?fieldValidation=Strict", manifest)
+        else:
+            server.call("POST", collection + "?fieldValidation=Strict", manifest)
+
+
+def install_policy(server: RealKubernetes, text: str = "") -> None:
+    """`text` is that of another version's file."""
+    apply_objects(server, yaml.safe_load_all(text or text_of(POLICY)))
 
     def in_effect() -> bool:
         good, bad = try_pod(server, pod(LEASE)), try_pod(server, pod({"gavel/election": "billing"}))
-        assert good.get("code") in (None, 503), good["message"]
+        assert good.get("code") in (None, 503) or "is not in effect" in good["message"], good["message"]
         return "initContainers" in good.get("spec", {}) and "message" in bad
     wait_until(in_effect, 60, "both policies are in effect", poll=0.3)

@@ -1,16 +1,22 @@
 """What the admission policy does to pods, on a real API server. test_workloads.py runs such pods."""
 
+import itertools
 import json
 import subprocess
 from collections.abc import Iterator
 from contextlib import closing
+from pathlib import Path
 
 import pytest
+import yaml
 
 from deploy import strict
-from deploy.injection import LEASE, install_policy, pod, try_pod
+from deploy.injection import LEASE, POLICY, apply_objects, install_policy, pod, try_pod
+from kit.builds import OLD, require
+from kit.clock import wait_until
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
+from kit.readme import text_of
 
 SECRET = {"gavel/election": "billing", "gavel/store-secret": "billing-gavel"}
 PROXY = {"name": "proxy", "image": "proxy:1", "restartPolicy": "Always"}
@@ -25,12 +31,15 @@ OTHER_PODS = [
     pod(LEASE, containers=[{"name": "elector", "image": "registry.example/gavel:1", "args": ["--election=billing"]}]),
     pod(LEASE, containers=[{"name": "elector", "image": "gavel", "command": ["/usr/bin/gavel", "run"]}]),
 ]
+NUMBERS = itertools.count()
 pytestmark = pytest.mark.long
 
 
 class Server(RealKubernetes):
-    """`others` are the OTHER_PODS as it admitted them before it had the policy."""
+    """`others` are the OTHER_PODS as it admitted them before it had the policy. `half_installed` is its reply to
+    an annotated pod while it had only the objects that a cluster before 1.36 accepts."""
     others: list[Json]
+    half_installed: Json
 
     def admit(self, manifest: Json) -> Json:
         admitted = try_pod(self, manifest)
@@ -61,6 +70,9 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     with closing(Server(str(tmp_path_factory.mktemp("server")))) as started:
         started.write_kubeconfig(started.folder + "/kubeconfig")
         started.others = [started.admit(other) for other in OTHER_PODS]
+        apply_objects(started, [o for o in yaml.safe_load_all(text_of(POLICY)) if o["kind"].startswith("Validating")])
+        wait_until(lambda: "message" in try_pod(started, pod({"gavel/election": "billing"})), 60, "it checks pods")
+        started.half_installed = try_pod(started, pod(SECRET))
         install_policy(started)
         yield started
 
@@ -71,6 +83,65 @@ def values_of(container: Json, variable: str) -> list[str | None]:
 
 def test_other_pods_stay_exactly_as_they_are(server: Server) -> None:
     assert [server.admit(other) for other in OTHER_PODS] == server.others
+
+
+def test_without_the_mutating_half_an_annotated_pod_is_refused(server: Server) -> None:
+    assert "needs Kubernetes 1.36" in server.half_installed.get("message", "")
+
+
+@pytest.mark.parametrize("spec", [{"os": {"name": "windows"}}, {"nodeSelector": {"kubernetes.io/os": "windows"}}])
+def test_a_pod_for_windows_is_refused_with_the_reason(server: Server, spec: Json) -> None:
+    assert "only on Linux" in try_pod(server, pod(SECRET, **spec))["message"]
+
+
+def application(**resources: Json) -> list[Json]:
+    return [{"name": "app", "image": "app:1", "resources": resources}]
+
+
+SIZE = {"cpu": "1", "memory": "1Gi"}
+USUAL = {"requests": {"cpu": "10m", "memory": "24Mi"}, "limits": {"memory": "64Mi"}}
+FIXED = dict.fromkeys(("requests", "limits"), {"cpu": "100m", "memory": "64Mi"})
+
+
+@pytest.mark.parametrize("spec, resources", [
+    ({"containers": application(requests=SIZE)}, USUAL),
+    ({"containers": application(requests={"cpu": "500m"}, limits=SIZE)}, USUAL),
+    ({"containers": application(limits=SIZE)}, FIXED),
+    ({"containers": application(requests={"cpu": "1000m", "memory": "1073741824"}, limits=SIZE)}, FIXED),
+    ({"containers": application(limits=SIZE), "initContainers": [MIGRATION]}, USUAL),
+    ({"containers": application(requests=SIZE), "resources": {}}, USUAL),
+    ({"containers": application(requests=SIZE), "resources": {"requests": SIZE, "limits": SIZE}}, {}),
+    ({"containers": application(requests={"cpu": "500m", "memory": "256Mi"}), "resources": {"limits": SIZE}}, {}),
+    ({"resources": {"limits": {"memory": "32Mi"}}}, {"requests": {"cpu": "10m"}}),
+])
+def test_the_resources_fit_the_pod_and_keep_its_class(server: Server, spec: Json, resources: Json) -> None:
+    injected = server.admit(pod(SECRET, **spec))
+    assert injected["spec"]["initContainers"][0]["resources"] == resources
+    assert injected["status"]["qosClass"] == server.admit(pod(None, **spec))["status"]["qosClass"]
+
+
+@pytest.mark.skipif(not has_real_server(), reason=NO_REAL_SERVER)
+def test_an_upgrade_of_the_policy_changes_only_the_image(tmp_path: Path) -> None:
+    require(OLD)
+    pods = [pod(LEASE), pod(SECRET, containers=application(requests={"cpu": "1"}, limits={"cpu": "1"})),
+            pod({**SECRET, "gavel/ask-timeout": "10s", "gavel/follow-port": "8080"})]
+    with closing(Server(str(tmp_path))) as server:
+        def admitted() -> list[Json]:
+            specs = [server.admit(each)["spec"] for each in pods]
+            for spec in specs:
+                spec["initContainers"][0].pop("image")
+                spec["initContainers"][0]["env"].sort(key=lambda variable: variable["name"])  # the order is random
+            return specs
+
+        def has_the_new_rules() -> bool:
+            for_windows = try_pod(server, pod(LEASE, nodeSelector={"kubernetes.io/os": "windows"}))
+            return "message" in for_windows and server.sidecar(LEASE, resources={"limits": SIZE})["resources"] == {}
+
+        install_policy(server, Path(OLD.source, POLICY).read_text())
+        before = admitted()
+        install_policy(server)
+        wait_until(has_the_new_rules, 60, "both new policies are in effect", poll=0.3)
+        assert admitted() == before
 
 
 def test_a_copy_of_an_injected_pod_gets_no_second_sidecar(server: Server) -> None:
@@ -158,10 +229,54 @@ def workload(kind: str, own: dict[str, str] | None, of_pods: dict[str, str] | No
     return {"apiVersion": "batch/v1", "kind": kind, "metadata": metadata, "spec": spec}
 
 
+def sharing_the_socket(manifest: Json) -> Json:
+    template = manifest["spec"].get("jobTemplate", manifest)["spec"]["template"]
+    template["spec"]["volumes"] = [{"name": "gavel", "emptyDir": {}}]
+    return manifest
+
+
 @pytest.mark.parametrize("kind", ["Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"])
 def test_kubectl_warns_of_a_mistake_in_a_workload(server: Server, kind: str) -> None:
     def warnings(*objects: Json) -> str:
         return server.kubectl("create", "--dry-run=server", objects=list(objects))
-    assert warnings(workload(kind, None, None), workload(kind, None, SECRET)) == ""
+    assert warnings(workload(kind, None, None), sharing_the_socket(workload(kind, None, SECRET))) == ""
+    polling = warnings(workload(kind, None, SECRET))
+    assert "`gavel job`" in polling if kind == "CronJob" else polling == ""
     assert "unknown annotation gavel/electon" in warnings(workload(kind, None, {"gavel/electon": "billing"}))
     assert "annotations of the pod template" in warnings(workload(kind, SECRET, None))
+
+
+def warnings_of_update(server: Server, kind: str, annotations: dict[str, str], old: Json, new: Json) -> str:
+    """`annotations` are added to those of SECRET. `old` and `new` are fields of the workload's spec."""
+    manifests = [sharing_the_socket(workload(kind, None, each)) for each in (SECRET, {**SECRET, **annotations})]
+    name = f"update-{next(NUMBERS)}"
+    for manifest, fields in zip(manifests, (old, new)):
+        manifest["metadata"]["name"] = name
+        manifest["spec"].update(fields)
+    assert server.kubectl("create", objects=manifests[:1]) == ""
+    return server.kubectl("replace", objects=manifests[1:])
+
+
+@pytest.mark.parametrize("kind, annotations, changed", [
+    *((kind, {"gavel/election": "pay"}, "election") for kind in ("Deployment", "StatefulSet", "DaemonSet", "CronJob")),
+    ("Deployment", {"gavel/store-secret": "other"}, "store-secret"),
+    ("Deployment", {"gavel/store-secret": "", "gavel/store": "kubernetes"}, "store"),
+    ("Deployment", {"gavel/namespace": "other"}, "namespace"),
+    ("Deployment", {"gavel/pg-schema": "gavel"}, "pg-schema"),
+    ("Deployment", {"gavel/pg-key": "7"}, "pg-key"),
+])
+def test_kubectl_warns_of_an_update_that_could_give_two_leaders(server: Server, kind: str, annotations: dict[str, str],
+                                                                changed: str) -> None:
+    assert f"gavel/{changed} changes" in warnings_of_update(server, kind, annotations, {}, {})
+
+
+@pytest.mark.parametrize("annotations, old, new", [
+    ({}, {}, {}),
+    ({"gavel/ask-timeout": "20s", "gavel/election": "mail,billing"}, {}, {}),
+    ({"gavel/namespace": "default", "gavel/pg-schema": "public", "gavel/pg-key": ""}, {}, {}),
+    ({"gavel/election": "pay"}, {"replicas": 0}, {}),
+    ({"gavel/election": "pay"}, {}, {"replicas": 0}),
+    ({"gavel/store-secret": "other"}, {}, {"strategy": {"type": "Recreate"}}),
+])
+def test_a_safe_update_gets_no_warning(server: Server, annotations: dict[str, str], old: Json, new: Json) -> None:
+    assert warnings_of_update(server, "Deployment", annotations, old, new) == ""
