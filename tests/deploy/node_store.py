@@ -1,11 +1,14 @@
-"""Redis or PostgreSQL on the node of a kit.cluster.Cluster. Pods log in as `app`, with a password."""
+"""Redis or PostgreSQL on the node of a kit.cluster.Cluster. Pods log in as `app`, with a password and the
+right that the Kubernetes page names."""
 
+import re
 import tempfile
 import threading
 from pathlib import Path
 
 from kit.cluster import NODE, PODS
 from kit.postgres_server import Postgres
+from kit.readme import text_of
 from kit.redis_server import Redis
 
 PASSWORD = "open-sesame"
@@ -30,6 +33,8 @@ class NodeStore:
         rules.write_text(f"host all all 127.0.0.1/32 trust\nhost app app {PODS} scram-sha-256\n")
         self.server = Postgres(folder, [f"listen_addresses=127.0.0.1,{NODE}", f"hba_file={rules}"])
         self.server.sql(f"ALTER ROLE app PASSWORD '{PASSWORD}'")
+        (grant,) = re.findall(r"`(GRANT CREATE ON DATABASE .*?)`", text_of("deploy/kubernetes/README.md"))
+        self.server.sql(grant.replace("DB", "app").replace("USER", "app"))
         self.url = f"postgres://app@{NODE}:{self.server.port}/app"
         self.refusal = "password authentication failed"
 

@@ -14,6 +14,7 @@ import yaml
 
 from deploy import strict
 from deploy.cluster_prometheus import ClusterPrometheus
+from deploy.examples import SECRET_COMMANDS
 from deploy.helm_release import PATIENCE_S, load_gavel
 from deploy.injection import PAGE
 from deploy.node_store import PASSWORD, NodeStore
@@ -58,7 +59,7 @@ def test_a_team_s_redis_user_reaches_only_its_namespace(tmp_path: Path) -> None:
 
 
 def application(kind: str) -> str:
-    """It opens the port that the page assumes."""
+    """It opens the port that the page's last steps follow."""
     save = block_with(*GUARDS[kind]).replace("-> None:\n", '-> None:\n    freeze("before-guard")\n')
     save = re.sub(r"(?m)^( +).*INSERT", r'\1freeze("before-write")\n\g<0>', save)
     listen = 'import socket\nlistener = socket.create_server(("", 8080))\n'
@@ -153,7 +154,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         store = stack.enter_context(closing(NodeStore(kind)))
         reader = Reader(cluster, kind, store, tmp_path)
         stack.callback(cluster.call, "DELETE", f"/api/v1/namespaces/{kind}")
-        reader.follow("create secret")
+        reader.follow(SECRET_COMMANDS[kind])
         reader.follow("startupProbe")
         reader.follow("rollout status")
         if isinstance(store.server, Postgres):
@@ -186,8 +187,9 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         for query, pods in zip(queries, [{leader}, {leader}, {crashed}, {*failed, crashed}, set()], strict=True):
             wait_until(lambda: {series["pod"] for series in prometheus.query(query)} == pods, 60, query, poll=0.5)
         assert prometheus.query('ALERTS{alertstate="firing",severity="critical"}') == []
-        assert "port-closed" in reader.follow("gavelctl history", crashed)
+        assert "not-asked" in reader.follow("gavelctl history", crashed)
 
+        reader.follow("GAVEL_FOLLOW_PORT")
         reader.follow("GAVEL_VALID_FOR")
         reader.follow("rollout status")
         reader.next_leader(prometheus, token)

@@ -117,3 +117,8 @@ def test_the_startup_probe_and_the_commands_in_the_notes_work(tmp_path: Path, va
             inside, outside = map(shlex.split, re.findall(r"(?m)^    (.+)", notes(values=values)))
             wait_until(lambda: works(inside[inside.index("--") + 1:], env, shown), 10, str(inside), poll=0.5)
             wait_until(lambda: works(outside, {}, shown), 10, str(outside), poll=0.5)
+
+
+def test_the_command_in_the_notes_names_the_schema() -> None:
+    shown = notes("store.url=postgres://db/app,gavel.args={--pg-schema,gavel}")
+    assert "--namespace shop --pg-schema 'gavel' app" in shown

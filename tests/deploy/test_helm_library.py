@@ -33,9 +33,9 @@ def test_it_takes_at_most_six_lines(chart: Path, tmp_path: Path) -> None:
 
 def test_the_manuals_values_beside_the_charts_own_volume(chart: Path) -> None:
     values = yaml.safe_load(block_with("gavel-sidecar:", PAGE))["gavel-sidecar"]
-    objects = render(chart, values, "--set", "volumes[0].name=store")
+    objects = render(chart, {**values, "followPod": True}, "--set", "volumes[0].name=store")
     assert [volume["name"] for volume in pod_of(objects)["volumes"]] == ["gavel", "gavel-store", "store"]
-    assert {"GAVEL_ELECTION": "billing", "GAVEL_FOLLOW_PORT": "8080"}.items() <= settings_of(objects).items()
+    assert {"GAVEL_ELECTION": "billing", "GAVEL_ASK_TIMEOUT": "10s"}.items() <= settings_of(objects).items()
     assert objects["RoleBinding"]["subjects"][0]["name"] == objects["ServiceAccount"]["metadata"]["name"]
 
 

@@ -4,6 +4,7 @@ import itertools
 import json
 import os
 import shutil
+import textwrap
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -17,6 +18,7 @@ from deploy.test_helm import CHART, HELM, pod_of
 from kit.builds import OLD, require
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
+from kit.readme import block_with
 
 REDIS = "store.url=redis://redis"
 NUMBERS = itertools.count()
@@ -180,6 +182,17 @@ def test_an_old_release_upgrades_without_a_new_right(namespace: Namespace, old_c
     namespace.create_pod()
 
 
+@pytest.mark.long
+def test_an_old_release_of_the_library_upgrades(namespace: Namespace, old_chart: str, tmp_path: Path) -> None:
+    settings = "gavel-sidecar.image.tag=pinned,gavel-sidecar.store.urlSecret=s,gavel-sidecar.followPod=true"
+    (tmp_path / "old").mkdir()
+    namespace.deploy(settings, chart=own_chart.create(tmp_path / "old", f"file://{old_chart}/charts/gavel-sidecar"))
+    old = namespace.objects()
+    namespace.deploy(settings, chart=own_chart.create(tmp_path))
+    assert namespace.objects() == old
+    namespace.create_pod()
+
+
 def secret(name: str) -> str:
     return f"store.urlSecret={name},networkPolicy.enabled=false"
 
@@ -252,3 +265,18 @@ def test_a_change_from_annotations_to_the_library_is_checked(namespace: Namespac
         namespace.deploy(f"gavel-sidecar.{REDIS}", chart=chart)
     if not refusal:
         namespace.deploy(f"gavel-sidecar.{REDIS},gavel-sidecar.election=pay", chart=chart)
+
+
+@pytest.mark.long
+def test_a_change_from_the_readmes_block_to_the_library_keeps_the_schema(namespace: Namespace, tmp_path: Path) -> None:
+    namespace.server.apply(namespace.path + "/secrets", "billing-gavel",
+                           {"stringData": {"url": "postgres://db/app", "pg-schema": "gavel"}})
+    old = tmp_path / "old"
+    helm(tmp_path, "create", old)
+    with open(old / "templates/deployment.yaml", "a") as deployment:
+        deployment.write(textwrap.indent(block_with("initContainers", "README.md"), 6 * " "))
+    namespace.deploy("nameOverride=billing", chart=old)
+    chart, store = own_chart.create(tmp_path), "gavel-sidecar.store.urlSecret=billing-gavel"
+    with pytest.raises(Refused, match='--pg-schema from "gavel" to "public"'):
+        namespace.deploy(store, chart=chart)
+    namespace.deploy(store + ",gavel-sidecar.args={--pg-schema,gavel}", chart=chart)

@@ -197,7 +197,6 @@ def test_the_custom_overlay_from_the_readme(tmp_path):
         {"registry.example/my-app:1.2", "registry.example/gavel:0.6.0"}
     env = {e["name"]: e.get("value") for e in gavel_of(objects)["env"]}
     assert env["GAVEL_ELECTION"] == "my-app" and env["GAVEL_STORE_FILE"] == "/etc/gavel/store/url"
-    assert env["GAVEL_FOLLOW_POD"] == "true"
     assert "PodMonitor" not in [o["kind"] for o in objects], "a plain cluster would refuse it"
 
 
@@ -209,7 +208,8 @@ def test_components_work_with_any_store(tmp_path, store):
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../kubernetes/overlays/{store}]
-components: [../kubernetes/components/two-containers, ../kubernetes/components/podmonitor]
+components: [../kubernetes/components/ask-timeout, ../kubernetes/components/two-containers,
+             ../kubernetes/components/podmonitor]
 """)
     objects = strict.render(str(tmp_path / "mine"))
     assert strict.problems(objects, str(tmp_path)) == []

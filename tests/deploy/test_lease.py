@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from deploy import strict
+from deploy.examples import SECRET_COMMANDS
 from kit.clock import wait_until
 from kit.daemon import Daemon
 from kit.json_http import Json
@@ -47,14 +48,14 @@ class Pod:
                 return str(fields[source["fieldRef"]["fieldPath"]])
             reference = source["secretKeyRef"]
             secret = cluster.call("GET", f"/api/v1/namespaces/{namespace}/secrets/{reference['name']}")
-            return base64.b64decode(secret["data"][reference["key"]]).decode()
+            return base64.b64decode(secret["data"].get(reference["key"], "")).decode()
         self.containers: dict[str, Daemon] = {}
         for container in spec["initContainers"] + spec["containers"]:
             if not container["image"].startswith("gavel:"):
                 continue
             env = {e["name"]: e.get("value") or value_from(e["valueFrom"]) for e in container.get("env", [])}
             program, *arguments = container.get("command", ["/usr/bin/gavel"]) + container.get("args", [])
-            command = ["env", "-i", *(f"{k}={v}" for k, v in {**self.env, **env}.items()),
+            command = ["env", "-i", *(f"{k}={v}" for k, v in {**self.env, **env}.items() if v),
                        program.replace("/usr/bin", BIN), *arguments]
             process = stack.enter_context(closing(Daemon(command, f"{folder}/{container['name']}.log")))
             self.containers[container["name"]] = process
@@ -114,7 +115,8 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config",
            "STORE": "kubernetes"}
     page = [block_with(words, "deploy/kubernetes/README.md", "deploy/kubernetes/advanced.md") for words in (
-        "overlays/lease", "RoleBinding", "create secret", "startupProbe", "FOLLOW_POD", "fsGroup", "LEADER_LABEL")]
+        "overlays/lease", "RoleBinding", SECRET_COMMANDS["redis"], "startupProbe", "FOLLOW_POD", "fsGroup",
+        "LEADER_LABEL")]
     for text in ("kubectl create deployment billing --image billing:1", *page):
         subprocess.run(["sh", "-eu", "-c", text], cwd=ROOT, env=env, check=True, timeout=120)
     check_example(stack, cluster, cluster.call("GET", "/apis/apps/v1/namespaces/gavel-demo/deployments/app"))

@@ -9,13 +9,15 @@ import pytest
 import yaml
 
 from deploy import own_chart, strict
-from deploy.injection import install_policy, patch_of_the_page, pod, try_pod
+from deploy.examples import SECRET_COMMANDS
+from deploy.injection import PAGE, install_policy, patch_of_the_page, pod, try_pod
 from kit.daemon import find_program
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
-from kit.readme import block_with
+from kit.readme import block_with, text_of
 
-PAGE_VALUES = {"election": "billing", "store": {"urlSecret": "billing-gavel"}, "askTimeout": "10s", "followPort": 8080}
+PAGE_VALUES = {"election": "billing", "store": {"urlSecret": "billing-gavel"}, "askTimeout": "10s",
+               "args": ["--pg-schema", "gavel"]}
 KUBERNETES_DEFAULTS = {"livenessProbe.periodSeconds": 10, "livenessProbe.failureThreshold": 3}
 pytestmark = pytest.mark.skipif(find_program("helm") is None, reason="helm is not in PATH")
 
@@ -83,15 +85,19 @@ def test_the_overlays(tmp_path: Path) -> None:
 def test_the_patch_of_the_kubernetes_page(tmp_path: Path) -> None:
     (patch,) = patch_of_the_page("startupProbe")["spec"]["initContainers"]
     assert differences(own_chart.sidecar(tmp_path, PAGE_VALUES), patch) == {
-        # A patch keeps the variables that the README's sidecar has set, and gavel refuses to get both of these.
+        # Variables are shorter than a volume. The optional key lets one block serve PostgreSQL and Redis.
+        "env.GAVEL_PG_SCHEMA": {"secretKeyRef": {"name": "billing-gavel", "key": "pg-schema", "optional": True}},
         "env.GAVEL_STORE": {"secretKeyRef": {"name": "billing-gavel", "key": "url"}},
         "env.GAVEL_STORE_FILE": None,
         "/etc/gavel/store.name": None,
         "/etc/gavel/store.readOnly": None,
+        # Prometheus finds the sidecar by its name.
+        "ports.name": None,
+        "ports.containerPort": None,
     }
 
 
-def test_the_readme_shows_a_part_of_that_patch() -> None:
-    (short,) = yaml.safe_load(block_with("initContainers", "README.md"))["initContainers"]
-    (patch,) = patch_of_the_page("startupProbe")["spec"]["initContainers"]
-    assert settings(short).items() <= settings(patch).items()
+def test_the_readme_shows_the_same_secret_and_block() -> None:
+    for words in SECRET_COMMANDS.values():
+        assert block_with(words, PAGE) in text_of("README.md")
+    assert yaml.safe_load(block_with("initContainers", "README.md")) == patch_of_the_page("startupProbe")["spec"]

@@ -55,6 +55,7 @@ the "new" container, each with its pod's volumes.
 {{- range $option, $default := dict "namespace" .namespace "pg-schema" "public" "pg-key" "" }}
   {{- $old := include "gavel-sidecar.option" (list $.old $option "") | default $default }}
   {{- $new := include "gavel-sidecar.option" (list $.new $option "") | default $default }}
+  {{- if eq $option "pg-schema" }}{{ $old = include "gavel-sidecar.schemaInSecret" $ | default $old }}{{ end }}
   {{- if ne $old $new }}{{ $changes = append $changes (printf "changes --%s from %q to %q" $option $old $new) }}{{ end }}
 {{- end }}
 {{- /* Adding elections is safe, and so is removing some. Both at once may be a new name for the same work. */}}
@@ -64,6 +65,16 @@ the "new" container, each with its pod's volumes.
   {{- $changes = append $changes (printf "changes election from %q to %q" (join "," $old) (join "," $new)) }}
 {{- end }}
 {{- join " and " $changes }}
+{{- end }}
+
+{{/* The old schema, if it comes from a Secret as in the manual's patch, and the new container doesn't read that too. */}}
+{{- define "gavel-sidecar.schemaInSecret" -}}
+{{- range .old.env }}
+  {{- $reference := dig "valueFrom" "secretKeyRef" dict . }}
+  {{- if and (eq .name "GAVEL_PG_SCHEMA") $reference (not (has . $.new.env)) }}
+    {{- lookup "v1" "Secret" $.namespace $reference.name | dig "data" $reference.key "" | b64dec }}
+  {{- end }}
+{{- end }}
 {{- end }}
 
 {{/* It reads a Secret only if the URL's source has changed, and never shows a URL. */}}
