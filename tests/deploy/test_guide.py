@@ -160,7 +160,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         if isinstance(store.server, Postgres):
             store.server.sql("CREATE TABLE charge (id serial, number int, token bigint)", role="app")
             reader.follow("postgres.sql")
-            reader.follow("CREATE TRIGGER")
+            reader.follow("gavel_require_guard")
         prometheus = stack.enter_context(closing(reader.start_prometheus()))
         leader, token = reader.next_leader(prometheus, 0)
         assert len(prometheus.query(f'up{{job="billing",namespace="{kind}"}}')) == REPLICAS
