@@ -44,9 +44,10 @@ struct group_config {
 struct work {
     int64_t until_ns; /* 0: it has ended */
     int64_t length_ns;
-    uint64_t token;   /* of the grant under which it began; 0: there has been none */
-    bool lost_port;   /* the port has come back, after so long that a step down was due */
-    unsigned unended; /* pieces in a row that may have ended in a crash; see work_end() */
+    uint64_t token;        /* of the grant under which it began; 0: there has been none */
+    bool lost_port;        /* the port has reopened, but only after a step down had become due */
+    int64_t closed_for_ns; /* the total length of those outages in this piece */
+    unsigned unended;      /* pieces in a row that may have ended in a crash; see work_end() */
 };
 
 /* This replica's place in one election. Identities are hashes. */

@@ -17,6 +17,7 @@ void work_begin(struct group *group, struct candidacy *candidacy, int64_t length
     work->until_ns = group->now.boot_ns + length_ns;
     work->length_ns = length_ns;
     work->token = candidacy->token;
+    work->closed_for_ns = 0;
 }
 
 /* After work=0s, the next announcement finds no open piece, which resets the count. */
@@ -57,11 +58,16 @@ static bool app_may_have_crashed(const struct group *group) {
     return group->asking.port_was_open && asking_misses_port(&group->asking) && !leaving;
 }
 
+static int64_t closed_since_ns(const struct group *group, const struct work *work) {
+    return max_i64(group->asking.port_closed_ns, began_ns(work));
+}
+
 int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy) {
     const struct work *work = &candidacy->work;
     if (work->until_ns != 0 && app_may_have_crashed(group)) {
-        int64_t alive_ns = max_i64(group->asking.port_closed_ns, began_ns(work));
-        return min_i64(work->until_ns, alive_ns + SHUTDOWN_NS);
+        /* An application in a crash loop must not get the whole time again after each restart. */
+        int64_t left_ns = SHUTDOWN_NS - work->closed_for_ns;
+        return min_i64(work->until_ns, closed_since_ns(group, work) + left_ns);
     }
     return work->until_ns;
 }
@@ -73,7 +79,11 @@ void work_note_open_port(struct group *group) {
     }
     for (size_t i = 0; i < group->config.election_count; i++) {
         struct work *work = &group->candidacies[i].work;
-        if (work->until_ns != 0 && !work->lost_port) {
+        if (work->until_ns == 0) {
+            continue;
+        }
+        work->closed_for_ns += group->now.boot_ns - closed_since_ns(group, work);
+        if (!work->lost_port) {
             work->lost_port = true;
             group->asking.lost_port_count++;
         }

@@ -17,16 +17,16 @@ void work_end(const struct group *group, struct candidacy *candidacy);
 
 #define WORK_UNENDED_REPORTED 3
 
-/* Whether so many pieces in a row have ended like that, and only by the next announcement. A
- * healthy loop with long pieces may look the same, so this is no reason to step down. */
+/* Whether the last WORK_UNENDED_REPORTED pieces may all have ended in a crash. A healthy loop with
+ * long pieces and no work=0s looks the same, so this is no reason to step down. */
 bool work_is_not_ended(const struct candidacy *candidacy);
 
 /* Ends work whose time is over, and work that the election has overtaken. */
 void work_step(struct group *group, struct candidacy *candidacy);
 
 /* Call this before the port is noted as open. A step down for a closed port waits for the work, and
- * a restarted application must not escape it by listening again. So the port goes on counting as
- * closed until the piece has ended. */
+ * a restarted application must not escape it by listening again. So the replica stays unready until
+ * the piece has ended. */
 void work_note_open_port(struct group *group);
 /* Call this after the advice, which has carried out that step down if there is a successor. */
 void work_settle(struct group *group, struct candidacy *candidacy);

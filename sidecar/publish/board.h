@@ -74,7 +74,7 @@ struct board {
     const struct lock_counters *locks; /* may be NULL */
     uint32_t process_warnings;         /* enum warning; shown with every election */
     uint16_t follow_port;              /* 0: off */
-    bool leaving;                      /* this replica is, even if it doesn't compete */
+    bool leaving;                      /* this replica is leaving, in all elections */
     /* For the verdict. The four pointers may be NULL together. */
     const struct counters *counters;
     const bool *store_up;

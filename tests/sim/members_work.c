@@ -307,6 +307,32 @@ static void play_restart_in_work(struct scene *scene) {
     require(scene, ask(scene, 0) == (alone || brief), "a restart has the wrong effect on the lead");
     run_for(scene, SLACK_NS);
     require(scene, group_of(scene, 0)->self.cause == CAUSE_NONE, "an open port counts as closed");
+    if (alone) { /* the new piece gets the whole time again */
+        crash(scene, 0);
+        int64_t until_ns = now_ns(scene) + SHUTDOWN_NS;
+        run_for(scene, SLACK_NS);
+        require(scene,
+                group_of(scene, 0)->candidacies[scene->election].standing.work_until_ns == until_ns,
+                "an earlier piece's crash shortens the wait");
+    }
+}
+
+/* After each restart, the application listens for a moment, and crashes before it asks. */
+static void play_crash_loop_in_work(struct scene *scene) {
+    int64_t down_ns = between(scene, PATIENCE_NS + SLACK_NS, SHUTDOWN_NS / 2);
+    int64_t left_ns = SHUTDOWN_NS;
+    scene->announced_ns = 300 * S;
+    start_all(scene, true);
+    begin_slow_piece(scene, 200 * S);
+    crash(scene, 0);
+    while (left_ns > down_ns + PATIENCE_NS) {
+        run_for(scene, down_ns);
+        left_ns -= down_ns;
+        set_port(scene, 0, PORT_OPEN);
+        run_for(scene, S);
+        set_port(scene, 0, PORT_CLOSED);
+    }
+    require_step_down_at(scene, 0, now_ns(scene) + left_ns);
 }
 
 /* Each piece is followed by the next announcement, after a crash or not. */
@@ -493,10 +519,11 @@ static void play_new_follower(struct scene *scene) {
 
 bool work_run(const struct schedule *schedule, struct stats *stats) {
     static void (*const plays[])(struct scene *) = {
-        play_planned_handover, play_better_member,     play_overrun,      play_crash_in_work,
-        play_lost_lease,       play_repeated_failures, play_slow_pieces,  play_closed_warm_up,
-        play_bursts,           play_long_bursts,       play_new_follower, play_shutdown_in_work,
-        play_restart_in_work,  play_unended_pieces};
+        play_planned_handover, play_better_member,  play_overrun,
+        play_crash_in_work,    play_lost_lease,     play_repeated_failures,
+        play_slow_pieces,      play_closed_warm_up, play_bursts,
+        play_long_bursts,      play_new_follower,   play_shutdown_in_work,
+        play_restart_in_work,  play_unended_pieces, play_crash_loop_in_work};
     static struct scene scene;
     struct cluster *cluster = &scene.cluster;
     scene = (struct scene){.slow_ns = S};
