@@ -1,13 +1,18 @@
 """guards/sqlite.sql on a real file."""
 
 import contextlib
+import re
 import sqlite3
+import subprocess
+import threading
 
 import pytest
 
 from clients.fences import read_guard
+from clients.languages import CLIENTS
 from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
+from kit.readme import text_of
 
 CALL = "REPLACE INTO gavel_fence VALUES ('billing', {})"
 
@@ -69,3 +74,35 @@ def test_others_never_see_the_table_without_its_trigger(folder: str) -> None:
             lambda _: seen.append(execute(other, "SELECT name FROM sqlite_master WHERE type = 'trigger'")))
         installer.executescript(read_guard("sqlite.sql"))
         assert len(seen) > 2 and all(triggers == [("gavel_guard",)] for triggers in seen)
+
+
+@pytest.mark.parametrize("journal", ["delete", "wal"])
+def test_the_first_installation_waits_for_a_writer(folder: str, journal: str) -> None:
+    """SQLite doesn't wait for the write lock in a transaction that has already read."""
+    path = f"{folder}/app.db"
+    with contextlib.closing(sqlite3.connect(path, isolation_level=None, timeout=60)) as installer, \
+            contextlib.closing(sqlite3.connect(path, isolation_level=None, check_same_thread=False)) as writer:
+        execute(installer, f"PRAGMA journal_mode = {journal}")
+        release = threading.Timer(0.2, writer.rollback)
+
+        def write_once_the_table_exists(statement: str) -> None:
+            if "CREATE TABLE" not in statement and not release.ident:
+                execute(writer, "BEGIN IMMEDIATE")
+                release.start()
+        installer.set_trace_callback(write_once_the_table_exists)
+        try:
+            installer.executescript(read_guard("sqlite.sql"))
+        finally:
+            release.join()
+        assert execute(installer, "SELECT name FROM sqlite_master WHERE type = 'trigger'") == [("gavel_guard",)]
+
+
+def test_the_documented_command_waits_for_a_writer(folder: str) -> None:
+    (command,) = re.findall("`(sqlite3 .*?)`", text_of("deploy/fencing.md"))
+    with contextlib.closing(connect(folder)) as writer:
+        execute(writer, "BEGIN IMMEDIATE")
+        with subprocess.Popen(command.replace("FILE", f"{folder}/app.db"), shell=True, cwd=CLIENTS) as shell:
+            with pytest.raises(subprocess.TimeoutExpired):
+                shell.wait(0.5)
+            writer.rollback()
+            assert shell.wait(60) == 0

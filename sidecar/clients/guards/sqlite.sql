@@ -1,5 +1,6 @@
 -- Fencing guard for SQLite: refuses the writes of a replaced leader, however late they arrive.
--- Install it with `sqlite3 -bail FILE < sqlite.sql`. Running it again is harmless. Then write like this:
+-- Install it with `sqlite3 -bail -cmd '.timeout 5000' FILE < sqlite.sql`. Running it again is harmless, but waits for
+-- other writers. Then write like this:
 --
 --   BEGIN IMMEDIATE;
 --   REPLACE INTO gavel_fence VALUES ('billing', ?);   -- with the token
@@ -18,6 +19,7 @@ CREATE TABLE IF NOT EXISTS gavel_fence (
 -- Replace the trigger in one transaction, so that no token gets past in between. Unlike BEGIN, a savepoint also works
 -- inside the transaction of a migration.
 SAVEPOINT gavel_install;
+DELETE FROM gavel_fence WHERE 0; -- takes the write lock first, because SQLite doesn't wait for it after a read
 DROP TRIGGER IF EXISTS gavel_guard;
 
 -- Never use RAISE(ROLLBACK) here. JDBC and Python would miss the end of their transaction, and stay in autocommit.
