@@ -275,6 +275,14 @@ def test_the_trigger(connect: Connect, server: Postgres) -> None:
     assert client.ask("SELECT count(*) FROM charge") == "0"
 
 
+def test_the_second_trigger_for_truncate(connect: Connect, server: Postgres) -> None:
+    ((event, level),) = re.findall(r"`(BEFORE \w+)` and\s+`(FOR EACH \w+)`", text_of(PAGE))
+    client = connect()
+    client.commit(f"CREATE TRIGGER second {event} ON charge {level} EXECUTE FUNCTION gavel_require_guard()")
+    client.assert_refused("25000 TRUNCATE", "TRUNCATE charge")
+    client.commit(guard(OLD), "TRUNCATE charge")
+
+
 def test_the_trigger_for_one_login(connect: Connect, server: Postgres) -> None:
     (condition,) = re.findall("`(WHEN .*?)`", text_of(PAGE))
     add_the_trigger(server, condition.replace("billing", "app"))
