@@ -2,7 +2,7 @@
 # sh tests/run.sh [--full|--rest|--long|unit|lint] [--strict] [--resume]
 #
 # Without an argument: builds with AddressSanitizer and UndefinedBehaviorSanitizer, and runs the unit
-# tests, short simulations, the contract suite and the main end-to-end tests.
+# tests, short simulations and searches, the contract suite and the main end-to-end tests.
 #   --full   adds the other end-to-end tests, the release build, clients, deployment, chaos, fuzzers
 #            and the linters, except clang-tidy
 #   --rest   runs what --full adds, without the linters

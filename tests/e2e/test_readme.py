@@ -41,7 +41,7 @@ def test_every_block_is_marked():
 
 def test_every_link_leads_somewhere():
     for page in (*PAGES, *INTERNALS, "sidecar/clients/README.md", "deploy/migrate-leader-elector.md",
-                 "deploy/helm/README.md", ".github/CONTRIBUTING.md"):
+                 "deploy/helm/README.md", ".github/CONTRIBUTING.md", "tests/search/README.md"):
         for target, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", text_of(page)):
             path = os.path.normpath(os.path.join(os.path.dirname(page), target)) if target else page
             assert os.path.exists(os.path.join(ROOT, path)), f"{page}: {target}"

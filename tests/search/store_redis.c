@@ -39,8 +39,11 @@ static bool creates_lock(const struct request *request) {
     return request->lock.take;
 }
 
+/* After the clock was set back, even a look changes something: it limits the key's expiry. */
 static bool may_act(const struct fold *fold, const struct request *request) {
-    return request->lock.take || fold_knows_nonce(fold, request->lock.nonce);
+    const struct lock_request *lock = &request->lock;
+    return lock->take || fold_knows_nonce(fold, lock->nonce) ||
+           (lock->op == OP_ACQUIRE && scope.budget[FAULT_BACK] > 0);
 }
 
 static const char *execute(struct world *world, struct link *link) {
