@@ -71,7 +71,7 @@ struct store_reply {
     enum prior prior;
     enum prior_doubt doubt; /* why `prior` is not better */
     int64_t prior_end_us;   /* PRIOR_END: by the store's clock */
-    uint64_t prior_token;   /* for the log, as is `holder` if the record names the last one */
+    uint64_t prior_token;   /* the one on record before; 0: none. `holder` may name its holder */
     bool prior_expired;     /* for the log: the record shows an expiry, even if that is no proof */
 
     /* Only from stores that decide for themselves how leases ended. */

@@ -324,7 +324,7 @@ void fold_store_request(struct fold *fold, struct store_request *it) {
     FIELD(prior, KEEP)                                                                             \
     FIELD(doubt, KEEP)                                                                             \
     FIELD(prior_end_us, fold_server_us)                                                            \
-    FIELD(prior_token, ERASE)                                                                      \
+    FIELD(prior_token, fold_token)                                                                 \
     FIELD(prior_expired, ERASE)                                                                    \
     FIELD(vouched, ERASE)                                                                          \
     FIELD(wait_until_ns, fold_time)                                                                \
@@ -345,6 +345,9 @@ void fold_store_reply(struct fold *fold, struct store_reply *it) {
     bool young = scope.store == &redlock_model && it->expires_in_ns > TTL_NS / 2;
     if (!scope.short_ttl) {
         it->expires_in_ns = young ? TTL_NS : 0;
+    }
+    if (scope.store != &redlock_model) { /* elsewhere it is only logged */
+        it->prior_token = 0;
     }
     if (!scope.samples && it->server_now_us != 0) { /* it is only compared with the end */
         int64_t side_us = it->prior_end_us >= it->server_now_us ? 1 : -1;

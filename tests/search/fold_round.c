@@ -121,6 +121,7 @@ static void fold_node_reply(struct fold *fold, struct store_reply *reply) {
     reply->server_now_us = 0;
     reply->prior = PRIOR_NONE;
     reply->prior_end_us = 0;
+    reply->prior_token = 0;
     reply->doubt = DOUBT_NONE;
     fold_store_reply(fold, reply);
 }
@@ -240,6 +241,9 @@ void fold_round(struct fold *fold, struct replica *replica) {
         it->held = 0;
     }
     for (size_t i = 0; i < it->config.node_count; i++) {
+        if (it->request.op != OP_ACQUIRE) { /* only an acquire in progress reads it */
+            replica->links[i].answer.lock.reply.prior_token = 0;
+        }
         forget_leftover(fold, it, &it->nodes[i], &replica->links[i]);
     }
     for (size_t i = 0; i < 2; i++) {

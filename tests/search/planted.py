@@ -27,7 +27,7 @@ REDLOCK_RETRY_TAKES: list[Change] = [
 
 LATE_COPY_IS_OURS: list[Change] = [(CAS_LEASE, "!is_late_copy(lease);", "true;")]
 
-PROOF_AFTER_LEASE: list[Change] = [(QUORUM, "doubt = DOUBT_UNCLEAN;", "")]
+PROOF_AFTER_LEASE: list[Change] = [(QUORUM, "!still_runs(quorum, quorum->reported_sent, arrived)", "false")]
 
 # A rule that would let a leader outlast a quick rolling restart of Redlock's nodes: a node that counted for it
 # keeps counting after a restart, if it replies while the lease from its last YES still runs.

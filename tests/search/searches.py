@@ -71,7 +71,7 @@ CONDITIONS = [
     two_leaders("They have different ttls", "redis short-ttl flush=1"),
     two_leaders("A clock drifts too far", "redis drift=3 grid=3"),
     two_leaders("No clock shows a pause", "redis freeze=1"),
-    two_leaders("Redis's clock is set back and forward again", f"redis back=1 step=1 {DEEP.replace('look=0', '')}"),
+    two_leaders("Redis's clock is set back and forward again", "redis back=1 step=1 attempt=2"),
     two_leaders("Redis is rolled back", "redis rollback=1"),
     two_leaders("One server of Redlock is rolled back", f"redlock rollback=1 split {AT_X} {DEEP}"),
     two_leaders("PostgreSQL's row is restored", "postgres rollback=1 delete=1"),

@@ -176,6 +176,7 @@ static void acquire_new(struct script *script) {
     struct store_reply *reply = &script->result->reply;
     reply->prior = judge(script, &reply->doubt);
     reply->prior_end_us = reply->prior == PRIOR_END ? record->end_us : 0;
+    reply->prior_token = record->present ? record->token : 0;
     reply->outcome = OUTCOME_YES;
     reply->token = mint(script);
     int64_t ttl_ns = script->request->ttl_ns;

@@ -52,15 +52,29 @@ static void start_lease(struct quorum_node *node, enum prior_doubt doubt, int64_
     memset(&node->sent, 0, sizeof node->sent);
 }
 
+/*
+ * A node that grants the lock after our token was chosen has had no say in it. Its proof may be
+ * about a leader with a greater token, and if it counted at once, our token would fall below that.
+ * During the acquire, the node's record tells. Later there can be no such leader for as long as our
+ * own lease runs.
+ */
+static bool may_follow_a_later_leader(const struct quorum *quorum, const struct store_reply *reply,
+                                      struct instant arrived) {
+    if (quorum->first_yes_ns != 0) {
+        return !still_runs(quorum, quorum->reported_sent, arrived);
+    }
+    if (quorum->token == 0) {
+        return false;
+    }
+    return reply->prior_token == 0 || reply->prior_token >= quorum->token;
+}
+
 void quorum_granted(struct quorum *quorum, size_t index, const struct store_reply *reply,
                     enum prior_doubt doubt, struct instant arrived) {
     struct quorum_node *node = &quorum->nodes[index];
     assert(index < quorum->count && reply->outcome == OUTCOME_YES);
-    /* Once the grant's lease is over, the node's proof may be about a leader that came after us. If
-     * the node counted at once, we could lead again with a token below that leader's. */
-    if (doubt == DOUBT_NONE && quorum->first_yes_ns != 0 &&
-        !still_runs(quorum, quorum->reported_sent, arrived)) {
-        doubt = DOUBT_UNCLEAN;
+    if (doubt == DOUBT_NONE && may_follow_a_later_leader(quorum, reply, arrived)) {
+        doubt = DOUBT_TOKEN_BEHIND;
     }
     if (!continues_lease(quorum, node, reply) || reply->token != node->token ||
         !still_runs(quorum, node->sent, arrived)) {

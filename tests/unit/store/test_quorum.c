@@ -112,6 +112,19 @@ static void proof_counts_only_within_the_lease_of_the_grant(void **state) {
     assert_false(quorum_counts(&quorum.nodes[1], WAIT));
 }
 
+static void late_node_counts_only_if_its_last_token_is_below_ours(void **state) {
+    (void)state;
+    static const uint64_t prior_tokens[] = {99, 100, 0};
+    for (size_t i = 0; i < 3; i++) {
+        struct quorum quorum = five();
+        quorum.token = 100;
+        struct store_reply reply = yes_from("a:1", 1000 * S, 200);
+        reply.prior_token = prior_tokens[i];
+        quorum_granted(&quorum, 0, &reply, DOUBT_NONE, at(1000 * S));
+        assert_int_equal(quorum_counts(&quorum.nodes[0], WAIT), i == 0);
+    }
+}
+
 static void restarted_node_is_a_new_grant(void **state) {
     (void)state;
     struct quorum quorum = five();
@@ -255,6 +268,7 @@ int main(void) {
         cmocka_unit_test(node_without_proof_counts_after_the_wait),
         cmocka_unit_test(key_that_may_have_come_back_must_answer_within_its_lease),
         cmocka_unit_test(proof_counts_only_within_the_lease_of_the_grant),
+        cmocka_unit_test(late_node_counts_only_if_its_last_token_is_below_ours),
         cmocka_unit_test(restarted_node_is_a_new_grant),
         cmocka_unit_test(gap_longer_than_the_lease_is_a_new_grant),
         cmocka_unit_test(yes_after_a_no_is_a_new_grant),
