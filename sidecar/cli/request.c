@@ -1,6 +1,7 @@
 #include "cli/request.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "base/released.h"
 #include "base/text.h"
 #include "cli/reach.h"
@@ -13,6 +14,8 @@
 #include <string.h>
 #include <sys/socket.h>
 #include <unistd.h>
+
+#define SILENCE_NS (5 * NS_PER_S) /* then check that the sidecar still answers */
 
 const char *result_text(enum gavel_result result) {
     static const char *const texts[] = {
@@ -105,6 +108,19 @@ enum gavel_result request_send(const struct arguments *arguments, const char *ve
         result = gavel_read(&connection, deadline_ns, reply);
         gavel_close(&connection);
     }
+    return result;
+}
+
+enum gavel_result request_read(const struct arguments *arguments,
+                               struct gavel_connection *connection, int64_t deadline_ns,
+                               struct gavel_line *line) {
+    enum gavel_result result;
+    do {
+        result = gavel_read(connection, min_i64(deadline_ns, gavel_deadline_ns(SILENCE_NS)), line);
+    } while (result == GAVEL_TIMEOUT && gavel_now_ns() < deadline_ns &&
+             request_send(arguments, "members",
+                          min_i64(deadline_ns, gavel_deadline_ns(STORE_TIMEOUT_NS)),
+                          line) != GAVEL_TIMEOUT);
     return result;
 }
 

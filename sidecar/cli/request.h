@@ -28,6 +28,11 @@ enum gavel_result request_send(const struct arguments *arguments, const char *ve
 bool request(const struct arguments *arguments, const char *verb, struct gavel_line *reply,
              int *status);
 
+/* Reads the next line of a slow reply. Gives up before the deadline if the sidecar hangs. */
+enum gavel_result request_read(const struct arguments *arguments,
+                               struct gavel_connection *connection, int64_t deadline_ns,
+                               struct gavel_line *line);
+
 /* Sends "VERB NAME" and returns the reply as JSON, which the caller releases. Returns NULL for any
  * other reply, or none. Prints nothing. */
 struct json_t *request_json(const struct arguments *arguments, const char *verb,

@@ -1,3 +1,4 @@
+#include "base/minmax.h"
 #include "cli/cli.h"
 #include "cli/request.h"
 #include "cli/table.h"
@@ -42,6 +43,21 @@ static void print_outcome(const struct arguments *arguments, enum role before) {
     json_decref(status);
 }
 
+/* Like request_send(), but the reply may take the sidecar's --drain, which we don't know. */
+static enum gavel_result await_reply(const struct arguments *arguments, const char *verb,
+                                     int64_t deadline_ns, struct gavel_line *reply) {
+    static char bytes[GAVEL_LINE_BYTES];
+    struct gavel_connection connection = {.wake = -1, .bytes = bytes, .size = sizeof bytes};
+    int64_t connect_by_ns = min_i64(deadline_ns, gavel_deadline_ns(STORE_TIMEOUT_NS));
+    enum gavel_result result = arguments_connect(arguments, &connection, connect_by_ns);
+    if (result == GAVEL_OK) {
+        gavel_send(connection.fd, "%s %s", verb, arguments->name);
+        result = request_read(arguments, &connection, deadline_ns, reply);
+        gavel_close(&connection);
+    }
+    return result;
+}
+
 static bool is_error(const struct gavel_line *reply, const char *code) {
     return reply->kind == GAVEL_LINE_ERROR && strcmp(reply->word, code) == 0;
 }
@@ -67,7 +83,7 @@ static int check_reply(const struct arguments *arguments, enum gavel_result resu
 static int leave(const struct arguments *arguments) {
     int64_t deadline_ns = gavel_deadline_ns(arguments->timeout_ns);
     struct gavel_line reply;
-    enum gavel_result result = request_send(arguments, "leave nowait", deadline_ns, &reply);
+    enum gavel_result result = await_reply(arguments, "leave nowait", deadline_ns, &reply);
     bool at_work = result == GAVEL_OK && is_error(&reply, "at-work");
     /* Sidecars up to 0.5.0 know neither that word nor announced work. */
     bool is_older =
@@ -82,7 +98,7 @@ static int leave(const struct arguments *arguments) {
         (void)fprintf(stderr, "%s resign: waiting, because %s\n", cli_program, reply.text);
     }
     if (at_work || is_older) {
-        result = request_send(arguments, "leave", deadline_ns, &reply);
+        result = await_reply(arguments, "leave", deadline_ns, &reply);
     }
     if (at_work && result == GAVEL_TIMEOUT) {
         (void)fprintf(stderr,
@@ -114,7 +130,7 @@ int cli_resign(int argc, char **argv) {
             "\n"
             "Exit status: 0 once nothing is held but for announced work, 2 if there was no reply\n"
             "or that work outlasts --timeout, 64 for a usage error.",
-        .timeout_ns = 60 * NS_PER_S,
+        .timeout_ns = NEVER_NS,
         .takes_election = true,
         .takes_leaving = true,
     };
@@ -129,7 +145,7 @@ int cli_resign(int argc, char **argv) {
     enum role before = explains ? ask_role(&arguments) : ROLE_UNKNOWN;
     struct gavel_line reply;
     enum gavel_result result =
-        request_send(&arguments, "resign", gavel_deadline_ns(arguments.timeout_ns), &reply);
+        await_reply(&arguments, "resign", gavel_deadline_ns(arguments.timeout_ns), &reply);
     status = check_reply(&arguments, result, &reply);
     if (status != 0) {
         return status;

@@ -1,32 +1,16 @@
 /* `transfer`, `pause` and `resume`: requests that change which replica leads. */
 #include "base/duration.h"
-#include "base/minmax.h"
 #include "cli/cli.h"
 #include "cli/request.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
-#define SILENCE_NS (5 * NS_PER_S) /* then check that the sidecar still answers */
 #define WORDS_SIZE (ARGUMENT_NAME_BYTES + 48)
 
 #define STEER_EXIT_STATUS(done)                                                                    \
     "Exit status: 0 once it " done ", 1 if that is refused or fails, 2 if the sidecar or the\n"    \
     "store does not reply or it is still in progress after --timeout, 64 for a usage error."
-
-/* Reads the next line, for as long as the sidecar is alive. */
-static enum gavel_result read_line(const struct arguments *arguments,
-                                   struct gavel_connection *connection, int64_t deadline_ns,
-                                   struct gavel_line *line) {
-    enum gavel_result result;
-    do {
-        result = gavel_read(connection, min_i64(deadline_ns, gavel_deadline_ns(SILENCE_NS)), line);
-    } while (result == GAVEL_TIMEOUT && gavel_now_ns() < deadline_ns &&
-             request_send(arguments, "members",
-                          min_i64(deadline_ns, gavel_deadline_ns(STORE_TIMEOUT_NS)),
-                          line) != GAVEL_TIMEOUT);
-    return result;
-}
 
 /* The request was sent, so it may take effect although we stop waiting. */
 static int print_undecided(const struct arguments *arguments, enum gavel_result result,
@@ -56,7 +40,7 @@ static int steer(const struct arguments *arguments, const char *words) {
     gavel_send(connection.fd, "%s %s", words, arguments->name);
     struct gavel_line line;
     bool begun = false;
-    while ((result = read_line(arguments, &connection, deadline_ns, &line)) == GAVEL_OK &&
+    while ((result = request_read(arguments, &connection, deadline_ns, &line)) == GAVEL_OK &&
            line.kind == GAVEL_LINE_WAIT) {
         (void)fprintf(stderr, "%s %s: %s\n", cli_program, arguments->command, line.text);
         begun = true;

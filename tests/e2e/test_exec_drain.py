@@ -79,10 +79,11 @@ class Pair:
     def log(self) -> list[str]:
         return Path(self._folder, "log").read_text().splitlines()
 
-    def begin_handover(self) -> None:
-        self._closing(Daemon([GAVELCTL, "resign", "--socket", self.a.socket_path], self._folder + "/resign.log",
-                             env=clean_env()))
+    def begin_handover(self, *options: str) -> Daemon:
+        call: Daemon = self._closing(Daemon([GAVELCTL, "resign", *options, "--socket", self.a.socket_path],
+                                            self._folder + "/resign.log", env=clean_env()))
         wait_until(lambda: self.a.event("revoked"), PATIENCE_S)
+        return call
 
     def check_finished(self) -> None:
         wait_until(lambda: "working b" in self.log(), PATIENCE_S, "b works")
@@ -170,9 +171,12 @@ def test_a_fault_ends_the_drain_before_the_next_command_starts(store: str, fault
 
 
 @pytest.mark.long
-def test_a_worker_behind_a_shell_has_more_than_30_s_at_a_handover(folder: str, closing: Closing) -> None:
-    pair = Pair("redis", folder, closing, ["sh", "-c", f"{sys.executable} -S worker.py 33; exit"], "--drain", "1m")
-    ctl_ok(pair.a, "resign")
+def test_only_the_drain_limits_a_handover(folder: str, closing: Closing) -> None:
+    """A worker behind a shell gets more than 30 s, and `resign` waits for it."""
+    pair = Pair("redis", folder, closing, ["sh", "-c", f"{sys.executable} -S worker.py 65; exit"], "--drain", "2m")
+    calls = [pair.begin_handover(), pair.begin_handover("--leaving")]
+    assert [call.process.wait(2 * PATIENCE_S) for call in calls] == [0, 0]
+    assert "finished a" in pair.log()
     pair.check_finished()
 
 
