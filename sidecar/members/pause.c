@@ -161,7 +161,8 @@ static void await_confirmation(struct group *group, struct order *order) {
     } else if (group_reached(group, order->deadline_ns)) {
         order_fail(group, order, "pause-unconfirmed",
                    "the pause is stored, but %s has not confirmed it; see gavelctl members. A "
-                   "leader first finishes the work that it has announced",
+                   "leader first finishes the work that it has announced, and then waits for its "
+                   "application to stop",
                    request->identity);
     } else {
         order_report(group, order, "the pause is stored; %s will confirm it", request->identity);

@@ -254,7 +254,7 @@ static void step_waiting(struct group *group, struct order *order,
     } else if (group_reached(group, order->deadline_ns)) {
         order_fail(group, order, "transfer-failed",
                    "the request has expired, and %s does not lead yet; see gavelctl status on the "
-                   "leader, which may have announced work",
+                   "leader, which may have announced work or may still be stopping its application",
                    target);
     } else {
         report_progress(group, order, candidacy);
