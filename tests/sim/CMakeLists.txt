@@ -19,8 +19,9 @@ if(GAVEL_SANITIZE MATCHES "fuzzer")
     return()
 endif()
 
-add_executable(sim beside.c members_asking.c members_cluster.c members_loops.c members_work.c
-    shares.c shrink.c sim.c)
+add_executable(sim beside.c map.c map_link.c map_play.c map_server.c
+    members_asking.c members_cluster.c members_loops.c members_work.c
+    shares.c shrink.c sim.c ${CMAKE_SOURCE_DIR}/sidecar/net/backoff.c)
 target_link_libraries(sim PRIVATE gavel_sim)
 set_target_properties(sim PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})
 
@@ -88,6 +89,14 @@ math(EXPR lasting_seeds "${sim_seeds} / 5")
 add_test(NAME sim.lasting COMMAND sim --lasting --seeds 1 ${lasting_seeds})
 add_test(NAME sim.lasting.cas COMMAND sim --lasting --cas --seeds 1 ${lasting_seeds})
 set_tests_properties(sim.lasting sim.lasting.cas PROPERTIES LABELS sim TIMEOUT 300)
+
+# The time without work in each cell of the map, against map.txt. Sanitizers would be too slow.
+if(NOT GAVEL_SANITIZE AND NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
+    include(${CMAKE_SOURCE_DIR}/tests/kit/pytest.cmake)
+    add_test(NAME sim.map
+        COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/check_map.py $<TARGET_FILE:sim>)
+    set_tests_properties(sim.map PROPERTIES LABELS sim TIMEOUT 300)
+endif()
 
 # The members beside the election, --spread with many elections, crash loops, and applications that poll.
 math(EXPR members_seeds "${sim_seeds} / 8")

@@ -71,7 +71,8 @@ PARTS = {'sim': {path.name for path in MODELS} - VOTES | ELECTION | GROUP.keys()
          'votes': VOTES | SHARED | ELECTION, 'jobs': {path.name for path in JOBS},
          'locks': {path.name for path in LOCKS} | KV.keys()}
 # Linked, but not tested there.
-BORROWED = {'locks': {'clocks.c', 'lease.c', 'memory.c', 'parse.c', 'queue.c', 'text.c', 'trap.c'}}
+BORROWED = {'sim': {'backoff.c'},
+            'locks': {'clocks.c', 'lease.c', 'memory.c', 'parse.c', 'queue.c', 'text.c', 'trap.c'}}
 CAS = {'cas_lease.c', 'model_cas.c', *(path.name for path in SIM.glob('cas_*.c'))}  # only `sim --cas` runs these
 VOTING = {'quorum.c', 'round.c'}  # only `votes` runs these
 

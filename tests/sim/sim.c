@@ -19,11 +19,14 @@
  *   sim ... --strained                  skip all seeds but those with a slow or throttled store
  *   sim ... --off PARTS --without LIST  leave out parts and faults, to replay a shrunk schedule
  *   sim ... --whole                     do not shrink a failing schedule
+ *   sim --map [--cells PREFIX]          the time without work after each fault, see map.h; also
+ *                                       takes --seed, --seeds and --trace
  *
  * A failing schedule is shrunk and printed as a trace.
  * Exit status: 0 success, 1 violation (printed with its seed), 64 usage.
  */
 #include "beside.h"
+#include "map.h"
 #include "members_asking.h"
 #include "members_loops.h"
 #include "members_work.h"
@@ -49,6 +52,8 @@ struct options {
     bool beside;
     bool (*run_cluster)(const struct schedule *schedule, struct stats *stats); /* NULL: the world */
     bool strained;
+    bool map;
+    const char *cells; /* the prefix of their names; NULL: all */
 };
 
 static struct world world;
@@ -169,6 +174,17 @@ static bool read_whole(char **words) {
     return true;
 }
 
+static bool read_map(char **words) {
+    (void)words;
+    options.map = true;
+    return true;
+}
+
+static bool read_cells(char **words) {
+    options.cells = words[0];
+    return true;
+}
+
 static const struct {
     const char *name;
     int words;
@@ -183,7 +199,8 @@ static const struct {
     {"--members", 0, read_members}, {"--spread", 0, read_spread},
     {"--loops", 0, read_loops},     {"--sessions", 0, read_sessions},
     {"--asking", 0, read_asking},   {"--lasting", 0, read_lasting},
-    {"--work", 0, read_work},
+    {"--work", 0, read_work},       {"--map", 0, read_map},
+    {"--cells", 1, read_cells},
 };
 
 /* False: invalid. */
@@ -199,14 +216,22 @@ static bool read_options(int count, char **words) {
         }
         i += flags[flag].words;
     }
-    return options.count > 0;
+    if (!options.map) {
+        return options.count > 0 && options.cells == NULL;
+    }
+    if (options.count == 0) {
+        options.schedule.seed = 1;
+        options.count = MAP_SEEDS;
+    }
+    return options.seconds == 0;
 }
 
 static int usage(void) {
     fputs("usage: sim (--seed N | --seeds FROM COUNT | --seconds S | --hours H | "
           "--beside FROM COUNT)\n           [--cas] [--members] [--spread] [--loops] [--asking]"
           " [--work] [--strained] [--sessions] [--lasting]"
-          "\n           [--least N] [--trace] [--whole] [--off PARTS] [--without LIST]\n",
+          "\n           [--least N] [--trace] [--whole] [--off PARTS] [--without LIST]\n"
+          "       sim --map [--cells PREFIX] [--seed N | --seeds FROM COUNT] [--trace]\n",
           stderr);
     return EXIT_USAGE;
 }
@@ -283,12 +308,23 @@ static bool play(struct stats *stats) {
     return violated;
 }
 
+static int draw_map(void) {
+    if (map_draw(&options.schedule, options.count, options.cells != NULL ? options.cells : "")) {
+        return 0;
+    }
+    fputs("no cell has such a name; an example is \"redis link-held dead late 5.0\"\n", stderr);
+    return EXIT_USAGE;
+}
+
 int main(int count, char **words) {
     if (!read_options(count, words)) {
         return usage();
     }
     setvbuf(stdout, NULL, _IOLBF, 0);
     trap_watch(&options.schedule.seed);
+    if (options.map) {
+        return draw_map();
+    }
     struct stats stats = {.counts = {0}};
     bool violated = play(&stats);
     if (violated && !options.beside && options.run_cluster == NULL) {

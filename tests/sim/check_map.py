@@ -1,0 +1,185 @@
+#!/usr/bin/env python3
+"""Compares the simulated map (see map.h) with its bounds, and with the committed map in map.txt.
+
+    tests/sim/check_map.py build/release/tests/sim/sim           # exits with 1 if a cell has changed
+    tests/sim/check_map.py build/release/tests/sim/sim --write   # rewrites map.txt
+
+A cell that has become better fails too, until map.txt has its new value. Otherwise it could become
+worse again unnoticed. Even --write refuses two leaders, and a wrong cell that no exception covers.
+"""
+from __future__ import annotations
+
+import argparse
+import math
+import pathlib
+import re
+import subprocess
+import sys
+import textwrap
+from typing import NamedTuple
+
+COMMITTED = pathlib.Path(__file__).resolve().with_name('map.txt')
+OVER_BOUND_S = 1.5  # a cell may be so much over its bound, and still be right
+NOISE_S = 0.5  # ... and so far from its committed value
+
+HEADING = f"""\
+Seconds without work, by the seconds that a fault lasts or that lie between two resets. \
+check_map.py --write makes this file. A cell is wrong if it is more than {OVER_BOUND_S} s over the bound that safety \
+needs, or if announced work is handed over while its lease lasts (!). A wrong cell has the letter of its reason:"""
+
+
+class Accepted(NamedTuple):
+    letter: str
+    rows: str  # a pattern for the start of "STORE FAULT SITUATION PHASE"
+    max_over_s: float  # how far over their bounds its cells may be
+    reason: str
+
+
+# A wrong cell belongs to the first group that covers it.
+EXCEPTIONS = [
+    Accepted('a', r'redis (link|store|sidecar|pod)', 14,
+             'The leader gives up its grant at the deadline, even if nobody else has held the lock. The next grant '
+             'has no proof that the old lease is over, so it waits 10 s. Any replica may get it.'),
+    Accepted('b', r'postgres \w+-(held|frozen)', 2.5,
+             'The leader is back after its deadline, but before its session ends. It waits for its last yes to '
+             'expire and releases the lock. Any replica may get it.'),
+    Accepted('c', r'postgres \w+-(held|refused)', 13,
+             'The session has ended, and it is too late for a comeback. So the next grant waits 10 s from when its '
+             'replica saw the lock free. Any replica may get it.'),
+    Accepted('d', r'\w+ (link|store|sidecar|pod)\S+ dead', math.inf,
+             'The standby gets the lock, although its application never started. It has 30 s to warm up, and '
+             'without --ask-timeout it keeps the lock. The count stops 60 s after the fault.'),
+    Accepted('e', r'postgres resets-[23] (healthy|mixed)', 11,
+             'A reset during a comeback rules out another one, so the next grant waits 10 s.'),
+    Accepted('f', r'postgres resets-[23] (work|dead)', math.inf,
+             'After repeated resets the leader lets the standby go first, even during announced work, and even '
+             'if the standby has no application.'),
+]
+
+
+class Cell(NamedTuple):
+    row: str
+    seconds: str
+    gap: float
+    bound: float
+    seed: str
+    handed_over: bool
+    two_leaders: bool
+
+    def is_wrong(self) -> bool:
+        return self.handed_over or round(self.gap - self.bound, 1) > OVER_BOUND_S
+
+    def letter(self) -> str:
+        """Of its exception. Empty if it needs none, or has none."""
+        letters = [group.letter for group in EXCEPTIONS
+                   if re.match(group.rows, self.row) and self.gap - self.bound <= group.max_over_s]
+        return letters[0] if letters and self.is_wrong() else ''
+
+    def text(self) -> str:
+        return f'{self.gap:.1f}{self.letter()}{"!" if self.handed_over else ""}'
+
+
+def draw(sim: str) -> list[Cell]:
+    done = subprocess.run([sim, '--map'], stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f'{sim} --map exited with status {done.returncode} after:\n{done.stdout[-300:]}')
+    cells = []
+    for line in done.stdout.splitlines():
+        words = line.split()
+        gap, bound, seed = (word.partition('=')[2] for word in words[5:8])
+        cells.append(Cell(' '.join(words[:4]), words[4], float(gap), float(bound), seed,
+                          'work-handed-over' in words, 'two-leaders' in words))
+    return cells
+
+
+def format_row(name: str, texts: list[str]) -> str:
+    return (f'{name + ":":47}' + ''.join(f'{text:7}' for text in texts)).rstrip()
+
+
+def format_map(cells: list[Cell]) -> str:
+    lines = textwrap.wrap(HEADING, 118, initial_indent='# ', subsequent_indent='# ')
+    for group in EXCEPTIONS:
+        count = sum(cell.letter() == group.letter for cell in cells)
+        lines += textwrap.wrap(f'{group.reason} ({count} cells)', 118,
+                               initial_indent=f'#   {group.letter}  ', subsequent_indent='#      ')
+    rows: dict[str, list[Cell]] = {}
+    for cell in cells:
+        rows.setdefault(cell.row, []).append(cell)
+    last_fault = None
+    for name, row in rows.items():
+        fault = name.split()[:2]
+        if fault != last_fault:
+            lines += ['', format_row('seconds', [cell.seconds for cell in row])]
+        last_fault = fault
+        lines.append(format_row(name, [cell.text() for cell in row]))
+    return '\n'.join(lines) + '\n'
+
+
+def parse_map(text: str) -> dict[tuple[str, str], str]:
+    """{(row, seconds): the cell's text}"""
+    cells = {}
+    seconds: list[str] = []
+    for line in text.splitlines():
+        name, _, values = line.partition(':')
+        if name == 'seconds':
+            seconds = values.split()
+        elif not name.startswith('#'):
+            cells.update({(name, length): value for length, value in zip(seconds, values.split())})
+    return cells
+
+
+def violation(cell: Cell) -> str | None:
+    if cell.two_leaders:
+        return 'has TWO LEADERS'
+    if cell.is_wrong() and not cell.letter():
+        return 'is WRONG, and no exception covers it'
+    return None
+
+
+def change(cell: Cell, committed: str | None) -> str | None:
+    if committed is None:
+        return 'is new'
+    grown_s = round(cell.gap - float(re.sub(r'[a-z!]', '', committed)), 1)
+    was_handed_over = '!' in committed
+    if grown_s > NOISE_S or (cell.handed_over and not was_handed_over):
+        return f'is WORSE than {committed}'
+    if grown_s < -NOISE_S or (was_handed_over and not cell.handed_over):
+        return f'is better than {committed}'
+    return None
+
+
+def report(cells: list[Cell], findings: list[str | None]) -> bool:
+    """Prints each cell that has a finding. Returns whether there is one."""
+    for cell, finding in zip(cells, findings):
+        if finding:
+            print(f'sim --map --cells "{cell.row} {cell.seconds}" --seed {cell.seed}: '
+                  f'{cell.text()} s (bound {cell.bound}) {finding}')
+    return any(findings)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument('sim', help='the simulator')
+    parser.add_argument('--write', action='store_true', help='rewrite map.txt')
+    options = parser.parse_args()
+    cells = draw(options.sim)
+    committed = parse_map(COMMITTED.read_text())
+    changed = report(cells, [change(cell, committed.pop((cell.row, cell.seconds), None)) for cell in cells])
+    for row, seconds in committed:
+        print(f'"{row} {seconds}" is no longer drawn')
+    violated = report(cells, [violation(cell) for cell in cells])
+    for store in ('redis', 'postgres'):
+        wrong = [cell.is_wrong() for cell in cells if cell.row.startswith(store)]
+        print(f'{store}: {wrong.count(False)} of {len(wrong)} cells are right')
+    if violated:
+        return 1
+    if options.write:
+        COMMITTED.write_text(format_map(cells))
+    elif changed or committed:
+        print(f'If these changes are intended, run: {sys.argv[0]} {options.sim} --write')
+        return 1
+    return 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())

@@ -1,0 +1,137 @@
+#include "map.h"
+
+#include "map_world.h"
+
+#include <stdio.h>
+#include <string.h>
+
+#define COUNT(array) (sizeof(array) / sizeof((array)[0]))
+#define ASK_TIMEOUT_NS (10 * NS_PER_S)
+#define STEP_NS (NS_PER_S / 2) /* between two durations ... */
+#define STEPS 32               /* ... up to 16 s */
+#define LONGEST_NS (25 * NS_PER_S)
+
+static const struct map_fault faults[] = {
+    {.name = "link-held", .effect = MAP_HELD},
+    {.name = "link-refused", .effect = MAP_REFUSED},
+    {.name = "store-held", .effect = MAP_HELD, .of_store = true},
+    {.name = "store-refused", .effect = MAP_REFUSED, .of_store = true},
+    {.name = "sidecar-frozen", .effect = MAP_SIDECAR_FROZEN},
+    {.name = "pod-frozen", .effect = MAP_POD_FROZEN},
+    {.name = "resets-1", .effect = MAP_RESETS, .resets = 1},
+    {.name = "resets-2", .effect = MAP_RESETS, .resets = 2},
+    {.name = "resets-3", .effect = MAP_RESETS, .resets = 3},
+};
+
+static const struct map_situation situations[] = {
+    {.name = "healthy", .healthy = 1, .ask_timeout_ns = ASK_TIMEOUT_NS},
+    {.name = "work", .healthy = 1, .work = true, .ask_timeout_ns = ASK_TIMEOUT_NS},
+    {.name = "mixed", .healthy = 1, .dead = 1, .ask_timeout_ns = ASK_TIMEOUT_NS},
+    {.name = "dead", .dead = 1, .ask_timeout_ns = ASK_TIMEOUT_NS},
+    {.name = "dead-no-timeout", .dead = 1},
+};
+
+/* The fault begins just after a renewal, or just before one. */
+static const struct {
+    const char *name;
+    int64_t age_ns;
+} phases[] = {{"early", 250 * NS_PER_MS}, {"late", MAP_TTL_NS / 3 - 300 * NS_PER_MS}};
+
+/* The time from the end of the last yes until somebody may safely work again. */
+static int64_t bound_ns(const struct map_cell *cell) {
+    enum map_effect effect = cell->fault->effect;
+    if (effect == MAP_RESETS) {
+        return 0; /* the link is back at once, and nobody else may lead while the lease runs */
+    }
+    bool session_ends = cell->postgres && effect == MAP_REFUSED;
+    int64_t stops_ns = MAP_TTL_NS - MAP_MARGIN_NS - cell->age_ns;
+    if (effect == MAP_POD_FROZEN) {
+        stops_ns = 0;
+    } else if (effect == MAP_SIDECAR_FROZEN || session_ends) {
+        stops_ns = MAP_VALID_NS;
+    }
+    /* When the leader is back, the record shows that nobody came after it. */
+    int64_t resumes_ns = cell->length_ns;
+    if (!cell->fault->of_store && cell->situation->healthy > 0) {
+        /* PostgreSQL ends a silent session after ttl + margin. */
+        int64_t expiry_ns = MAP_TTL_NS - cell->age_ns + (cell->postgres ? MAP_MARGIN_NS : 0);
+        resumes_ns = min_i64(resumes_ns, session_ends ? MAP_TTL_NS : expiry_ns);
+    }
+    return max_i64(0, resumes_ns - stops_ns);
+}
+
+static bool lease_outlasts_fault(const struct map_cell *cell) {
+    return cell->fault->effect == MAP_RESETS ||
+           cell->age_ns + cell->length_ns < MAP_TTL_NS - NS_PER_S;
+}
+
+/* The duration of the row's cell with this number; negative: the row is shorter. */
+static int64_t length_ns(const struct map_fault *fault, int number) {
+    if (fault->resets == 1) {
+        return number == 0 ? 0 : -1;
+    }
+    if (number < STEPS) {
+        return (number + 1) * STEP_NS;
+    }
+    return number == STEPS ? LONGEST_NS : -1;
+}
+
+struct drawing {
+    struct schedule *schedule;
+    uint64_t first_seed, seed_count;
+    const char *prefix;
+    unsigned cells; /* so far */
+};
+
+static void draw_cell(struct drawing *drawing, const struct map_cell *cell, const char *name) {
+    int64_t gap_ns = -1;
+    uint64_t worst_seed = 0;
+    bool overlap = false, moved = false;
+    for (uint64_t i = 0; i < drawing->seed_count; i++) {
+        drawing->schedule->seed = drawing->first_seed + i;
+        struct map_result result = map_play(cell, drawing->schedule);
+        if (result.gap_ns > gap_ns) {
+            gap_ns = result.gap_ns;
+            worst_seed = drawing->schedule->seed;
+        }
+        overlap |= result.overlap;
+        moved |= result.moved;
+    }
+    bool work_moved = moved && cell->situation->work && lease_outlasts_fault(cell);
+    printf("%s gap=%.1f bound=%.1f seed=%llu%s%s\n", name, (double)gap_ns / 1e9,
+           (double)bound_ns(cell) / 1e9, (unsigned long long)worst_seed,
+           overlap ? " two-leaders" : "", work_moved ? " work-handed-over" : "");
+    drawing->cells++;
+}
+
+static void draw_row(struct drawing *drawing, struct map_cell cell, const char *phase) {
+    for (int i = 0; length_ns(cell.fault, i) >= 0; i++) {
+        char name[100];
+        cell.length_ns = length_ns(cell.fault, i);
+        (void)snprintf(name, sizeof name, "%s %s %s %s %.1f", cell.postgres ? "postgres" : "redis",
+                       cell.fault->name, cell.situation->name, phase, (double)cell.length_ns / 1e9);
+        if (strncmp(name, drawing->prefix, strlen(drawing->prefix)) == 0) {
+            draw_cell(drawing, &cell, name);
+        }
+    }
+}
+
+static void draw_fault(struct drawing *drawing, struct map_cell cell) {
+    for (size_t i = 0; i < COUNT(situations); i++) {
+        for (size_t j = 0; j < COUNT(phases); j++) {
+            cell.situation = &situations[i];
+            cell.age_ns = phases[j].age_ns;
+            draw_row(drawing, cell, phases[j].name);
+        }
+    }
+}
+
+bool map_draw(struct schedule *schedule, uint64_t seed_count, const char *prefix) {
+    struct drawing drawing = {schedule, schedule->seed, seed_count, prefix, 0};
+    for (int postgres = 0; postgres <= 1; postgres++) {
+        for (size_t i = 0; i < COUNT(faults); i++) {
+            draw_fault(&drawing, (struct map_cell){.postgres = postgres, .fault = &faults[i]});
+        }
+    }
+    return drawing.cells > 0;
+}
