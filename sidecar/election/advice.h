@@ -15,6 +15,7 @@ struct election_advice {
     bool pending;         /* the members are not known yet: send nothing */
     bool paused;          /* neither lead nor compete */
     bool alone;           /* no other member competes; false if that is not known */
+    bool needed;          /* we led last, and our work would suffer if another member took over */
     unsigned char graces; /* how long a free lock is left to others, see election_grace_ns() */
     enum election_reason reason; /* for the step down */
     uint64_t step_down_token;    /* end the grant that has this token; 0: none */

@@ -9,10 +9,17 @@
 #define LOSS_MEMORY_NS (300 * NS_PER_S)
 #define LOSS_MEMORY_TTLS 10
 
+/* After a failed comeback, a replica that is needed must not race with the others at the end of
+ * the courtesy. It still looks first, because that shows whether it was deposed. */
+static bool skips_courtesy(const struct election *election) {
+    return election->unreliable && election->advice.needed && !election->gave_way &&
+           election->notes.last_look == LOOK_UNCLEAN;
+}
+
 /* A replica that has stepped down for another member, or was deposed, waits longest. */
 int64_t turn_ns(const struct election *election, int64_t now_ns) {
     int64_t graces = election->gave_way ? GRACES_MAX : election->advice.graces;
-    if (election->unreliable) {
+    if (turn_hands_over(election)) {
         graces = GRACES_MAX;
     }
     assert(graces <= GRACES_MAX);
@@ -21,7 +28,7 @@ int64_t turn_ns(const struct election *election, int64_t now_ns) {
         return 0;
     }
     int64_t open_ns = 0;
-    if (turn_uses_notes(election)) {
+    if (turn_uses_notes(election) && !skips_courtesy(election)) {
         open_ns = notes_courtesy_end_ns(&election->notes, ttl_ns, election_wait_ns(election));
     }
     if (graces == 0) {

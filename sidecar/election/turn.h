@@ -5,12 +5,17 @@
 
 /*
  * Who goes first when the lock is free: a leader that has only lost its connection, and then the
- * members by their rank. A replica that keeps losing its grants goes last. No promise depends on
- * this order.
+ * members by their rank. A replica that keeps losing its grants goes last, unless the members need
+ * it to stay. No promise depends on this order.
  */
 
 static inline bool turn_uses_notes(const struct election *election) {
     return election->config->notes && !election->config->efficiency;
+}
+
+/* Whether we leave the lock to the others, because we keep losing it. */
+static inline bool turn_hands_over(const struct election *election) {
+    return election->unreliable && !election->advice.needed;
 }
 
 /* When we may take the lock. NEVER_NS: not before we have seen it free. */

@@ -124,6 +124,7 @@ static bool observe_grant(struct group *group, struct candidacy *candidacy) {
     }
     if (candidacy->leads && !leads) {
         rank_settle(group, candidacy);
+        candidacy->led_until_ns = group->now.boot_ns;
     }
     changed = changed || holds != candidacy->holds || leads != candidacy->leads ||
               held != candidacy->held;

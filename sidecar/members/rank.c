@@ -14,11 +14,13 @@
 #define TOGETHER_NS (2500 * NS_PER_MS) /* applications that stall so far apart stall together */
 #define WARMED_UP_NS (10 * NS_PER_S)   /* of leading; a port that closes later means a crash */
 #define UNSTARTED_NS (15 * NS_PER_S)   /* see accepts_brief_asks() */
+#define FIRST_ASKS_NS (3 * NS_PER_S)   /* until a new member's record shows that it is asked */
 #define UNREADY_STEPS_MAX 8
 #define UNTRIED_STEPS 3   /* in which a member that has not led unready should have taken over */
 #define UNREADY_MEMORY 64 /* times our patience: for so long, stepping down unready counts */
 #define WARM_UP_TTLS 3    /* in which a new leader's predecessor may still look ready */
 #define PROVEN_TTLS 10    /* of leading ready, after which UNREADY_NS applies again */
+#define NEEDED_TTLS 2     /* without leading, after which any member may do better than we */
 #define SPREAD_TTLS 3
 #define REFUSALS_MAX 12
 
@@ -152,6 +154,11 @@ static enum condition condition_in_race(const struct group *group,
     return record->cause == CAUSE_NONE && waits ? CONDITION_UNREADY : condition_of(record);
 }
 
+/* Whether its application may be starting or dead. */
+static bool app_is_in_doubt(const struct member_record *record, struct member_state state) {
+    return !record->asked && state.app == MEMBER_APP_NEVER_SEEN;
+}
+
 /* One for each rank above ours; the last holder doesn't count. So wrong records delay a takeover by
  * GRACES_MAX at most. An unready replica waits one even if it knows nobody, a leaving one all. */
 static unsigned char count_graces(const struct group *group, const struct candidacy *candidacy) {
@@ -191,8 +198,8 @@ static unsigned char count_graces(const struct group *group, const struct candid
     }
     /* There may be better replicas that we do not know. */
     above += own == CONDITION_LEAVING ? GRACES_MAX : own == CONDITION_UNREADY && !ready_above;
-    /* Our application may be starting or dead, so a rival whose application asks wins a tie. */
-    bool app_in_doubt = !group->self.asked && candidacy->state.app == MEMBER_APP_NEVER_SEEN;
+    /* A rival whose application asks wins a tie. */
+    bool app_in_doubt = app_is_in_doubt(&group->self, candidacy->state);
     if (above == 0 && asked_equal && app_in_doubt) {
         return 1;
     }
@@ -210,6 +217,45 @@ static bool is_alone(const struct group *group, const struct candidacy *candidac
     for (size_t i = 0; i < group->known; i++) {
         struct member_state state;
         if (competes(group, candidacy, group->roster.others[i], &state)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Whether the member is as likely to get work done as we are. */
+static bool could_replace_us(const struct group *group, const struct candidacy *candidacy,
+                             const struct member *member) {
+    const struct member_record *record = &member->record;
+    struct member_state state;
+    if (!competes(group, candidacy, member, &state)) {
+        return false;
+    }
+    bool is_new = group->roster.read_ns < member->first_seen_ns + FIRST_ASKS_NS;
+    if (group->self.asked && app_is_in_doubt(record, state) && !is_new) {
+        return false;
+    }
+    if (!group->readies_alone && record->cause == CAUSE_POD_NOT_READY) {
+        return true; /* our pods may become ready only by leading */
+    }
+    return condition_of(record) <= condition_of(&group->self);
+}
+
+/* Whether a takeover would cut into announced work, or go to a member that can't work. The records
+ * may be wrong, so they only count for a while after we have led. */
+static bool is_needed(const struct group *group, const struct candidacy *candidacy) {
+    int64_t now_ns = group->now.boot_ns;
+    if (now_ns < work_deadline_ns(group, candidacy)) {
+        return true;
+    }
+    bool led_recently = candidacy->led_until_ns != 0 &&
+                        now_ns - candidacy->led_until_ns < NEEDED_TTLS * group_ttl_ns(group);
+    if (!group->current || candidacy->holder != group->hash ||
+        !(candidacy->leads || led_recently)) {
+        return false;
+    }
+    for (size_t i = 0; i < group->known; i++) {
+        if (could_replace_us(group, candidacy, group->roster.others[i])) {
             return false;
         }
     }
@@ -434,6 +480,7 @@ void rank_advise(struct group *group, struct candidacy *candidacy, struct electi
     rank_settle(group, candidacy);
     advice->graces = graces_for(group, candidacy);
     advice->alone = group->current && is_alone(group, candidacy);
+    advice->needed = is_needed(group, candidacy);
     candidacy->ends_soon = false;
     if (!candidacy->holds || advice->step_down_token == candidacy->token) {
         return;

@@ -74,7 +74,8 @@ struct candidacy {
     bool pinned;        /* a transfer gave it to us */
     bool must_release;  /* gavelctl resign --leaving */
     int64_t leads_since_ns;
-    uint64_t led_token; /* of the last grant that has led; 0: none */
+    int64_t led_until_ns; /* when we last stopped leading; 0: never */
+    uint64_t led_token;   /* of the last grant that has led; 0: none */
     uint64_t predecessor, predecessor_token;
     uint64_t successor; /* for whom we step down */
     struct work work;

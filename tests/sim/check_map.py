@@ -49,11 +49,9 @@ EXCEPTIONS = [
     Accepted('d', r'\w+ (link|store|sidecar|pod)\S+ dead', math.inf,
              'The standby gets the lock, although its application never started. It has 30 s to warm up, and '
              'without --ask-timeout it keeps the lock. The count stops 60 s after the fault.'),
-    Accepted('e', r'postgres resets-[23] (healthy|mixed)', 11,
-             'A reset during a comeback rules out another one, so the next grant waits 10 s.'),
-    Accepted('f', r'postgres resets-[23] (work|dead)', math.inf,
-             'After repeated resets the leader lets the standby go first, even during announced work, and even '
-             'if the standby has no application.'),
+    Accepted('e', r'postgres resets-[23]', 13,
+             'A reset during a comeback rules out another one, so the next grant waits 10 s. If the leader must '
+             'keep the lock, each further reset starts that wait again.'),
 ]
 
 
@@ -79,8 +77,8 @@ class Cell(NamedTuple):
         return f'{self.gap:.1f}{self.letter()}{"!" if self.handed_over else ""}'
 
 
-def draw(sim: str) -> list[Cell]:
-    done = subprocess.run([sim, '--map'], stdout=subprocess.PIPE, text=True, check=False)
+def draw(sim: str, prefix: str) -> list[Cell]:
+    done = subprocess.run([sim, '--map', '--cells', prefix], stdout=subprocess.PIPE, text=True, check=False)
     if done.returncode != 0:
         sys.exit(f'{sim} --map exited with status {done.returncode} after:\n{done.stdout[-300:]}')
     cells = []
@@ -97,10 +95,10 @@ def format_row(name: str, texts: list[str]) -> str:
 
 
 def format_map(cells: list[Cell]) -> str:
-    lines = textwrap.wrap(HEADING, 118, initial_indent='# ', subsequent_indent='# ')
+    lines = textwrap.wrap(HEADING, 118, initial_indent='# ', subsequent_indent='# ', break_on_hyphens=False)
     for group in EXCEPTIONS:
         count = sum(cell.letter() == group.letter for cell in cells)
-        lines += textwrap.wrap(f'{group.reason} ({count} cells)', 118,
+        lines += textwrap.wrap(f'{group.reason} ({count} cells)', 118, break_on_hyphens=False,
                                initial_indent=f'#   {group.letter}  ', subsequent_indent='#      ')
     rows: dict[str, list[Cell]] = {}
     for cell in cells:
@@ -115,7 +113,7 @@ def format_map(cells: list[Cell]) -> str:
     return '\n'.join(lines) + '\n'
 
 
-def parse_map(text: str) -> dict[tuple[str, str], str]:
+def parse_map(text: str, prefix: str) -> dict[tuple[str, str], str]:
     """{(row, seconds): the cell's text}"""
     cells = {}
     seconds: list[str] = []
@@ -123,7 +121,7 @@ def parse_map(text: str) -> dict[tuple[str, str], str]:
         name, _, values = line.partition(':')
         if name == 'seconds':
             seconds = values.split()
-        elif not name.startswith('#'):
+        elif name.startswith(prefix) and not name.startswith('#'):
             cells.update({(name, length): value for length, value in zip(seconds, values.split())})
     return cells
 
@@ -160,15 +158,17 @@ def report(cells: list[Cell], findings: list[str | None]) -> bool:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('sim', help='the simulator')
-    parser.add_argument('--write', action='store_true', help='rewrite map.txt')
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument('--write', action='store_true', help='rewrite map.txt')
+    choice.add_argument('--rows', default='', metavar='PREFIX', help='check only these, such as "postgres resets"')
     options = parser.parse_args()
-    cells = draw(options.sim)
-    committed = parse_map(COMMITTED.read_text())
+    cells = draw(options.sim, options.rows)
+    committed = parse_map(COMMITTED.read_text(), options.rows)
     changed = report(cells, [change(cell, committed.pop((cell.row, cell.seconds), None)) for cell in cells])
     for row, seconds in committed:
         print(f'"{row} {seconds}" is no longer drawn')
     violated = report(cells, [violation(cell) for cell in cells])
-    for store in ('redis', 'postgres'):
+    for store in sorted({cell.row.split()[0] for cell in cells}):
         wrong = [cell.is_wrong() for cell in cells if cell.row.startswith(store)]
         print(f'{store}: {wrong.count(False)} of {len(wrong)} cells are right')
     if violated:

@@ -96,7 +96,8 @@ RARE_JOBS = re.findall(r'^\d+', (SIM / 'jobs' / 'rare.txt').read_text(), re.M)
 # lost lock, and a row with an older token. The row names the last grant, and the next candidate waits.
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
            *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT, *mistakes.members.CHANGES,
-           *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING]
+           *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING, *mistakes.notes.IN_MAP]
+IN_MAP = {change[0] for change in mistakes.notes.IN_MAP}
 IN_LASTING = {change[0] for change in mistakes.notes.IN_LASTING}
 OF_NOTES = {change[0] for change in mistakes.notes.CHANGES}
 BY_LOCKS_UNIT = {change[0] for change in mistakes.locks.BY_UNIT}
@@ -160,7 +161,7 @@ class Score:
         self.folder = folder
         self.pool = pool
         self.seeds = {'sim': seeds, 'votes': seeds // 3, 'jobs': seeds * 5, 'locks': seeds * 5}
-        self.max_s = dict.fromkeys([*PARTS, 'members', 'kv', 'unit'], 3600)
+        self.max_s = dict.fromkeys([*PARTS, 'members', 'map', 'kv', 'unit'], 3600)
         self.objects = self.compile_all(SOURCES)
         self.unit = {}
 
@@ -209,6 +210,15 @@ class Score:
         return (found or violation(path, seeds // 200, ['--spread'], max_s) or
                 violation(path, seeds // 2, ['--members'], max_s) or
                 violation(path, seeds * 4, ['--members', '--cas', '--strained'], max_s))
+
+    def play_map(self, name, changed):
+        """The first cell that is worse than in the committed map, or None."""
+        path = self.link('sim', name, changed)
+        done = run([SIM / 'check_map.py', path, '--rows', 'postgres resets'], self.max_s['map'])
+        worse = [line for line in done.stdout.splitlines() if ' is WORSE ' in line]
+        if done.returncode != 0 and not worse:
+            raise Unsure(f'check_map.py exited with status {done.returncode}')
+        return worse[0] if worse else None
 
     def play_kv(self, name, changed):
         """The same with named locks on store/kv."""
@@ -272,9 +282,10 @@ class Score:
     def run_all(self, changes, with_unit):
         """{name: violation or failed test, or None}"""
         of_members = [change for change in changes if change[0] in OF_MEMBERS]
+        in_map = [change for change in changes if change[0] in IN_MAP]
         on_kv = [change for change in changes if change[0] in ON_KV]
         by_unit = [change for change in changes if change[0] in BY_LOCKS_UNIT]
-        changes = [change for change in changes if change[0] not in OF_MEMBERS | ON_KV | BY_LOCKS_UNIT]
+        changes = [change for change in changes if change[0] not in OF_MEMBERS | IN_MAP | ON_KV | BY_LOCKS_UNIT]
         files = {file for change in changes for file in change[1::3]}
         if CAS & files:
             self.healthy('sim', lambda: self.play('sim', 'whole', {'cas_lease.c': self.objects['cas_lease.c']}))
@@ -293,6 +304,9 @@ class Score:
         if of_members:
             self.healthy('members', lambda: self.play_members('whole', {}))
             found.update(self.all_planted(of_members, self.play_members))
+        if in_map:
+            self.healthy('map', lambda: self.play_map('whole', {}))
+            found.update(self.all_planted(in_map, self.play_map))
         if on_kv:
             self.healthy('kv', lambda: self.play_kv('whole', {}))
             found.update(self.all_planted(on_kv, self.play_kv))

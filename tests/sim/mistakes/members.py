@@ -66,7 +66,7 @@ IN_ASKING: list[tuple[str, ...]] = [
     ('asking-no-tie-break', RANK, 'asked_equal = true;', ''),
     ('asking-beats-priority', RANK, 'rank == own_rank && ', ''),
     ('asking-late-rival-counts', RANK, ' && !rivals[i]->late', ''),
-    ('asking-never-waits', RANK, ' && candidacy->state.app == MEMBER_APP_NEVER_SEEN;', ';'),
+    ('asking-never-waits', RANK, '!record->asked && state.app == MEMBER_APP_NEVER_SEEN;', '!record->asked;'),
     ('asking-first-to-recover-wins', RANK, 'member->same_since_ns + UNREADY_NS', '0'),
     ('asking-slow-news-ignored', RANK, ' + beat_urgent_delay_ns(group)', ''),
     ('asking-stale-read-decides', RANK, 'return fresh && ', 'return '),

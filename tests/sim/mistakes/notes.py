@@ -72,16 +72,24 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-courtesy-when-clean', NOTES, ' && !reply->row.clean', ''),
     ('notes-courtesy-when-silent', NOTES, ' || was_silent(&notes->seen, wait_ns)', ''),
     ('notes-courtesy-when-behind', 'turn.c', 'event->reply.row.token < election->seen_token', 'false'),
-    ('notes-courtesy-in-efficiency', 'turn.c', 'if (turn_uses_notes(election)) {', 'if (election->config->notes) {'),
+    ('notes-courtesy-in-efficiency', 'turn.c', 'if (turn_uses_notes(election) && ', 'if (election->config->notes && '),
 ]
 
 # Only `sim --lasting` finds these.
 IN_LASTING: list[tuple[str, ...]] = [
     ('late-mark-never', 'election.c', '(!late || may_be_late)', '!late'),
-    ('losses-endless-comeback', 'election.c', 'shortcut.comeback && election->unreliable', 'false'),
-    ('losses-goes-first', 'turn.c', 'if (election->unreliable) {', 'if (false) {'),
+    ('losses-endless-comeback', 'election.c', 'shortcut.comeback && turn_hands_over(election)', 'false'),
+    ('losses-goes-first', 'turn.c', 'if (turn_hands_over(election)) {', 'if (false) {'),
     ('losses-soon-forgotten', 'turn.c', '(300 * NS_PER_S)', '0'),
     ('losses-failed-comeback-ignored', 'turn.c', '(too_often || in_comeback)', 'too_often'),
     ('losses-expiry-ignored', 'election.c', 'turn_count_loss(election, step->now_ns);\n        election->grant',
      'election->grant'),
+]
+
+# Only check_map.py finds these, in the rows of resets on PostgreSQL.
+IN_MAP: list[tuple[str, ...]] = [
+    ('losses-work-ignored', 'members-rank.c', 'now_ns < work_deadline_ns(group, candidacy)', 'false'),
+    ('losses-dead-standby-counts', 'members-rank.c', 'could_replace_us(group, candidacy, group->roster.others[i])',
+     'true'),
+    ('losses-needed-keeps-courtesy', 'turn.c', ' && !skips_courtesy(election)', ''),
 ]

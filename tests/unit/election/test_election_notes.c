@@ -199,6 +199,12 @@ static void terminated_leader_goes_last_unless_the_server_has_restarted(void **s
     assert_int_equal(holds_back_s(), 9);
 
     lead();
+    pod.advice.needed = true;
+    pod.election.lost_ns[0] = pod.election.lost_ns[1] = pod.now.boot_ns;
+    lose_connection(true);
+    assert_int_equal(holds_back_s(), 9);
+
+    lead();
     lose_connection(true);
     pod.server = SERVER_B;
     assert_int_equal(holds_back_s(), 0);

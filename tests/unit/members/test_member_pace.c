@@ -296,6 +296,64 @@ static void ranks_count_again_once_the_target_has_had_the_lock(void **state) {
     finish(rig);
 }
 
+/* We lead, and pod-b beats with this record. */
+static struct rig *lead_beside(struct member_record standby, bool asked, int64_t time_ns) {
+    struct rig *rig = start(1, "pod-a", NULL);
+    (void)snprintf(standby.identity, sizeof standby.identity, "pod-b");
+    standby.id = 2;
+    standby.interval_ms = 60 * S / MS;
+    member_record_format(&standby, stored_text(rig, "member.1"));
+    if (asked) {
+        group_asked(&rig->group, false, rig->now);
+    }
+    (void)count_requests(rig, time_ns);
+    return rig;
+}
+
+static bool is_needed(struct rig *rig) {
+    group_observe(&rig->group, 0, &rig->elections[0], rig->now);
+    return rig->group.candidacies[0].advice.needed;
+}
+
+static void leader_is_needed_unless_a_standby_can_work(void **state) {
+    (void)state;
+    static const struct {
+        struct member_record standby;
+        int64_t known_ns;
+        bool asked, readies_alone, needed;
+    } cases[] = {
+        {{.asked = true}, 11 * S, true, true, false},
+        {{.asked = false}, 11 * S, true, true, true},
+        {{.asked = false}, 2 * S, true, true, false},   /* its record can't show any asks yet */
+        {{.asked = false}, 11 * S, false, true, false}, /* both may read the shared page */
+        {{.usual.app = MEMBER_APP_SEEN}, 11 * S, true, true, false},
+        {{.asked = true, .usual.out = SIT_OUT_APP_UNHEALTHY}, 11 * S, true, true, true},
+        {{.asked = true, .cause = CAUSE_PORT_CLOSED}, 11 * S, true, false, true},
+        {{.asked = true, .cause = CAUSE_POD_TERMINATING}, 11 * S, true, false, true},
+        {{.asked = true, .cause = CAUSE_POD_NOT_READY}, 11 * S, true, true, true},
+        {{.asked = true, .cause = CAUSE_POD_NOT_READY}, 11 * S, true, false, false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct rig *rig = lead_beside(cases[i].standby, cases[i].asked, cases[i].known_ns);
+        rig->group.readies_alone = cases[i].readies_alone;
+        assert_int_equal(is_needed(rig), cases[i].needed);
+        finish(rig);
+    }
+}
+
+static void replica_that_no_longer_gets_to_lead_is_not_needed(void **state) {
+    (void)state;
+    for (unsigned replaced = 0; replaced < 2; replaced++) {
+        struct rig *rig = lead_beside((struct member_record){.asked = false}, true, 11 * S);
+        see(rig, 0, replaced ? "pod-b" : "", 2);
+        (void)count_requests(rig, 19 * S);
+        assert_int_equal(is_needed(rig), !replaced);
+        (void)count_requests(rig, S);
+        assert_false(is_needed(rig));
+        finish(rig);
+    }
+}
+
 /* It takes 10 s. Returns the number of requests. */
 static unsigned move_all_elections(const char *holder, const char *address) {
     struct rig *rig = start(ELECTIONS, "pod-b", address);
@@ -430,6 +488,8 @@ int main(void) {
         cmocka_unit_test(transfer_waits_for_a_member_that_beats_late),
         cmocka_unit_test(transfer_begins_in_time_without_a_member_that_stays_silent),
         cmocka_unit_test(ranks_count_again_once_the_target_has_had_the_lock),
+        cmocka_unit_test(leader_is_needed_unless_a_standby_can_work),
+        cmocka_unit_test(replica_that_no_longer_gets_to_lead_is_not_needed),
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
         cmocka_unit_test(history_is_completed_at_the_exit_despite_stale_cells),
         cmocka_unit_test(only_a_failure_returns_to_a_history_that_has_moved_on),
