@@ -87,7 +87,7 @@ static void fold_vouch(struct fold *fold, struct vouch *it) {
     ARRAY(held_server, fold_server_name)
 
 void fold_proof(struct fold *fold, struct proof *it) {
-    if (!scope_goes_back()) { /* then no recorded end is before a time at which the lock was held */
+    if (!scope_keeps_held_seen()) {
         it->held_seen_us = 0;
         CLEAR(it->held_server);
     }

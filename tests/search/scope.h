@@ -62,6 +62,13 @@ static inline bool scope_goes_back(void) {
     return scope.budget[FAULT_BACK] > 0 || scope.budget[FAULT_ROLLBACK] > 0;
 }
 
+/* Whether a replica remembers when it last saw the lock held. That can only add a doubt, and costs
+ * many states. So it is only kept for the faults that it is meant to detect. */
+static inline bool scope_keeps_held_seen(void) {
+    return scope.budget[FAULT_ROLLBACK] > 0 ||
+           (scope.budget[FAULT_BACK] > 0 && scope.budget[FAULT_STEP] > 0);
+}
+
 /* Reads the command line. If it is wrong, prints why and returns false. */
 bool scope_parse(int count, char **words);
 

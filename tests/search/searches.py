@@ -55,6 +55,7 @@ MANY = "delay=2 lose=2 stick=2 twice=1 resign=2 crash=1 vm=1 drift=1 flush=2 del
 WALKS = safe(
     f"redis {MANY} restart=1 failover=1",
     f"redis {MANY} step=1 back=1 app=2 grid=3",
+    f"redis {MANY} back=2",
     f"postgres {MANY} restart=1",
     f"postgres {MANY} failover=1 dump=1 app=2 grid=3 replicas=3",
     f"etcd {MANY} hint=2 label=1",
@@ -117,13 +118,13 @@ def wide(store: str, *more: str) -> list[Search]:
 
 
 # On Redlock, a search with two faults has about as many states as the product of these factors, times 2,000.
-FACTORS = {"delay": 3000, "lose": 9, "stick": 90, "resign": 2, "crash": 1.4, "app": 40, "vm": 2, "drift": 2, "flush": 4,
+FACTORS = {"delay": 1300, "lose": 9, "stick": 90, "resign": 2, "crash": 1.4, "app": 40, "vm": 2, "drift": 2, "flush": 4,
            "delete": 5, "hint": 1, "restart": 6, "failover": 17, "step": 150, "back": 200, "alias": 22}
 FACTOR_MAX = 400  # about a minute
 
 
 def wide_on_redlock() -> list[Search]:
-    singles = [f"{kind}=1 {AT_X if FACTORS[kind] > 50 else ''}" for kind in KINDS["redlock"]]
+    singles = [f"{kind}=1 {AT_X}" if FACTORS[kind] > 50 else f"{kind}=1" for kind in KINDS["redlock"]]
     twos = [f"{a}=2" if a == b else f"{a}=1 {b}=1" for a, b in itertools.combinations_with_replacement(FACTORS, 2)
             if FACTORS[a] * FACTORS[b] <= FACTOR_MAX]
     return safe(*(f"redlock {words}" for words in singles), *(f"redlock {words} {AT_X}" for words in twos),

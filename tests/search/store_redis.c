@@ -61,8 +61,8 @@ static const char *execute(struct world *world, struct link *link) {
  * decides for all nodes together.
  */
 static void decide_vouching(struct proof *proof, const struct store_reply *reply, int64_t now_ns) {
-    if (!scope_goes_back()) {
-        proof->held_seen_us = 0; /* it can only add a doubt, and the fold forgets it */
+    if (!scope_keeps_held_seen()) {
+        proof->held_seen_us = 0;
     }
     if (scope.samples || reply->prior != PRIOR_END || reply->prior_end_us >= reply->server_now_us) {
         return;
