@@ -41,6 +41,12 @@ int64_t turn_ns(const struct election *election, int64_t now_ns) {
     return vacant_since_ns + graces * election_grace_ns(election->config);
 }
 
+/* While the store stalls, better members can't take the lock either. So a request that was held up
+ * must not use up their head start. */
+int64_t turn_free_since_ns(const struct election *election, int64_t now_ns) {
+    return max_i64(election->op_started_ns, now_ns - election_grace_ns(election->config) / 10);
+}
+
 void turn_count_loss(struct election *election, int64_t now_ns) {
     int64_t *lost_ns = election->lost_ns;
     int64_t memory_ns = max_i64(LOSS_MEMORY_NS, LOSS_MEMORY_TTLS * election->config->ttl_ns);

@@ -21,6 +21,9 @@ static inline bool turn_hands_over(const struct election *election) {
 /* When we may take the lock. NEVER_NS: not before we have seen it free. */
 int64_t turn_ns(const struct election *election, int64_t now_ns);
 
+/* When the graces begin, if the reply that arrives now shows the lock free. */
+int64_t turn_free_since_ns(const struct election *election, int64_t now_ns);
+
 /* Our grant has expired, or was lost with its connection. */
 void turn_count_loss(struct election *election, int64_t now_ns);
 
