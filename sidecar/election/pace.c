@@ -100,6 +100,10 @@ static bool vouches(const struct election *election, const struct election_event
 static int64_t sleep_max_ns(const struct election *election, const struct election_event *event) {
     int64_t max_ns = election->config->ttl_ns / 3;
     int64_t poll_ns = election->config->poll_ns;
+    /* The silent note needs a poll within a margin of the holder's last message. */
+    if (election->config->notes && poll_ns > election->config->margin_ns / 2) {
+        poll_ns = election->config->margin_ns / 2;
+    }
     if (event->reply.poll_ns > 0) {
         poll_ns = event->reply.poll_ns;
     }

@@ -70,6 +70,17 @@ static void poll_interval_limits_the_sleep(void **state) {
     assert_in_range(slept_ns(&driver), 218 * MS, 250 * MS);
 }
 
+static void follower_that_takes_notes_polls_twice_in_a_margin(void **state) {
+    (void)state;
+    struct driver driver;
+    driver_config(&driver);
+    driver.config.poll_ns = 250 * MS;
+    driver.config.margin_ns = 100 * MS;
+    driver.config.notes = true;
+    driver_follow(&driver, -1);
+    assert_in_range(slept_ns(&driver), 43 * MS, 50 * MS);
+}
+
 static void foreign_value_is_reported_and_checked_every_second(void **state) {
     (void)state;
     struct driver driver;
@@ -261,6 +272,7 @@ int main(void) {
         cmocka_unit_test(sleeps_at_most_a_third_of_the_ttl),
         cmocka_unit_test(sleeps_a_third_of_the_ttl_if_the_expiry_is_unknown),
         cmocka_unit_test(poll_interval_limits_the_sleep),
+        cmocka_unit_test(follower_that_takes_notes_polls_twice_in_a_margin),
         cmocka_unit_test(foreign_value_is_reported_and_checked_every_second),
         cmocka_unit_test(clean_release_wakes_everybody_at_once),
         cmocka_unit_test(unclean_release_lets_vouching_candidates_go_first),
