@@ -3,19 +3,22 @@ do not reply. There are never two leaders, and the sidecar always answers."""
 
 import contextlib
 import os
+import re
 import socket
 import subprocess
 import time
+from collections.abc import Callable
 
 import pytest
 
 from e2e.faults import answer_ns
+from e2e.replicas import Closing
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.netns import Network, can_make_networks, can_mount_privately
 from kit.postgres_server import Postgres
 from kit.ports import free_port
 from kit.relay import Relay
-from kit.sidecar import GAVEL, LONG, TIMING, run
+from kit.sidecar import GAVEL, LONG, TIMING, Sidecar, run
 from kit.violation import in_time
 
 BOUNDS = TIMING and LONG  # PostgreSQL's time bounds need a quiet machine
@@ -103,15 +106,38 @@ def test_lock_is_never_taken_twice(start, postgres, relay, reply_ms):
     assert a.wait_leader(60, "other").token == other or not BOUNDS
 
 
-@pytest.mark.skipif(not can_make_networks(), reason="needs root and iproute2")
-@pytest.mark.parametrize("killed", [False, True])
-def test_link_that_drops_all_packets(start, sample, folder, closing, killed):
-    network = closing(Network())
+def postgres_behind(network: Network, folder: str, closing: Closing) -> tuple[Postgres, str]:
+    """A server, and its URL for a process in the network."""
     postgres = closing(Postgres(folder + "/pg", ["listen_addresses=*"]))
     with open(postgres.data + "/pg_hba.conf", "a", encoding="ascii") as f:
         f.write("host all all 10.251.0.0/16 trust\n")
     postgres.sql("SELECT pg_reload_conf()")
-    url = f"postgres://app@{network.here}:{postgres.port}/app"
+    return postgres, f"postgres://app@{network.here}:{postgres.port}/app"
+
+
+@pytest.mark.long
+@pytest.mark.skipif(not can_make_networks(), reason="needs root and iproute2")
+@pytest.mark.skipif(not os.path.exists("/proc/sys/net/ipv4/tcp_rto_max_ms"), reason="needs Linux 6.15")
+def test_lost_renewal_is_resent_each_second(start: Callable[..., Sidecar], folder: str, closing: Closing) -> None:
+    network = closing(Network())
+    _, url = postgres_behind(network, folder, closing)
+    start("pod-a", "--ttl", "10s", "--mode", "efficiency", "--members", "off", "--drain", "none",
+          store=url, http="off", health="off", prefix=network.prefix).wait_leader(60)
+    network.drop_packets()
+
+    def after_third_backoff() -> re.Match[str] | None:
+        sockets = subprocess.check_output([*network.prefix, "ss", "-ti"], text=True)
+        return re.search(r"rto:([\d.]+) backoff:[3-9]", sockets)
+    pause_ms = float(wait_until(after_third_backoff, 15, poll=0.1)[1])
+    network.restore()
+    assert pause_ms <= 1000
+
+
+@pytest.mark.skipif(not can_make_networks(), reason="needs root and iproute2")
+@pytest.mark.parametrize("killed", [False, True])
+def test_link_that_drops_all_packets(start, sample, folder, closing, killed):
+    network = closing(Network())
+    postgres, url = postgres_behind(network, folder, closing)
     a = start("pod-a", "--ttl", "2s", store=url, http="off", health="off", prefix=network.prefix)
     old = a.wait_leader(60)
     b = start("pod-b", "--ttl", "2s", store=postgres.url, http="off", health="off")

@@ -128,6 +128,9 @@ static void on_checked(void *context) {
         store_status_connection_lost(connection->params->setup->status, text);
     }
     pg_connection_accept(&connection->base);
+    /* A lock can't move to another connection, so a lost renewal must be resent within its lease.
+     * The kernel gives up after about 14 pauses, and that must take longer than a lease. */
+    pg_link_limit_backoff(connection->base.link, connection->params->setup->ttl_ns / 10);
     connection->up = true;
     connection->refused = false;
     connection->text[0] = '\0';

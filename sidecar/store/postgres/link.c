@@ -4,15 +4,26 @@
 #include "base/conceal.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 #include "net/trust.h"
 
 #include <assert.h>
+#include <netinet/in.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 
 /* More than any login takes. A server that trickles bytes gains no time after so many. */
 #define CONNECT_STEPS_MAX 32
+
+#ifndef TCP_RTO_MAX_MS
+#define TCP_RTO_MAX_MS 44 /* older headers lack it */
+#endif
+/* The range that the kernel accepts for it. */
+#define BACKOFF_MIN_MS 1000
+#define BACKOFF_MAX_MS 120000
 
 /* The libuv handle of one socket. While connecting, libpq may replace the socket at each step,
  * often with one of the same number, so each step gets a new handle. */
@@ -385,6 +396,12 @@ static bool send_to_primary(PGconn *conn, const char *sql) {
     bool sent = PQsendQuery(conn, text) == 1;
     free(text);
     return sent;
+}
+
+void pg_link_limit_backoff(const struct pg_link *link, int64_t max_ns) {
+    assert(link->conn != NULL);
+    int max_ms = (int)min_i64(max_i64(max_ns / NS_PER_MS, BACKOFF_MIN_MS), BACKOFF_MAX_MS);
+    (void)setsockopt(PQsocket(link->conn), IPPROTO_TCP, TCP_RTO_MAX_MS, &max_ms, sizeof max_ms);
 }
 
 bool pg_link_send(struct pg_link *link, const char *sql) {

@@ -77,6 +77,9 @@ bool pg_link_open(struct pg_link *link, const char *const *names, const char *co
 /* The link must be ready. On false the connection is broken: no event follows, and the caller must
  * close the link. */
 bool pg_link_send(struct pg_link *link, const char *sql);
+/* Limits TCP's pause before it resends a lost packet. A limit below 1 s counts as 1 s. It has no
+ * effect before Linux 6.15, or on a Unix socket. The link must be open. */
+void pg_link_limit_backoff(const struct pg_link *link, int64_t max_ns);
 /* What the server has to reply to next, for messages: "the TLS handshake". */
 const char *pg_link_awaited(const struct pg_link *link);
 /* Ends the session without an event. Does nothing if the link is down. */
