@@ -240,7 +240,7 @@ bool pg_url_sets(const char *url, const char *name) {
     return found;
 }
 
-/* The value of search_path in the server's options, as in "-c search_path=a". */
+/* What follows "search_path=" in the server's options, as in "-c search_path=a". */
 static struct span search_path_in(struct span options) {
     static const char name[] = "search_path";
     const char *end = options.text + options.length;
@@ -252,8 +252,22 @@ static struct span search_path_in(struct span options) {
     if (at == end || parse_percent(&at, end) != '=') {
         return span_of("");
     }
-    const char *space = memmem(at, (size_t)(end - at), "%20", strlen("%20"));
-    return (struct span){at, (size_t)((space != NULL ? space : end) - at)};
+    return (struct span){at, (size_t)(end - at)};
+}
+
+/* New tables go into the first schema of a list. A space or a + starts the next option. */
+static bool starts_with_public(struct span schemas) {
+    static const char name[] = "public";
+    if (schemas.length < strlen(name) || memcmp(schemas.text, name, strlen(name)) != 0) {
+        return false;
+    }
+    const char *at = schemas.text + strlen(name);
+    const char *end = schemas.text + schemas.length;
+    if (at == end) {
+        return true;
+    }
+    int next = parse_percent(&at, end);
+    return next == ',' || next == ' ' || next == '+';
 }
 
 /* Returns the parameter's usual name if it chooses a schema other than public, or else NULL. */
@@ -265,7 +279,7 @@ static const char *chooses_schema(const struct url_parameter *parameter) {
                                            {"options", "search_path"}};
     bool options = span_is(parameter->name, "options");
     struct span schema = options ? search_path_in(parameter->value) : parameter->value;
-    if (schema.length == 0 || span_is(schema, "public")) {
+    if (schema.length == 0 || starts_with_public(schema)) {
         return NULL;
     }
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {

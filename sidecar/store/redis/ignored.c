@@ -58,7 +58,8 @@ static bool use_socket(const char *value, struct redis_url *url) {
 }
 
 static bool use_master(const char *value, struct redis_url *url) {
-    if (url->local || value[strspn(value, REDIS_MASTER_CHARACTERS)] != '\0' ||
+    bool is_switch = url_word_is(span_of(value), "true") || strcmp(value, "1") == 0;
+    if (url->local || is_switch || value[strspn(value, REDIS_MASTER_CHARACTERS)] != '\0' ||
         strlen(value) >= sizeof url->master) {
         return false;
     }
@@ -173,6 +174,18 @@ static bool apply_parameters(const char *query, struct redis_url *meant, struct 
     return known;
 }
 
+/* Shows `meant` only if gavel would accept that text, and read it in the same way. */
+static void show_if_valid(const struct redis_url *meant, char out[SHOWN_MAX]) {
+    char shown[SHOWN_MAX];
+    struct redis_url parsed;
+    struct error error;
+    redis_url_show(meant, shown, sizeof shown);
+    if (redis_url_parse(shown, &parsed, &error) && parsed.database == meant->database &&
+        strcmp(parsed.path, meant->path) == 0 && strcmp(parsed.master, meant->master) == 0) {
+        (void)snprintf(out, SHOWN_MAX, "%s", shown);
+    }
+}
+
 static void find_other_server(const char *query, const struct redis_url *url,
                               struct url_ignored *ignored) {
     char names[SHOWN_MAX] = "";
@@ -185,13 +198,13 @@ static void find_other_server(const char *query, const struct redis_url *url,
         add_sentinels(query, &meant);
     }
     if (known) {
-        redis_url_show(&meant, instead, sizeof instead);
+        show_if_valid(&meant, instead);
     }
     if (names[0] != '\0') {
         redis_url_show(url, used, sizeof used);
         (void)snprintf(ignored->text, sizeof ignored->text,
-                       "gavel ignores %s in the URL, and uses %s. To stay there, remove that. To "
-                       "use what other drivers would, write %s",
+                       "gavel ignores %s in the URL, and uses %s. To stay there, remove each such "
+                       "parameter. To use what other drivers would, write %s",
                        names, used, instead);
         meant.tls = url->tls;
         ignored->moves = !known || !is_same(url, &meant);
@@ -207,7 +220,8 @@ static void find_key_prefix(const char *query, struct url_ignored *ignored) {
         if (find_value(query, names[i][0], &value)) {
             (void)snprintf(ignored->text, sizeof ignored->text,
                            "gavel ignores \"%s\" in the URL, and its keys start with \"gavel:\". "
-                           "To keep applications apart, set --namespace",
+                           "To keep these keys, remove the parameter. To keep applications apart, "
+                           "set --namespace",
                            names[i][1]);
             ignored->option = "namespace";
             ignored->moves = true;

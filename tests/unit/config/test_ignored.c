@@ -68,6 +68,11 @@ static void an_unusable_value_is_not_shown(void **state) {
         "redis://h?redis_sentinel=a/sEcReT",
         "redis://h?path=/password=sEcReT",
         "redis://h?dbindex=%zz",
+        "redis://h?dbindex=4000000000",
+        "redis://h?path=/a%0Ab",
+        "redis://h?path=/a%2541",
+        "redis://h?sentinel=true",
+        "redis://h?redis_sentinel=1",
         "redis+unix:/run/r?scheme=tls",
         "redis+unix:/run/r?redis_sentinel=m",
     };
@@ -82,6 +87,7 @@ static void an_option_can_settle_the_place(void **state) {
         {"redis://h?keyPrefix=shop:", "--namespace", "--namespace=default"},
         {"redis://h?prefix=shop", "--namespace", "--namespace=shop"},
         {"postgres://h/d?schema=shop", "--pg-schema", "--pg-schema=public"},
+        {"postgres://h/d?schema=publications", "--pg-schema", "--pg-schema=public"},
         {"jdbc:postgresql://h/d?currentSchema=shop", "\"currentSchema\"", "--pg-schema=gavel"},
         {"postgres://h/d?schema_search_path=a,public", "--pg-schema", "--pg-schema=a"},
         {"postgres://h/d?options=-csearch_path%3DsEcReT", "\"search_path\"", "--pg-schema=a"},
@@ -106,6 +112,9 @@ static void no_warning_if_other_drivers_use_the_same_place(void **state) {
         "redis+sentinel://a,b/m?redis_sentinel=m",
         "postgres://h/d?schema=public&pool=5",
         "postgres://h/d?options=-c%20search_path%3Dpublic%20-crole%3Dg",
+        "postgres://h/d?options=-c+search_path%3Dpublic+-crole%3Dg",
+        "postgres://h/d?search_path=public,extensions",
+        "postgres://h/d?currentSchema=public%2Cextensions",
         "postgres://h/d?options=search_path",
     };
     for (size_t i = 0; i < sizeof urls / sizeof urls[0]; i++) {
