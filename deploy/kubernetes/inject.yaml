@@ -262,12 +262,12 @@ spec:
     - expression: variables.moved == []
       messageExpression: |
         variables.moved[0] + ' changes; unless it means the same store, old and new pods each elect a leader; ' +
-        'stop the old pods first, as by scaling to 0'
+        'stop the old pods first'
     # Adding elections is safe, and so is removing some. Both at once may be a new name for the same work.
     - expression: |
         sets.contains(variables.elections[0], variables.elections[1]) ||
         sets.contains(variables.elections[1], variables.elections[0])
-      message: gavel/election changes, so old and new pods each elect a leader; stop the old pods first, as by scaling to 0
+      message: gavel/election changes, so old and new pods each elect a leader; stop the old pods first
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
