@@ -235,7 +235,7 @@ static bool is_about(const struct row_notes *seen, const unsigned char *nonce) {
     return memcmp(seen->row.nonce, nonce, NONCE_BYTES) == 0;
 }
 
-/* Notes are of no use once the row has another grant, and a silence once it is broken. */
+/* Notes stop mattering once the row has another grant, and a silence once it is broken. */
 static void forget_notes(const struct world *world, struct replica *replica) {
     struct row_notes *seen = &replica->election.notes.seen;
     bool may_return = is_about(seen, world->nodes[0].record.nonce) ||
