@@ -43,6 +43,8 @@ EXPECTED: list[tuple[str, Callable[[], bool], str]] = [
      f"{IMAGES}|{PRIVILEGES}"),
     ("the machine has only cgroup v2", lambda: not os.path.isdir("/sys/fs/cgroup/memory"), r"needs cgroup v1"),
     ("the kernel has no time namespaces", lambda: not os.path.exists("/proc/self/ns/time"), r"time namespace"),
+    ("the kernel can't limit TCP's backoff", lambda: not os.path.exists("/proc/sys/net/ipv4/tcp_rto_max_ms"),
+     r"needs Linux 6\.15"),
     ("gVisor is installed, but does not support this kernel", lambda: bool(shutil.which("runsc")),
      r"runsc cannot run here"),
     ("npm's registry is unreachable", lambda: fails("npm view --prefer-online --fetch-retries=0 typescript version"),
