@@ -25,7 +25,8 @@ NOISE_S = 0.5  # ... and so far from its committed value
 HEADING = f"""\
 Seconds without work, by the seconds that a fault lasts or that lie between two resets. \
 check_map.py --write makes this file. A cell is wrong if it is more than {OVER_BOUND_S} s over the bound that safety \
-needs, or if announced work is handed over while its lease lasts (!). A wrong cell has the letter of its reason:"""
+needs, or if announced work is handed over although its lease outlasts the fault by over 1 s (!). \
+A wrong cell has the letter of its reason:"""
 
 
 class Accepted(NamedTuple):
@@ -37,7 +38,7 @@ class Accepted(NamedTuple):
 
 # A wrong cell belongs to the first group that covers it.
 EXCEPTIONS = [
-    Accepted('a', r'redis (link|store|sidecar|pod)', 14,
+    Accepted('a', r'redis (link|store|sidecar|pod)', 12.5,
              'The leader gives up its grant at the deadline, even if nobody else has held the lock. The next grant '
              'has no proof that the old lease is over, so it waits 10 s. Any replica may get it.'),
     Accepted('b', r'postgres \w+-(held|frozen)', 2.5,
