@@ -242,16 +242,19 @@ static bool could_replace_us(const struct group *group, const struct candidacy *
 }
 
 /* Whether a takeover would cut into announced work, or go to a member that can't work. The records
- * may be wrong, so they only count for a while after we have led. */
+ * may be wrong, and we may never get to lead again, so both only count for a while after we have
+ * led. */
 static bool is_needed(const struct group *group, const struct candidacy *candidacy) {
     int64_t now_ns = group->now.boot_ns;
+    bool led_recently = candidacy->led_until_ns != 0 &&
+                        now_ns - candidacy->led_until_ns < NEEDED_TTLS * group_ttl_ns(group);
+    if (!candidacy->leads && !led_recently) {
+        return false;
+    }
     if (now_ns < work_deadline_ns(group, candidacy)) {
         return true;
     }
-    bool led_recently = candidacy->led_until_ns != 0 &&
-                        now_ns - candidacy->led_until_ns < NEEDED_TTLS * group_ttl_ns(group);
-    if (!group->current || candidacy->holder != group->hash ||
-        !(candidacy->leads || led_recently)) {
+    if (!group->current || candidacy->holder != group->hash) {
         return false;
     }
     for (size_t i = 0; i < group->known; i++) {

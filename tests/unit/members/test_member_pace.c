@@ -343,11 +343,19 @@ static void leader_is_needed_unless_a_standby_can_work(void **state) {
 
 static void replica_that_no_longer_gets_to_lead_is_not_needed(void **state) {
     (void)state;
-    for (unsigned replaced = 0; replaced < 2; replaced++) {
-        struct rig *rig = lead_beside((struct member_record){.asked = false}, true, 11 * S);
-        see(rig, 0, replaced ? "pod-b" : "", 2);
+    static const struct {
+        const char *holder;
+        bool works, needed_at_first;
+    } cases[] = {{"", false, true}, {"pod-b", false, false}, {"", true, true}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct rig *rig =
+            lead_beside((struct member_record){.asked = cases[i].works}, true, 11 * S);
+        if (cases[i].works) {
+            group_begin_work(&rig->group, 0, 3600 * S, rig->now);
+        }
+        see(rig, 0, cases[i].holder, 2);
         (void)count_requests(rig, 19 * S);
-        assert_int_equal(is_needed(rig), !replaced);
+        assert_int_equal(is_needed(rig), cases[i].needed_at_first);
         (void)count_requests(rig, S);
         assert_false(is_needed(rig));
         finish(rig);
