@@ -3,6 +3,8 @@
 #include <assert.h>
 #include <string.h>
 
+#include "election/turn.h"
+
 #define RETRY_MIN_NS (20 * NS_PER_MS)
 #define RETRY_MAX_NS (500 * NS_PER_MS)
 #define EXPIRY_SLACK_NS                                                                            \
@@ -101,7 +103,7 @@ static int64_t sleep_max_ns(const struct election *election, const struct electi
     int64_t max_ns = election->config->ttl_ns / 3;
     int64_t poll_ns = election->config->poll_ns;
     /* The silent note needs a poll within a margin of the holder's last message. */
-    if (election->config->notes && poll_ns > election->config->margin_ns / 2) {
+    if (turn_uses_notes(election) && poll_ns > election->config->margin_ns / 2) {
         poll_ns = election->config->margin_ns / 2;
     }
     if (event->reply.poll_ns > 0) {
