@@ -14,8 +14,8 @@ struct scope scope = {.budget = {[FAULT_ATTEMPT] = UNLIMITED,
                       .grid = 2,
                       .seconds = 60};
 
-static const struct store_model *const stores[] = {&redis_model, &postgres_model, &redlock_model,
-                                                   &etcd_model, &kubernetes_model};
+static const struct store_model *const stores[] = {&redis_model, &postgres_model,   &redlock_model,
+                                                   &etcd_model,  &kubernetes_model, NULL};
 
 static const struct {
     const char *name;
@@ -80,7 +80,7 @@ static void print_usage(void) {
           "Tries every schedule within a budget of faults. Exit status: 0 complete and safe,\n"
           "1 a violation, 2 cut short, 3 the fold is wrong.\n\nStores, and their faults:\n",
           stderr);
-    for (size_t i = 0; i < COUNT(stores); i++) {
+    for (size_t i = 0; stores[i] != NULL; i++) {
         fprintf(stderr, "  %-14s", stores[i]->name);
         for (int fault = 0; fault < FAULT_COUNT; fault++) {
             if ((stores[i]->faults & FAULT_BIT(fault)) != 0) {
@@ -178,7 +178,7 @@ static bool assign_bits(void) {
 }
 
 bool scope_parse(int count, char **words) {
-    for (size_t i = 0; i < COUNT(stores) && count > 1; i++) {
+    for (size_t i = 0; stores[i] != NULL && count > 1; i++) {
         if (strcmp(words[1], stores[i]->name) == 0) {
             scope.store = stores[i];
         }

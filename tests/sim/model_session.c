@@ -166,8 +166,10 @@ static void mark_row(struct work *work) {
 static void probe(struct work *work) {
     if (!work->own) {
         refuse(work, REASON_RENEWAL_REFUSED);
-    } else if (work->request->stage == STAGE_CONFIRM ||
-               (work->request->op == OP_ACQUIRE && work->request->token == 0)) {
+        return;
+    }
+    if (work->request->stage == STAGE_CONFIRM ||
+        (work->request->op == OP_ACQUIRE && work->request->token == 0)) {
         work->reply->outcome = OUTCOME_YES; /* the token is still to be written */
     } else if (!work->ours || work->record->token != work->request->token) {
         /* Another grant's token is on record, which ends this one. */
