@@ -119,7 +119,7 @@ def wide(store: str, *more: str) -> list[Search]:
 
 # On Redlock, a search with two faults has about as many states as the product of these factors, times 2,000.
 FACTORS = {"delay": 1300, "lose": 9, "stick": 90, "resign": 2, "crash": 1.4, "app": 40, "vm": 2, "drift": 2, "flush": 4,
-           "delete": 5, "hint": 1, "restart": 6, "failover": 17, "step": 150, "back": 200, "alias": 22}
+           "delete": 5, "hint": 1, "restart": 6, "failover": 17, "step": 150, "back": 600, "alias": 22}
 FACTOR_MAX = 400  # about a minute
 
 
