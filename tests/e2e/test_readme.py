@@ -121,7 +121,7 @@ def test_what_is_running_just_now():
 SHORTER = ((r"--hours 1$", "--seconds 3 --seed 7"), (r"(sim|votes) --hours 1$", r"\1 --seconds 1"),
            (r"score\.py$", "score.py --seeds 300 no-margin"), (r"(coverage\.py) --all$|(bench/run\.sh)$", r"\1\2 -h"),
            (r" 3600$", " 1"), (r"--seeds 1 \d+( --kv)?$", r"--seeds 1 20\1"),
-           (r"--seeds 1 \d+ --crowd$", "--seeds 1 2 --crowd"),
+           (r"--seeds 1 \d+ --crowd$", "--seeds 1 2 --crowd"), (r'(--cells "redis )"$', r'\1pod-frozen"'),
            (r"score_nodes\.py$", "score_nodes.py --seeds 1 one-grant-wins"))
 
 
