@@ -180,6 +180,24 @@ def test_etcd_with_three_deletions_and_two_late_writes(etcd: Etcd, start: Start,
     finish(sampler, a, b)
 
 
+def test_etcd_key_that_is_only_written_again_is_no_late_copy(etcd: Etcd, start: Start, closing: Closing) -> None:
+    server = closing(EtcdInterceptor(etcd.port, "a"))
+    path = server.paths["a"]
+    path.cut(but=("read",))
+    a = start("a", *OPTIONS, store=server.url)
+    path.catch("write").deliver()
+    a.wait_state("pending")
+    renewal = catch_while(a, "pending", path, "write")
+    record = etcd.get(KEY)
+    assert record is not None
+    etcd.put(KEY, record)
+    path.cut(but=("read", "write"))
+    renewal.deliver()
+    a.wait_leader(PATIENCE_S)
+    *_, nonce, _holder = record.split()
+    assert nonce in str(etcd.get(KEY))
+
+
 def test_redlock_with_a_late_restore_and_a_late_clean_release(folder: str, start: Start, closing: Closing) -> None:
     """A has released the lock, and B leads with X and Y. X is flushed, and A's two requests arrive there. If they
     left a clean mark, C would lead at once with X and Z."""

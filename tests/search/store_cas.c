@@ -15,7 +15,7 @@ static bool is_kubernetes(void) {
 /* --- The server ------------------------------------------------------------------------------- */
 
 static void put(struct world *world, struct cas_record record) {
-    model_cas_put(&world->record, record, &world->last_number, is_kubernetes());
+    model_cas_put(&world->record, record, &world->last_number);
 }
 
 static void start_servers(struct world *world) {

@@ -37,7 +37,7 @@ static void notify_watches(struct world *world) {
 void cas_server_put(struct world *world, struct cas_record record, const char *by) {
     struct cas_server *server = &world->cas;
     server->backups[server->backup_count++ % BACKUPS_MAX] = server->record;
-    model_cas_put(&server->record, record, &server->revision, server->kubernetes);
+    model_cas_put(&server->record, record, &server->revision);
     trace_record(world, by);
     notify_watches(world);
 }

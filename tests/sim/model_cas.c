@@ -37,15 +37,12 @@ bool model_cas_matches(const struct cas_record *current, const struct cas_condit
            (kubernetes || actual.contents == condition->contents);
 }
 
-void model_cas_put(struct cas_record *current, struct cas_record record, uint64_t *revision,
-                   bool kubernetes) {
+void model_cas_put(struct cas_record *current, struct cas_record record, uint64_t *revision) {
     if (record.state == CAS_ABSENT) {
         model_cas_set_revision(record.version, 0);
     } else {
         model_cas_set_revision(record.version, ++*revision);
-        if (kubernetes) { /* its uid */
-            record.birth = current->state == CAS_ABSENT ? *revision : current->birth;
-        }
+        record.birth = current->state == CAS_ABSENT ? *revision : current->birth;
     }
     *current = record;
 }

@@ -22,7 +22,6 @@ bool model_cas_matches(const struct cas_record *current, const struct cas_condit
                        bool kubernetes);
 
 /* Replaces `current` with `record`, under the revision after `*revision`. */
-void model_cas_put(struct cas_record *current, struct cas_record record, uint64_t *revision,
-                   bool kubernetes);
+void model_cas_put(struct cas_record *current, struct cas_record record, uint64_t *revision);
 
 #endif

@@ -51,6 +51,7 @@ static bool add_pair(struct kv_view *view, const char *name, const json_t *pair)
     }
     size_t size = etcd_decode(rest_text(pair, "value"), text);
     kv_items_put(&view->items, ITEM_KEY, name, json_stringn_nocheck(text, size));
+    (void)snprintf(view->birth, sizeof view->birth, "%s", rest_text(pair, "create_revision"));
     return set_version(view, pair, "mod_revision");
 }
 
@@ -111,6 +112,10 @@ static void on_keys_reply(void *context, const struct rest_reply *reply) {
     bool understood =
         !answer.written || call->kind != CALL_LEASE ||
         set_version(&answer.found, json_object_get(reply->json, "header"), "revision");
+    if (answer.written && call->kind == CALL_LEASE &&
+        kv_item_text(&txn->expected, ITEM_KEY, first_name(call)) == NULL) {
+        memcpy(answer.found.birth, answer.found.version, sizeof answer.found.birth);
+    }
     size_t index = 0;
     const char *name;
     json_t *unused;

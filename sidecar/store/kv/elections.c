@@ -1,6 +1,7 @@
 #include "store/kv/elections.h"
 
 #include "base/clock.h"
+#include "base/hash.h"
 #include "base/memory.h"
 #include "base/minmax.h"
 #include "net/backoff.h"
@@ -44,6 +45,9 @@ struct kv_elections {
 static void set_version(struct cas_record *record, const struct kv_view *view) {
     (void)snprintf(record->version, sizeof record->version, "%.*s", CAS_VERSION_MAX - 1,
                    view->version);
+    if (view->birth[0] != '\0') {
+        record->birth = fnv64(FNV64_START, view->birth, strlen(view->birth));
+    }
 }
 
 /* A key that is missing from the view is absent. Frees the items. */

@@ -100,7 +100,7 @@ void kv_connected(struct kv *kv, const char *address, const char *version);
 struct kv_answer {
     /* The items that were read, without those that don't exist. Leave out `server`. For a lease,
      * `version` is that of its key, also after a write: new with each write, and shorter than
-     * CAS_VERSION_MAX. Only the table has a `birth`. */
+     * CAS_VERSION_MAX. The table has a `birth`, as does a lease that was read or created. */
     struct kv_view found;
     bool written;
     /* The server has cut the reply short. More locks follow txn->after, or the keys that are
