@@ -57,7 +57,7 @@ foreach(page README.md deploy/install.md deploy/jobs.md deploy/migrate-leader-el
         deploy/fencing.md sidecar/openapi.yaml tests/bench/README.md deploy/kubernetes/advanced.md deploy/status-page.png
         sidecar/options.md sidecar/jobs/README.md sidecar/locks/README.md sidecar/members/README.md sidecar/store/README.md
         sidecar/store/kv/README.md sidecar/store/postgres/README.md sidecar/store/redis/README.md
-        sidecar/store/redlock/README.md)
+        sidecar/store/redlock/README.md tests/search/README.md)
     get_filename_component(folder ${page} DIRECTORY)
     install(FILES ${CMAKE_SOURCE_DIR}/${page}
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT operations OPTIONAL)
