@@ -11,6 +11,9 @@
 #include <string.h>
 
 #define DRIFT_NS (900 * NS_PER_MS)
+/* A machine runs for a moment around its pause. Otherwise a Redlock round would take the replies
+ * from before the pause for its own, because they have the same BOOTTIME. */
+#define AWAKE_NS NS_PER_MS
 
 void world_start(struct world *world) {
     memset(world, 0, sizeof *world);
@@ -71,7 +74,7 @@ static void tick(struct world *world, int who, int at) {
     struct instant *now = &world->replicas[who].now;
     if (at == FAULT_VM) {
         TELL("%c's machine was paused, and only its wall clock shows that", replica_name(who));
-        now->boot_ns -= tick_ns();
+        now->boot_ns -= tick_ns() - AWAKE_NS;
     } else if (at == FAULT_FREEZE) {
         TELL("%c's machine was paused, and neither of its clocks shows that", replica_name(who));
         *now = (struct instant){now->boot_ns - tick_ns(), now->real_ns - tick_ns()};
