@@ -29,12 +29,24 @@ def ratios(ours, theirs):
     return [a / b for a, b in zip(ours, theirs, strict=True) if b > 0]
 
 
-def uncovered(spans: list[tuple[int, int]], since: int, until: int) -> int:
-    """How much of the time from `since` to `until` is in none of the spans. They must not overlap."""
+def covered(spans: list[tuple[float, float]], since: float, until: float) -> float:
+    """How much of the time from `since` to `until` is in at least one of the spans."""
+    total = 0.0
+    for start, end in sorted(spans):
+        start, end = max(start, since), min(end, until)
+        if end > start:
+            total, since = total + end - start, end
+    return total
+
+
+def longest_pause(spans: list[tuple[int, int]], since: int, until: int) -> int:
+    """The longest time between two spans of work, among those that end after `since`. A pause that still lasts
+    ends at `until`. The spans must not overlap."""
     ordered = sorted(spans)
     if any(later[0] < earlier[1] for earlier, later in zip(ordered, ordered[1:])):
         raise ValueError(f"spans overlap: {ordered}")
-    return until - since - sum(max(0, min(end, until) - max(start, since)) for start, end in ordered)
+    starts = [start for start, _ in ordered[1:]] + [until]
+    return max([0, *(start - end for (_, end), start in zip(ordered, starts, strict=True) if start > since)])
 
 
 def split(lines):

@@ -18,25 +18,27 @@ NEVER = sys.maxsize
 
 
 class Polling:
-    """Asks over HTTP once a second. It works until a no, an error or the end of its last yes."""
+    """Asks over HTTP, works for an instant after each yes, and sleeps."""
+    sleep_s = 1.0
 
     def __init__(self, sidecar: Sidecar) -> None:
         self._sidecar, self._port = sidecar, sidecar.http_port
         self._spans: list[Span] = []
+        self._yes_ends = 0
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
 
     def _run(self) -> None:
-        pause_s = random.random()
+        pause_s = random.random() * self.sleep_s
         while not self._closed.wait(pause_s):
-            pause_s = 1
+            pause_s = self.sleep_s
             until = self._ask()
             now = boottime_ns()
-            self._stop_work(now)
             if until > now:
-                self._spans.append((now, until))
-        self._stop_work(boottime_ns())
+                self._spans.append((now, now))
+            self._yes_ends = until
+        self._yes_ends = 0
 
     def _ask(self) -> int:
         """Until when it may work."""
@@ -49,10 +51,8 @@ class Polling:
             return 0
         return sent + int(reply.json()["valid_for_ms"]) * MS
 
-    def _stop_work(self, now: int) -> None:
-        if self._spans:
-            start, end = self._spans[-1]
-            self._spans[-1] = (start, min(end, now))
+    def leads(self) -> bool:
+        return self._yes_ends > boottime_ns()
 
     def spans(self) -> list[Span]:
         return list(self._spans)
@@ -60,6 +60,10 @@ class Polling:
     def close(self) -> None:
         self._closed.set()
         self._thread.join()
+
+
+class PollingOften(Polling):
+    sleep_s = 0.1
 
 
 class Attached:
@@ -77,6 +81,9 @@ class Attached:
         with open(self._path) as file:
             times = [*map(int, file), self._killed]
         return list(zip(times[::2], times[1::2]))
+
+    def leads(self) -> bool:
+        return any(end > boottime_ns() for _, end in self.spans()[-1:])
 
     def close(self) -> None:
         self._killed = min(self._killed, boottime_ns())
@@ -97,7 +104,7 @@ class Pod:
 
     def works(self) -> bool:
         """This doesn't ask the sidecar, because a yes would delay its handover."""
-        return any(end > boottime_ns() for _, end in self.application.spans()[-1:])
+        return self.application.leads()
 
     def kill(self) -> None:
         self.sidecar.kill9()

@@ -6,17 +6,18 @@ leaders of one figure are hit one after the other, so at different points betwee
 """
 
 import functools
+import random
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 from bench import rows_scale, stores
-from bench.figures import Row, Skipped, at_most, median, number, uncovered, without_goal
-from bench.pods import Polling
-from bench.takeover_events import EVENTS, STORES, Event, Replicas, fill, shut_down
+from bench.figures import Row, Skipped, at_most, median, number, percentile, without_goal
+from bench.pods import Polling, PollingOften
+from bench.takeover_events import EVENTS, STORES, Event, Replicas, fill, lose_host, shut_down
 from bench.testbed import Testbed, need
-from kit.clock import S, boottime_ns
+from kit.clock import boottime_ns
 from kit.kubernetes import NO_REAL_SERVER, has_real_server
 from kit.stores import PostgresStore, RealLeaseStore, RedisStore
 
@@ -25,15 +26,17 @@ PAIRS_IF_STORE_FAILS = 3  # they all reconnect at once, and must not wait for a 
 PAIRS_TO_COMPARE = 21  # the moment of a poll moves each gap by up to a second
 EVENTS_APART_S = 2.1
 SHORTER_HANDOVER = ("--valid-for", "1200ms", "--page-dir", "off")
+FAST = ("--ttl", "500ms")
+FAST_TRIALS, FAST_AT_ONCE = 50, 5
 
 
-def start_store(testbed: Testbed, name: str, folder: str, to_fill: bool = False) -> Any:
+def start_store(testbed: Testbed, name: str, folder: str, to_fill: bool = False, connections: int = 400) -> Any:
     folder = f"{testbed.folder}/{folder}"
     if name == "Redis":
         return testbed.closing(RedisStore(folder))
     if name == "PostgreSQL":
         need("psql", "postgresql")
-        options = ["max_connections=400"]
+        options = [f"max_connections={connections}"]
         if to_fill:
             options = ["max_connections=70", "superuser_reserved_connections=30"]
         return testbed.closing(PostgresStore(folder, options=options))
@@ -61,8 +64,7 @@ class Trial:
             self.event.to_leader(replicas)
         time.sleep(self._ttl_s)  # a leader that still works then has renewed its lease
         replicas.leader()
-        until = boottime_ns()
-        return uncovered([span for pod in replicas.pods for span in pod.application.spans()], since, until) / S
+        return replicas.seconds_without_work(since)
 
     def run(self, store: str) -> list[Row]:
         time.sleep(self._index * EVENTS_APART_S)
@@ -111,6 +113,27 @@ def shorter_handover(name: str, testbed: Testbed) -> Iterator[Row]:
         yield from trial.run(name)
 
 
+def fast_takeover(name: str, testbed: Testbed) -> Iterator[Row]:
+    """The manual's settings for a takeover within a second. The application sleeps 0.1 s between two requests."""
+    store = start_store(testbed, name, "shared")
+
+    def gap_s(i: int) -> float:
+        with Testbed(testbed.quick) as own:
+            replicas = Replicas(own, store.route, f"e{i}", PollingOften, FAST)
+            replicas.leader()
+            time.sleep(1 + random.random() / 2)  # the sidecars check the store's clock; any point between two renewals
+            since = boottime_ns()
+            lose_host(replicas)
+            replicas.leader()
+            return replicas.seconds_without_work(since)
+
+    with ThreadPoolExecutor(FAST_AT_ONCE) as threads:
+        gaps = list(threads.map(gap_s, range(testbed.rounds(FAST_TRIALS, FAST_AT_ONCE))))
+    p90 = percentile(gaps, 0.9)
+    yield at_most(f"{name}, {' '.join(FAST)}: the leader's host is gone, p90 of {len(gaps)}",
+                  f"p50 {number(median(gaps))} s, p90 {number(p90)} s, max {number(max(gaps))} s", "", p90, 0.9, "s")
+
+
 def crowd(testbed: Testbed) -> Iterator[Row]:
     count = testbed.rounds(100, 20)
     cost = rows_scale.replicas(stores.postgres(testbed), count)
@@ -123,4 +146,5 @@ def crowd(testbed: Testbed) -> Iterator[Row]:
 GROUPS = [*((f"takeovers/{name}", functools.partial(takeovers, name)) for name in STORES),
           *((f"takeovers/shorter/{name}", functools.partial(shorter_handover, name))
             for name in ("Redis", "PostgreSQL")),
+          *((f"takeovers/fast/{name}", functools.partial(fast_takeover, name)) for name in ("Redis", "PostgreSQL")),
           ("takeovers/crowd", crowd)]

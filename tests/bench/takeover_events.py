@@ -6,9 +6,10 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from bench.figures import longest_pause
 from bench.pods import Application, Attached, Pod, Polling
 from bench.testbed import Testbed
-from kit.clock import wait_until
+from kit.clock import S, boottime_ns, wait_until
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres, standby_of
 from kit.redis_server import Redis
@@ -35,6 +36,9 @@ class Replicas:
 
     def leader(self) -> Pod:
         return wait_until(lambda: next((pod for pod in self.pods if pod.works()), None), 60, "a pod works", poll=0.5)
+
+    def seconds_without_work(self, since: int) -> float:
+        return longest_pause([span for pod in self.pods for span in pod.application.spans()], since, boottime_ns()) / S
 
 
 def shut_down(replicas: Replicas) -> None:
@@ -149,11 +153,11 @@ EVENTS = [
     Event("its pod is killed", kill_pod, postgres_goal_s=11.5),
     Event("its pod is killed, and a new one starts 5 s later", replace_pod, postgres_goal_s=11.5),
     Event("its host is gone", lose_host, relayed=True, postgres_goal_s=14),
-    Event("its connections are reset", reset_connections, relayed=True, postgres_goal_s=3.5),
-    Event("the store restarts in 1 s", to_store=restart, relayed=True, postgres_goal_s=3.5),
+    Event("its connections are reset", reset_connections, relayed=True, postgres_goal_s=4.5),
+    Event("the store restarts in 1 s", to_store=restart, relayed=True, postgres_goal_s=4.5),
     Event("the store restarts without its data", to_store=restart_empty, relayed=True, stores=("Redis",)),
     Event("the store fails over in 1 s", to_store=fail_over, relayed=True, stores=("Redis", "PostgreSQL"),
-          postgres_goal_s=3.5),
+          postgres_goal_s=4.5),
     Event("the leader shuts down while `max_connections` is full", shut_down, fill, stores=("PostgreSQL",),
-          postgres_goal_s=3.5),
+          postgres_goal_s=4.5),
 ]

@@ -69,7 +69,13 @@ def test_the_plot_has_a_bar_for_each_row_with_a_goal():
 
 
 def test_time_without_work() -> None:
-    assert figures.uncovered([(18, 99), (0, 3), (5, 12), (14, 15)], 10, 20) == 5
-    assert figures.uncovered([], 10, 20) == 10
+    assert figures.longest_pause([(18, 99), (0, 1), (9, 12), (14, 15)], 10, 20) == 3
+    assert figures.longest_pause([(8, 8), (9, 9), (12, 12), (13, 13)], 10, 14) == 3  # the sleep before the event counts
+    assert figures.longest_pause([(0, 12)], 10, 20) == 8
+    assert figures.longest_pause([(0, 99)], 10, 20) == 0
     with pytest.raises(ValueError):
-        figures.uncovered([(0, 12), (11, 20)], 10, 20)
+        figures.longest_pause([(0, 12), (11, 20)], 10, 20)
+
+
+def test_overlapping_spans_count_once() -> None:
+    assert figures.covered([(18, 99), (0, 3), (5, 12), (11, 13), (11, 12), (16, 15)], 10, 20) == 5
