@@ -10,10 +10,11 @@
 #   --quick    few rounds, only to check that the benchmark works
 #   GROUP      only groups whose name contains one of these words
 #   scale      many elections, replicas and jobs on each store, 30 minutes more; or scale/STORE
+#   map        each fault at each duration on Redis and PostgreSQL, 20 minutes more; README.md has its options
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
-case ${1-} in -h | --help) sed -n '2,12s/^# \{0,1\}//p' "$0"; exit 0 ;; esac
+case ${1-} in -h | --help) sed -n '2,13s/^# \{0,1\}//p' "$0"; exit 0 ;; esac
 
 build=build/bench peers=$PWD/build/bench-peers results=$PWD/build/bench/results
 mkdir -p "$results" "$peers"
