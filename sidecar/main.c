@@ -6,10 +6,10 @@
 #include <string.h>
 
 static const struct cli_command own_commands[] = {
-    {"run", "--store URL --election NAME", "run the sidecar", cli_run},
-    {"config", "[OPTIONS]", "check and print the configuration for run", cli_config},
-    {"key", "[--namespace NAME] NAME...", "print the PostgreSQL keys of elections", cli_key},
-    {NULL, NULL, NULL, NULL},
+    {"run", CLI_ELECT, "run the sidecar", cli_run},
+    {"config", CLI_SETTINGS, "check and print the configuration for run", cli_config},
+    {"key", CLI_SETTINGS, "print the PostgreSQL keys of elections", cli_key},
+    {.name = NULL},
 };
 
 int main(int argc, char **argv) {

@@ -12,45 +12,79 @@
 #include <string.h>
 
 static const struct cli_command client_commands[] = {
-    {"check", "[NAME]", "check whether this replica leads: exit status 0 or 1", cli_check},
-    {"wait", "[--for leader|ready] [NAME]", "wait until this replica leads, or the sidecar answers",
-     cli_wait},
-    {"status", "[--json] [NAME]", "show the status of an election", cli_status},
-    {"watch", "[NAME] [-- CMD...]", "print each change of role, or run CMD for it", cli_watch},
-    {"resign", "[--leaving] [NAME]", "give up leadership, and compete again later", cli_resign},
-    {"members", "[--json] [NAME]", "list the replicas, with role and condition", cli_members},
-    {"history", "[--json] [NAME]", "show the last changes of leader, and why", cli_history},
-    {"transfer", "IDENTITY", "hand leadership to that replica", cli_transfer},
-    {"pause", "[--for TIME] [IDENTITY]", "keep a replica from leading, for maintenance", cli_pause},
-    {"resume", "[IDENTITY]", "end a pause", cli_resume},
-    {"exec", "[--once] [NAME] -- CMD...", "run CMD only while this replica leads", cli_exec},
-    {"job", "NAME [OPTIONS] -- CMD...", "run CMD on one replica each time it is due", cli_job},
-    {"jobs", "[OPTIONS] [NAME]", "show the scheduled jobs and their last runs", cli_jobs},
-    {"lock", "[OPTIONS] NAME CMD...", "wait for a named lock, and run CMD while holding it",
-     cli_lock},
-    {"locks", "[--json] [NAME]", "show who holds named locks, and who waits", cli_locks},
-    {NULL, NULL, NULL, NULL},
+    {"status", CLI_ELECT, "show who leads, and whether all is well", cli_status},
+    {"check", CLI_ELECT, "check whether this replica leads: exit status 0 or 1", cli_check},
+    {"wait", CLI_ELECT, "wait until this replica leads, or the sidecar answers", cli_wait},
+    {"watch", CLI_ELECT, "print each change of role, or run a command for it", cli_watch},
+    {"members", CLI_MOVE, "list the replicas, with role and condition", cli_members},
+    {"history", CLI_MOVE, "show the last changes of leader, and why", cli_history},
+    {"resign", CLI_MOVE, "give up leadership, and compete again later", cli_resign},
+    {"transfer", CLI_MOVE, "hand leadership to another replica", cli_transfer},
+    {"pause", CLI_MOVE, "keep a replica from leading, for maintenance", cli_pause},
+    {"resume", CLI_MOVE, "end a pause", cli_resume},
+    {"exec", CLI_WRAP, "run a command only while this replica leads", cli_exec},
+    {"job", CLI_WRAP, "run a command on one replica each time it is due", cli_job},
+    {"jobs", CLI_WRAP, "show the scheduled jobs and their last runs", cli_jobs},
+    {"lock", CLI_WRAP, "wait for a named lock, and run a command while holding it", cli_lock},
+    {"locks", CLI_WRAP, "show who holds named locks, and who waits", cli_locks},
+    {.name = NULL},
 };
 
-static void print_commands(FILE *out, const struct cli_command *commands) {
-    for (; commands != NULL && commands->name != NULL; commands++) {
-        char usage[64];
-        (void)snprintf(usage, sizeof usage, "%s %s", commands->name, commands->synopsis);
-        (void)fprintf(out, "  %-32s %s\n", usage, commands->help);
+static const char *const group_headings[CLI_GROUP_END] = {
+    [CLI_ELECT] = "Elect a leader",
+    [CLI_MOVE] = "See the replicas, and move leadership",
+    [CLI_WRAP] = "Run a command on one replica",
+    [CLI_SETTINGS] = "Check settings",
+};
+
+/* manual.sh builds the man pages from this text, and the completions take a word that is indented
+ * by two spaces for a command. So an example is indented by four. */
+static const char sidecar_introduction[] =
+    "gavel elects one leader among the replicas of an application, through a store\n"
+    "such as Redis or PostgreSQL. Start it beside each replica:\n"
+    "    gavel run --store redis://redis.internal --election billing\n"
+    "The application then asks before it works. The leader gets 200, the others 503:\n"
+    "    curl localhost:4040/v1/leader\n";
+
+static const char client_introduction[] =
+    "gavelctl talks to gavel, a sidecar that elects one leader among the replicas of\n"
+    "an application. Run it beside any replica to see who leads:\n"
+    "    gavelctl status\n"
+    "An application doesn't need gavelctl. It can ask the sidecar over HTTP:\n"
+    "    curl localhost:4040/v1/leader\n";
+
+/* Prints the heading before the first command, so an empty group prints nothing. */
+static void print_group(FILE *out, const struct cli_command *own, enum cli_group group) {
+    const struct cli_command *lists[] = {own, client_commands};
+    bool started = false;
+    for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
+        for (const struct cli_command *row = lists[i]; row != NULL && row->name != NULL; row++) {
+            if (row->group != group) {
+                continue;
+            }
+            if (!started) {
+                (void)fprintf(out, "\n%s:\n", group_headings[group]);
+                started = true;
+            }
+            (void)fprintf(out, "  %-9s %s\n", row->name, row->help);
+        }
     }
 }
 
 static void print_help(FILE *out, const struct cli_command *own) {
-    (void)fprintf(out, "usage: %s COMMAND [OPTIONS]\n\n", cli_program);
-    print_commands(out, own);
-    print_commands(out, client_commands);
+    (void)fprintf(out, "usage: %s COMMAND [OPTIONS]\n\n%s", cli_program,
+                  own != NULL ? sidecar_introduction : client_introduction);
+    for (enum cli_group group = CLI_ELECT; group < CLI_GROUP_END; group++) {
+        print_group(out, own, group);
+    }
     if (own != NULL) {
-        (void)fprintf(out, "\nWith --store URL, all but check, wait, watch and resign work "
-                           "without a running sidecar.\n");
+        (void)fputs(
+            "\nThe commands check, wait, watch and resign need a running sidecar. The others\n"
+            "also work without one, with --store URL.\n",
+            out);
     }
     (void)fprintf(out,
-                  "\n"
-                  "Run `%s COMMAND --help` for details, or `%s --version` for the version.\n",
+                  "\nRun `%s COMMAND --help` for details, or `%s --version` for the version.\n",
                   cli_program, cli_program);
 }
 

@@ -24,11 +24,14 @@ int cli_jobs(int argc, char **argv);
 int cli_lock(int argc, char **argv);
 int cli_locks(int argc, char **argv);
 
+/* The groups of --help, in its order. */
+enum cli_group { CLI_ELECT, CLI_MOVE, CLI_WRAP, CLI_SETTINGS, CLI_GROUP_END };
+
 /* A subcommand. Arrays end with a NULL name. */
 struct cli_command {
     const char *name;
-    const char *synopsis; /* arguments after the name */
-    const char *help;     /* one line */
+    enum cli_group group;
+    const char *help; /* one line */
     int (*run)(int argc, char **argv);
 };
 

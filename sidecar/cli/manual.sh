@@ -18,10 +18,7 @@ commands() {
     run "$1" --help | sed -n 's/^  \([a-z][a-z]*\) .*/\1/p'
 }
 
-# Turns the --help of several commands into subsections. Options and paragraphs that a command shares with an
-# earlier one are printed only once.
-subsections() {
-    awk '
+escape='
     function escape(text) {
         gsub(/\\/, "\\e", text)
         gsub(/-/, "\\-", text)
@@ -30,7 +27,39 @@ subsections() {
         gsub(/~/, "\\(ti", text)
         gsub(/\^/, "\\(ha", text)
         return text
+    }'
+
+# Turns a program's own --help into the description: its introduction, and the commands by group.
+overview() {
+    awk "$escape"'
+    /^usage: / { next }
+    !NF { new_paragraph = 1; next }
+    /^    / {
+        print ".IP\n.B " escape(substr($0, 5))
+        new_paragraph = 1
+        next
     }
+    /^  / {
+        name = $1
+        sub(/^ +[a-z]+ +/, "")
+        print (name_count++ ? ".PD 0\n" : "") ".TP 10\n.B " name "\n" escape($0) "\n.PD"
+        next
+    }
+    new_paragraph && /^[^.]*:$/ {
+        print ".SS " escape(substr($0, 1, length($0) - 1))
+        name_count = 0
+        next
+    }
+    {
+        print (new_paragraph ? ".PP\n" : "") "\\&" escape($0)
+        new_paragraph = 0
+    }'
+}
+
+# Turns the --help of several commands into subsections. Options and paragraphs that a command shares with an
+# earlier one are printed only once.
+subsections() {
+    awk "$escape"'
     function flush() {
         if (text != "" && option != "") {
             if ((option, text) in owner) {
@@ -112,8 +141,10 @@ $name \\- $description
 .br
 .B $name
 \\-\\-help | \\-\\-version | \\-V
-.SH COMMANDS
+.SH DESCRIPTION
 END
+    run "$program" --help | overview
+    echo .SH COMMANDS
     for command; do
         run "$program" "$command" --help
         echo

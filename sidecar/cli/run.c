@@ -9,6 +9,7 @@
 
 #include <signal.h>
 #include <stdio.h>
+#include <string.h>
 #include <unistd.h>
 
 static const char *example_url(void) {
@@ -27,15 +28,38 @@ static const char usage[] =
     "Example: start this beside each replica of an application, and one of them leads.\n"
     "    gavel run --store %s --election billing\n"
     "\n"
-    "Runs the sidecar until SIGTERM. `gavel check` tells whether this replica leads, and `gavel config`\n"
+    "Runs the sidecar until SIGTERM. The application asks GET http://localhost:4040/v1/leader, and gets\n"
+    "200 on the leader and 503 on the others. Port 4041 has /livez, /readyz and /metrics. `gavel config`\n"
     "checks the options without starting. Exit status: 0 after a shutdown, 1 for a failure at start or\n"
     "later, 64 for a usage error, 78 for a wrong configuration.\n"
     "\n";
+
+static const char short_usage[] =
+    "usage: gavel run --store URL --election NAME [OPTIONS]\n"
+    "\n"
+    "Start this beside each replica. The application asks GET http://localhost:4040/v1/leader,\n"
+    "and gets 200 on the leader and 503 on the others.\n"
+    "\n"
+    "  --store URL         the same for all replicas, such as %s\n"
+    "  --election NAME     one of the replicas that use this name leads\n"
+    "  --ask-timeout TIME  let another replica lead if the application stops asking (default: off)\n"
+    "  --follow-port PORT  let another replica lead if the application's port closes (default: off)\n"
+    "  --ttl TIME          about how long a takeover takes after a crash (default: 10s on most stores)\n"
+    "  --namespace NAME    keeps applications that share a store apart\n"
+    "\n"
+    "Each option is also a variable, such as GAVEL_STORE. `gavel run --help` lists all options.\n";
 /* clang-format on */
 
-static void print_usage(void) {
-    (void)printf(usage, example_url());
-    config_print_help(stdout);
+/* --help lists all options, and -h only those of a first use. */
+static void print_usage(int argc, char **argv) {
+    for (int at = 0; at < argc; at++) {
+        if (strcmp(argv[at], "--help") == 0) {
+            (void)printf(usage, example_url());
+            config_print_help(stdout);
+            return;
+        }
+    }
+    (void)printf(short_usage, example_url());
 }
 
 static int start(struct config *config, const struct config_report *report) {
@@ -66,7 +90,7 @@ int cli_run(int argc, char **argv) {
         status = start(&config, &report);
         break;
     case CONFIG_HELP:
-        print_usage();
+        print_usage(argc, argv);
         break;
     case CONFIG_BAD:
         status = config_report_print(&report, "gavel run", stderr);

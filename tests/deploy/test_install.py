@@ -87,6 +87,9 @@ def test_the_man_page_has_all_commands_and_options(destination, program):
     assert done.returncode == 0 and not done.stderr, done.stderr
     binary = destination + "/bin/" + program
     commands = re.findall(r"^  ([a-z]+) ", run(binary, "--help").stdout, re.M)
+    description = done.stdout.split("\nDESCRIPTION\n")[1].split("\nCOMMANDS\n")[0]
+    assert description.split() == [word for line in run(binary, "--help").stdout.splitlines()[1:]
+                                   for word in re.sub(r"^([A-Z][^.]*):$", r"\1", line).split()]
     own = [c for c in commands if program == "gavelctl" or c in ("run", "config", "key")]
     assert len(own) >= 3
     for command in own:

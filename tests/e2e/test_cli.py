@@ -151,6 +151,19 @@ def test_version_and_help():
     assert "--store" in run(GAVEL, "run", "--help").stdout
 
 
+@pytest.mark.parametrize("program, groups", [(GAVEL, 4), (GAVELCTL, 3)], ids=["gavel", "gavelctl"])
+def test_help_shows_the_first_use_and_groups_the_commands(program: str, groups: int) -> None:
+    text = run(program, "--help").stdout
+    introduction = text.split("\n\n")[1]
+    assert "elects one leader" in introduction and "localhost:4040/v1/leader" in introduction
+    rows = re.findall(r"^[A-Z].*:\n((?:  [a-z].*\n)+)", text, re.MULTILINE)
+    assert len(rows) == groups
+    for command in re.findall(r"^  (\w+)", "".join(rows), re.MULTILINE):
+        assert run(program, command, "--help").stdout.startswith(f"usage: {os.path.basename(program)} {command} ")
+    for example in re.findall(r"^    gavel run (.*)", introduction, re.MULTILINE):
+        assert run(GAVEL, "config", *example.split()).returncode == 0
+
+
 def test_options_without_a_command(folder):
     done = run(GAVEL, "--election=x", "--store", "local:" + folder, "--ttl=no")
     assert done.returncode == 78 and "gavel run" in done.stderr and "--ttl" in done.stderr

@@ -54,6 +54,17 @@ def test_help_begins_with_an_example_and_the_main_options():
     assert names["Only for the store postgres:"] == [x for group in names.values() for x in group if x[:3] == "pg-"]
 
 
+def test_the_short_help_agrees_with_the_full_one() -> None:
+    short, full = run(GAVEL, "run", "-h").stdout, run(GAVEL, "run", "--help").stdout
+    assert len(short.splitlines()) <= 13 and "/v1/leader" in short and "/v1/leader" in full
+    assert run(GAVEL, "run", "--election", "a", "-h").stdout == short
+    rows = re.findall(r"^  (--\S+ \w+) .*?(\(default: \w+|$)", short, re.MULTILINE)
+    assert len(rows) == 6
+    for option, default in rows:
+        (entry,) = re.findall(rf"^  {option}\b.*(?:\n   .*)*", full, re.MULTILINE)
+        assert default in " ".join(entry.split())
+
+
 def test_all_options_are_covered():
     listed = set(re.findall(r"^  --([a-z-]+)", run(GAVEL, "run", "--help").stdout, re.MULTILINE))
     assert listed - {"help", "version"} == set(WRONG) | {
