@@ -13,6 +13,7 @@ info:
     and OPTIONS, and port 4041 accepts any method.
 servers:
   - {url: "http://localhost:4040", description: "--http"}
+security: []  # No request needs a login. Linters such as Redocly want that stated.
 tags:
   - {name: elections, description: Who leads.}
   - {name: locks, description: Locks with any name.}
