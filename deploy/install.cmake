@@ -50,14 +50,13 @@ foreach(part sql monitoring kubernetes helm)
         DESTINATION ${gavel_share} COMPONENT operations OPTIONAL)
 endforeach()
 # The manual keeps its folders, so that the links between its pages work.
-foreach(page README.md deploy/install.md deploy/jobs.md deploy/migrate-leader-elector.md deploy/operations.md
-        deploy/stores.md sidecar/README.md sidecar/api.md sidecar/clients/README.md tests/README.md
-        deploy/locks.md deploy/members.md deploy/recipes.md deploy/helm/README.md deploy/kubernetes/README.md sidecar/glossary.md
-        deploy/README.md deploy/frameworks.md deploy/troubleshooting.md deploy/upgrading.md deploy/migrating.md
-        deploy/fencing.md sidecar/openapi.yaml tests/bench/README.md deploy/kubernetes/advanced.md deploy/status-page.png
-        sidecar/options.md sidecar/jobs/README.md sidecar/locks/README.md sidecar/members/README.md sidecar/store/README.md
+install(DIRECTORY ${CMAKE_CURRENT_LIST_DIR}/docs
+    DESTINATION ${CMAKE_INSTALL_DOCDIR}/deploy COMPONENT operations OPTIONAL)
+foreach(page README.md deploy/helm/README.md deploy/kubernetes/README.md deploy/status-page.png
+        sidecar/README.md sidecar/glossary.md sidecar/openapi.yaml sidecar/clients/README.md
+        sidecar/jobs/README.md sidecar/locks/README.md sidecar/members/README.md sidecar/store/README.md
         sidecar/store/kv/README.md sidecar/store/postgres/README.md sidecar/store/redis/README.md
-        sidecar/store/redlock/README.md tests/search/README.md)
+        sidecar/store/redlock/README.md tests/README.md tests/bench/README.md tests/search/README.md)
     get_filename_component(folder ${page} DIRECTORY)
     install(FILES ${CMAKE_SOURCE_DIR}/${page}
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT operations OPTIONAL)
