@@ -10,7 +10,7 @@ To get a shell on Debian with a copy of the last commit, run this in the checkou
     docker run -dit --init --name gavel-try docker.io/library/debian:13
     git archive --prefix gavel/ HEAD | docker exec -i gavel-try tar -x
     docker exec -it -w /gavel gavel-try bash
-See "Other systems" in deploy/install.md.
+See "Other systems" in deploy/docs/guides/install.md.
 END
 }
 

@@ -23,7 +23,7 @@ tests:
               description: No replica of app has led billing for a minute.
               runbook: >-
                 Check gavel_store_up, and the reason for the last state change (in the log or in gavelctl status) on any
-                replica. See GavelNoLeader in operations.md.
+                replica. See GavelNoLeader in alerts.md.
 
   - name: staging's leader does not hide that production has none
     interval: 15s
@@ -51,7 +51,7 @@ tests:
               description: No replica of app has led billing for a minute.
               runbook: &no_leader >-
                 Check gavel_store_up, and the reason for the last state change (in the log or in gavelctl status) on any
-                replica. See GavelNoLeader in operations.md.
+                replica. See GavelNoLeader in alerts.md.
           - exp_labels: {severity: critical, job: app, election: mail, election_namespace: production}
             exp_annotations:
               summary: No leader for production/mail
@@ -67,7 +67,7 @@ tests:
               description: Leadership ends with the current lease. It recovers by itself when the store is back.
               runbook: >-
                 Run gavelctl status on any replica. If the store refuses the login or a request, fix that.
-                Otherwise restore the store. See GavelStoreDownForAll in operations.md.
+                Otherwise restore the store. See GavelStoreDownForAll in alerts.md.
 
   - name: queries that do not know the label election_namespace still match
     interval: 15s
@@ -113,7 +113,7 @@ tests:
               description: 2 replicas of app have reported for more than two scrapes that they lead billing.
               runbook: >-
                 Compare the replicas' lock_space. If it differs, they do not compete for the same lease. If not, the store
-                has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in operations.md.
+                has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in alerts.md.
 
   - name: leadership changes often, also across restarts
     interval: 15s

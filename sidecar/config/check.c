@@ -805,7 +805,7 @@ static bool is_given_by_name(const struct checker *checker, const char *name) {
 static void check_ignored_parameters(struct checker *checker) {
     static const char move[] =
         ". That is a move: stop all running replicas first, or they and the new ones each elect a "
-        "leader. \"To another store\" in deploy/migrating.md has steps that keep the application "
+        "leader. deploy/docs/guides/change-the-store.md has steps that keep the application "
         "serving";
     const struct url_ignored *ignored = &checker->url.ignored;
     if (ignored->text[0] == '\0' ||

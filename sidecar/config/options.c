@@ -258,7 +258,8 @@ const struct option options[OPTION_COUNT] = {
                             .default_text = "0",
                             .help = "the minimum fencing token of elections, jobs and locks. "
                                     "Rarely needed, because tokens follow the clock. Read "
-                                    "\"When to set a token floor\" in deploy/migrating.md first",
+                                    "\"When to set a token floor\" in "
+                                    "deploy/docs/reference/tokens.md first",
                             .parse = parse_floor,
                             .print = print_floor,
                             .offset = AT(token_floor)},

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. deploy/operations.md explains each alert and says what to do.
+# Alert rules for Prometheus. deploy/docs/reference/alerts.md explains each alert and says what to do.
 #
 # The rules expect all replicas of one election to have the same labels namespace and job (either may be
 # missing). The label election_namespace comes from gavel: its --namespace, missing for "default". The times fit
@@ -6,7 +6,7 @@
 # three scrape intervals in GavelTwoLeaders.
 #
 # If one Prometheus view covers several clusters that each have their own store, add the label cluster to each
-# grouping. See "Alerts" in operations.md.
+# grouping. See "Several clusters" in alerts.md.
 groups:
   - name: gavel
     rules:
@@ -20,7 +20,7 @@ groups:
           description: No replica of {{ $labels.job }} has led {{ $labels.election }} for a minute.
           runbook: >-
             Check gavel_store_up, and the reason for the last state change (in the log or in gavelctl status) on any
-            replica. See GavelNoLeader in operations.md.
+            replica. See GavelNoLeader in alerts.md.
 
       - alert: GavelPausedNoLeader
         expr: |
@@ -35,7 +35,7 @@ groups:
           description: No replica of {{ $labels.job }} competes for {{ $labels.election }}, and at least one is paused.
           runbook: >-
             gavelctl members lists the pauses, and gavelctl resume IDENTITY ends one. See GavelPausedNoLeader in
-            operations.md.
+            alerts.md.
 
       - alert: GavelTwoLeaders
         # A sidecar that two PodMonitors find has two series, which differ in the label endpoint.
@@ -50,7 +50,7 @@ groups:
             {{ $labels.election }}.
           runbook: >-
             Compare the replicas' lock_space. If it differs, they do not compete for the same lease. If not, the store
-            has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in operations.md.
+            has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in alerts.md.
 
       - alert: GavelFlapping
         expr: |
@@ -63,7 +63,7 @@ groups:
           summary: Leadership of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} changes often
           description: "{{ $labels.election }} of {{ $labels.job }} had {{ $value }} new grants within 15 minutes."
           runbook: >-
-            The reasons in gavel_transitions_total show why leadership ended. See GavelFlapping in operations.md.
+            The reasons in gavel_transitions_total show why leadership ended. See GavelFlapping in alerts.md.
 
       - alert: GavelLeaderUnready
         expr: |
@@ -78,7 +78,7 @@ groups:
             For 5 minutes, {{ $labels.election }} of {{ $labels.job }} has been led by a replica that is not ready or is
             leaving. Its work may not be done.
           runbook: >-
-            gavelctl members shows why no better replica takes over. See GavelLeaderUnready in operations.md.
+            gavelctl members shows why no better replica takes over. See GavelLeaderUnready in alerts.md.
 
       - alert: GavelLeaderNotAsked
         expr: max by (namespace, election_namespace, job, election) (gavel_holder_not_asked) == 1
@@ -92,7 +92,7 @@ groups:
             asked whether it leads, while that of a standby has. It is down, hangs, or is busy with longer work.
           runbook: >-
             Look at the leader's application. If it is not working, run gavelctl resign there. See GavelLeaderNotAsked in
-            operations.md.
+            alerts.md.
 
       - alert: GavelNoStandby
         expr: |
@@ -109,7 +109,7 @@ groups:
           description: No second replica of {{ $labels.job }} is ready to take over {{ $labels.election }}.
           runbook: >-
             Start the missing replicas, or find out why they are unknown, are not ready or do not compete. See
-            GavelNoStandby in operations.md.
+            GavelNoStandby in alerts.md.
 
       - alert: GavelNotCompeting
         expr: gavel_sitting_out{reason!="paused"} == 1
@@ -120,7 +120,7 @@ groups:
           summary: "{{ $labels.instance }} does not compete for {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
           description: "{{ $labels.instance }} of {{ $labels.job }} has not competed for 15 minutes: {{ $labels.reason }}."
           runbook: >-
-            Look at the application on that replica. See GavelNotCompeting in operations.md.
+            Look at the application on that replica. See GavelNotCompeting in alerts.md.
 
       - alert: GavelPausedLong
         expr: gavel_sitting_out{reason="paused"} == 1
@@ -131,7 +131,7 @@ groups:
           summary: "{{ $labels.instance }} is still paused in {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
           description: "{{ $labels.instance }} of {{ $labels.job }} has been paused for 4 hours."
           runbook: >-
-            If the maintenance is over, run gavelctl resume on that replica. See GavelPausedLong in operations.md.
+            If the maintenance is over, run gavelctl resume on that replica. See GavelPausedLong in alerts.md.
 
       - alert: GavelPendingLong
         expr: max by (namespace, election_namespace, job, election) (gavel_state{state="pending"}) == 1
@@ -142,7 +142,7 @@ groups:
           summary: "{{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} has been pending for 5 minutes"
           description: A replica of {{ $labels.job }} holds the lease of {{ $labels.election }} but still waits for an older one.
           runbook: >-
-            The wait is as long as the largest ttl that any replica has used. See GavelPendingLong in operations.md.
+            The wait is as long as the largest ttl that any replica has used. See GavelPendingLong in alerts.md.
 
       - alert: GavelRenewalsFailing
         expr: |
@@ -155,7 +155,7 @@ groups:
           summary: More than 20% of the renewals fail on {{ $labels.instance }}
           description: "{{ $value | humanizePercentage }} of the renewals of {{ $labels.instance }} were not confirmed."
           runbook: >-
-            The log shows the errors of the store or the network. See GavelRenewalsFailing in operations.md.
+            The log shows the errors of the store or the network. See GavelRenewalsFailing in alerts.md.
 
       - alert: GavelLeaseMarginLow
         expr: |
@@ -171,7 +171,7 @@ groups:
             {{ $labels.instance }}.
           runbook: >-
             Renewals are slow or fail. Check gavel_store_request_duration_seconds and gavel_loop_lag_seconds. See
-            GavelLeaseMarginLow in operations.md.
+            GavelLeaseMarginLow in alerts.md.
 
       - alert: GavelStoreDown
         expr: gavel_store_up == 0
@@ -182,7 +182,7 @@ groups:
           summary: "{{ $labels.instance }} cannot reach its store"
           description: "{{ $labels.instance }} of {{ $labels.job }} has had no reply from its store for 5 minutes."
           runbook: >-
-            /readyz?verbose on the health port shows the last problem. See GavelStoreDown in operations.md.
+            /readyz?verbose on the health port shows the last problem. See GavelStoreDown in alerts.md.
 
       - alert: GavelStoreDownForAll
         expr: max by (namespace, election_namespace, job) (gavel_store_up) == 0
@@ -194,7 +194,7 @@ groups:
           description: Leadership ends with the current lease. It recovers by itself when the store is back.
           runbook: >-
             Run gavelctl status on any replica. If the store refuses the login or a request, fix that.
-            Otherwise restore the store. See GavelStoreDownForAll in operations.md.
+            Otherwise restore the store. See GavelStoreDownForAll in alerts.md.
 
       - alert: GavelStoreNodesDown
         expr: max by (namespace, election_namespace, job) (gavel_store_nodes_down) > 0
@@ -207,7 +207,7 @@ groups:
             For 5 minutes, a replica of {{ $labels.job }} has been unable to use some of the store's nodes (now:
             {{ $value }}). Leadership ends when no majority is left.
           runbook: >-
-            gavelctl status names the nodes. See GavelStoreNodesDown in operations.md.
+            gavelctl status names the nodes. See GavelStoreNodesDown in alerts.md.
 
       - alert: GavelLoopLag
         expr: min_over_time(gavel_loop_lag_seconds[5m]) > 0.1
@@ -219,7 +219,7 @@ groups:
             The event loop of {{ $labels.instance }} has been late by more than 100 ms for 5 minutes (minimum:
             {{ $value }} s).
           runbook: >-
-            Remove the CPU limit, or raise the CPU request. See GavelLoopLag in operations.md.
+            Remove the CPU limit, or raise the CPU request. See GavelLoopLag in alerts.md.
 
       - alert: GavelLoopStalls
         expr: increase(gavel_loop_stalls_total[15m]) > 0
@@ -231,7 +231,7 @@ groups:
             The process on {{ $labels.instance }} did not run for longer than --margin. All answers were correct, but
             it may have lost leadership.
           runbook: >-
-            Possible causes are CPU throttling, a suspended machine or a stopped process. See GavelLoopStalls in operations.md.
+            Possible causes are CPU throttling, a suspended machine or a stopped process. See GavelLoopStalls in alerts.md.
 
       - alert: GavelClockSteps
         expr: increase(gavel_clock_steps_total[15m]) > 0
@@ -243,7 +243,7 @@ groups:
             A clock was set (real: the host's; store: the server's), as seen by {{ $labels.instance }}. Each step can
             end leadership or delay a takeover.
           runbook: >-
-            Configure the time service to slew clocks instead of stepping them. See GavelClockSteps in operations.md.
+            Configure the time service to slew clocks instead of stepping them. See GavelClockSteps in alerts.md.
 
       - alert: GavelApplicationFails
         expr: |
@@ -266,7 +266,7 @@ groups:
             exited, missed a beat or failed its health check. With the reason unready, it stopped asking, closed its port
             or failed its readiness probe.
           runbook: >-
-            This is not a problem of gavel. Check the application's log. See GavelApplicationFails in operations.md.
+            This is not a problem of gavel. Check the application's log. See GavelApplicationFails in alerts.md.
 
       - alert: GavelJobOverdue
         expr: |
@@ -286,7 +286,7 @@ groups:
             The job {{ $labels.job_name }} has not succeeded for more than two of its periods, or its --overdue-after.
             It fails, hangs, or no replica calls it.
           runbook: >-
-            See gavelctl jobs on any replica, and GavelJobOverdue in operations.md.
+            See gavelctl jobs on any replica, and GavelJobOverdue in alerts.md.
 
       - alert: GavelJobFailed
         expr: |
@@ -300,7 +300,7 @@ groups:
           summary: The job {{ $labels.job_name }} of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} has failed
           description: A run of {{ $labels.job_name }} has failed, timed out or been interrupted, and none has succeeded since.
           runbook: >-
-            See gavelctl jobs --runs JOB on any replica, and GavelJobFailed in operations.md.
+            See gavelctl jobs --runs JOB on any replica, and GavelJobFailed in alerts.md.
 
       - alert: GavelLocksLost
         expr: |
@@ -315,7 +315,7 @@ groups:
           summary: "{{ $labels.instance }} has lost named locks"
           description: Locks on {{ $labels.instance }} of {{ $labels.job }} have ended before their holders let go.
           runbook: >-
-            Check the work that they protected. See GavelLocksLost in operations.md.
+            Check the work that they protected. See GavelLocksLost in alerts.md.
 
       - alert: GavelLockHeldLong
         expr: gavel_lock_oldest_age_seconds > 3600
@@ -325,7 +325,7 @@ groups:
           summary: "{{ $labels.instance }} has held a named lock for over an hour"
           description: A holder on {{ $labels.instance }} of {{ $labels.job }} may be stuck, and keep others waiting.
           runbook: >-
-            Run gavelctl locks on that replica. See GavelLockHeldLong in operations.md.
+            Run gavelctl locks on that replica. See GavelLockHeldLong in alerts.md.
 
       - alert: GavelWarning
         expr: max by (namespace, election_namespace, job, code) (gavel_warning) == 1
@@ -336,7 +336,7 @@ groups:
           summary: "{{ $labels.job }}{{ with $labels.election_namespace }} ({{ . }}){{ end }} warns: {{ $labels.code }}"
           description: The warning {{ $labels.code }} has been active for 15 minutes on at least one replica.
           runbook: >-
-            See GavelWarning and the table of warnings in operations.md.
+            See GavelWarning in alerts.md, and the table of warnings in states.md.
 
       - alert: GavelSidecarsDown
         expr: |
@@ -356,7 +356,7 @@ groups:
             alert can fire for it.
           runbook: >-
             Read the log of one of the sidecars. If they run, check the network policy. See GavelSidecarsDown in
-            operations.md.
+            alerts.md.
 
       - alert: GavelAbsent
         expr: absent(gavel_build_info)
@@ -367,4 +367,4 @@ groups:
           summary: Prometheus does not scrape gavel
           description: Prometheus has no data from gavel, so none of the other alerts can fire.
           runbook: >-
-            Check the targets in Prometheus. See GavelAbsent in operations.md.
+            Check the targets in Prometheus. See GavelAbsent in alerts.md.

@@ -21,7 +21,7 @@
 -- Behind Pgpool, first set failover_on_backend_shutdown = off, or one eviction detaches the primary.
 --
 -- Everything here runs with the caller's rights. The functions named gavel_guard_* are the steps of
--- gavel_guard, and are not for applications. The manual's page is deploy/fencing.md.
+-- gavel_guard, and are not for applications. The manual's page is deploy/docs/guides/guard-postgres.md.
 CREATE TABLE IF NOT EXISTS gavel_fence (
     election    text   PRIMARY KEY,
     fence_token bigint NOT NULL

@@ -2,7 +2,8 @@ apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 # Prefers a ready pod as the leader to one that is starting, failing or terminating. The overlay "lease" does so
 # already. With the others, list the component service-account before this one, and two-containers after it.
-# The application can then read every pod of its namespace: see "The right to read pods" in ../../README.md.
+# The application can then read every pod of its namespace: see "The right to read pods" in
+# deploy/docs/reference/kubernetes.md.
 patches:
   # Changes nothing, but fails if the component service-account is missing.
   - patch: |-
