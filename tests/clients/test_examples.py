@@ -1,4 +1,4 @@
-"""Runs the examples in sidecar/clients/README.md. Each block there is a file, word for word."""
+"""Runs the examples in sidecar/clients. Each block in the guides to the clients is such a file, word for word."""
 
 import glob
 import os
@@ -13,10 +13,11 @@ import pytest
 from clients.languages import BUILT, CLIENTS, JAVAC, MISSING, REQUESTED, build, go_env
 from kit.clock import wait_until
 from kit.pg_wire import PgWire
-from kit.readme import README
+from kit.readme import README, guides, text_of
 from kit.sidecar import BIN, GAVELCTL, clean_env
 
 BLOCK = re.compile(r"(?:<!-- file: (\S+) -->\n)?```\w*\n(.*?)```", re.DOTALL)
+GUIDES = guides("client-libraries", "test-with-a-fake")
 
 
 def read(name):
@@ -25,7 +26,8 @@ def read(name):
 
 
 def test_each_block_is_its_file():
-    shown = BLOCK.findall(read("README.md"))
+    shown = BLOCK.findall(read("README.md") + text_of(*GUIDES))
+    assert shown
     for name, text in shown:
         assert name and text == read(name), f"{name}:\n{text}"
     examples = {os.path.relpath(p, CLIENTS) for x in ("*/[eE]xample*.*", "go/example*/*.go")
@@ -35,7 +37,7 @@ def test_each_block_is_its_file():
 
 
 def test_each_file_named_exists():
-    names = set(re.findall(r"`(\w+/[\w/]+\.\w+)`", read("README.md")))
+    names = set(re.findall(r"`(\w+/[\w/]+\.\w+)`", read("README.md") + text_of(*GUIDES)))
     assert len(names) >= 14
     for name in names:
         assert os.path.exists(os.path.join(CLIENTS, name)), name
@@ -48,8 +50,8 @@ def test_the_main_readme_shows_the_same():
         assert text == read(name), name
     # This rule has the same wording in all clients.
     rule = "A yes is good for VALID_MS, counted from before the request was sent, less a margin"
-    files = ("README.md", "python/gavel.py", "go/gavel.go", "node/gavel.mjs", "java/Gavel.java",
-             "sh/gavel.sh", "c/gavel.h")
+    files = ("../../deploy/docs/reference/clients.md", "python/gavel.py", "go/gavel.go", "node/gavel.mjs",
+             "java/Gavel.java", "sh/gavel.sh", "c/gavel.h")
     for name in files:
         assert rule in re.sub(r"\s+(// |\* |# )?", " ", read(name)), name
     assert "`valid_for_ms`. Start that timer before you send the request" in main

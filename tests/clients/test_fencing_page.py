@@ -1,4 +1,4 @@
-"""Runs the code of deploy/fencing.md as it is printed there, with the real drivers."""
+"""Runs the code of the manual's pages on guards as it is printed there, with the real drivers."""
 
 import os
 import signal
@@ -18,10 +18,9 @@ from e2e.replicas import Closing
 from kit.clock import wait_until
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres
-from kit.readme import block_with
+from kit.readme import FENCING, block_with
 from kit.sidecar import Sidecar
 
-PAGE = "deploy/fencing.md"
 TOKEN = 1_798_459_200_000
 NODE_PG = "pg@8.23.1"
 
@@ -145,7 +144,7 @@ def driver(request: pytest.FixtureRequest, folder: str) -> Driver:
 def database(postgres: Postgres, closing: Closing) -> PgWire:
     session = closing(PgWire(postgres.port, "app", "app"))
     session.ask(read_guard("postgres.sql"))
-    session.ask(block_with("EXECUTE FUNCTION", PAGE))
+    session.ask(block_with("EXECUTE FUNCTION", *FENCING))
     session.ask("ALTER TABLE charge ADD invoice int;"
                 "CREATE TABLE invoice AS SELECT generate_series(1, 2) AS id, false AS paid")
     return session
@@ -158,7 +157,7 @@ def wait_for_blocked(database: PgWire, count: int) -> None:
 
 def test_a_late_write_is_refused(driver: Driver, database: PgWire, postgres: Postgres, folder: str,
                                  closing: Closing) -> None:
-    application = closing(Application(driver, block_with(driver.transaction, PAGE), folder, postgres))
+    application = closing(Application(driver, block_with(driver.transaction, *FENCING), folder, postgres))
     assert application.save(TOKEN) == "true"
 
     # The application freezes after it has passed the guard, and its successor writes.
@@ -168,7 +167,7 @@ def test_a_late_write_is_refused(driver: Driver, database: PgWire, postgres: Pos
     application.process.send_signal(signal.SIGSTOP)
     os.waitpid(application.process.pid, os.WUNTRACED)
     database.ask("COMMIT")
-    database.ask(block_with("VALUES ($1);", PAGE).replace("$1", str(TOKEN + 1)))
+    database.ask(block_with("VALUES ($1);", *FENCING).replace("$1", str(TOKEN + 1)))
     application.process.send_signal(signal.SIGCONT)
     assert application.result().startswith("error")
 
@@ -180,9 +179,9 @@ def test_a_late_write_is_refused(driver: Driver, database: PgWire, postgres: Pos
 
 def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, postgres: Postgres, folder: str,
                                               closing: Closing) -> None:
-    lines = block_with(driver.transaction, PAGE).replace(driver.transaction, driver.autocommit)
+    lines = block_with(driver.transaction, *FENCING).replace(driver.transaction, driver.autocommit)
     application = closing(Application(driver, lines, folder, postgres))
-    assert block_with("ERROR:  gavel_guard", PAGE).removeprefix("ERROR:").strip() in application.save(TOKEN)
+    assert block_with("ERROR:  gavel_guard", *FENCING).removeprefix("ERROR:").strip() in application.save(TOKEN)
     assert database.ask("SELECT count(*) FROM charge") == "0"
 
 
@@ -190,7 +189,7 @@ def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, 
 def test_sqlalchemy_reads_again_after_the_guard(database: PgWire, postgres: Postgres, folder: str, closing: Closing,
                                                 cure: str, read: str) -> None:
     database.ask("SET LOCAL gavel.fenced = on; INSERT INTO charge (token) VALUES (1)")
-    lines = block_with("Session(engine)", PAGE).replace("session.expire_all()", cure)
+    lines = block_with("Session(engine)", *FENCING).replace("session.expire_all()", cure)
     lines = lines.replace("session.begin():", "session.begin():\n            early = session.get(Charge, 1)")
     lines = lines.replace("Charge(token=token)", "Charge(token=session.query(Charge).filter_by(id=1).one().token)")
     application = closing(Application(DRIVERS["sqlalchemy"], lines, folder, postgres))
@@ -212,11 +211,11 @@ def test_the_file_upgrades_a_released_guard(postgres: Postgres, closing: Closing
     owner.ask(released + "GRANT SELECT, INSERT, UPDATE ON gavel_fence TO writer")
     writer.ask(f"SELECT gavel_fence('billing', {TOKEN})")
 
-    owner.ask(read_guard("postgres.sql") + block_with("EXECUTE FUNCTION", PAGE))
+    owner.ask(read_guard("postgres.sql") + block_with("EXECUTE FUNCTION", *FENCING))
     owner.ask("GRANT INSERT ON charge TO writer; GRANT USAGE ON charge_id_seq TO writer")
     owner.ask("SELECT pg_advisory_lock(gavel_guard_key('billing'))")  # this stalled the guard of 0.6.0
     writer.ask(f"SET statement_timeout = '20s'; SELECT gavel_fence('billing', {TOKEN})")
-    transaction = block_with("VALUES ($1);", PAGE)
+    transaction = block_with("VALUES ($1);", *FENCING)
     writer.ask(transaction.replace("$1", str(TOKEN)))
     with pytest.raises(PgError, match="stale"):
         writer.ask(transaction.replace("$1", str(TOKEN - 1)))
@@ -225,7 +224,7 @@ def test_the_file_upgrades_a_released_guard(postgres: Postgres, closing: Closing
 def test_a_late_write_during_the_successors_work_is_refused(database: PgWire, postgres: Postgres, folder: str,
                                                             closing: Closing) -> None:
     database.ask("CREATE TABLE report AS SELECT 1 AS id, NULL::text AS text")
-    lines = block_with("def export", PAGE) + AROUND_LONG_WORK
+    lines = block_with("def export", *FENCING) + AROUND_LONG_WORK
     old = closing(Application(DRIVERS["django"], lines, folder, postgres))
     assert old.save(TOKEN) == "working"
     new = closing(Application(DRIVERS["django"], lines, folder, postgres))
@@ -247,7 +246,7 @@ def test_a_leader_a_job_and_a_lock_race(database: PgWire, postgres: Postgres, st
     monkeypatch.setenv("DATABASE_URL", postgres.url)
     monkeypatch.syspath_prepend(f"{CLIENTS}/python")
     page: dict[str, Any] = {}
-    exec(block_with("def as_leader", PAGE).replace("FOR UPDATE", row_lock), page)
+    exec(block_with("def as_leader", *FENCING).replace("FOR UPDATE", row_lock), page)
 
     database.ask("BEGIN; LOCK charge")  # so that all three are past their guards before any of them charges
     with ThreadPoolExecutor() as threads:

@@ -18,9 +18,8 @@ import pytest
 from clients.fences import read_guard
 from clients.sql_race import TOKEN, execute
 from kit.mysql_server import Mysql, running
-from kit.readme import block_with
+from kit.readme import FENCING, block_with
 
-PAGE = "deploy/fencing.md"
 CALL = "CALL gavel_guard('billing', {})"
 WRITE = "INSERT INTO charge (token) VALUES (0)"
 
@@ -71,7 +70,7 @@ class Database(NamedTuple):
 
 
 def statements(words: str) -> list[str]:
-    return re.findall("[^;]+;", block_with(words, PAGE))
+    return re.findall("[^;]+;", block_with(words, *FENCING))
 
 
 @pytest.fixture(scope="module")
@@ -106,7 +105,7 @@ def database(request: pytest.FixtureRequest, mysql_servers: Callable[[str], Mysq
 
 def write_migration(path: Path, database: Database, words: str, addition: str) -> None:
     path.parent.mkdir(parents=True)
-    path.write_text(block_with(words, PAGE).replace("postgres.sql", database.file) + addition)
+    path.write_text(block_with(words, *FENCING).replace("postgres.sql", database.file) + addition)
     path.with_name(database.file).write_text(read_guard(database.file))
 
 

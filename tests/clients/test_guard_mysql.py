@@ -12,11 +12,10 @@ from clients.fences import read_guard
 from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
 from kit.mysql_server import Mysql, running
-from kit.readme import block_with, text_of
+from kit.readme import FENCING, block_with, text_of
 
 GUARD = read_guard("mysql.sql")
-PAGE = "deploy/fencing.md"
-TRIGGERS = block_with("CALL gavel_require_guard", PAGE)  # with their table
+TRIGGERS = block_with("CALL gavel_require_guard", *FENCING)  # with their table
 CALL = "CALL gavel_guard('billing', {})"
 WRITE = "INSERT INTO entry VALUES (0, 0)"
 CHARGE = "INSERT INTO charge (token) VALUES (0)"
@@ -161,10 +160,10 @@ def test_the_documented_timeouts_end_a_frozen_leader(server: Mysql, connect: Con
 
 def test_the_installation_ends_with_the_refusals_on_the_page(server: Mysql, connect: Connect) -> None:
     add_charge(server)
-    done = subprocess.run([*server.client("app"), "--force"], input=block_with("START TRANSACTION; CALL", PAGE),
+    done = subprocess.run([*server.client("app"), "--force"], input=block_with("START TRANSACTION; CALL", *FENCING),
                           capture_output=True, text=True, timeout=60)
     errors = re.findall("^ERROR.*", re.sub(r" at line \d+", "", done.stderr), re.MULTILINE)
-    assert errors == block_with("ERROR 1644", PAGE).splitlines()
+    assert errors == block_with("ERROR 1644", *FENCING).splitlines()
     assert execute(connect(), "BEGIN", CALL.format(TOKEN), "SELECT token FROM charge") == [(2,)]
 
 
@@ -206,7 +205,7 @@ def test_a_write_without_the_call_holds_up_the_successor(server: Mysql, connect:
 
 
 def test_the_exceptions_for_other_code(server: Mysql, connect: Connect) -> None:
-    page = text_of(PAGE)
+    page = text_of(*FENCING)
     (one_login,) = re.findall(r"`(IF\(USER.*?)`", page)
     add_charge(server, TRIGGERS.replace("'billing'", one_login.replace("billing@", "app@").replace("g'", "g%'")))
     execute(connect("owner"), CHARGE)

@@ -181,7 +181,7 @@ class Gunicorn:
     def __init__(self, folder, pod, runs):
         self.path = f"{folder}/{pod.identity}"
         os.mkdir(self.path)
-        text = re.search("```python\n(.*?)```", text_of("deploy/jobs.md"), re.DOTALL)[1]
+        text = re.search("```python\n(.*?)```", text_of("deploy/docs/guides/jobs-in-a-program.md"), re.DOTALL)[1]
         for old, new in (('minute="*/5"', 'second="*"'), ("300", "1"), ("    ...\n", "    record(token)\n")):
             assert text.count(old) == 1, old
             text = text.replace(old, new)

@@ -6,7 +6,7 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
         snprintf(why, why_size, "cannot start redis-server");
         return false;
     }
-    /* As in deploy/stores.md. */
+    /* As in deploy/docs/stores/redis.md. */
     redis_server_run(server,
                      "ACL SETUSER gavel on >pw ~gavel:* &gavel:* +eval +evalsha +get +set "
                      "+del +pttl +pexpire +pexpireat +hmget +hset +hdel +hscan +time +info +role "

@@ -13,7 +13,7 @@ import yaml
 
 from deploy import own_chart, strict
 from deploy.helm_release import CHART
-from deploy.injection import PAGE, patch_of_the_page
+from deploy.injection import PAGES, patch_of_the_page
 from kit.json_http import Json
 from kit.readme import block_with
 
@@ -38,7 +38,7 @@ def _sh(script: str, folder: Path, url: str = "") -> list[Json]:
 
 def secret(folder: Path, store: str, url: str) -> dict[str, str]:
     """The keys and values of the Secret that the first step creates."""
-    (created,) = _sh(block_with(SECRET_COMMANDS[store], PAGE).strip() + " --dry-run=client -o yaml", folder, url)
+    (created,) = _sh(block_with(SECRET_COMMANDS[store], *PAGES).strip() + " --dry-run=client -o yaml", folder, url)
     return {key: base64.b64decode(value).decode() for key, value in created["data"].items()}
 
 
@@ -60,12 +60,12 @@ def _patch(folder: Path, store: str) -> list[Json]:
 
 
 def _annotations(folder: Path, store: str) -> list[Json]:
-    patch = for_store(block_with("gavel/election", PAGE), store).split("'")[1]
+    patch = for_store(block_with("gavel/election", *PAGES), store).split("'")[1]
     return _deployment(yaml.safe_load(patch)["spec"]["template"])
 
 
 def _chart(folder: Path, store: str) -> list[Json]:
-    values = for_store(block_with("storePorts: [5432", own_chart.PAGE), store)
+    values = for_store(block_with("storePorts: [5432", "deploy/docs/guides/helm.md"), store)
     text = own_chart.helm(folder, "template", "billing", CHART, "--values", "-", text=values)
     return [found for found in yaml.safe_load_all(text) if found]
 
@@ -83,7 +83,7 @@ def _library(folder: Path, store: str) -> list[Json]:
 def _kustomize(folder: Path, store: str) -> list[Json]:
     assert store == "postgres"
     shutil.copytree(strict.KUSTOMIZE, folder / "deploy/kubernetes")
-    return _sh(block_with("kubectl kustomize", "deploy/install.md"), folder)
+    return _sh(block_with("kubectl kustomize", "deploy/docs/guides/kustomize.md"), folder)
 
 
 # Each takes an empty folder and the kind of store.

@@ -7,16 +7,17 @@ import yaml
 from kit.clock import wait_until
 from kit.json_http import Json
 from kit.kubernetes import RealKubernetes
-from kit.readme import block_with, text_of
+from kit.readme import block_with, guides, text_of
 
 POLICY = "deploy/kubernetes/inject.yaml"
-PAGE = "deploy/kubernetes/README.md"
+PAGES = (*guides("add-to-a-deployment", "annotations", "monitor", "test-a-failure", "watch-the-application"),
+         "deploy/docs/reference/kubernetes.md")
 LEASE = {"gavel/election": "billing", "gavel/store": "kubernetes"}
 
 
 def patch_of_the_page(words: str) -> Json:
     """The pod template in the `kubectl patch` command that contains these words."""
-    return dict(yaml.safe_load(block_with(words, PAGE).split("'")[1])["spec"]["template"])
+    return dict(yaml.safe_load(block_with(words, *PAGES).split("'")[1])["spec"]["template"])
 
 
 def pod(annotations: dict[str, str] | None, **spec: object) -> Json:

@@ -1,5 +1,5 @@
 """Redis or PostgreSQL on the node of a kit.cluster.Cluster. Pods log in as `app`, with a password and the
-right that the Kubernetes page names."""
+right that the manual names."""
 
 import re
 import tempfile
@@ -33,7 +33,7 @@ class NodeStore:
         rules.write_text(f"host all all 127.0.0.1/32 trust\nhost app app {PODS} scram-sha-256\n")
         self.server = Postgres(folder, [f"listen_addresses=127.0.0.1,{NODE}", f"hba_file={rules}"])
         self.server.sql(f"ALTER ROLE app PASSWORD '{PASSWORD}'")
-        (grant,) = re.findall(r"`(GRANT CREATE ON DATABASE .*?)`", text_of("deploy/kubernetes/README.md"))
+        (grant,) = re.findall(r"`(GRANT CREATE ON DATABASE .*?)`", text_of("deploy/docs/guides/add-to-a-deployment.md"))
         self.server.sql(grant.replace("DB", "app").replace("USER", "app"))
         self.url = f"postgres://app@{NODE}:{self.server.port}/app"
         self.refusal = "password authentication failed"

@@ -1,5 +1,5 @@
-"""Follows deploy/kubernetes/README.md for PostgreSQL and Redis, under a real kubelet and with a real Prometheus.
-The application is put together from the README's loop and the page's code. test_lease.py has the part about Leases."""
+"""Follows the guides for Kubernetes with PostgreSQL and Redis, under a real kubelet and with a real Prometheus.
+The application is put together from the README's loop and the guides' code. test_lease.py has the part about Leases."""
 
 import os
 import re
@@ -16,7 +16,7 @@ from deploy import strict
 from deploy.cluster_prometheus import ClusterPrometheus
 from deploy.examples import SECRET_COMMANDS
 from deploy.helm_release import PATIENCE_S, load_gavel
-from deploy.injection import PAGE
+from deploy.injection import PAGES
 from deploy.node_store import PASSWORD, NodeStore
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
@@ -28,7 +28,8 @@ from kit.sidecar import GAVEL, run
 
 ALERTS = "deploy/monitoring/alerts.yaml"
 REPLICAS = 3
-GUARDS = {"postgres": ("CALL gavel_guard", PAGE), "redis": ("guarded_set", "deploy/fencing.md")}
+GUARDS = {"postgres": ("CALL gavel_guard", *PAGES),
+          "redis": ("guarded_set", "deploy/docs/guides/guard-other-data.md")}
 # By the place of the freeze. On Redis, the guard and the write are one script.
 ERRORS = {"postgres": {"before-guard": "stale fencing token", "before-write": "(terminating|closed the) connection"},
           "redis": {"before-guard": "STALE a newer leader has written"}}
@@ -36,18 +37,18 @@ pytestmark = pytest.mark.skipif(strict.skip_reason() is not None, reason=str(str
 
 
 def test_the_objects_for_the_operator(tmp_path: Path) -> None:
-    script = block_with("PrometheusRule", PAGE).replace("kubectl apply -f -", "cat")
+    script = block_with("PrometheusRule", *PAGES).replace("kubectl apply -f -", "cat")
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path)}
     monitor, rules = yaml.safe_load_all(subprocess.check_output(["sh", "-euc", script], cwd=ROOT, env=env))
     assert strict.problems([monitor, rules], str(tmp_path)) == []
     assert rules["spec"] == yaml.safe_load(text_of(ALERTS))
     assert monitor["metadata"]["labels"] == rules["metadata"]["labels"]
-    assert set(re.findall(r"Gavel\w+", text_of(PAGE))) <= set(re.findall(r"alert: (\w+)", text_of(ALERTS)))
+    assert set(re.findall(r"Gavel\w+", text_of(*PAGES))) <= set(re.findall(r"alert: (\w+)", text_of(ALERTS)))
 
 
 def test_a_team_s_redis_user_reaches_only_its_namespace(tmp_path: Path) -> None:
-    (pattern,) = re.findall(r"`(\S+)` in place of `gavel:\*`", text_of(PAGE))
-    (rights,) = re.findall(r"ACL SETUSER gavel .*>PASSWORD.*", text_of("deploy/stores.md"))
+    (pattern,) = re.findall(r"`(\S+)` in place of `gavel:\*`", text_of(*PAGES))
+    (rights,) = re.findall(r"ACL SETUSER gavel .*>PASSWORD.*", text_of("deploy/docs/stores/redis.md"))
     with closing(Redis(str(tmp_path))) as redis:
         redis.cli(*rights.replace("gavel:*", pattern).split())
         env = {"GAVEL_STORE": f"redis://gavel:PASSWORD@127.0.0.1:{redis.port}", "GAVEL_MODE": "efficiency"}
@@ -63,7 +64,7 @@ def application(kind: str) -> str:
     save = block_with(*GUARDS[kind]).replace("-> None:\n", '-> None:\n    freeze("before-guard")\n')
     save = re.sub(r"(?m)^( +).*INSERT", r'\1freeze("before-write")\n\g<0>', save)
     listen = 'import socket\nlistener = socket.create_server(("", 8080))\n'
-    additions = listen + block_with("def freeze", PAGE) + save
+    additions = listen + block_with("def freeze", *PAGES) + save
     return block_with("while True:", "README.md").replace("while True:", additions + "while True:")
 
 
@@ -105,7 +106,7 @@ class Reader:
         return done.stdout
 
     def follow(self, words: str, leader: str = "", place: str = "") -> str:
-        return self.sh(block_with(words, PAGE), leader, place)
+        return self.sh(block_with(words, *PAGES), leader, place)
 
     def wake(self, pod: str, place: str) -> str:
         """Returns what the application has logged by the time it asks again."""
@@ -165,7 +166,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         leader, token = reader.next_leader(prometheus, 0)
         assert len(prometheus.query(f'up{{job="billing",namespace="{kind}"}}')) == REPLICAS
 
-        find_leader = block_with("LEADER=", PAGE) + 'printf %s "$LEADER"'
+        find_leader = block_with("LEADER=", *PAGES) + 'printf %s "$LEADER"'
         failed = set()
         for place, error in ERRORS[kind].items():
             wait_until(lambda: reader.sh(find_leader) == leader, 60, "the page's command finds the leader", poll=1)
@@ -183,7 +184,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         crashed = leader
         reader.follow("set image", crashed)
         leader, token = reader.next_leader(prometheus, token)
-        queries = re.findall(r"^\| `(\S*gavel_.*?)`", text_of(PAGE), re.MULTILINE)
+        queries = re.findall(r"^\| `(\S*gavel_.*?)`", text_of(*PAGES), re.MULTILINE)
         for query, pods in zip(queries, [{leader}, {leader}, {crashed}, {*failed, crashed}, set()], strict=True):
             wait_until(lambda: {series["pod"] for series in prometheus.query(query)} == pods, 60, query, poll=0.5)
         assert prometheus.query('ALERTS{alertstate="firing",severity="critical"}') == []

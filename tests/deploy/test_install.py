@@ -46,7 +46,7 @@ def test_installed_files(destination):
                  "share/gavel/clients/node/gavel_fake.mjs", "share/gavel/clients/java/FakeGavel.java",
                  "share/gavel/clients/c/example.c", "share/gavel/clients/guards/postgres.sql",
                  "share/gavel/clients/guards/redis.lua", "share/doc/gavel/LICENSE", "share/doc/gavel/README.md",
-                 "share/doc/gavel/deploy/jobs.md", "share/doc/gavel/deploy/operations.md"):
+                 "share/doc/gavel/deploy/docs/README.md", "share/doc/gavel/deploy/docs/reference/alerts.md"):
         assert name in files, name
     assert [f for f in files if f.endswith("libgavel_page.a")]
     assert not [f for f in files if f.startswith("/") or "test" in os.path.basename(f)
@@ -292,9 +292,9 @@ def test_gavel_accepts_the_environment_in_the_unit_s_comment(destination, tmp_pa
 
 
 def test_gavel_accepts_the_environment_in_the_manual(destination, tmp_path):
-    document = re.search(r"/etc/gavel/billing\.env <<END\n(.*?)    END\n", text_of("deploy/install.md"), re.S).group(1)
+    document = re.search(r"billing\.env <<END\n(.*?)END\n", text_of("deploy/docs/start/hosts.md"), re.S).group(1)
     lines = dict(line.strip().split("=", 1) for line in document.splitlines())
-    assert set(lines) == {"GAVEL_STORE", "GAVEL_ELECTION"}
+    assert set(lines) == {"GAVEL_STORE", "GAVEL_ELECTION", "GAVEL_ASK_TIMEOUT"}
     done = run(destination + "/bin/gavel", "config",
                env={**lines, "RUNTIME_DIRECTORY": str(tmp_path)})
     assert done.returncode == 0 and "warning" not in done.stderr, done.stderr

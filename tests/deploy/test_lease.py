@@ -1,4 +1,4 @@
-"""The overlay `lease` and the commands for a Lease in deploy/kubernetes/advanced.md. There is no kubelet, so the tests
+"""The overlay `lease` and the commands for a Lease in the manual. There is no kubelet, so the tests
 run the containers' commands as processes."""
 
 import base64
@@ -13,12 +13,13 @@ import pytest
 
 from deploy import strict
 from deploy.examples import SECRET_COMMANDS
+from deploy.injection import PAGES
 from kit.clock import wait_until
 from kit.daemon import Daemon
 from kit.json_http import Json
 from kit.kubernetes import (LABEL_RULE, POD_RULE, Account, FakeKubernetes, Kubernetes, RealKubernetes, has_real_server,
                             lease_rules)
-from kit.readme import ROOT, block_with
+from kit.readme import ROOT, block_with, guides
 from kit.sidecar import BIN, GAVELCTL, run
 
 pytestmark = pytest.mark.skipif(strict.skip_reason() is not None, reason=str(strict.skip_reason()))
@@ -114,7 +115,7 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     cluster.write_kubeconfig(f"{tmp_path}/config")
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config",
            "STORE": "kubernetes"}
-    page = [block_with(words, "deploy/kubernetes/README.md", "deploy/kubernetes/advanced.md") for words in (
+    page = [block_with(words, *PAGES, *guides("use-a-lease", "leader-service")) for words in (
         "overlays/lease", "RoleBinding", SECRET_COMMANDS["redis"], "startupProbe", "FOLLOW_POD", "fsGroup",
         "LEADER_LABEL")]
     for text in ("kubectl create deployment billing --image billing:1", *page):

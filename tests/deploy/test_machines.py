@@ -15,7 +15,8 @@ import pytest
 
 from deploy.machine import Machine, exclusive, output, skip_reason
 from kit.clock import boottime_ns, wait_until
-from kit.readme import ROOT, Block, as_one_script, assert_each_prints, block_with, blocks_in, commands, text_of
+from kit.readme import (INSTALL_PAGE, ROOT, Block, as_one_script, assert_each_prints, block_with, commands, first_use,
+                        text_of)
 from kit.sampler import Sampler
 
 RELEASED = "2ae616d"  # version 0.1.0
@@ -59,7 +60,7 @@ def install_from_git(machine: Machine, package: Path, revision: str, build: str)
 
 def run_the_readme(machine: Machine) -> None:
     """The start of its sidecar, as an ordinary user with a runtime directory, as after a login."""
-    start = next(text for kind, text in commands("README.md") if kind == "run").splitlines()[0]
+    start = next(text for kind, text in commands(INSTALL_PAGE) if kind == "run").splitlines()[0]
     printed = machine.sh(f"""export XDG_RUNTIME_DIR=$(mktemp -d); trap 'kill $!; wait' EXIT
         {start}
         gavelctl exec -- sh -c 'echo "working with token $GAVEL_TOKEN"'""", "app")
@@ -68,11 +69,10 @@ def run_the_readme(machine: Machine) -> None:
 
 @pytest.mark.parametrize("script", [STATIC, "sh deploy/debian/package.sh"])
 def test_an_ordinary_user_follows_the_readme(script: str, tmp_path: Path) -> None:
-    """One of the ways to install, and every other block but the test command. The user has a clone, and may use sudo
+    """One of the ways to install, and the other blocks of a first use. The user has a clone, and may use sudo
     only to install. The static build needs the network, so it runs on this host."""
-    install = Block("install", block_with(script, "README.md", "deploy/install.md").replace(STATIC, ""), "")
-    blocks = [install if block.kind == "install" else block for block in blocks_in(text_of("README.md"))
-              if block.kind != "self"]
+    install = Block("install", block_with(script, INSTALL_PAGE).replace(STATIC, ""), "")
+    blocks = [install if block.kind == "install" else block for block in first_use()]
     to_build = output("sh", "-c", '. deploy/packages.sh; PATH=; need_to_build; echo "$missing"', cwd=ROOT).split()
     with exclusive(), closing(Machine("bookworm", tmp_path / "machine")) as machine:
         output("git", "clone", "-q", "--depth=1", f"file://{ROOT}", machine.root / "srv/gavel")
@@ -100,7 +100,7 @@ def test_the_unit_tests_pass_on_debian_13(tmp_path: Path) -> None:
 
 def from_the_manual(words: str) -> str:
     """The indented block of commands that contains these words."""
-    pages = text_of("deploy/install.md") + text_of("deploy/upgrading.md")
+    pages = text_of(INSTALL_PAGE, "deploy/docs/upgrading.md")
     (block,) = [b for b in re.findall(r"(?:^    .*\n)+", pages, re.M) if words in b]
     return textwrap.dedent(block).replace("sudo ", "")
 
@@ -142,7 +142,7 @@ def test_install_use_upgrade_and_remove_the_package(machine: Machine) -> None:
 
 @on_debian_12
 def test_plain_cmake_from_a_git_url(machine: Machine, package: Path) -> None:
-    (build,) = [text for kind, text in commands("deploy/install.md") if kind == "build"]
+    (build,) = [text for kind, text in commands("deploy/docs/reference/building.md") if kind == "build"]
     install_from_git(machine, package, "HEAD", build)
     output("sh", f"{ROOT}/tests/lint/hardening.sh", "gavel", "gavelctl", cwd=machine.root / "usr/local/bin")
     run_the_readme(machine)

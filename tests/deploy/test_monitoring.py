@@ -63,9 +63,9 @@ def events():
     return sorted(found)
 
 
-def table(heading):
-    """The rows under a heading of the operations page: the cells after the names, by name."""
-    part = text_of("deploy/operations.md").split(f"\n## {heading}\n")[1].split("\n## ")[0]
+def table(page, heading):
+    """The rows under a heading of a reference page: the cells after the names, by name."""
+    part = text_of(f"deploy/docs/reference/{page}.md").split(f"\n## {heading}\n")[1].split("\n## ")[0]
     rows = [line.strip("|").split(" | ") for line in part.splitlines() if line.startswith("| `")]
     for row in rows:
         assert len(row) == 3 and all(cell.strip() for cell in row), row
@@ -75,21 +75,21 @@ def table(heading):
 STATES_C = "sidecar/election/states.c"
 
 
-@pytest.mark.parametrize("heading, names", [
-    ("States", lambda: array_of(STATES_C, "state_names")),
-    ("Reasons", lambda: array_of(STATES_C, "reason_names")),
-    ("Warnings", lambda: array_of(STATES_C, "warnings")),
-    ("Metrics", metrics),
-    ("Events", events),
+@pytest.mark.parametrize("page, heading, names", [
+    ("states", "States", lambda: array_of(STATES_C, "state_names")),
+    ("states", "Reasons", lambda: array_of(STATES_C, "reason_names")),
+    ("states", "Warnings", lambda: array_of(STATES_C, "warnings")),
+    ("metrics", "Metrics", metrics),
+    ("log", "Events", events),
 ])
-def test_the_operations_page_explains_every_name(heading, names):
+def test_the_manual_explains_every_name(page, heading, names):
     names = names()
     assert len(names) >= 5
-    assert sorted(table(heading)) == sorted(names)
+    assert sorted(table(page, heading)) == sorted(names)
 
 
 def test_each_alert_has_a_runbook():
-    headings = re.findall(r"^### (\w+)$", text_of("deploy/operations.md"), re.M)
+    headings = re.findall(r"^### (\w+)$", text_of("deploy/docs/reference/alerts.md"), re.M)
     assert alerts() and headings == alerts()
     for block in text_of("deploy/monitoring/alerts.yaml").split("- alert: ")[1:]:
         name = block.split()[0]
@@ -194,7 +194,7 @@ def test_the_dashboard_counts_new_series(tmp_path: Path, changes: str, process: 
 
 
 def test_the_manual_s_command_tells_clusters_apart(tmp_path: Path) -> None:
-    (script,) = re.findall(r"sed '(.*cluster.*)' ", text_of("deploy/operations.md"))
+    (script,) = re.findall(r"sed '(.*cluster.*)' ", text_of("deploy/docs/reference/alerts.md"))
     shared = text_of("deploy/monitoring/alerts.yaml")
     apart = subprocess.run(["sed", script], input=shared, capture_output=True, text=True, check=True).stdout
     assert not re.findall(r"\b(?:by|on) ?\((?!cluster,)", apart)

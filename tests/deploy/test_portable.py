@@ -206,7 +206,7 @@ def test_the_demonstration_prints_the_manuals_line(manager: str, tmp_path: Path)
         (tmp_path / name).symlink_to(shutil.which(name) or name)
     (tmp_path / manager).symlink_to("/bin/false")
     done = run("/bin/sh", f"{ROOT}/deploy/try.sh", env={"PATH": str(tmp_path)})
-    (line,) = re.findall(rf"(?m)^    sudo ({manager} .*)", Path(ROOT, "deploy/install.md").read_text())
+    (line,) = re.findall(rf"(?m)^    sudo ({manager} .*)", text_of("deploy/docs/reference/building.md"))
     assert done.returncode == 1 and re.sub(" (glibc-devel|musl-dev)", "", line) + "\n" in done.stderr
 
 
@@ -228,4 +228,4 @@ def test_other_systems_get_the_manuals_container_at_once(system: str, manager: s
     done = run("/bin/sh", *script.split(), cwd=ROOT, env={"PATH": str(tmp_path)})
     assert done.returncode == 1 and words in done.stderr.splitlines()[0], done.stderr
     lines = "".join(re.findall(r"(?m)^    .*\n", done.stderr))
-    assert "docker run" in lines and lines in text_of("deploy/install.md")
+    assert "docker run" in lines and lines in text_of("deploy/docs/guides/install.md")

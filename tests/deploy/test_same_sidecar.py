@@ -9,12 +9,11 @@ import pytest
 import yaml
 
 from deploy import own_chart, strict
-from deploy.examples import SECRET_COMMANDS
-from deploy.injection import PAGE, install_policy, patch_of_the_page, pod, try_pod
+from deploy.injection import install_policy, patch_of_the_page, pod, try_pod
 from kit.daemon import find_program
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
-from kit.readme import block_with, text_of
+from kit.readme import block_with
 
 PAGE_VALUES = {"election": "billing", "store": {"urlSecret": "billing-gavel"}, "askTimeout": "10s",
                "args": ["--pg-schema", "gavel"]}
@@ -97,7 +96,11 @@ def test_the_patch_of_the_kubernetes_page(tmp_path: Path) -> None:
     }
 
 
-def test_the_readme_shows_the_same_secret_and_block() -> None:
-    for words in SECRET_COMMANDS.values():
-        assert block_with(words, PAGE) in text_of("README.md")
-    assert yaml.safe_load(block_with("initContainers", "README.md")) == patch_of_the_page("startupProbe")["spec"]
+def test_the_readme_and_the_tutorial_show_the_same_block() -> None:
+    spec = patch_of_the_page("startupProbe")["spec"]
+    assert yaml.safe_load(block_with("initContainers", "README.md")) == spec
+
+    manifest = block_with("initContainers", "deploy/docs/start/kubernetes.md").split("END\n")[1]
+    (sidecar,) = spec["initContainers"]
+    sidecar["env"] = [entry for entry in sidecar["env"] if entry["name"] != "GAVEL_PG_SCHEMA"]  # it uses Redis
+    assert yaml.safe_load(manifest)["spec"]["template"]["spec"]["initContainers"] == [sidecar]

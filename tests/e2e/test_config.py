@@ -258,5 +258,5 @@ def test_redlock_errors_name_the_node_and_hide_secrets():
 
 
 def test_the_reference_has_the_programs_table() -> None:
-    rows = [line for line in text_of("sidecar/options.md").splitlines() if line.startswith("|")]
+    rows = [line for line in text_of("deploy/docs/reference/options.md").splitlines() if line.startswith("|")]
     assert rows == run(GAVEL, "config", "--table").stdout.splitlines(), "paste the output of gavel config --table"

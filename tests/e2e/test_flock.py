@@ -67,7 +67,7 @@ def test_other_lines_are_refused_with_the_reason(folder: str) -> None:
 
 def test_no_option_of_flock_is_forgotten() -> None:
     tested = set(re.findall(r"--?[\w-]+", " ".join([*IMPATIENT, *PATIENT, *COMMANDS, *REFUSED])))
-    manual = Path(ROOT, "deploy/locks.md").read_text()
+    manual = Path(ROOT, "deploy/docs/guides/from-flock.md").read_text()
     for option in set(re.findall(r"(?<= )--?[a-zA-Z][\w-]*", run("flock", "--help").stdout)) - tested:
         assert option in ("-h", "-V", "--version") or f"`{option}`" in manual
 

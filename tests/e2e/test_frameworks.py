@@ -1,4 +1,4 @@
-"""Runs the commands and files of deploy/frameworks.md with the real programs, and with gavel's default settings.
+"""Runs the manual's examples for frameworks with the real programs, and with gavel's default settings.
 
 test_shutdown.py runs the commands that put a whole gunicorn, Celery worker or npm under `exec`.
 """
@@ -21,13 +21,13 @@ from e2e.hosts import STORE, Hosts, Shell
 from e2e.replicas import Closing
 from kit.ports import free_port
 from kit.postgres_server import Postgres
-from kit.readme import ROOT, framework, text_of
+from kit.readme import PAGES, ROOT, framework, text_of
 from kit.redis_server import Redis
 from kit.violation import in_time
 
 pytestmark = pytest.mark.long
 
-FILES = dict(re.findall(r"<!-- save: (\S+) -->\n```\w+\n(.*?)```", text_of("deploy/frameworks.md"), re.DOTALL))
+FILES = dict(re.findall(r"<!-- save: (\S+) -->\n```\w+\n(.*?)```", text_of(*PAGES), re.DOTALL))
 CLIENTS = f"{ROOT}/sidecar/clients"
 # The reader's own code. Like the programs of hosts.py, it notes its events.
 NOTE = """

@@ -173,7 +173,7 @@ def test_they_count_towards_the_limit_of_calls(a: Sidecar, closing: Closing) -> 
 @pytest.mark.parametrize("broken", [False, True])
 def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: bool) -> None:
     """Its twelve steps outlast the ttl."""
-    loop = block_with("/v1/locks/export", "deploy/locks.md").replace("4040", str(a.http_port))
+    loop = block_with("/v1/locks/export", "deploy/docs/guides/http-locks.md").replace("4040", str(a.http_port))
     steps = []
     with subprocess.Popen([sys.executable, "-c", loop], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
         assert program.stdout and program.stderr

@@ -291,7 +291,7 @@ def test_a_killed_gavelctl_leaves_its_command(pods, folder, process):
 
 def test_store_away_and_emptied(redis, relay, start, folder):
     """With the permissions from the manual."""
-    command = re.search(r"^    (ACL SETUSER gavel .*)$", text_of("deploy/stores.md"), re.M).group(1)
+    command = re.search(r"^    (ACL SETUSER gavel .*)$", text_of("deploy/docs/stores/redis.md"), re.M).group(1)
     redis.cli(*command.replace(">PASSWORD", ">" + SECRET).split())
     a, b = [start(name, "--ttl", "1s", store=relay.url, env=as_user()) for name in NAMES[:2]]
     begun, _ = start_hanging(a, folder)

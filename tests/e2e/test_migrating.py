@@ -1,4 +1,4 @@
-"""The procedures of deploy/migrating.md, with its commands, under continuous work. The cases that leave a step out
+"""The manual's migrations, with its commands, under continuous work. The cases that leave a step out
 show that the step is needed, and that the journal notices."""
 
 import base64
@@ -24,13 +24,14 @@ from kit.locker import Locker
 from kit.pg_wire import PgWire
 from kit.pgpool import Pgpool
 from kit.postgres_server import psql_program, standby_of
-from kit.readme import commands, text_of
+from kit.readme import commands, guides, text_of
 from kit.redis_cluster import RedisCluster
 from kit.redis_server import Redis
 from kit.sentinel import SentinelSetup
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, clean_env, run
 
 long = pytest.mark.long
+PAGES = guides("from-a-lock-library", "change-the-store", "remove-the-data")
 AT_ONCE = ("--mode", "efficiency")  # gavel's own wait on a new store would hide a missing step
 KINDS = ("leader", "lock", "job")
 TTL_S = 3
@@ -57,14 +58,14 @@ class Site:
 
     def follow(self, words: str, lines: slice = slice(None)) -> None:
         """Runs the page's block that has these words."""
-        (block,) = [text for _, text in commands("deploy/migrating.md") if words in text]
+        (block,) = [text for _, text in commands(*PAGES) if words in text]
         for shell in self.shells_for(words):
             script = "\n".join([shell, "NS=shop NAME=billing", *block.splitlines()[lines]])
             subprocess.run(["bash", "-euc", script], env=clean_env(), check=True, timeout=60)
 
 
 def add_redis_user(server: Redis, name: str) -> None:
-    (rights,) = re.findall("ACL SETUSER gavel on (.*)", text_of("deploy/stores.md"))
+    (rights,) = re.findall("ACL SETUSER gavel on (.*)", text_of("deploy/docs/stores/redis.md"))
     server.cli("ACL", "SETUSER", name, "on", *rights.split())
 
 
@@ -368,7 +369,7 @@ def cut_off(site: Site, replicas: list[Replica], without: str) -> None:
 
 
 def running_jobs(site: Site) -> str:
-    (command,) = re.findall("`gavel (jobs --store .*?)`", text_of("deploy/migrating.md"))
+    (command,) = re.findall("`gavel (jobs --store .*?)`", text_of(*PAGES))
     values = {"OLD_URL": site.admin_url, "NS": site.namespace, "NAME": "billing"}
     return str(run(GAVEL, *(values.get(word, word) for word in command.split())).stdout)
 

@@ -1,4 +1,4 @@
-"""gavel_guard of guards/postgres.sql, and the SQL that deploy/fencing.md shows for it."""
+"""gavel_guard of guards/postgres.sql, and the SQL that the manual shows for it."""
 
 import contextlib
 import itertools
@@ -17,13 +17,12 @@ from kit.clock import wait_until
 from kit.daemon import TOOLS
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres, make_cluster, psql_program
-from kit.readme import block_with, blocks_in, text_of
+from kit.readme import FENCING, block_with, blocks_in, text_of
 from kit.violation import in_time
 
 pytestmark = pytest.mark.quick
 
 GUARD = text_of("sidecar/clients/guards/postgres.sql")
-PAGE = "deploy/fencing.md"
 OLD = 1_798_459_200_000
 NEW = OLD + 1
 WRITE = "INSERT INTO charge (token) VALUES (1)"
@@ -96,7 +95,7 @@ def connect(server: Postgres, closing: Closing) -> Connect:
 def run_from_page(server: Postgres, words: str, **variables: int) -> None:
     options = [f"--set={name}={value}" for name, value in variables.items()]
     subprocess.run([psql_program(), "-Xq", "--set=ON_ERROR_STOP=1", *options, server.url],
-                   input=block_with(words, PAGE), text=True, check=True, timeout=30)
+                   input=block_with(words, *FENCING), text=True, check=True, timeout=30)
 
 
 def test_both_calls_refuse_lower_tokens_on_the_same_row(connect: Connect) -> None:
@@ -240,20 +239,21 @@ def test_a_stranger_s_advisory_lock_does_not_stall_the_guard(connect: Connect, k
 
 
 def add_the_trigger(server: Postgres, condition: str = "") -> None:
-    lines = block_with("EXECUTE FUNCTION", PAGE).replace("EXECUTE", f"{condition} EXECUTE")
+    lines = block_with("EXECUTE FUNCTION", *FENCING).replace("EXECUTE", f"{condition} EXECUTE")
     server.sql(f"DROP TABLE charge; {lines}", role="app")
 
 
 def test_the_installation_ends_with_the_refusals_on_the_page(connect: Connect, server: Postgres) -> None:
     add_the_trigger(server)
-    done = subprocess.run([psql_program(), "-X", server.url], input=block_with("BEGIN; CALL", PAGE),
+    done = subprocess.run([psql_program(), "-X", server.url], input=block_with("BEGIN; CALL", *FENCING),
                           capture_output=True, text=True, timeout=30)
-    assert re.findall("ERROR:.*", done.stderr) == block_with("ERROR:  stale", PAGE).splitlines()
+    assert re.findall("ERROR:.*", done.stderr) == block_with("ERROR:  stale", *FENCING).splitlines()
     assert connect().begin(guard(OLD)).ask("SELECT string_agg(token::text, ' ') FROM charge") == "2"
 
 
 def test_the_trigger_of_the_guide_for_kubernetes(connect: Connect, server: Postgres) -> None:
-    (block,) = [block for block in blocks_in(text_of("deploy/kubernetes/README.md")) if "TRIGGER" in block.text]
+    (block,) = [block for block in blocks_in(text_of("deploy/docs/guides/test-a-failure.md"))
+                if "TRIGGER" in block.text]
     env = {"DATABASE_URL": server.url, "PATH": f"{os.path.dirname(psql_program())}:{os.environ['PATH']}"}
     printed = subprocess.check_output(["sh", "-ec", block.text], env=env, text=True, timeout=30)
     assert printed == block.output
@@ -276,7 +276,7 @@ def test_the_trigger(connect: Connect, server: Postgres) -> None:
 
 
 def test_the_second_trigger_for_truncate(connect: Connect, server: Postgres) -> None:
-    ((event, level),) = re.findall(r"`(BEFORE \w+)` and\s+`(FOR EACH \w+)`", text_of(PAGE))
+    ((event, level),) = re.findall(r"`(BEFORE \w+)` and\s+`(FOR EACH \w+)`", text_of(*FENCING))
     client = connect()
     client.commit(f"CREATE TRIGGER second {event} ON charge {level} EXECUTE FUNCTION gavel_require_guard()")
     client.assert_refused("25000 TRUNCATE", "TRUNCATE charge")
@@ -284,7 +284,7 @@ def test_the_second_trigger_for_truncate(connect: Connect, server: Postgres) -> 
 
 
 def test_the_trigger_for_one_login(connect: Connect, server: Postgres) -> None:
-    (condition,) = re.findall("`(WHEN .*?)`", text_of(PAGE))
+    (condition,) = re.findall("`(WHEN .*?)`", text_of(*FENCING))
     add_the_trigger(server, condition.replace("billing", "app"))
     connect("super").commit(WRITE)
     connect().assert_refused("25000", WRITE)

@@ -6,7 +6,7 @@ in a copy of the source, without the test tools. `long` takes hours as printed, 
 of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `kubernetes`
 (deploy/test_kubernetes.py) and `cluster` (deploy/test_guide.py and test_lease.py). test_recipes.py runs `recipe`.
 test_frameworks.py and test_shutdown.py run `framework`. `install` needs a machine of its own (deploy/test_machines.py).
-test_migrating.py runs `migration`.
+test_migrating.py runs `migration`. deploy/test_machines.py and deploy/test_tutorial.py run `tutorial`.
 """
 
 import os
@@ -15,20 +15,24 @@ import re
 import shutil
 import subprocess
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
 from kit.netns import can_mount_privately
 from kit.ports import free_port
-from kit.readme import PAGES, README, ROOT, as_one_script, assert_each_prints, blocks_in, commands, sections_of, text_of
+from kit.readme import (INSTALL_PAGE, PAGES, README, ROOT, as_one_script, assert_each_prints, commands, first_use,
+                        sections_of, text_of)
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
 KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework",
-         "migration"}
+         "migration", "tutorial"}
 INTERNALS = ["sidecar/glossary.md"] + [str(path.relative_to(ROOT)) for path in Path(ROOT, "sidecar").rglob("README.md")
                                        if not path.is_relative_to(Path(ROOT, "sidecar/clients"))]
-# What the README has started by the time a reader opens another page.
+LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
+GENERATED = {"/bench.md", "/build/bench/results/bench.md"}
+# What the page on installing has started by the time a reader opens another page.
 STARTED = """gavel run --store "local:$HOME/gavel-demo" --election billing --mode efficiency \\
     --http localhost:4040 --health :4041 &
 gavelctl wait --for leader --timeout 10s
@@ -39,27 +43,65 @@ def test_every_block_is_marked():
     assert {kind for kind, _ in commands()} == KINDS
 
 
-def test_every_link_leads_somewhere():
-    for page in (*PAGES, *INTERNALS, "sidecar/clients/README.md", "deploy/migrate-leader-elector.md",
-                 "deploy/helm/README.md", ".github/CONTRIBUTING.md", "tests/search/README.md"):
-        for target, anchor in re.findall(r"\]\(([^)#:]*)(?:#([^)]*))?\)", text_of(page)):
-            path = os.path.normpath(os.path.join(os.path.dirname(page), target)) if target else page
-            assert os.path.exists(os.path.join(ROOT, path)), f"{page}: {target}"
-            if anchor:
-                headings = re.findall(r"^#+ (.*)$", text_of(path), re.MULTILINE)
-                anchors = {re.sub(r"[^\w -]", "", h.lower()).replace(" ", "-") for h in headings}
-                assert anchor in anchors, f"{page}: {target}#{anchor}"
+def tracked_files() -> list[str]:
+    return subprocess.run(["git", "ls-files"], cwd=ROOT, check=True, capture_output=True, text=True).stdout.splitlines()
 
 
-@pytest.mark.parametrize("page", ["deploy/recipes.md", "deploy/frameworks.md", "deploy/troubleshooting.md",
-                                  "deploy/migrating.md", "deploy/fencing.md"])
-def test_a_page_lists_its_sections(page: str) -> None:
+def anchor_of(heading: str) -> str:
+    """As GitHub makes it."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def anchors_of(page: str) -> set[str]:
+    prose = re.sub(r"^```.*?^```", "", text_of(page), flags=re.DOTALL | re.MULTILINE)
+    return {anchor_of(heading) for heading in re.findall(r"^#+ (.*)$", prose, re.MULTILINE)}
+
+
+def dead_links(page: str) -> Iterator[str]:
+    for target, anchor in LINK.findall(text_of(page)):
+        path = os.path.normpath(os.path.join(os.path.dirname(page), target)) if target else page
+        if not os.path.exists(os.path.join(ROOT, path)) or anchor and anchor not in anchors_of(path):
+            yield f"{target}#{anchor}"
+
+
+def dead_mentions(file: str, pages: list[str]) -> Iterator[str]:
+    """Outside a link, the end of a page's path is enough. A heading is quoted before it, and so is an alert's name."""
+    text = LINK.sub("", Path(ROOT, file).read_text(errors="replace"))
+    text = re.sub(r'"\n\s*"', "", text).replace('\\"', '"')  # strings in C
+    text = re.sub(r"\n\s*(?:#|\*|--|//)? *", " ", text)
+    mention = r'(?:(?:"([^"]+)"|\b(Gavel[A-Z]\w+)) (?:in|of) `?)?(?<![\w./-])([\w./-]*\w\.md)\b(?:#([\w-]+))?'
+    for heading, alert, name, anchor in re.findall(mention, text):
+        end = "/" + re.sub(r"^.*(?:\.\./|doc/gavel/)", "", name).lstrip("/")
+        anchor = anchor or anchor_of(heading or alert)
+        if end not in GENERATED and not any(f"/{page}".endswith(end) and (not anchor or anchor in anchors_of(page))
+                                            for page in pages):
+            yield f"{name}#{anchor}"
+
+
+def test_no_file_names_a_page_or_a_heading_that_is_gone() -> None:
+    files = tracked_files()
+    pages = [file for file in files if file.endswith(".md")]
+    dead = [f"{page}: {link}" for page in pages for link in dead_links(page)]
+    for file in files:
+        if Path(ROOT, file).is_file() and b".md" in Path(ROOT, file).read_bytes():
+            dead += [f"{file}: {name}" for name in dead_mentions(file, pages)]
+    assert not dead, "\n".join(dead)
+
+
+def test_tutorials_and_guides_are_short() -> None:
+    """The aim is at most 900 words, with the code. Split a longer page, or move its rare cases to the reference."""
+    words = {page: len(text_of(page).split()) for page in PAGES if re.match("deploy/docs/(start|guides)/", page)}
+    assert words and {page: count for page, count in words.items() if count > 1000} == {}
+
+
+def test_troubleshooting_lists_its_sections() -> None:
+    page = "deploy/docs/troubleshooting.md"
     assert re.findall(r"^- \[(.*)\]\(#", text_of(page), re.MULTILINE) == list(sections_of(page))
 
 
-def test_the_front_page_links_to_every_guide() -> None:
-    guides = {str(path.relative_to(f"{ROOT}/deploy")) for path in Path(ROOT, "deploy").rglob("*.md")}
-    assert guides - set(re.findall(r"\]\(([^)#]*)", text_of("deploy/README.md"))) == {"README.md"}
+def test_the_index_links_to_every_page() -> None:
+    linked = {os.path.normpath(f"deploy/docs/{target}") for target, _ in LINK.findall(text_of("deploy/docs/README.md"))}
+    assert {page for page in PAGES if page.startswith("deploy/docs/")} - linked == {"deploy/docs/README.md"}
 
 
 def test_no_guide_calls_a_program_in_the_build_folder() -> None:
@@ -73,14 +115,15 @@ def test_troubleshooting_quotes_real_messages() -> None:
     for name, words in re.findall(r'#define (\w+) (".*")', text_of("sidecar/base/released.h")):
         source = source.replace(name, words)
     source = re.sub(r'"\s+"', "", source).replace("%zu process%s", "N processes")
-    rows = [line for line in text_of("deploy/troubleshooting.md").splitlines() if line.startswith("| ")]
+    pages = text_of("deploy/docs/troubleshooting.md", "deploy/docs/troubleshooting-commands.md")
+    rows = [line for line in pages.splitlines() if line.startswith("| ")]
     quoted = re.findall(r'"(.*?)"', "\n".join(rows))
     assert len(quoted) > 10 and [text for text in quoted if text not in source] == []
 
 
 def test_the_source_guide_names_what_exists():
     text = "".join(text_of(page) for page in INTERNALS)
-    files = subprocess.run(["git", "ls-files"], cwd=ROOT, check=True, capture_output=True, text=True).stdout.split()
+    files = tracked_files()
     for path in re.findall(r"`(?:\.\./)?([\w/]+\.(?:c|h|lua|py|md|pml))`", text):
         assert any(f"/{name}".endswith(f"/{path}") for name in files), path
     source = subprocess.run(["git", "grep", "-hE", r"^[a-z].*\(", "--", "sidecar"], cwd=ROOT, check=True,
@@ -206,7 +249,7 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
         return done.stdout
     shell("git init -q && git add -A")
     before = shell("git status --porcelain")
-    blocks = [block for block in blocks_in(text_of("README.md")) if block.kind not in ("self", "install")]
+    blocks = [block for block in first_use() if block.kind != "install"]
     assert_each_prints(blocks, shell(as_one_script(blocks).replace(":4040", f":{http}")))
     assert shell("git status --porcelain") == before
 
@@ -237,8 +280,10 @@ def test_a_plain_build_needs_no_test_tools(folder):
 
 @pytest.mark.parametrize("page", [p for p in PAGES[1:] if any(k == "run" for k, _ in commands(p))])
 def test_commands_one_after_the_other(folder, redis, page):
-    text = "\n".join(t for k, t in commands(page) if k == "run")
-    text = STARTED + text
+    blocks = [t for k, t in commands(page) if k == "run"]
+    if page == INSTALL_PAGE:
+        del blocks[0]  # STARTED stands for it, and test_an_ordinary_user_follows_the_readme runs it
+    text = STARTED + "\n".join(blocks)
     http, health = free_port(), free_port()
     text = re.sub(r"\b4040\b", str(http), text)
     text = re.sub(r"\b4041\b", str(health), text)

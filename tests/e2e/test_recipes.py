@@ -1,4 +1,4 @@
-"""Runs the text of deploy/recipes.md on several pretended hosts, and checks what the page says will happen."""
+"""Runs the guides' recipes on several pretended hosts, and checks what each guide says will happen."""
 
 import contextlib
 import http.client
@@ -14,15 +14,12 @@ import pytest
 from e2e.hosts import STORE, Hosts, Shell
 from e2e.replicas import Closing
 from kit.ports import free_port
-from kit.readme import ROOT, Block, assert_prints, block_with, blocks_in, sections_of, text_of
+from kit.readme import ROOT, Block, assert_prints, block_with, blocks_in, guides, text_of
 from kit.redis_server import Redis
 
-PAGE = text_of("deploy/recipes.md")
-SECTIONS = sections_of("deploy/recipes.md")
 
-
-def recipe(title: str) -> list[Block]:
-    return blocks_in(SECTIONS[title])
+def recipe(name: str) -> list[Block]:
+    return [block for block in blocks_in(text_of(*guides(name))) if block.kind == "recipe"]
 
 
 @pytest.fixture
@@ -31,7 +28,7 @@ def hosts(folder: str, redis: Redis, closing: Closing) -> Hosts:
 
 
 def test_the_connection_test_and_the_three_lines_of_the_readme(hosts: Hosts) -> None:
-    (status,) = re.findall(r"`(gavel status .*?)`", PAGE)
+    (status,) = re.findall(r"`(gavel status .*?)`", text_of(*guides("single-worker")))
     assert hosts.run(status.replace("URL", STORE))
     assert hosts.start("laptop", status.replace("URL", f"redis://127.0.0.1:{free_port()}")).status() != 0
 
@@ -44,21 +41,21 @@ def test_the_connection_test_and_the_three_lines_of_the_readme(hosts: Hosts) -> 
         assert [event for event, *_ in hosts.events()] == ["start", "stop"] * runs
     hosts.start("host-a", f"unset GAVEL_IDENTITY; {election}")
     hosts.wait_for("start host-a")
-    _, members = recipe("A single worker")
+    _, members = recipe("single-worker")
     hosts.wait(lambda: f"{socket.gethostname()}-exec" in hosts.run(members.text))
 
 
 def test_a_single_worker_with_maintenance_a_crash_and_its_history(hosts: Hosts) -> None:
     """A leader that has skipped its first wait marks no release as clean, so this needs the default mode."""
-    worker, members = recipe("A single worker")
+    worker, members = recipe("single-worker")
     first = hosts.start("host-a", worker.text, GAVEL_IDENTITY="host-a-exec", GAVEL_MODE="correctness")
     hosts.wait_for("start host-a")
     hosts.start("host-b", worker.text, GAVEL_IDENTITY="host-b-exec", GAVEL_MODE="correctness")
     hosts.wait_prints(members)
     assert hosts.story() == ["start host-a"]
 
-    (history,) = recipe("Why did leadership move?")
-    for block, leader, changes in zip(recipe("Maintenance"), ("host-b", "host-a"), (2, 3), strict=True):
+    *maintenance, history = recipe("move-leadership")
+    for block, leader, changes in zip(maintenance, ("host-b", "host-a"), (2, 3), strict=True):
         assert_prints(block.output, hosts.run(block.text))
         hosts.wait_for(f"start {leader}")
         hosts.wait(lambda: hosts.run(history.text).count(" UTC ") == changes)
@@ -125,8 +122,8 @@ def test_the_loop_of_the_readme_works_only_after_a_fresh_yes(hosts: Hosts) -> No
 
 
 def test_forwarding_to_the_leader(hosts: Hosts) -> None:
-    (sidecar,) = recipe("Forwarding to the leader")
-    (program,) = re.findall(r"```python\n(.*?)```", SECTIONS["Forwarding to the leader"], re.DOTALL)
+    (sidecar,) = recipe("forward-to-the-leader")
+    (program,) = re.findall(r"```python\n(.*?)```", text_of(*guides("forward-to-the-leader")), re.DOTALL)
 
     def start(host: str, port: int, http: str) -> Shell:
         hosts.start(host, sidecar.text.replace("8080", str(port)), GAVEL_HTTP=http)
@@ -145,7 +142,7 @@ def test_forwarding_to_the_leader(hosts: Hosts) -> None:
 
 
 def test_migrations_at_start_up(hosts: Hosts) -> None:
-    (line,) = recipe("Migrations at start-up")
+    (line,) = recipe("migrate-at-start-up")
     names = ("host-a", "host-b", "host-c")
     assert [shell.status() for shell in [hosts.start(host, line.text) for host in names]] == [0, 0, 0]
     assert [event for event, _ in hosts.events("start", "stop")] == ["start", "stop"] * 3
@@ -157,7 +154,7 @@ def test_migrations_at_start_up(hosts: Hosts) -> None:
 
 
 def test_partitions(hosts: Hosts) -> None:
-    (script,) = recipe("Partitions")
+    (script,) = recipe("share-partitions")
 
     def consumers() -> list[str]:
         running: dict[str, str] = {}
@@ -176,7 +173,7 @@ def test_partitions(hosts: Hosts) -> None:
 
 
 def test_a_rate_limited_api(hosts: Hosts) -> None:
-    at_a_time, per_second = recipe("A rate-limited API")
+    at_a_time, per_second = recipe("limit-api-calls")
     (hosts.folder / "slow").touch()
     callers = [hosts.start(f"host-{n}", at_a_time.text) for n in range(4)]
     hosts.wait(lambda: len(hosts.events()) >= 3)
@@ -194,7 +191,7 @@ def test_a_rate_limited_api(hosts: Hosts) -> None:
 
 
 def test_a_preferred_site(hosts: Hosts) -> None:
-    main, other = recipe("A preferred site")
+    main, other = recipe("prefer-a-replica")
     hosts.start("other", other.text.replace("5m", "1s"))
     hosts.wait_for("start other")
     site = hosts.start("main", main.text)

@@ -54,7 +54,7 @@ def test_minimal_permissions(redis, start_with, timely):
 
 def test_permissions_from_the_manual(redis, start):
     """Redis denies nothing, the server's identity is known, and releases are announced."""
-    command = re.search(r"^    (ACL SETUSER gavel .*)$", text_of("deploy/stores.md"), re.M).group(1)
+    command = re.search(r"^    (ACL SETUSER gavel .*)$", text_of("deploy/docs/stores/redis.md"), re.M).group(1)
     redis.cli(*command.replace(">PASSWORD", ">" + SECRET).split())
     a = start("pod-a", *QUICK, "--drain", "none", env=as_user())
     a.wait_leader()

@@ -51,7 +51,7 @@ def is_open(server: Redis) -> bool:
 
 def test_commands_with_tls_and_the_documented_rights(folder: str, closing: Closing, start: Start) -> None:
     store = closing(FiveNodes(folder, tls=True))
-    [rights] = re.findall(r"ACL SETUSER gavel on .*", text_of("deploy/stores.md"))
+    [rights] = re.findall(r"ACL SETUSER gavel on .*", text_of("deploy/docs/stores/redis.md"))
     for server in store.servers:
         server.cli(*rights.split())
     route = store.route(direct=True)

@@ -88,7 +88,7 @@ def begin(**_):
 """}
 PYTHON = f"{sys.executable} -S worker.py"
 RECORD = f"{sys.executable} -S recorder.py"
-# Words by which each program's command is found in frameworks.md.
+# Words by which each program's command is found in the manual.
 PROGRAMS = {"sh": "", "npm": "-- npm start", "celery": "-- celery -A tasks worker", "gunicorn": "-- gunicorn"}
 SETTINGS = ("C_FORCE_ROOT=1", "GUNICORN_CMD_ARGS=--bind=unix:http", "npm_config_cache=cache",
             "npm_config_update_notifier=false")

@@ -234,7 +234,7 @@ def test_each_alert_has_a_case() -> None:
 def test_the_manual_explains_each_code() -> None:
     source = Path(ROOT, "sidecar/publish/findings.c").read_text()
     found = set(re.findall(r'"([a-z]+(?:-[a-z]+)*)",\s', source))
-    manual = Path(ROOT, "deploy/operations.md").read_text().split("## The verdict")[1].split("\n## ")[0]
+    manual = Path(ROOT, "deploy/docs/reference/states.md").read_text().split("## The verdict")[1].split("\n## ")[0]
     assert {code for _, _, code in ALERTS.values()} <= found <= set(re.findall("`(.+?)`", manual))
 
 

@@ -180,7 +180,8 @@ def test_the_loop_of_the_manual_finishes_its_piece(crew: Crew) -> None:
     pod = crew.add("a")
     token = wait_leads(pod)
     other = crew.add("other")
-    code = block_with("?work=", "deploy/members.md").replace("4040", str(pod.http_port)).replace("sleep(20)", "input()")
+    code = block_with("?work=", "deploy/docs/guides/long-work.md")
+    code = code.replace("4040", str(pod.http_port)).replace("sleep(20)", "input()")
     with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                           text=True) as app:
         try:

@@ -5,20 +5,26 @@ from __future__ import annotations
 import os
 import re
 import shlex
+from pathlib import Path
 from typing import NamedTuple
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 README = os.path.join(ROOT, "README.md")
-PAGES = ("README.md", "deploy/install.md", "deploy/stores.md", "deploy/jobs.md", "deploy/operations.md",
-         "sidecar/api.md", "tests/README.md", "deploy/kubernetes/README.md", "deploy/kubernetes/advanced.md",
-         "deploy/members.md", "deploy/locks.md", "deploy/recipes.md", "tests/bench/README.md", "deploy/README.md",
-         "deploy/frameworks.md", "deploy/troubleshooting.md", "deploy/upgrading.md", "deploy/migrating.md",
-         "deploy/fencing.md")
+INSTALL_PAGE = "deploy/docs/guides/install.md"
+PAGES = ("README.md", *sorted(str(page.relative_to(ROOT)) for page in Path(ROOT, "deploy/docs").rglob("*.md")),
+         "tests/README.md", "tests/bench/README.md")
 
 
-def text_of(page: str) -> str:
-    with open(os.path.join(ROOT, page), encoding="utf-8") as f:
-        return f.read()
+def guides(*names: str) -> tuple[str, ...]:
+    return tuple(f"deploy/docs/guides/{name}.md" for name in names)
+
+
+FENCING = (*guides("guard-postgres", "guard-in-your-code", "guard-mysql", "guard-other-data", "guard-jobs-and-locks",
+                   "repair-a-fence"), "deploy/docs/reference/guards.md")
+
+
+def text_of(*pages: str) -> str:
+    return "".join(Path(ROOT, page).read_text(encoding="utf-8") for page in pages)
 
 
 def commands(*pages: str) -> list[tuple[str, str]]:
@@ -44,6 +50,12 @@ def blocks_in(text: str) -> list[Block]:
     return [Block(*found) for found in re.findall(pattern, text, re.DOTALL)]
 
 
+def first_use() -> list[Block]:
+    """The README's demonstration, and then the installation and the first sidecar."""
+    demonstration = [block for block in blocks_in(text_of("README.md")) if block.kind != "self"]
+    return demonstration + blocks_in(text_of(INSTALL_PAGE))[:2]
+
+
 def sections_of(page: str) -> dict[str, str]:
     """The text under each heading of the second level."""
     return dict(re.findall(r"^## (.*?)\n(.*?)(?=^## |\Z)", text_of(page), re.DOTALL | re.MULTILINE))
@@ -51,14 +63,14 @@ def sections_of(page: str) -> dict[str, str]:
 
 def block_with(words: str, *pages: str) -> str:
     """The only fenced block on these pages that contains these words, in any language."""
-    blocks = re.findall(r"^```\w+\n(.*?)^```", "".join(map(text_of, pages)), re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"^```\w+\n(.*?)^```", text_of(*pages), re.DOTALL | re.MULTILINE)
     (text,) = [block for block in blocks if words in block]
     return str(text)
 
 
 def framework(words: str) -> str:
-    """The block of commands in frameworks.md that contains these words."""
-    (text,) = [text for _, text in commands("deploy/frameworks.md") if words in text]
+    """The block with the mark `framework` that contains these words."""
+    (text,) = [text for kind, text in commands() if kind == "framework" and words in text]
     return text
 
 
@@ -98,7 +110,7 @@ def assert_each_prints(blocks: list[Block], printed: str) -> None:
 
 def sql(mark: str) -> str:
     """The SQL statement with that mark."""
-    text = "".join(map(text_of, PAGES))
+    text = text_of(*PAGES)
     found = re.findall(rf"<!-- sql: {mark} -->\n```sql\n(.*?)```", text, re.DOTALL)
     assert len(found) == 1, mark
     return found[0]

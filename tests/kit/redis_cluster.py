@@ -12,7 +12,7 @@ from kit.violation import TooSlow
 
 SLOTS = 16384
 PATIENCE_S = 60
-# As in deploy/stores.md.
+# As in deploy/docs/stores/redis.md.
 RIGHTS = ("~gavel:* &gavel:* +eval +evalsha +get +set +del +pttl +pexpire +pexpireat +hmget +hset +hdel +hscan +time "
           "+info +role +select +publish +subscribe +wait +cluster|slots +asking").split()
 LOGIN = {"GAVEL_STORE_USER": "gavel", "GAVEL_STORE_PASSWORD": "pw"}

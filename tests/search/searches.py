@@ -65,7 +65,7 @@ WALKS = safe(
     f"redlock {MANY} step=1 app=1 grid=3 silent",
 )
 
-# Each drops one of the README's conditions for "never two leaders".
+# Each drops one of the conditions for "never two leaders" in deploy/docs/reference/promises.md.
 CONDITIONS = [
     two_leaders("A replica uses --mode efficiency", "redis efficiency delete=1"),
     two_leaders("The replicas use different stores, or two masters", "redis alias=1"),

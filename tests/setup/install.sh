@@ -82,7 +82,7 @@ need_long() {
     need_module rq python3-rq
 }
 
-# For the examples in deploy/frameworks.md, and for real workers under exec.
+# For the manual's examples with frameworks, and for real workers under exec.
 need_frameworks() {
     need_command alembic alembic
     need_command ruby ruby
@@ -93,7 +93,7 @@ need_frameworks() {
     need_module psycopg2 python3-psycopg2
 }
 
-# For the examples in deploy/fencing.md.
+# For the manual's examples with guards.
 need_drivers() {
     need_module django python3-django
     need_module sqlalchemy python3-sqlalchemy
