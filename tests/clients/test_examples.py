@@ -78,7 +78,8 @@ def c(folder):
     warnings = ["cc", "-Wall", "-Wextra", "-Werror"]
     insert_fault(target + "/example.c")
     build("c", [*warnings, target + "/example.c", "-o", target + "/program", *flags])
-    files = re.search(r"take `(\S+)`, `(\S+)`, `(\S+)` and `(\S+)` from the folder `c`", read("README.md"))
+    files = re.search(r"take `(\S+)`, `(\S+)`, `(\S+)` and `(\S+)` from the folder `c`",
+                      " ".join(read("README.md").split()))
     os.mkdir(target + "/copied")
     for name in (*files.groups(), "example_check.c"):
         shutil.copy(f"{target}/{name}", target + "/copied")

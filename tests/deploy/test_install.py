@@ -50,7 +50,7 @@ def test_installed_files(destination):
         assert name in files, name
     assert [f for f in files if f.endswith("libgavel_page.a")]
     assert not [f for f in files if f.startswith("/") or "test" in os.path.basename(f)
-                and f != "share/gavel/monitoring/alerts_test.yaml"]
+                and f != "share/gavel/monitoring/alerts_test.yaml" and "/docs/guides/" not in f]
 
 
 @pytest.mark.parametrize("prefix", ["/opt/gavel", "relative"])

@@ -15,8 +15,8 @@ import pytest
 
 from deploy.machine import Machine, exclusive, output, skip_reason
 from kit.clock import boottime_ns, wait_until
-from kit.readme import (INSTALL_PAGE, ROOT, Block, as_one_script, assert_each_prints, block_with, commands, first_use,
-                        text_of)
+from kit.readme import (INSTALL_PAGE, ROOT, Block, as_one_script, assert_each_prints, assert_prints, block_with,
+                        blocks_in, commands, first_use, text_of)
 from kit.sampler import Sampler
 
 RELEASED = "2ae616d"  # version 0.1.0
@@ -138,6 +138,34 @@ def test_install_use_upgrade_and_remove_the_package(machine: Machine) -> None:
     machine.sh("systemctl start gavel@billing")
     assert wait_for_token(machine) > token
     assert machine.sh(job, "app") == ""  # the record of its run was kept
+
+
+@on_debian_12
+def test_the_tutorial_for_hosts(machine: Machine) -> None:
+    """The machine is host-a, and has the Redis. A second sidecar and application on it stand for host-b."""
+    machine.download("sudo", "python3")
+    machine.sh(f"""{INSTALL} sudo redis-server && systemctl start redis-server
+        hostname host-a && echo 127.0.0.1 host-a redis.example.com >>/etc/hosts
+        echo 'app ALL=NOPASSWD: ALL' >/etc/sudoers.d/app && cp {PACKAGE} ~app""")
+
+    def follow(block: Block) -> None:
+        script = block.text.replace("sh deploy/debian/package.sh", f"echo {os.path.basename(PACKAGE)}")
+        printed = machine.sh(script, "app")
+        if block.output:
+            assert_prints(block.output, printed)
+    blocks = blocks_in(text_of("deploy/docs/start/hosts.md"))
+    first_check = next(at for at, block in enumerate(blocks) if block.output)
+    for block in blocks[:first_check]:
+        follow(block)
+    wait_until(lambda: re.search('"state":"(pending|leader)"', machine.sh("gavelctl status --json || :")), 60,
+               "host-a has the lease")
+    machine.sh("""systemd-run -p EnvironmentFile=/etc/gavel/billing.env -p RuntimeDirectory=host-b \\
+            gavel run --identity host-b --http localhost:4042 --health off
+        sed s/4040/4042/ /usr/share/gavel/clients/python/example_http.py >/srv/host-b.py
+        systemd-run python3 /srv/host-b.py""")
+    for block in blocks[first_check:]:
+        follow(block)
+    assert machine.sh("systemctl is-active gavel@billing || :") == "inactive"
 
 
 @on_debian_12
