@@ -42,7 +42,7 @@ static const char *const group_headings[CLI_GROUP_END] = {
 static const char sidecar_introduction[] =
     "gavel elects one leader among the replicas of an application, through a store\n"
     "such as Redis or PostgreSQL. Start it beside each replica:\n"
-    "    gavel run --store redis://redis.internal --election billing\n"
+    "    gavel run --store URL --election NAME\n"
     "The application then asks before it works. The leader gets 200, the others 503:\n"
     "    curl localhost:4040/v1/leader\n";
 

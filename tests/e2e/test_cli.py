@@ -160,8 +160,6 @@ def test_help_shows_the_first_use_and_groups_the_commands(program: str, groups: 
     assert len(rows) == groups
     for command in re.findall(r"^  (\w+)", "".join(rows), re.MULTILINE):
         assert run(program, command, "--help").stdout.startswith(f"usage: {os.path.basename(program)} {command} ")
-    for example in re.findall(r"^    gavel run (.*)", introduction, re.MULTILINE):
-        assert run(GAVEL, "config", *example.split()).returncode == 0
 
 
 def test_options_without_a_command(folder):
