@@ -6,6 +6,7 @@
 #include <stdint.h>
 
 #define GRACES_MAX 2
+#define DEFER_TTLS_MAX 3
 
 /*
  * What the members want of a candidate. It only delays an acquire or starts an ordinary step down,
@@ -18,8 +19,9 @@ struct election_advice {
     bool needed;          /* we led last, and our work would suffer if another member took over */
     unsigned char graces; /* how long a free lock is left to others, see election_grace_ns() */
     enum election_reason reason; /* for the step down */
-    uint64_t step_down_token;    /* end the grant that has this token; 0: none */
-    int64_t look_ns;             /* when this grows, a follower reads the lock soon */
+    int64_t defer_ns;         /* a free lock is left for at least so long, up to the limit above */
+    uint64_t step_down_token; /* end the grant that has this token; 0: none */
+    int64_t look_ns;          /* when this grows, a follower reads the lock soon */
 };
 
 #endif

@@ -31,14 +31,15 @@ int64_t turn_ns(const struct election *election, int64_t now_ns) {
     if (turn_uses_notes(election) && !skips_courtesy(election)) {
         open_ns = notes_courtesy_end_ns(&election->notes, ttl_ns, election_wait_ns(election));
     }
-    if (graces == 0) {
+    int64_t defer_ns = min_i64(election->advice.defer_ns, DEFER_TTLS_MAX * ttl_ns);
+    if (graces == 0 && defer_ns == 0) {
         return open_ns;
     }
     int64_t vacant_since_ns = max_i64(election->vacant_since_ns, open_ns);
     if (vacant_since_ns == NEVER_NS) {
         return NEVER_NS;
     }
-    return vacant_since_ns + graces * election_grace_ns(election->config);
+    return vacant_since_ns + max_i64(graces * election_grace_ns(election->config), defer_ns);
 }
 
 /* While the store stalls, better members can't take the lock either. So a request that was held up

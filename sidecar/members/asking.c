@@ -58,12 +58,13 @@ static void check_port(struct group *group) {
 }
 
 void asking_note_ask(struct group *group, bool open) {
+    bool first = group->asking.last_ns == 0;
     group->asking.open = open;
     extend_series(group);
     check_port(group);
     bool turns_asked = !group->self.asked && has_enough_asks(group);
     bool turns_steady = group->self.asked_briefly && asks_steadily(group);
-    if (turns_asked || turns_steady) {
+    if (first || turns_asked || turns_steady) {
         group_wake_at(group, group->now.boot_ns);
     }
 }

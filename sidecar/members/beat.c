@@ -3,6 +3,7 @@
 #include "base/minmax.h"
 #include "base/text.h"
 #include "members/steady.h"
+#include "members/unstarted.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -53,9 +54,13 @@ void beat_lock_took(struct group *group, int64_t took_ns) {
     }
 }
 
+/* The members don't all beat at once. The last holder goes first, because others may wait for it.
+ */
 void beat_lock_recovered(struct group *group) {
     if (group->beat.failures > 0) {
-        int64_t at_ns = group->now.boot_ns + group_jitter_ns(group, beat_interval_ns(group));
+        bool held_last = group->candidacies[group->config.home].holder == group->hash;
+        int64_t range_ns = held_last ? group_ttl_ns(group) / 20 : beat_interval_ns(group);
+        int64_t at_ns = group->now.boot_ns + group_jitter_ns(group, range_ns);
         group->beat.retry_ns = min_i64(group->beat.retry_ns, at_ns);
         group_wake_at(group, at_ns);
     }
@@ -234,7 +239,7 @@ static size_t pick_cell(struct group *group) {
 static void delete_leftovers(struct group *group) {
     struct roster *roster = &group->roster;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
-        if (is_leftover(group, roster->cells[i])) {
+        if (is_leftover(group, roster->cells[i]) && !unstarted_may_await(group, roster->cells[i])) {
             roster_replace(roster, i, NULL);
         }
     }

@@ -7,6 +7,7 @@
 #include "members/overlap.h"
 #include "members/rank.h"
 #include "members/steady.h"
+#include "members/unstarted.h"
 #include "members/work.h"
 
 #include <string.h>
@@ -152,6 +153,9 @@ bool candidacy_observe(struct group *group, struct candidacy *candidacy,
         beat_lock_recovered(group);
     }
     candidacy->failing = election->failures > 0;
+    if (candidacy->failing) {
+        candidacy->failing_ns = group->now.boot_ns;
+    }
     if (candidacy->attached != election->app_attached) {
         candidacy->attached = election->app_attached;
         asking_note_attachment(group, candidacy->attached);
@@ -251,12 +255,13 @@ void candidacy_advise(struct group *group, struct candidacy *candidacy) {
                      roster_is_paused(&group->roster, group->self.identity,
                                       candidacy_name(group, candidacy), group->now.real_ns);
     group->paused_count = group->paused_count - before.paused + advice->paused;
+    advice->defer_ns = unstarted_defer_ns(group, candidacy);
     rank_advise(group, candidacy, advice);
     work_settle(group, candidacy);
     update_standing(group, candidacy);
     if (advice->pending != before.pending || advice->paused != before.paused ||
         candidacy->ends_soon != ended_soon || advice->graces != before.graces ||
-        advice->step_down_token != before.step_down_token) {
+        advice->defer_ns != before.defer_ns || advice->step_down_token != before.step_down_token) {
         group->config.advised(group->config.context, (size_t)(candidacy - group->candidacies));
     }
 }

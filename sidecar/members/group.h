@@ -17,6 +17,7 @@
  *     rank.c, spread.c    the rule: graces, steps down, shares
  *     steady.c            how long each member has worked, and how often it has failed
  *     asking.c            whether an application that only polls is running
+ *     unstarted.c         how long a replica that has never been asked leaves the lock to others
  *     work.c              the work that it has announced, for which a step down waits
  *     overlap.c           whether two members lead at once
  *     candidacy.c         follows one election, and sets its advice and its part of the board

@@ -6,6 +6,7 @@
 #include "members/beat.h"
 #include "members/spread.h"
 #include "members/steady.h"
+#include "members/unstarted.h"
 #include "members/work.h"
 
 #include <stdlib.h>
@@ -79,6 +80,14 @@ bool rank_state(const struct group *group, const struct candidacy *candidacy,
 static bool competes(const struct group *group, const struct candidacy *candidacy,
                      const struct member *member, struct member_state *state) {
     return rank_state(group, candidacy, &member->record, state) && state->out == SIT_OUT_NONE;
+}
+
+bool rank_is_rival(const struct group *group, const struct candidacy *candidacy,
+                   const struct member *member) {
+    struct member_state state;
+    return competes(group, candidacy, member, &state) &&
+           rank_of(candidacy, &member->record, member->hash, condition_of(&member->record)) >=
+               rank_of(candidacy, &group->self, group->hash, condition_of(&group->self));
 }
 
 /* --- Transfers -------------------------------------------------------------------------------- */
@@ -301,8 +310,10 @@ static int64_t unready_due_ns(const struct group *group, const struct candidacy 
         steps = steps > UNTRIED_STEPS ? steps - UNTRIED_STEPS : 0;
     }
     int64_t due_ns = max_i64(group->cause_since_ns, candidacy->leads_since_ns) + patience_ns(steps);
-    /* Other applications become ready only by leading. */
-    if (member->hash == candidacy->predecessor && !candidacy->was_ready && !group->readies_alone) {
+    /* Other applications become ready only by leading. After a long vacancy, though, a predecessor
+     * that looks ready really is. */
+    if (member->hash == candidacy->predecessor && !candidacy->was_ready && !group->readies_alone &&
+        !unstarted_waited_in_vain(group, candidacy)) {
         due_ns = max_i64(due_ns, candidacy->leads_since_ns + WARM_UP_TTLS * group_ttl_ns(group));
     }
     return due_ns;

@@ -58,8 +58,10 @@ struct candidacy {
     struct board_standing standing;
     struct member_state state;
 
-    bool failing;  /* its last request has failed */
-    bool attached; /* an application is */
+    bool failing;        /* its last request has failed */
+    bool attached;       /* an application is */
+    int64_t failing_ns;  /* when we last saw it failing; 0: never */
+    int64_t deferred_ns; /* since when we leave the lock to a working member; 0: we don't */
 
     /* The newest grant that we have seen, perhaps our own. */
     uint64_t holder; /* 0: none so far */

@@ -26,7 +26,7 @@ static bool is_fault(enum election_reason reason) {
 
 void steady_observe(struct group *group, struct candidacy *candidacy) {
     const struct view *view = &candidacy->election->view;
-    bool works = view->state != STATE_UNKNOWN &&
+    bool works = view->state != STATE_UNKNOWN && !candidacy->election->settings_refused &&
                  (view->sit_out == SIT_OUT_NONE || view->sit_out == SIT_OUT_APP_STOPPING);
     bool first_app = candidacy->election->app_attached && candidacy->state.app != MEMBER_APP_SEEN;
     if (!works || !candidacy->works || first_app) {

@@ -159,6 +159,27 @@ def test_hung_and_dead_applications_are_replaced(store: str, folder: str, closin
     assert wait_change(third, wait_leads(third))["why"] == "port-closed"
 
 
+@pytest.mark.parametrize("store", ["redis", "postgres"])
+def test_unstarted_application_leaves_the_lease_until_it_asks(store: str, folder: str, closing: Closing) -> None:
+    crew = Crew(store, folder, closing, ttl_s=3)
+    working = crew.add("working", "--ask-timeout", "60s")
+    wait_leads(working)
+    watch = closing(working.connection())
+    watch.sendall(b"watch\n")
+    unstarted = crew.add("unstarted", "--ask-timeout", "60s")
+    wait_member(unstarted, "working", asked=True)
+    for _ in range(2):  # the first record may have been written just as it turned ready
+        beat = members_of(unstarted)["working"]["last_beat"]
+        wait_until(lambda b=beat: members_of(unstarted)["working"]["last_beat"] != b, PATIENCE_S, "a beat", poll=0.2)
+    working.freeze()
+    wait_until(lambda: unstarted.status()["holder"] != "working", PATIENCE_S, "the lease is free", poll=0.05)
+    end_ns = boottime_ns() + crew.ttl_s * 1e9
+    wait_until(lambda: boottime_ns() > end_ns, PATIENCE_S, "time passes", poll=0.05)
+    assert unstarted.status()["state"] == "follower"
+    unstarted.check()
+    wait_until(lambda: unstarted.status()["state"] in ("pending", "leader"), crew.ttl_s / 2, "it takes the lease")
+
+
 def test_a_wrong_port_is_named_and_leaves_the_timeout_in_effect(folder: str, closing: Closing) -> None:
     crew = Crew("redis", folder, closing)
     server, follow = reserve_port(closing)

@@ -44,12 +44,12 @@ EXCEPTIONS = [
     Accepted('b', r'postgres \w+-(held|frozen)', 2.5,
              'The leader is back after its deadline, but before its session ends. It waits for its last yes to '
              'expire and releases the lock. Any replica may get it.'),
-    Accepted('c', r'postgres \w+-(held|refused)', 13,
+    Accepted('c', r'postgres \w+-(held|refused|frozen)', 13,
              'The session has ended, and it is too late for a comeback. So the next grant waits 10 s from when its '
              'replica saw the lock free. Any replica may get it.'),
-    Accepted('d', r'\w+ (link|store|sidecar|pod)\S+ dead', math.inf,
-             'The standby gets the lock, although its application never started. It has 30 s to warm up, and '
-             'without --ask-timeout it keeps the lock. The count stops 60 s after the fault.'),
+    Accepted('d', r'\w+ (link|store|sidecar|pod)\S+ dead-no-timeout', math.inf,
+             'The leader is not back in time for the race, so a standby whose application never started gets the '
+             'lock. Without --ask-timeout it keeps it. The count stops 60 s after the fault.'),
     Accepted('e', r'postgres resets-[23]', 13,
              'A reset during a comeback rules out another one, so the next grant waits 10 s. If the leader must '
              'keep the lock, each further reset starts that wait again.'),

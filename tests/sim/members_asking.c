@@ -330,6 +330,137 @@ static void play_rare_asks(struct scene *scene) {
     require_first_grant(scene, "rare asks have moved leadership");
 }
 
+/* --- Applications that have never asked ------------------------------------------------------- */
+
+static bool anybody_holds(const struct scene *scene) {
+    for (int i = 0; i < scene->cluster.replica_count; i++) {
+        if (scene->cluster.replicas[i].running && candidacy_of(scene, i)->holds) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns how long that took, or more than `max_ns`. */
+static int64_t run_until_held(struct scene *scene, int64_t max_ns) {
+    int64_t from_ns = scene->cluster.now.boot_ns;
+    while (!anybody_holds(scene) && scene->cluster.now.boot_ns - from_ns <= max_ns) {
+        run_for(scene, scene->cluster.ttl_ns / 100);
+    }
+    return scene->cluster.now.boot_ns - from_ns;
+}
+
+/* Only the leader's application runs, as in a stuck rollout. */
+static void start_stuck_rollout(struct scene *scene, int64_t timeout_ns) {
+    set_period(scene, 0, NS_PER_S / 2);
+    start_all(scene, timeout_ns, PORT_UNKNOWN);
+}
+
+/* It stays frozen until `running` is set again. */
+static void freeze_leader_for(struct scene *scene, int64_t time_ns) {
+    scene->cluster.replicas[0].running = false;
+    run_for(scene, time_ns);
+}
+
+/* The timeout is long enough for the leader to stay ready. */
+static void play_absence(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    int64_t ttl_ns = cluster->ttl_ns;
+    start_stuck_rollout(scene, scene->timeout_ns + 5 * ttl_ns);
+    for (int round = 0; round < 2; round++) {
+        freeze_leader_for(scene, rng_between(&cluster->rng, ttl_ns, ttl_ns * 5 / 2));
+        cluster_require(cluster, !anybody_holds(scene),
+                        "an application that never started takes the lock from a working one");
+        cluster->replicas[0].running = true;
+        run_for(scene, 5 * ttl_ns);
+        cluster_require(cluster, replica_leads(cluster->replicas, 0), "the leader is not back");
+    }
+    freeze_leader_for(scene, ttl_ns * 32 / 10);
+    cluster_require(cluster, anybody_holds(scene), "all wait for a member that stays away");
+    cluster->replicas[0].running = true;
+    settle(scene);
+    cluster_require(cluster, replica_leads(cluster->replicas, 0),
+                    "a working application doesn't get the lock back");
+}
+
+/* The other applications may be of the kind that asks only when it leads. */
+static void play_departure(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    struct replica *leader = cluster->replicas;
+    bool times_out = rng_chance(&cluster->rng, 700);
+    start_stuck_rollout(scene, times_out ? scene->timeout_ns : 0);
+    int way = rng_index(&cluster->rng, times_out ? 4 : 3);
+    if (way == 0) {
+        leader->draining = true;
+    } else if (way < 3) {
+        replica_app(cluster, leader, 0, way == 1 ? APP_RESIGNS : APP_UNHEALTHY);
+    } else {
+        group_set_cause(&leader->group, CAUSE_POD_TERMINATING, cluster->now);
+    }
+    for (int i = 0; i < 100 && leader->running && candidacy_of(scene, 0)->holds; i++) {
+        run_for(scene, cluster->ttl_ns / 100);
+    }
+    int64_t max_ns = cluster->ttl_ns / (times_out ? 7 : 20);
+    cluster_require(cluster, run_until_held(scene, max_ns) <= max_ns,
+                    "all wait for a member that doesn't compete");
+    cluster_require(cluster, !replica_leads(leader, 0), "the old leader still leads");
+}
+
+static void play_first_ask(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    start_stuck_rollout(scene, scene->timeout_ns);
+    replica_kill(cluster->replicas);
+    run_for(scene, rng_between(&cluster->rng, cluster->ttl_ns * 3 / 2, 2 * cluster->ttl_ns));
+    cluster_require(cluster, !anybody_holds(scene), "nobody waits for a silent member");
+    ask(scene, 1, false);
+    run_for(scene, cluster->ttl_ns / 50);
+    cluster_require(cluster, candidacy_of(scene, 1)->holds,
+                    "an application that asks waits for a dead member");
+}
+
+/* All replicas crash, and others find their records. */
+static void play_new_deployment(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    start_stuck_rollout(scene, scene->timeout_ns);
+    for (int i = 0; i < cluster->replica_count; i++) {
+        replica_kill(&cluster->replicas[i]);
+    }
+    run_for(scene, 2 * cluster->ttl_ns);
+    replica_start(cluster, &cluster->replicas[1]);
+    cluster_require(cluster, run_until_held(scene, cluster->ttl_ns) < cluster->ttl_ns / 2,
+                    "a new replica waits for an old record");
+}
+
+/* The working replica takes the lock in time, but loses it again before it leads. */
+static void play_endless_losses(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    struct replica *leader = cluster->replicas;
+    start_stuck_rollout(scene, scene->timeout_ns + 10 * cluster->ttl_ns);
+    for (int round = 0; round < 4; round++) {
+        freeze_leader_for(scene, cluster->ttl_ns * 3 / 2);
+        bool replaced = anybody_holds(scene);
+        leader->running = true;
+        if (replaced) {
+            return;
+        }
+        run_for(scene, cluster->ttl_ns / 20);
+        (void)run_until_held(scene, cluster->ttl_ns);
+    }
+    cluster_require(cluster, false, "all keep waiting for a member that can't keep the lock");
+}
+
+/* Without --ask-timeout. The leader is back just after its deadline, and releases the lock. */
+static void play_race_with_last_holder(struct scene *scene) {
+    struct cluster *cluster = &scene->cluster;
+    start_stuck_rollout(scene, 0);
+    const struct lease *lease = &cluster->replicas[0].places[0].election.view.lease;
+    freeze_leader_for(scene, lease_remaining_ns(lease, cluster->now) + cluster->ttl_ns / 20);
+    cluster->replicas[0].running = true;
+    settle(scene);
+    cluster_require(cluster, replica_leads(cluster->replicas, 0),
+                    "an application that never started wins against a working one");
+}
+
 /* --- Two leaders ------------------------------------------------------------------------------ */
 
 /* The odd replicas use other locks than the even ones. */
@@ -375,10 +506,23 @@ static void play_late_beat(struct scene *scene) {
 }
 
 bool asking_run(const struct schedule *schedule, struct stats *stats) {
-    static void (*const plays[])(struct scene *) = {
-        play_race,       play_long_work,  play_hang,         play_crash,
-        play_crash_loop, play_slow_start, play_common_stall, play_rare_asks,
-        play_two_keys,   play_late_beat,  play_wrong_port};
+    static void (*const plays[])(struct scene *) = {play_race,
+                                                    play_long_work,
+                                                    play_hang,
+                                                    play_crash,
+                                                    play_crash_loop,
+                                                    play_slow_start,
+                                                    play_common_stall,
+                                                    play_rare_asks,
+                                                    play_two_keys,
+                                                    play_late_beat,
+                                                    play_wrong_port,
+                                                    play_absence,
+                                                    play_departure,
+                                                    play_first_ask,
+                                                    play_new_deployment,
+                                                    play_endless_losses,
+                                                    play_race_with_last_holder};
     static const int64_t ttls_s[] = {1, 3, 10, 10, 15, 60};
     static struct scene scene;
     struct cluster *cluster = &scene.cluster;

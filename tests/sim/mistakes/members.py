@@ -39,7 +39,7 @@ IN_LOOPS: list[tuple[str, ...]] = [
 ]
 
 # `sim --asking` finds these.
-ASKING, OVERLAP = 'members-asking.c', 'members-overlap.c'
+ASKING, OVERLAP, UNSTARTED = 'members-asking.c', 'members-overlap.c', 'members-unstarted.c'
 IN_ASKING: list[tuple[str, ...]] = [
     ('asking-burst-counts', ASKING, 'asking->first_ns >= SERIES_NS', 'asking->first_ns > 0'),
     ('asking-series-never-ends', ASKING, ' || now_ns - asking->last_ns >= window_ns(group)', ''),
@@ -74,6 +74,18 @@ IN_ASKING: list[tuple[str, ...]] = [
     ('asking-bad-news-waits', BEAT, 'member_cause_is_from_app(group->self.cause)', 'false'),
     ('asking-notice-without-standby', CANDIDACY, ' && has_asked_standby(group, candidacy)', ''),
     ('asking-notice-only-on-leader', CANDIDACY, 'holder->record.quiet', 'false'),
+    ('unstarted-takes-the-lock', UNSTARTED, '#define AWAY_TTLS 2', '#define AWAY_TTLS 1'),
+    ('unstarted-waits-too-long', UNSTARTED, '#define AWAY_TTLS 2', '#define AWAY_TTLS 3'),
+    ('unstarted-gives-up-when-gone', UNSTARTED, '(GONE_INTERVALS + 1)', 'GONE_INTERVALS'),
+    ('unstarted-deletes-the-record', BEAT, '!unstarted_may_await(group, roster->cells[i])', 'true'),
+    ('unstarted-awaits-old-records', UNSTARTED, 'member->alive_ns != 0', 'true'),
+    ('unstarted-awaits-non-rivals', UNSTARTED, 'rank_is_rival(group, candidacy, &cell->member)', 'true'),
+    ('unstarted-does-not-read', UNSTARTED, '    keep_reading(group);', ''),
+    ('unstarted-first-ask-waits', ASKING, 'first || ', ''),
+    ('unstarted-waits-again-and-again', UNSTARTED, '|| has_used_up_wait(group, candidacy)', ''),
+    ('unstarted-waits-only-once', UNSTARTED, 'chosen || lasted', 'chosen'),
+    ('unstarted-wins-the-race', UNSTARTED, 'return head_start_ns(group, candidacy);', 'return 0;'),
+    ('unstarted-waits-by-default', UNSTARTED, 'group->config.ask_timeout_ns == 0 ||', ''),
     ('overlap-one-record-is-proof', OVERLAP, 'member->led_twice_ns >', 'member->alive_ns >'),
     ('overlap-follower-guesses', OVERLAP, 'return reported && ', 'return '),
     ('overlap-not-passed-on', OVERLAP, 'group->self.overlaps = overlaps;', ''),
@@ -134,8 +146,7 @@ CHANGES: list[tuple[str, ...]] = [
     *IN_WORK,
     # the core
     ('advice-graces-ignored', 'election.c', 'take = take && step->now_ns >= turn_ns(election, step->now_ns);', ''),
-    ('advice-three-graces', 'turn.c', 'vacant_since_ns + graces * election_grace_ns',
-     'vacant_since_ns + (graces + 1) * election_grace_ns'),
+    ('advice-three-graces', 'turn.c', 'graces * election_grace_ns', '(graces + 1) * election_grace_ns'),
     ('advice-delay-starts-again', 'election.c', 'min_i64(election->vacant_since_ns, since_ns);', 'since_ns;'),
     ('advice-old-vacancy-counts', 'election.c', '    election->vacant_since_ns = NEVER_NS;\n', ''),
     ('advice-sleeps-past-turn', 'election.c', 'min_i64(look_ns, turn_ns(election, step->now_ns))', 'look_ns'),

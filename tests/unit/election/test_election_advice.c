@@ -3,7 +3,7 @@
 
 /* Answers looks with a free lock. Returns when the first acquire that takes it was sent. */
 static int64_t look_until_turn(struct driver *driver) {
-    for (int looks = 0; looks < 10; looks++) {
+    for (int looks = 0; looks < 100; looks++) {
         if (driver->op == OP_NONE) {
             driver_sleep_to_op(driver);
         }
@@ -47,6 +47,27 @@ static void delay_does_not_start_again_when_the_advice_changes(void **state) {
         driver.advice.graces = graces;
         driver_tick(&driver);
         assert_int_equal(look_until_turn(&driver) - released_ns, graces > 0 ? 2 * S : 300 * MS);
+    }
+}
+
+static void deferral_is_limited_and_ends_with_the_advice(void **state) {
+    (void)state;
+    static const struct {
+        int64_t first_ns, then_ns, turn_ns;
+    } cases[] = {{5 * S, 5 * S, 5 * S}, {NEVER_NS, NEVER_NS, 30 * S}, {20 * S, 0, 300 * MS}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct driver driver;
+        driver_config(&driver);
+        driver.advice.defer_ns = cases[i].first_ns;
+        driver_follow(&driver, 9 * S);
+        driver_pass(&driver, 100 * MS);
+        driver_wake(&driver, true);
+        int64_t released_ns = driver.now.boot_ns;
+        driver_answer(&driver, reply_no(&driver));
+        driver_pass(&driver, 300 * MS);
+        driver.advice.defer_ns = cases[i].then_ns;
+        driver_tick(&driver);
+        assert_int_equal(look_until_turn(&driver) - released_ns, cases[i].turn_ns);
     }
 }
 
@@ -125,6 +146,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(free_lock_is_left_to_others_for_the_graces),
         cmocka_unit_test(delay_does_not_start_again_when_the_advice_changes),
+        cmocka_unit_test(deferral_is_limited_and_ends_with_the_advice),
         cmocka_unit_test(delay_starts_again_for_the_next_vacancy),
         cmocka_unit_test(leader_steps_down_only_for_its_own_token),
         cmocka_unit_test(pause_abandons_a_grant_in_flight_and_resume_acquires_soon),

@@ -54,6 +54,7 @@ static void see(struct rig *rig, size_t index, const char *holder, uint64_t toke
         .config = &settings,
         .grant = own ? GRANT_HELD : GRANT_NONE,
         .seen_token = token,
+        .vacant_since_ns = holder[0] == '\0' ? rig->now.boot_ns : NEVER_NS,
         .view = {.state = own ? STATE_LEADER : STATE_FOLLOWER, .token = own ? token : 0}};
     (void)snprintf(election->view.holder, sizeof election->view.holder, "%s", holder);
     if (own) {
@@ -362,6 +363,94 @@ static void replica_that_no_longer_gets_to_lead_is_not_needed(void **state) {
     }
 }
 
+static void beat_as_pod_b(struct rig *rig, struct member_record record) {
+    (void)snprintf(record.identity, sizeof record.identity, "pod-b");
+    record.id = 2;
+    record.beat = (uint64_t)(rig->now.boot_ns / MS);
+    record.interval_ms = 10 * S / MS;
+    member_record_format(&record, stored_text(rig, "member.1"));
+}
+
+/* Our application has never asked. pod-b has led with this record, and now the lock is free. */
+static struct rig *outlast(struct member_record leader, int64_t ask_timeout_ns) {
+    struct rig *rig = start(1, "pod-b", NULL);
+    rig->group.config.ask_timeout_ns = ask_timeout_ns;
+    for (unsigned beat = 0; beat < 3; beat++) {
+        beat_as_pod_b(rig, leader);
+        (void)count_requests(rig, 10 * S);
+    }
+    see(rig, 0, "", 1);
+    return rig;
+}
+
+static int64_t defer_ns_after(struct rig *rig, int64_t time_ns) {
+    (void)count_requests(rig, time_ns);
+    return rig->group.candidacies[0].advice.defer_ns;
+}
+
+static void unstarted_replica_waits_only_for_a_member_that_can_work(void **state) {
+    (void)state;
+    static const struct {
+        struct member_record leader;
+        int64_t ask_timeout_ns, defer_ns;
+    } cases[] = {
+        {{.asked = true}, 10 * S, 20 * S},
+        {{.asked = true, .priority = -1}, 10 * S, 20 * S},
+        {{.asked = false}, 10 * S, 0},
+        {{.asked = true, .usual.out = SIT_OUT_PAUSED}, 10 * S, 0},
+        {{.asked = true, .cause = CAUSE_POD_NOT_READY}, 10 * S, 0},
+        {{.asked = true, .cause = CAUSE_RESIGN_LEAVING}, 10 * S, 0},
+        {{.asked = true, .has_steadiness = true, .steadiness.ms = 1}, 10 * S, 20 * S},
+        {{.asked = true, .has_steadiness = true}, 10 * S, 200 * MS}, /* the store refuses it */
+        {{.asked = true}, 0, 200 * MS},
+        {{.asked = true, .priority = -1}, 0, 0},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct rig *rig = outlast(cases[i].leader, cases[i].ask_timeout_ns);
+        assert_int_equal(defer_ns_after(rig, S), cases[i].defer_ns);
+        finish(rig);
+    }
+}
+
+static void member_that_is_back_gets_one_turn(void **state) {
+    (void)state;
+    struct rig *rig = outlast((struct member_record){.asked = true}, 10 * S);
+    assert_int_equal(defer_ns_after(rig, 5 * S), 20 * S);
+    beat_as_pod_b(rig, (struct member_record){.asked = true});
+    assert_int_equal(defer_ns_after(rig, 8 * S), 30 * S);
+    assert_int_equal(defer_ns_after(rig, S), 200 * MS);
+    finish(rig);
+}
+
+static void transfer_or_refused_records_end_the_wait(void **state) {
+    (void)state;
+    for (unsigned refuses = 0; refuses < 2; refuses++) {
+        struct rig *rig = outlast((struct member_record){.asked = true}, 10 * S);
+        put(rig, "transfer", "gavel1 00000000000000c3 open e0 pod-a 1 30000 60000");
+        rig->refuses = refuses;
+        assert_int_equal(defer_ns_after(rig, S), 0);
+        finish(rig);
+    }
+}
+
+/* The predecessor looks ready. After a quick takeover, that may only be left over from its time as
+ * the leader. */
+static void no_warm_up_follows_a_wait_in_vain(void **state) {
+    (void)state;
+    for (unsigned waited = 0; waited < 2; waited++) {
+        struct rig *rig = outlast((struct member_record){.asked = true}, 10 * S);
+        (void)count_requests(rig, waited ? 20 * S : S);
+        see(rig, 0, "pod-a", 2);
+        rig->group.readies_alone = false;
+        for (unsigned beat = 0; beat < 3; beat++) {
+            (void)count_requests(rig, 5 * S);
+            beat_as_pod_b(rig, (struct member_record){.asked = true});
+        }
+        assert_int_equal(rig->group.candidacies[0].advice.step_down_token, waited ? 2 : 0);
+        finish(rig);
+    }
+}
+
 /* It takes 10 s. Returns the number of requests. */
 static unsigned move_all_elections(const char *holder, const char *address) {
     struct rig *rig = start(ELECTIONS, "pod-b", address);
@@ -498,6 +587,10 @@ int main(void) {
         cmocka_unit_test(ranks_count_again_once_the_target_has_had_the_lock),
         cmocka_unit_test(leader_is_needed_unless_a_standby_can_work),
         cmocka_unit_test(replica_that_no_longer_gets_to_lead_is_not_needed),
+        cmocka_unit_test(unstarted_replica_waits_only_for_a_member_that_can_work),
+        cmocka_unit_test(member_that_is_back_gets_one_turn),
+        cmocka_unit_test(transfer_or_refused_records_end_the_wait),
+        cmocka_unit_test(no_warm_up_follows_a_wait_in_vain),
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
         cmocka_unit_test(history_is_completed_at_the_exit_despite_stale_cells),
         cmocka_unit_test(only_a_failure_returns_to_a_history_that_has_moved_on),

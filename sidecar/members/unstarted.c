@@ -1,0 +1,130 @@
+#include "members/unstarted.h"
+
+#include "members/beat.h"
+#include "members/rank.h"
+#include "members/steady.h"
+
+/* A member's last beat may be a whole interval older than its fault. */
+#define AWAY_INTERVALS (GONE_INTERVALS + 1)
+#define AWAY_TTLS 2    /* for so long, a free lock is left to a member that is silent */
+#define LASTING_TTLS 3 /* a grant that never leads is over sooner */
+#define OUTAGE_TTLS 2  /* for so long after our own failure, others may still be reconnecting */
+
+static bool has_never_asked(const struct group *group) {
+    return group->asking.last_ns == 0 && !group->config.guest &&
+           group->config.election->require_app != APP_RULE_NEVER;
+}
+
+/* When we first saw the lock free; NEVER_NS: it is held. */
+static int64_t vacant_since_ns(const struct candidacy *candidacy) {
+    return candidacy->held ? NEVER_NS : candidacy->election->vacant_since_ns;
+}
+
+/* --- For whom we wait ------------------------------------------------------------------------- */
+
+/* A record that we have never seen change may be left over from the last deployment. Silence is
+ * counted up to our last read, so what we know outlasts an outage of the store. */
+static bool app_was_running(const struct group *group, const struct cell *cell) {
+    const struct member *member = &cell->member;
+    int64_t silent_ns = group->roster.read_ns - cell->changed_ns;
+    return member->record.asked && member->record.cause == CAUSE_NONE && !member->hidden &&
+           member->alive_ns != 0 &&
+           silent_ns < AWAY_INTERVALS * member->record.interval_ms * NS_PER_MS;
+}
+
+bool unstarted_may_await(const struct group *group, const struct cell *cell) {
+    return group->config.ask_timeout_ns > 0 && has_never_asked(group) && cell->valid &&
+           app_was_running(group, cell);
+}
+
+static bool is_back(const struct candidacy *candidacy, const struct member *member) {
+    return member->alive_ns >= vacant_since_ns(candidacy);
+}
+
+/* Whether the member gets its beats through, but not its requests for the lock. Either it reported
+ * that before the lock became free, or it has beaten since and has had time for its turn. That time
+ * must end before its next beat. */
+static bool is_refused(struct group *group, const struct candidacy *candidacy,
+                       const struct cell *cell) {
+    const struct member *member = &cell->member;
+    if (cell->changed_ns < vacant_since_ns(candidacy)) {
+        return member->record.has_steadiness && steady_reported(candidacy, &member->record).ms == 0;
+    }
+    return is_back(candidacy, member) &&
+           group_reached(group, member->alive_ns + group_ttl_ns(group) * 9 / 10);
+}
+
+/* --- For how long ----------------------------------------------------------------------------- */
+
+/* Enough to lose a race. Our application may be one that asks only when it leads, so a plain
+ * handover must stay quick. After an outage, the replicas don't all reconnect at once. */
+static int64_t head_start_ns(const struct group *group, const struct candidacy *candidacy) {
+    bool failed = candidacy->failing_ns != 0 &&
+                  group->now.boot_ns - candidacy->failing_ns < OUTAGE_TTLS * group_ttl_ns(group);
+    return failed || beat_store_is_busy(group) ? group_grace_ns(group) : group_grace_ns(group) / 5;
+}
+
+/* A member may take the lock again and again, and lose it each time before it leads. So vacancies
+ * share one wait, until a grant has lasted. */
+static bool has_used_up_wait(const struct group *group, const struct candidacy *candidacy) {
+    int64_t began_ns = min_i64(vacant_since_ns(candidacy), group->now.boot_ns);
+    return candidacy->deferred_ns != 0 &&
+           began_ns - candidacy->deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
+}
+
+/* A member that is back just in time still needs its turn. */
+static int64_t wait_for_ns(struct group *group, const struct candidacy *candidacy,
+                           const struct cell *cell) {
+    if (group->config.ask_timeout_ns == 0 || has_used_up_wait(group, candidacy) ||
+        is_refused(group, candidacy, cell)) {
+        return head_start_ns(group, candidacy);
+    }
+    return (is_back(candidacy, &cell->member) ? DEFER_TTLS_MAX : AWAY_TTLS) * group_ttl_ns(group);
+}
+
+static int64_t longest_wait_ns(struct group *group, const struct candidacy *candidacy) {
+    int64_t longest_ns = 0;
+    for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        if (cell != NULL && app_was_running(group, cell) &&
+            rank_is_rival(group, candidacy, &cell->member)) {
+            longest_ns = max_i64(longest_ns, wait_for_ns(group, candidacy, cell));
+        }
+    }
+    return longest_ns;
+}
+
+/* The member may have left on purpose, which our copy of its record doesn't show yet. */
+static void keep_reading(struct group *group) {
+    int64_t at_ns = group->beat.began_ns + group_ttl_ns(group) / 20;
+    beat_read_by(group, at_ns, false);
+    (void)group_reached(group, at_ns);
+}
+
+int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy) {
+    int64_t ttl_ns = group_ttl_ns(group);
+    const struct cell *transfer = group_transfer(group, candidacy);
+    bool chosen = transfer != NULL && record_hash(transfer->transfer.target) == group->hash;
+    bool lasted =
+        candidacy->held && group->now.boot_ns - candidacy->seen_ns >= LASTING_TTLS * ttl_ns;
+    if (chosen || lasted) {
+        candidacy->deferred_ns = 0;
+    }
+    bool competes = candidacy->election != NULL && candidacy->state.out == SIT_OUT_NONE;
+    if (!has_never_asked(group) || !competes || candidacy->holds || chosen || group->beat.refused) {
+        return 0;
+    }
+    int64_t defer_ns = longest_wait_ns(group, candidacy);
+    if (defer_ns > group_grace_ns(group) && vacant_since_ns(candidacy) != NEVER_NS) {
+        if (candidacy->deferred_ns == 0) {
+            candidacy->deferred_ns = vacant_since_ns(candidacy);
+        }
+        keep_reading(group);
+    }
+    return defer_ns;
+}
+
+bool unstarted_waited_in_vain(const struct group *group, const struct candidacy *candidacy) {
+    return candidacy->deferred_ns != 0 &&
+           candidacy->leads_since_ns - candidacy->deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
+}
