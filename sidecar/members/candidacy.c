@@ -1,6 +1,7 @@
 #include "members/candidacy.h"
 
 #include "base/minmax.h"
+#include "election/turn.h"
 #include "members/asking.h"
 #include "members/beat.h"
 #include "members/history.h"
@@ -162,6 +163,11 @@ bool candidacy_observe(struct group *group, struct candidacy *candidacy,
     }
     steady_observe(group, candidacy);
     bool changed = observe_grant(group, candidacy);
+    bool hands_over = turn_hands_over(election) && candidacy->holder == group->hash;
+    if (hands_over && !candidacy->hands_over) {
+        history_hands_over(group, candidacy);
+    }
+    candidacy->hands_over = hands_over;
     return observe_state(group, candidacy) || changed;
 }
 

@@ -83,7 +83,7 @@ unsigned history_count(const struct group *group, const struct candidacy *candid
     return count;
 }
 
-/* `why` is the name of a reason, an application's end or a cause. */
+/* `why` is the name of a reason, an application's end, a cause or WHY_UNRELIABLE. */
 static bool is_fault(const char *why) {
     for (enum election_reason reason = 0; reason < REASON_COUNT; reason++) {
         if (strcmp(why, election_reason_name(reason)) == 0) {
@@ -100,7 +100,7 @@ static bool is_fault(const char *why) {
             return member_cause_condition(cause) == CONDITION_UNREADY;
         }
     }
-    return false;
+    return strcmp(why, WHY_UNRELIABLE) == 0;
 }
 
 static bool is_unplanned(const struct group *group, const struct leader_record *change) {
@@ -261,10 +261,16 @@ static struct news *reopen(struct group *group, const struct candidacy *candidac
     return news;
 }
 
+/* Whether our last grant that has led is the newest one, apart from a comeback that hasn't. */
+static bool led_last(const struct group *group, const struct candidacy *candidacy) {
+    bool comes_back = candidacy->holder == group->hash && candidacy->predecessor == group->hash &&
+                      candidacy->predecessor_token == candidacy->led_token;
+    return candidacy->led_token != 0 && (candidacy->led_token == candidacy->token || comes_back);
+}
+
 static void set_ended(struct group *group, const struct candidacy *candidacy, const char *word,
                       bool failure, bool replaces) {
-    if (!group_has_records(group) || candidacy->led_token == 0 ||
-        candidacy->led_token != candidacy->token) {
+    if (!group_has_records(group) || !led_last(group, candidacy)) {
         return;
     }
     plan_write(group);
@@ -285,6 +291,10 @@ void history_steps_down(struct group *group, const struct candidacy *candidacy,
     } else if (failure || reason == REASON_RESIGNED) {
         set_ended(group, candidacy, election_reason_name(reason), failure, false);
     }
+}
+
+void history_hands_over(struct group *group, const struct candidacy *candidacy) {
+    set_ended(group, candidacy, WHY_UNRELIABLE, true, false);
 }
 
 void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end) {

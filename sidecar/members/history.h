@@ -6,6 +6,9 @@
 /* The last changes of leader. Each new leader adds its own at once, and later why its predecessor
  * has left. A leader that gives the lock up adds why, if the members' records won't show that. */
 
+/* The leader kept losing its lease, so it let the others go first. */
+#define WHY_UNRELIABLE "unreliable"
+
 /* We have taken the lock. Empty texts: not known. */
 void history_granted(struct group *group, const struct candidacy *candidacy,
                      const char *previous_holder, const char *previous_lease);
@@ -14,6 +17,8 @@ void history_leads(struct group *group, struct candidacy *candidacy);
 /* It steps down for this reason. */
 void history_steps_down(struct group *group, const struct candidacy *candidacy,
                         enum election_reason reason);
+/* We have lost our grants too often, and leave the lock to the others. */
+void history_hands_over(struct group *group, const struct candidacy *candidacy);
 /* The application has ended under our last grant. This replaces the reason for stepping down. */
 void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end);
 

@@ -262,8 +262,15 @@ struct election_advice members_advice(const struct members *members, size_t elec
 
 void members_observe(struct members *members, size_t election, const struct election *state) {
     const struct candidacy *candidacy = &members->group.candidacies[election];
-    bool held = candidacy->holds;
+    bool held = candidacy->holds, handed_over = candidacy->hands_over;
     group_observe(&members->group, election, state, clock_now());
+    if (candidacy->hands_over && !handed_over) {
+        log_event(LOG_WARN, "stepping-down",
+                  LOG_TEXT("election", candidacy_name(&members->group, candidacy)),
+                  LOG_TEXT("reason", WHY_UNRELIABLE), LOG_TEXT("for", ""),
+                  LOG_TEXT("detail", "this replica keeps losing its lease, so the others go first; "
+                                     "check its connection to the store"));
+    }
     if (held && !candidacy->holds) {
         members->released_ns = members->group.now.boot_ns;
     }

@@ -6,6 +6,7 @@ from typing import Any, Callable
 
 import pytest
 
+from e2e.crew import wait_change
 from e2e.replicas import Closing, wait_renewed
 from kit.builds import NEW, V0_3, Build, require
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
@@ -131,9 +132,11 @@ def test_leader_hands_over_at_its_third_reset(rig: Rig, closing: Closing) -> Non
     sampler = closing(Sampler([leader, follower], ways=("socket",), every_ms=10))
     reset_and_come_back(rig, leader, 2)
     rig.relay.cut()
-    follower.wait_leader(15)
+    token = follower.wait_leader(15).token
     sampler.stop()
     in_time(rig.postgres.row()["prior"] == "clean")
+    assert len(leader.event("stepping-down", reason="unreliable")) == 1
+    wait_until(lambda: wait_change(follower, token)["why"] == "unreliable", 15, "the history has the reason")
 
 
 def test_lone_leader_always_comes_back(rig: Rig) -> None:

@@ -499,6 +499,26 @@ static void only_a_failure_returns_to_a_history_that_has_moved_on(void **state) 
     }
 }
 
+static void history_shows_a_handover_after_repeated_losses(void **state) {
+    (void)state;
+    for (unsigned in_comeback = 0; in_comeback < 2; in_comeback++) {
+        struct rig *rig = start(1, "pod-a", NULL);
+        struct election *election = rig->elections;
+        (void)count_requests(rig, 21 * S);
+        if (in_comeback) {
+            see(rig, 0, "", 1);
+            election->grant = GRANT_HELD;
+            election->view = (struct view){.state = STATE_PENDING, .token = 2};
+            group_observe(&rig->group, 0, election, rig->now);
+        }
+        *election = (struct election){.config = &settings, .unreliable = true};
+        group_observe(&rig->group, 0, election, rig->now);
+        (void)count_requests(rig, S);
+        assert_non_null(strstr(stored_text(rig, "leader.0"), " e0 pod-a 1 - - - unreliable"));
+        finish(rig);
+    }
+}
+
 static void addresses_of_many_grants_are_read_in_few_requests(void **state) {
     (void)state;
     assert_in_range(move_all_elections("pod-c", "http://pod-a"), 2, 21);
@@ -594,6 +614,7 @@ int main(void) {
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
         cmocka_unit_test(history_is_completed_at_the_exit_despite_stale_cells),
         cmocka_unit_test(only_a_failure_returns_to_a_history_that_has_moved_on),
+        cmocka_unit_test(history_shows_a_handover_after_repeated_losses),
         cmocka_unit_test(addresses_of_many_grants_are_read_in_few_requests),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
