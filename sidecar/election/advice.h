@@ -18,10 +18,10 @@ struct election_advice {
     bool alone;           /* no other member competes; false if that is not known */
     bool needed;          /* we led last, and our work would suffer if another member took over */
     unsigned char graces; /* how long a free lock is left to others, see election_grace_ns() */
+    int64_t defer_ns;     /* it is left for at least so long, up to DEFER_TTLS_MAX */
     enum election_reason reason; /* for the step down */
-    int64_t defer_ns;         /* a free lock is left for at least so long, up to the limit above */
-    uint64_t step_down_token; /* end the grant that has this token; 0: none */
-    int64_t look_ns;          /* when this grows, a follower reads the lock soon */
+    uint64_t step_down_token;    /* end the grant that has this token; 0: none */
+    int64_t look_ns;             /* when this grows, a follower reads the lock soon */
 };
 
 #endif

@@ -3,7 +3,6 @@
 #include "base/minmax.h"
 #include "base/text.h"
 #include "members/steady.h"
-#include "members/unstarted.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -236,10 +235,16 @@ static size_t pick_cell(struct group *group) {
     return count > 0 ? vacant[group_random(group) % count] : CELL_NONE;
 }
 
+/* See unstarted.h. A missing record would tell us that the member has shut down. */
+static bool may_be_awaited(const struct group *group, const struct cell *cell) {
+    bool unstarted = group->config.ask_timeout_ns > 0 && group->asking.last_ns == 0;
+    return unstarted && cell->valid && cell->member.record.asked && !cell->member.long_gone;
+}
+
 static void delete_leftovers(struct group *group) {
     struct roster *roster = &group->roster;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
-        if (is_leftover(group, roster->cells[i]) && !unstarted_may_await(group, roster->cells[i])) {
+        if (is_leftover(group, roster->cells[i]) && !may_be_awaited(group, roster->cells[i])) {
             roster_replace(roster, i, NULL);
         }
     }

@@ -6,7 +6,6 @@
 #include "members/beat.h"
 #include "members/spread.h"
 #include "members/steady.h"
-#include "members/unstarted.h"
 #include "members/work.h"
 
 #include <stdlib.h>
@@ -313,7 +312,7 @@ static int64_t unready_due_ns(const struct group *group, const struct candidacy 
     /* Other applications become ready only by leading. After a long vacancy, though, a predecessor
      * that looks ready really is. */
     if (member->hash == candidacy->predecessor && !candidacy->was_ready && !group->readies_alone &&
-        !unstarted_waited_in_vain(group, candidacy)) {
+        !candidacy->waited_in_vain) {
         due_ns = max_i64(due_ns, candidacy->leads_since_ns + WARM_UP_TTLS * group_ttl_ns(group));
     }
     return due_ns;

@@ -265,6 +265,7 @@ static void update_members(struct roster *roster) {
             int64_t interval_ns = cell->member.record.interval_ms * NS_PER_MS;
             cell->member.late = still_ns > interval_ns + interval_ns / 4;
             cell->member.gone = still_ns >= GONE_INTERVALS * interval_ns;
+            cell->member.long_gone = still_ns >= (GONE_INTERVALS + 1) * interval_ns;
         }
     }
     roster->other_count = 0;

@@ -71,10 +71,11 @@ struct candidacy {
 
     /* Our own grant. */
     bool holds, leads;
-    bool was_ready;     /* at some time while it has led */
-    bool after_release; /* its predecessor released the lock */
-    bool pinned;        /* a transfer gave it to us */
-    bool must_release;  /* gavelctl resign --leaving */
+    bool was_ready;      /* at some time while it has led */
+    bool after_release;  /* its predecessor released the lock */
+    bool pinned;         /* a transfer gave it to us */
+    bool waited_in_vain; /* we took it only after a long wait for a working member */
+    bool must_release;   /* gavelctl resign --leaving */
     int64_t leads_since_ns;
     int64_t led_until_ns; /* when we last stopped leading; 0: never */
     uint64_t led_token;   /* of the last grant that has led; 0: none */

@@ -4,8 +4,6 @@
 #include "members/rank.h"
 #include "members/steady.h"
 
-/* A member's last beat may be a whole interval older than its fault. */
-#define AWAY_INTERVALS (GONE_INTERVALS + 1)
 #define AWAY_TTLS 2    /* for so long, a free lock is left to a member that is silent */
 #define LASTING_TTLS 3 /* a grant that never leads is over sooner */
 #define OUTAGE_TTLS 2  /* for so long after our own failure, others may still be reconnecting */
@@ -22,19 +20,11 @@ static int64_t vacant_since_ns(const struct candidacy *candidacy) {
 
 /* --- For whom we wait ------------------------------------------------------------------------- */
 
-/* A record that we have never seen change may be left over from the last deployment. Silence is
- * counted up to our last read, so what we know outlasts an outage of the store. */
-static bool app_was_running(const struct group *group, const struct cell *cell) {
-    const struct member *member = &cell->member;
-    int64_t silent_ns = group->roster.read_ns - cell->changed_ns;
+/* A record that we have never seen change may be left over from the last deployment. We don't
+ * require a recent read, because what we know must outlast an outage of the store. */
+static bool app_was_running(const struct member *member) {
     return member->record.asked && member->record.cause == CAUSE_NONE && !member->hidden &&
-           member->alive_ns != 0 &&
-           silent_ns < AWAY_INTERVALS * member->record.interval_ms * NS_PER_MS;
-}
-
-bool unstarted_may_await(const struct group *group, const struct cell *cell) {
-    return group->config.ask_timeout_ns > 0 && has_never_asked(group) && cell->valid &&
-           app_was_running(group, cell);
+           member->alive_ns != 0 && !member->long_gone;
 }
 
 static bool is_back(const struct candidacy *candidacy, const struct member *member) {
@@ -86,7 +76,7 @@ static int64_t longest_wait_ns(struct group *group, const struct candidacy *cand
     int64_t longest_ns = 0;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
-        if (cell != NULL && app_was_running(group, cell) &&
+        if (cell != NULL && app_was_running(&cell->member) &&
             rank_is_rival(group, candidacy, &cell->member)) {
             longest_ns = max_i64(longest_ns, wait_for_ns(group, candidacy, cell));
         }
@@ -110,6 +100,8 @@ int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy) {
     if (chosen || lasted) {
         candidacy->deferred_ns = 0;
     }
+    int64_t waited_ns = candidacy->leads_since_ns - candidacy->deferred_ns;
+    candidacy->waited_in_vain = candidacy->deferred_ns != 0 && waited_ns >= AWAY_TTLS * ttl_ns;
     bool competes = candidacy->election != NULL && candidacy->state.out == SIT_OUT_NONE;
     if (!has_never_asked(group) || !competes || candidacy->holds || chosen || group->beat.refused) {
         return 0;
@@ -122,9 +114,4 @@ int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy) {
         keep_reading(group);
     }
     return defer_ns;
-}
-
-bool unstarted_waited_in_vain(const struct group *group, const struct candidacy *candidacy) {
-    return candidacy->deferred_ns != 0 &&
-           candidacy->leads_since_ns - candidacy->deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
 }

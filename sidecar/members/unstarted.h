@@ -9,12 +9,7 @@
  * Such a member has been asked and we have not, so it never waits for us in turn.
  */
 
-/* For election_advice.defer_ns. */
+/* For election_advice.defer_ns. It also sets candidacy->waited_in_vain. */
 int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy);
-/* Whether we may still wait for the member in this cell. Its record must stay, even if it is gone.
- */
-bool unstarted_may_await(const struct group *group, const struct cell *cell);
-/* Whether we lead because no such member has taken the lock in all the time that we left it. */
-bool unstarted_waited_in_vain(const struct group *group, const struct candidacy *candidacy);
 
 #endif

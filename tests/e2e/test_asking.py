@@ -164,8 +164,7 @@ def test_unstarted_application_leaves_the_lease_until_it_asks(store: str, folder
     crew = Crew(store, folder, closing, ttl_s=3)
     working = crew.add("working", "--ask-timeout", "60s")
     wait_leads(working)
-    watch = closing(working.connection())
-    watch.sendall(b"watch\n")
+    working.check()
     unstarted = crew.add("unstarted", "--ask-timeout", "60s")
     wait_member(unstarted, "working", asked=True)
     for _ in range(2):  # the first record may have been written just as it turned ready
