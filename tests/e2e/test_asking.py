@@ -159,7 +159,7 @@ def test_hung_and_dead_applications_are_replaced(store: str, folder: str, closin
     assert wait_change(third, wait_leads(third))["why"] == "port-closed"
 
 
-@pytest.mark.parametrize("store", ["redis", "postgres"])
+@pytest.mark.parametrize("store", ["redis", pytest.param("postgres", marks=pytest.mark.long)])
 def test_unstarted_application_leaves_the_lease_until_it_asks(store: str, folder: str, closing: Closing) -> None:
     crew = Crew(store, folder, closing, ttl_s=3)
     working = crew.add("working", "--ask-timeout", "60s")

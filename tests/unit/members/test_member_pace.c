@@ -422,6 +422,37 @@ static void member_that_is_back_gets_one_turn(void **state) {
     finish(rig);
 }
 
+static void record_of_an_awaited_member_stays_for_four_intervals(void **state) {
+    (void)state;
+    struct rig *rig = outlast((struct member_record){.asked = true}, 10 * S);
+    beat_as_pod_b(rig, (struct member_record){.asked = true});
+    (void)count_requests(rig, S);
+    see(rig, 0, "", 1); /* the vacancy begins after that beat */
+    (void)count_requests(rig, 38 * S);
+    assert_string_not_equal(stored_text(rig, "member.1"), "");
+    assert_int_equal(defer_ns_after(rig, 13 * S), 0);
+    assert_string_equal(stored_text(rig, "member.1"), "");
+    finish(rig);
+}
+
+static void vacancies_share_one_wait_until_a_grant_lasts(void **state) {
+    (void)state;
+    static const struct {
+        int64_t held_ns, defer_ns;
+    } grants[] = {{10 * S, 20 * S}, {10 * S, 200 * MS}, {20 * S, 200 * MS}, {40 * S, 20 * S}};
+    struct rig *rig = outlast((struct member_record){.asked = true}, 10 * S);
+    for (size_t i = 0; i < sizeof grants / sizeof grants[0]; i++) {
+        see(rig, 0, "pod-b", 2 + i);
+        for (int64_t held_ns = 0; held_ns < grants[i].held_ns; held_ns += 10 * S) {
+            beat_as_pod_b(rig, (struct member_record){.asked = true});
+            (void)count_requests(rig, 10 * S);
+        }
+        see(rig, 0, "", 2 + i);
+        assert_int_equal(defer_ns_after(rig, S), grants[i].defer_ns);
+    }
+    finish(rig);
+}
+
 static void transfer_or_refused_records_end_the_wait(void **state) {
     (void)state;
     for (unsigned refuses = 0; refuses < 2; refuses++) {
@@ -609,6 +640,8 @@ int main(void) {
         cmocka_unit_test(replica_that_no_longer_gets_to_lead_is_not_needed),
         cmocka_unit_test(unstarted_replica_waits_only_for_a_member_that_can_work),
         cmocka_unit_test(member_that_is_back_gets_one_turn),
+        cmocka_unit_test(record_of_an_awaited_member_stays_for_four_intervals),
+        cmocka_unit_test(vacancies_share_one_wait_until_a_grant_lasts),
         cmocka_unit_test(transfer_or_refused_records_end_the_wait),
         cmocka_unit_test(no_warm_up_follows_a_wait_in_vain),
         cmocka_unit_test(history_of_many_grants_is_written_in_few_requests),
