@@ -54,7 +54,7 @@ def test_the_main_readme_shows_the_same():
              "java/Gavel.java", "sh/gavel.sh", "c/gavel.h")
     for name in files:
         assert rule in re.sub(r"\s+(// |\* |# )?", " ", read(name)), name
-    assert "`valid_for_ms`. Start that timer before you send the request" in main
+    assert "`valid_for_ms`, counted from just before you sent the request" in main
 
 
 def copy_client(folder, language):

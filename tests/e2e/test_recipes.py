@@ -121,6 +121,22 @@ def test_the_loop_of_the_readme_works_only_after_a_fresh_yes(hosts: Hosts) -> No
     assert loop.log().count("write with") == 1
 
 
+def test_a_short_ttl_replaces_a_dead_host_sooner(hosts: Hosts) -> None:
+    """With the default ttl, the lease would outlive the host by more than 6 s. The benchmark has the exact time."""
+    (sidecar,) = recipe("fast-takeover")
+    a, b = free_port(), free_port()
+    first = hosts.start("host-a", sidecar.text, GAVEL_HTTP=f"localhost:{a}", GAVEL_MODE="correctness")
+    hosts.wait(lambda: request(a, "GET", "/v1/leader")[0] == 200)
+    hosts.start("host-b", sidecar.text, GAVEL_HTTP=f"localhost:{b}", GAVEL_MODE="correctness")
+    hosts.wait(lambda: b'"holder":"host-' in request(b, "GET", "/v1/leader")[2])
+    first.close()
+    died = time.monotonic()
+    while not (answer := json.loads(request(b, "GET", "/v1/leader")[2]))["leader"]:
+        assert time.monotonic() - died < 5
+        time.sleep(0.1)
+    assert answer["valid_for_ms"] <= 400
+
+
 def test_forwarding_to_the_leader(hosts: Hosts) -> None:
     (sidecar,) = recipe("forward-to-the-leader")
     (program,) = re.findall(r"```python\n(.*?)```", text_of(*guides("forward-to-the-leader")), re.DOTALL)
