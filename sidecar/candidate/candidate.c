@@ -203,6 +203,10 @@ static void finish(struct candidate *candidate, bool left_to_lapse) {
     }
 }
 
+static bool is_coming_back(const struct election *election) {
+    return election->grant == GRANT_HELD && election->waits && election->comeback;
+}
+
 /* Steps the election with an event and carries out the resulting actions. */
 static void step(struct candidate *candidate, struct election_event *event) {
     struct candidates *all = candidate->all;
@@ -212,6 +216,7 @@ static void step(struct candidate *candidate, struct election_event *event) {
     assert(!all->stepping);
     struct view before = candidate->election.view;
     bool held = candidate->election.grant == GRANT_HELD;
+    bool was_coming_back = is_coming_back(&candidate->election);
     all->stepping = true;
     event->now = clock_now();
     event->handouts = board_handouts(all->setup.board, entry_of(candidate), event->now);
@@ -222,6 +227,11 @@ static void step(struct candidate *candidate, struct election_event *event) {
 
     entry_of(candidate)->attached = candidate->election.app_attached;
     bool granted = !held && candidate->election.grant == GRANT_HELD;
+    if (held && !was_coming_back && is_coming_back(&candidate->election)) {
+        /* The history needs an entry for the new token, although the grant is the same. */
+        members_granted(all->setup.members, candidate->index, all->setup.settings->identity,
+                        "comeback");
+    }
     inform_members(candidate, granted ? &event->reply : NULL); /* they set the holder's address */
     /* Readers and the application come first: the request may let another replica take over. */
     publish(candidate, &before, actions.changed);

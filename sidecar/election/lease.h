@@ -9,9 +9,10 @@
  * The time a grant is good for. A request sent at s is good until s + ttl - margin, no matter when
  * the reply arrives (as in Redlock, and in leases since Gray and Cheriton, 1989).
  *
- * There is a deadline on each clock, and the earlier one counts. Past the BOOTTIME deadline the
- * lease is over for good. Past the REALTIME deadline alone it is in doubt. `latched_ns` keeps that
- * doubt until the store confirms a renewal sent later.
+ * There is a deadline on each clock, and the earlier one counts. Past the REALTIME deadline the
+ * lease is in doubt. Past the BOOTTIME deadline it is over, and check_lease() in election.c decides
+ * whether that too is only a doubt. `latched_ns` keeps a doubt until the store confirms a renewal
+ * sent later.
  */
 struct lease {
     int64_t boot_deadline_ns; /* CLOCK_BOOTTIME; 0: no lease */

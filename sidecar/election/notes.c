@@ -1,5 +1,5 @@
 /*
- * Shorter waits for a lock that belongs to a connection, as on PostgreSQL.
+ * Shorter waits, above all for a lock that belongs to a connection, as on PostgreSQL.
  *
  * Such a lock can end while its holder still leads. So without a clean mark, a new grant waits W
  * from the moment it gets the lock. Three kinds of note let that wait end sooner. The grant still
@@ -30,6 +30,15 @@
  * nobody else may lead before our old lease ends. If our next mint returns before that by both
  * clocks, nobody has led in between, even if a failover has lost a mint. We only have to wait until
  * our own answers have expired, and our application has stopped.
+ *
+ * On a standalone server, also of Redis, the own note needs no clock. Whoever leads has written the
+ * record first (B). So if our next mint still finds our own last write there, nobody else has led
+ * since, however long we were away. On PostgreSQL that takes the revision, because a dump can bring
+ * back token and nonce. On Redis, the recorded end reveals a copy from before our last renewal.
+ * Nothing reveals a later copy, or a restored snapshot of the server's memory, so the promise rules
+ * those out. If we lose a comeback while it waits, its grant leaves such a note too. Where a
+ * failover is possible, all this would be wrong: a master that was replaced while it was frozen
+ * still has our record when it thaws.
  *
  * The late mark is not a note, but it also ends a wait. Our lease has expired, yet the statement
  * that writes the mark finds the lock on the session that got it for this grant. A grant never
@@ -81,7 +90,11 @@ void notes_give_up(struct notes *notes) {
 }
 
 void notes_check_clocks(struct notes *notes, struct instant now) {
-    if (lease_remaining_ns(&notes->own.lease, now) == 0) {
+    if (lease_remaining_ns(&notes->own.lease, now) > 0) {
+        return;
+    }
+    notes->own.lease = (struct lease){.boot_deadline_ns = 0};
+    if (!notes->own.standalone) {
         notes_give_up(notes);
     }
 }
@@ -95,10 +108,9 @@ bool notes_app_done(struct notes *notes, uint64_t token) {
 }
 
 /* A shutdown ends sessions in the same way, but the server then has a new identity. */
-bool notes_were_deposed(const struct notes *notes, const struct store_reply *reply,
-                        const char *grant_server) {
+bool notes_were_deposed(const struct notes *notes, const struct store_reply *reply) {
     return notes->own.terminated && !reply->held && reply->row.token != 0 &&
-           server_is_same(reply->server, grant_server);
+           server_is_same(reply->server, notes->own.server);
 }
 
 static void note_activity(struct row_notes *seen, const struct store_reply *reply,
@@ -140,6 +152,22 @@ static bool own_note_fits(const struct own_note *own, const struct lock_row *row
     return is_grant(row, own->token, own->nonce) && !own->app_works;
 }
 
+static bool is_our_last_write(const struct own_note *own, const struct lock_row *row,
+                              const char *server) {
+    return own->standalone && row->revision == own->revision && server_is_same(server, own->server);
+}
+
+static bool is_comeback(const struct own_note *own, const struct store_reply *reply) {
+    if (!own_note_fits(own, &reply->row)) {
+        return false;
+    }
+    if (own->lease.boot_deadline_ns != 0) {
+        return true;
+    }
+    return reply->standalone && reply->prior_end_us >= own->end_us &&
+           is_our_last_write(own, &reply->row, reply->server);
+}
+
 static int64_t seen_wait_end_ns(const struct row_notes *seen, int64_t wait_ns) {
     if (was_silent(seen, wait_ns)) {
         return seen->silent_until_ns;
@@ -151,8 +179,9 @@ struct shortcut notes_redeem(struct notes *notes, const struct store_reply *repl
                              int64_t answers_end_ns) {
     struct shortcut shortcut = {.wait_end_ns = NEVER_NS};
     /* Any other doubt means that the row is missing or stale, or that the server has no name. */
-    bool row_counts = reply->doubt == DOUBT_UNCLEAN || reply->doubt == DOUBT_OTHER_SERVER;
-    if (row_counts && own_note_fits(&notes->own, &reply->row)) {
+    bool row_counts = reply->prior == PRIOR_END || reply->doubt == DOUBT_UNCLEAN ||
+                      reply->doubt == DOUBT_OTHER_SERVER;
+    if (row_counts && is_comeback(&notes->own, reply)) {
         shortcut.wait_end_ns = answers_end_ns;
         shortcut.comeback = true;
     } else if (row_counts && is_unchanged(&notes->seen, reply)) {
@@ -166,8 +195,12 @@ struct shortcut notes_redeem(struct notes *notes, const struct store_reply *repl
 
 /* A mint that returns too late would only spoil the free notes of the others. */
 bool notes_may_come_back(const struct notes *notes, int64_t now_ns, int64_t ttl_ns) {
-    return notes->last_look == LOOK_UNCLEAN && own_note_fits(&notes->own, &notes->seen.row) &&
-           notes->own.lease.boot_deadline_ns - now_ns > ttl_ns / 40;
+    const struct own_note *own = &notes->own;
+    if (notes->last_look != LOOK_UNCLEAN || !own_note_fits(own, &notes->seen.row)) {
+        return false;
+    }
+    return own->lease.boot_deadline_ns - now_ns > ttl_ns / 40 ||
+           is_our_last_write(own, &notes->seen.row, notes->seen.server);
 }
 
 /* Holding back costs nothing, because the wait already runs. The rest of the ttl is for the graces

@@ -5,18 +5,23 @@
 #include "election/reply.h"
 
 /*
- * What a candidate has learned about the last grant of a lock that belongs to a connection. Notes
- * shorten the wait of the next grant, and notes.c explains why that is safe. Memory is the
- * caller's; zeroed means that nothing is known. Times are BOOTTIME, and `wait_ns` is W.
+ * What a candidate has learned about the last grant. Notes shorten the wait of the next one, and
+ * notes.c explains why that is safe. All but the own note are for a lock that belongs to a
+ * connection. Memory is the caller's; zeroed means that nothing is known. Times are BOOTTIME, and
+ * `wait_ns` is W.
  */
 
-/* The grant under which we led until we lost the connection. */
+/* The grant that we have lost, and before which no lease of another replica can still run. */
 struct own_note {
     uint64_t token; /* 0: there is no such note */
     unsigned char nonce[NONCE_BYTES];
-    struct lease lease;
-    bool app_works;  /* the attached application has not confirmed that it has stopped */
-    bool terminated; /* see store_reply.terminated */
+    uint32_t revision;          /* of the row, after our last write */
+    int64_t end_us;             /* on Redis, that write has recorded at least this end */
+    char server[SERVER_ID_MAX]; /* last to confirm the grant */
+    bool standalone;            /* see store_reply.standalone */
+    struct lease lease;         /* while it would still run; zeroed: it is over, or doesn't count */
+    bool app_works;             /* the attached application has not confirmed that it has stopped */
+    bool terminated;            /* see store_reply.terminated */
 };
 
 /* What we have seen while one revision of the row was on one server. */
@@ -56,15 +61,15 @@ void notes_extend_lease(struct lease *lease, const struct store_reply *reply, st
 
 /* --- Taking notes --- */
 
-/* Call it before each event: erases the own note once its lease has ended by either clock. */
+/* Call it before each event. Once the own note's lease has ended by either clock, that note only
+ * counts on a standalone server. */
 void notes_check_clocks(struct notes *notes, struct instant now);
 /* We no longer want to lead. */
 void notes_give_up(struct notes *notes);
 /* The application has stopped working under `token`. True if the own note was waiting for that. */
 bool notes_app_done(struct notes *notes, uint64_t token);
-/* Whether this NO to an acquire shows that an operator has ended our session on `grant_server`. */
-bool notes_were_deposed(const struct notes *notes, const struct store_reply *reply,
-                        const char *grant_server);
+/* Whether this NO to an acquire shows that an operator has ended our session. */
+bool notes_were_deposed(const struct notes *notes, const struct store_reply *reply);
 /* Learns from a NO to an acquire. */
 void notes_look(struct notes *notes, const struct store_reply *reply, int64_t arrived_ns);
 

@@ -196,7 +196,8 @@ void pace_limit_request(const struct election *election, int64_t now_ns,
     int64_t useful_ns = config->ttl_ns - config->margin_ns;
     if (request->op == OP_RENEW) {
         /* With step_down the user wants the first sign of trouble to end the grant. */
-        useful_ns = config->step_down ? 0 : election->view.lease.boot_deadline_ns - now_ns;
+        int64_t end_ns = election->view.lease.boot_deadline_ns + election_overtime_ns(election);
+        useful_ns = config->step_down ? 0 : end_ns - now_ns;
     }
     request->patience_ns = election_attempt_ns(config);
     request->timeout_ns = useful_ns > request->patience_ns ? useful_ns : request->patience_ns;

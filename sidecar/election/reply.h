@@ -35,11 +35,11 @@ enum prior {
     PRIOR_WATCHED, /* this sidecar has watched it expire, by its own clock */
 };
 
-/* The record beside a lock that belongs to a connection, for election/notes.h. */
+/* The grant that a store has on record, for election/notes.h. */
 struct lock_row {
     uint64_t token; /* 0: there is no row, or it proves nothing */
     unsigned char nonce[NONCE_BYTES];
-    uint32_t revision;   /* changes with each write */
+    uint32_t revision;   /* changes with each write; 0: the store has none */
     uint32_t connection; /* changes when we reconnect, since the server may have been rolled back */
     bool clean;          /* NO: it has the clean mark */
 };
@@ -62,6 +62,9 @@ struct store_reply {
     char server[SERVER_ID_MAX]; /* the server that clock and record belong to; empty: unknown */
     uint32_t warnings;          /* enum warning, as of this reply */
     enum failover_safety safety;
+    /* One Redis or PostgreSQL server that shows its identity, and no sign that a failover could
+     * replace it. It has had no replica for as long as this process has known it. */
+    bool standalone;
 
     /* When the lock was acquired: by us (YES), or by its holder (NO and held). Milliseconds since
      * 1970 by the clock of whoever recorded it; 0: not known. For display only. */
@@ -80,8 +83,11 @@ struct store_reply {
      * limit. */
     int64_t wait_until_ns;
 
+    /* YES to an acquire: as this request's mint found it. NO: as it is, if the store has notes. */
+    struct lock_row row;
+
     /* Only from stores with election_config.notes. */
-    struct lock_row row;  /* NO to an acquire: as it is. YES: as this request's mint found it */
+    uint32_t revision;    /* YES: of the row, after our last write that the server has confirmed */
     int64_t activity;     /* NO: changes with each message on the holder's connection; 0: unknown */
     struct instant wrote; /* YES: read before this request's write to the row was sent */
     bool terminated;      /* LOST: an operator has ended the session, or shut the server down */

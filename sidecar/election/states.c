@@ -40,7 +40,7 @@ static const char *const doubt_texts[DOUBT_COUNT] = {
     [DOUBT_END_AHEAD] = "the last lease disappeared before its recorded end",
     [DOUBT_CLOCK] = "the store's clock stepped, or has not been watched for long enough",
     [DOUBT_UNCLEAN] = "the last holder did not confirm that it had stopped",
-    [DOUBT_COMEBACK] = "a comeback after a lost connection; the old token's last yes must expire",
+    [DOUBT_COMEBACK] = "a comeback; the old token's last yes must expire",
 };
 
 static const struct {

@@ -4,13 +4,18 @@
 #include "election/election.h"
 
 /*
- * Who goes first when the lock is free: a leader that has only lost its connection, and then the
- * members by their rank. A replica that keeps losing its grants goes last, unless the members need
- * it to stay. No promise depends on this order.
+ * Who goes first when the lock is free: the last leader, if it needn't wait for anybody, and then
+ * the members by their rank. A replica that keeps losing its grants goes last, unless the members
+ * need it to stay. No promise depends on this order.
  */
 
 static inline bool turn_uses_notes(const struct election *election) {
     return election->config->notes && !election->config->efficiency;
+}
+
+/* Whether the last leader may come back, so that others must not take the lock blindly. */
+static inline bool turn_looks_first(const struct election *election) {
+    return (election->config->notes || election->standalone) && !election->config->efficiency;
 }
 
 /* Whether we leave the lock to the others, because we keep losing it. */
@@ -24,8 +29,21 @@ int64_t turn_ns(const struct election *election, int64_t now_ns);
 /* When the graces begin, if the reply that arrives now shows the lock free. */
 int64_t turn_free_since_ns(const struct election *election, int64_t now_ns);
 
+/* The reply that arrives now shows the lock under a nonce that we have given up. Whether our link
+ * is so slow that a release would come too late to help anybody. */
+bool turn_lets_expire(const struct election *election, int64_t now_ns);
+
 /* Our grant has expired, or was lost with its connection. */
 void turn_count_loss(struct election *election, int64_t now_ns);
+
+/* Call it for each YES that confirms the grant, before that extends the lease. */
+void turn_time_renewal(struct election *election, const struct election_event *event);
+
+/* Learns from each definite reply, before the election does. */
+void turn_learn(struct election *election, const struct election_event *event);
+
+/* The store reports a release. */
+void turn_wake(struct election *election, bool clean);
 
 /* Learns from a NO to an acquire. */
 void turn_look(struct election *election, const struct election_event *event);

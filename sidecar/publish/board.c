@@ -192,7 +192,7 @@ static const char *explain(const struct board_entry *entry, const struct answer 
         return "keeping the lease until all answers given as leader have expired";
     }
     if (answer->leader && entry->problem == NULL && entry->view.doubt == DOUBT_COMEBACK) {
-        return "made a comeback after a lost connection, with a new token";
+        return "made a comeback, and leads again with a new token";
     }
     if (answer->leader) {
         return entry->problem != NULL ? "the last renewal was not confirmed" : NULL;

@@ -60,6 +60,7 @@ struct contract_subject {
     bool frees_on_close;            /* closing the store frees its locks */
     bool limits_waiters;            /* a named lock lists LOCK_WAITERS_MAX, and polls only read */
     bool reports_since;             /* replies have the time of the grant */
+    bool standalone;                /* see store_reply.standalone */
 };
 
 extern const struct contract_subject contract_subject;

@@ -57,4 +57,5 @@ const struct contract_subject contract_subject = {
     .frees_on_close = true,
     .limits_waiters = true,
     .reports_since = true,
+    .standalone = true,
 };

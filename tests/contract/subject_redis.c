@@ -36,4 +36,4 @@ static void stop(struct contract_space *space) {
 }
 
 const struct contract_subject contract_subject =
-    REDIS_SUBJECT("redis", .disconnect = disconnect, .damage = damage);
+    REDIS_SUBJECT("redis", .disconnect = disconnect, .damage = damage, .standalone = true);

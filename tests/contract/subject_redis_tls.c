@@ -58,4 +58,5 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
     return true;
 }
 
-const struct contract_subject contract_subject = REDIS_SUBJECT("redis over TLS");
+const struct contract_subject contract_subject =
+    REDIS_SUBJECT("redis over TLS", .standalone = true);

@@ -25,6 +25,32 @@ static void release_without_mark_proves_nothing(void **state) {
     assert_int_not_equal(reply->prior, PRIOR_CLEAN);
 }
 
+/* What a comeback compares. Redis has no revisions, and neither side has one then. */
+static void standalone_server_reports_the_last_write(void **state) {
+    struct harness *harness = *state;
+    struct client *client = &harness->clients[0];
+    struct store_request taken = client_acquire(client, 0, NULL);
+    assert_int_equal(client->events[0].reply.standalone, contract_subject.standalone);
+    if (!contract_subject.standalone) {
+        return;
+    }
+    for (int renewal = 0; renewal < 3; renewal++) {
+        struct store_request again = request_again(&taken);
+        again.raise_token = renewal == 1;
+        again.touch = renewal == 2;
+        struct store_reply last = *client_expect(client, OP_RENEW, &again, OUTCOME_YES);
+        struct store_request ended = taken;
+        client_release(client, &taken, false);
+
+        taken = client_acquire(client, 0, NULL);
+        const struct lock_row *row = &client->events[0].reply.row;
+        assert_int_equal(row->token, last.token);
+        assert_memory_equal(row->nonce, ended.nonce, NONCE_BYTES);
+        assert_int_equal(row->revision, last.revision);
+        assert_int_equal(row->revision != 0, contract_subject.type->notes);
+    }
+}
+
 static void mark_counts_once(void **state) {
     struct harness *harness = *state;
     struct store_request taken = client_acquire(&harness->clients[0], 0, NULL);
@@ -169,6 +195,7 @@ int contract_priors(void) {
     const struct CMUnitTest tests[] = {
         HARNESS_TEST(clean_release_is_reported),
         HARNESS_TEST(release_without_mark_proves_nothing),
+        HARNESS_TEST(standalone_server_reports_the_last_write),
         HARNESS_TEST(mark_counts_once),
         HARNESS_TEST(refused_release_leaves_no_mark),
         HARNESS_TEST(mark_needs_the_token_of_the_grant),

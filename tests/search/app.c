@@ -13,7 +13,7 @@ static void send(struct world *world, int who, enum app_event app, uint64_t toke
 
 void app_attach(struct world *world, int who) {
     if (scope.attached) {
-        world->replicas[who].app.revoked = 0;
+        world->replicas[who].app.revoked = world->replicas[who].app.done = 0;
         send(world, who, APP_ATTACHED, 0);
     }
 }
@@ -57,6 +57,15 @@ static void stop(struct world *world, int who, int at) {
     if (app->token == token) {
         app->until_ns = 0;
     }
+    app->done = token;
+}
+
+static void read_done(struct world *world, int who, int at) {
+    (void)at;
+    struct app *app = &world->replicas[who].app;
+    uint64_t token = app->done;
+    TELL("%c reads its application's done", replica_name(who));
+    app->done = 0;
     send(world, who, APP_DONE, token);
 }
 
@@ -94,7 +103,9 @@ void app_offer_moves(struct moves *moves, int who) {
         replica->now.boot_ns + lease_left_ns(replica) > replica->handouts.app_until_ns) {
         offer(moves, FREE, work, who, 0);
     }
-    if (replica->app.revoked != 0) {
+    if (replica->app.done != 0) {
+        offer(moves, FREE, read_done, who, 0);
+    } else if (replica->app.revoked != 0) {
         offer(moves, FREE, stop, who, 0);
     }
     if (replica->election.app_hung) {

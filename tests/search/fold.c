@@ -11,7 +11,8 @@ static void fold_validity(struct fold *fold, int64_t *until_ns) {
 #define APP_FIELDS(FIELD, ARRAY)                                                                   \
     FIELD(token, fold_token)                                                                       \
     FIELD(until_ns, fold_validity)                                                                 \
-    FIELD(revoked, fold_token)
+    FIELD(revoked, fold_token)                                                                     \
+    FIELD(done, fold_token)
 
 static void fold_app(struct fold *fold, struct app *it) {
     if (it->until_ns <= fold->world->now_ns) {

@@ -11,7 +11,8 @@
     FIELD(latched_ns, fold_time)
 
 static void fold_lease(struct fold *fold, struct lease *it) {
-    if (it->boot_deadline_ns + MARGIN_NS <= fold->now.boot_ns) { /* the store's lease is over too */
+    if (it->boot_deadline_ns + margin_ns() <=
+        fold->now.boot_ns) { /* the store's lease is over too */
         CLEAR(*it);
     }
     FOLD_FIELDS(struct lease, LEASE_FIELDS);
@@ -110,11 +111,18 @@ void fold_row(struct fold *fold, struct lock_row *it) {
 #define OWN_NOTE_FIELDS(FIELD, ARRAY)                                                              \
     FIELD(token, fold_token)                                                                       \
     ARRAY(nonce, fold_nonce)                                                                       \
+    FIELD(revision, fold_number)                                                                   \
+    FIELD(end_us, fold_server_us)                                                                  \
+    ARRAY(server, fold_server_name)                                                                \
+    FIELD(standalone, KEEP)                                                                        \
     FIELD(lease, fold_lease)                                                                       \
     FIELD(app_works, KEEP)                                                                         \
     FIELD(terminated, KEEP)
 
 static void fold_own_note(struct fold *fold, struct own_note *it) {
+    if (!scope_keeps_held_seen()) {
+        it->end_us = 0;
+    }
     if (fold_if(fold, it->token != 0)) {
         FOLD_FIELDS(struct own_note, OWN_NOTE_FIELDS);
     }
@@ -170,7 +178,10 @@ static void fold_notes(struct fold *fold, struct notes *it) {
     FIELD(wait_from_ns, fold_time)                                                                 \
     FIELD(wait_until_ns, fold_time)                                                                \
     FIELD(shortcut_ns, fold_time)                                                                  \
+    FIELD(comeback, KEEP)                                                                          \
+    FIELD(overdue, KEEP)                                                                           \
     ARRAY(grant_server, fold_server_name)                                                          \
+    FIELD(grant_revision, fold_number)                                                             \
     FIELD(leaving, KEEP)                                                                           \
     FIELD(leave_by_ns, ERASE)                                                                      \
     FIELD(sit_out_until_ns, ERASE)                                                                 \
@@ -178,8 +189,11 @@ static void fold_notes(struct fold *fold, struct notes *it) {
     FIELD(no_mark, KEEP)                                                                           \
     FIELD(advice, ERASE)                                                                           \
     FIELD(vacant_since_ns, ERASE)                                                                  \
+    FIELD(expiry_ns, ERASE)                                                                        \
+    FIELD(courtesy_end_ns, ERASE)                                                                  \
     FIELD(gave_way, ERASE)                                                                         \
     FIELD(unreliable, ERASE)                                                                       \
+    FIELD(slow, ERASE)                                                                             \
     ARRAY(lost_ns, ERASE)                                                                          \
     FIELD(app_required, KEEP)                                                                      \
     FIELD(app_attached, KEEP)                                                                      \
@@ -205,6 +219,7 @@ static void fold_notes(struct fold *fold, struct notes *it) {
     FIELD(proof, fold_proof)                                                                       \
     FIELD(notes, fold_notes)                                                                       \
     FIELD(no_store_clock, ERASE)                                                                   \
+    FIELD(standalone, KEEP)                                                                        \
     ARRAY(ended, APART)                                                                            \
     FIELD(ended_count, APART)                                                                      \
     FIELD(wake_ns, ERASE)                                                                          \
@@ -257,6 +272,13 @@ void fold_election(struct fold *fold, struct election *it) {
     }
     if (it->grant == GRANT_NONE || it->grant == GRANT_REQUESTED) {
         CLEAR(it->grant_server);
+    }
+    if (it->grant != GRANT_HELD) {
+        it->overdue = it->standalone = false;
+    }
+    it->comeback = it->comeback && it->waits && it->grant == GRANT_HELD;
+    if (!it->standalone) {
+        it->grant_revision = 0;
     }
     if (it->grant == GRANT_NONE && it->op == OP_NONE) {
         CLEAR(it->nonce);
@@ -320,6 +342,7 @@ void fold_store_request(struct fold *fold, struct store_request *it) {
     ARRAY(server, fold_server_name)                                                                \
     FIELD(warnings, ERASE)                                                                         \
     FIELD(safety, ERASE)                                                                           \
+    FIELD(standalone, KEEP)                                                                        \
     FIELD(held_since_ms, ERASE)                                                                    \
     FIELD(prior, KEEP)                                                                             \
     FIELD(doubt, KEEP)                                                                             \
@@ -329,6 +352,7 @@ void fold_store_request(struct fold *fold, struct store_request *it) {
     FIELD(vouched, ERASE)                                                                          \
     FIELD(wait_until_ns, fold_time)                                                                \
     FIELD(row, fold_row)                                                                           \
+    FIELD(revision, fold_number)                                                                   \
     FIELD(activity, fold_signed_number)                                                            \
     FIELD(wrote, fold_instant)                                                                     \
     FIELD(terminated, KEEP)                                                                        \

@@ -40,6 +40,19 @@ static void fold_key(struct fold *fold, struct lock_key *it) {
     FIELD(session, fold_number)                                                                    \
     FIELD(revision, fold_number)
 
+/* Whether a replica has an own note with this nonce, or may yet get one. */
+static bool may_be_noted(const struct world *world, const unsigned char *nonce) {
+    for (int who = 0; who < scope.replicas && scope.store->may_be_standalone; who++) {
+        const struct election *election = &world->replicas[who].election;
+        bool holds = election->grant == GRANT_HELD || election->grant == GRANT_REQUESTED;
+        if ((holds && memcmp(election->nonce, nonce, NONCE_BYTES) == 0) ||
+            memcmp(election->notes.own.nonce, nonce, NONCE_BYTES) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void fold_data(struct fold *fold, struct lock_key *key, struct lock_record *it) {
     int64_t now_us = fold->clocks[fold->node].now_ns / NS_PER_US;
     bool is_redis = scope.store != &postgres_model;
@@ -47,8 +60,10 @@ static void fold_data(struct fold *fold, struct lock_key *key, struct lock_recor
         key->present = false; /* in a backup */
     }
     if (is_redis && !key->present) { /* the next grant rewrites these */
-        CLEAR(it->nonce);
         it->kept = PRIOR_NONE;
+        if (!may_be_noted(fold->world, it->nonce)) {
+            CLEAR(it->nonce);
+        }
     }
     if (it->clean || (it->end_us < now_us && !scope_goes_back())) {
         it->end_us = 0;
@@ -132,6 +147,7 @@ void fold_lock_answer(struct fold *fold, struct link *link) {
     FIELD(terminated, FIXED)                                                                       \
     ARRAY(nonce, fold_nonce)                                                                       \
     FIELD(token, fold_token)                                                                       \
+    FIELD(revision, fold_number)                                                                   \
     FIELD(prior, KEEP)                                                                             \
     FIELD(doubt, KEEP)                                                                             \
     FIELD(longest_ttl_ns, KEEP)                                                                    \

@@ -4,6 +4,8 @@
 #include "election/pace.h"
 #include "world.h"
 
+#include <string.h>
+
 #define LATER_NS (1000 * START_NS)
 
 void pace_override(struct election *election, struct election_event *event) {
@@ -13,10 +15,12 @@ void pace_override(struct election *election, struct election_event *event) {
     election->leave_by_ns = LATER_NS;
     election->sit_out_until_ns = 0;
     election->notes.watched_ns = 0;
-    /* A replica that comes back may be one that keeps losing its grants. */
-    bool comes_back = election->notes.own.token != 0 && event->type == EVENT_REPLY &&
-                      event->reply.outcome == OUTCOME_YES &&
-                      lease_remaining_ns(&election->notes.own.lease, event->now) > 0;
+    election->slow = false;
+    memset(election->lost_ns, 0, sizeof election->lost_ns);
+    /* A replica that comes back, or clears a doubt, may be one that keeps losing its grants. */
+    bool yes = event->type == EVENT_REPLY && event->reply.outcome == OUTCOME_YES;
+    bool noted = election->op == OP_ACQUIRE && election->notes.own.token != 0;
+    bool comes_back = yes && (noted || (election->op == OP_RENEW && election->overdue));
     election->unreliable = comes_back && choose(2) == 1;
 }
 

@@ -3,6 +3,7 @@
 Change = tuple[str, str, str]
 
 ELECTION = "sidecar/election/election.c"
+NOTES = "sidecar/election/notes.c"
 ROUND = "sidecar/store/redlock/round.c"
 QUORUM = "sidecar/store/redlock/quorum.c"
 CAS_LEASE = "sidecar/store/kv/cas_lease.c"
@@ -28,6 +29,27 @@ REDLOCK_RETRY_TAKES: list[Change] = [
 LATE_COPY_IS_OURS: list[Change] = [(CAS_LEASE, "!is_late_copy(lease);", "true;")]
 
 PROOF_AFTER_LEASE: list[Change] = [(QUORUM, "!still_runs(quorum, quorum->reported_sent, arrived)", "false")]
+
+# These weaken the rule that a passed deadline is only a doubt.
+RESUMES_BEFORE_DONE: list[Change] = [
+    (ELECTION, "election->view.state == STATE_UNKNOWN &&\n           election->app_token != 0;", "false;")]
+
+PROBE_CLEARS_DOUBT: list[Change] = [
+    (ELECTION, "election->config->notes && election->view.lease.latched_ns != 0;", "false;"),
+    (NOTES, "    if (lease_remaining_ns(lease, now) > 0) {", "    {"),
+]
+
+# These weaken the own note on a standalone server.
+ANY_REVISION: list[Change] = [(NOTES, "row->revision == own->revision", "row != NULL")]
+
+ANY_SERVER: list[Change] = [(NOTES, "server_is_same(server, own->server)", "server != NULL")]
+
+ANY_NONCE: list[Change] = [(NOTES, "is_grant(row, own->token, own->nonce)", "is_grant(row, own->token, row->nonce)")]
+
+WAITING_GRANT_LEAVES_NOTE: list[Change] = [(ELECTION, "!election->waits || election->comeback;", "true;")]
+
+COMEBACK_BEFORE_DONE: list[Change] = [(ELECTION, ".app_works = election->app_token != 0", ".app_works = false"),
+                                      (ELECTION, "app_may_be_working(election, now_ns) ? SIT_OUT_APP_STOPPING :", "")]
 
 # A rule that would let a leader outlast a quick rolling restart of Redlock's nodes: a node that counted for it
 # keeps counting after a restart, if it replies while the lease from its last YES still runs.

@@ -31,7 +31,7 @@ void replica_start(struct world *world, int who) {
     struct replica *replica = &world->replicas[who];
     int64_t share = who == 1 && scope.short_ttl ? 2 : 1;
     configs[who] = (struct election_config){.ttl_ns = TTL_NS / share,
-                                            .margin_ns = MARGIN_NS / share,
+                                            .margin_ns = margin_ns() / share,
                                             .valid_for_ns = MARGIN_NS / share,
                                             .drain_ns = 100 * TTL_NS,
                                             .efficiency = who == 1 && scope.efficiency,
@@ -105,7 +105,9 @@ void replica_step(struct world *world, int who, struct election_event *event) {
 }
 
 void replica_reply(struct world *world, int who, const struct store_reply *reply) {
-    replica_step(world, who, &(struct election_event){.type = EVENT_REPLY, .reply = *reply});
+    struct election_event event = {.type = EVENT_REPLY, .reply = *reply};
+    event.reply.standalone = scope.store->may_be_standalone && !scope.replicated;
+    replica_step(world, who, &event);
 }
 
 /* --- Moves ------------------------------------------------------------------------------------ */

@@ -65,6 +65,8 @@ static const struct option {
     {"samples", &scope.samples, 0, 1, "replicas sample the server's clock, as with step and back"},
     {"short-ttl", &scope.short_ttl, 0, 1, "B has half the ttl of the others"},
     {"efficiency", &scope.efficiency, 0, 1, "B runs with --mode efficiency"},
+    {"replicated", &scope.replicated, 0, 1, "Redis or PostgreSQL is known to have a replica"},
+    {"overtime", &scope.overtime, 0, 1, "the margin is a tick, so that time can stop within it"},
     {"split", &scope.split, 0, 1, "Redlock: Z refuses A's connections, and Y those of B"},
     {"silent", &scope.silent, 0, 1, "the same, but they never answer"},
     {"one-node", &scope.one_node, 0, 1, "Redlock: of the nodes, only X has faults"},

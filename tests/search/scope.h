@@ -51,7 +51,7 @@ struct scope {
     int grid; /* ticks in one ttl */
     int seconds;
     int walks;
-    int empty, counters, attached, samples, short_ttl, efficiency;
+    int empty, counters, attached, samples, short_ttl, efficiency, replicated, overtime;
     int split, silent, one_node, one_link, only_acquires, only_overlaps;
 };
 

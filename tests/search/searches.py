@@ -38,10 +38,14 @@ QUICK = safe(
     "redis step=1",
     "redis app=1 delete=1",
     "redis replicas=3 stick=1 flush=1",
+    "redis overtime attached resign=1",
+    "redis replicated failover=1 delete=1",
     "postgres delay=1 delete=1",
     "postgres failover=1 delete=1",
     "postgres stick=1 delete=1 resign=1",
     "postgres replicas=3 delete=1",
+    "postgres overtime drift=1 delete=1",
+    "postgres replicated dump=1 delete=1",
     f"etcd flush=3 twice=2 empty {DEEP}",
     "etcd delay=1 flush=1",
     f"kubernetes flush=3 twice=2 label=1 empty {DEEP}",
@@ -56,7 +60,9 @@ WALKS = safe(
     f"redis {MANY} restart=1 failover=1",
     f"redis {MANY} step=1 back=1 app=2 grid=3",
     f"redis {MANY} back=2",
-    f"postgres {MANY} restart=1",
+    f"redis {MANY} overtime app=2 failover=1",
+    f"postgres {MANY} restart=1 replicated",
+    f"postgres {MANY} overtime app=2 dump=1",
     f"postgres {MANY} failover=1 dump=1 app=2 grid=3 replicas=3",
     f"etcd {MANY} hint=2 label=1",
     f"kubernetes {MANY} hint=2 label=1 app=2 grid=3 empty",
@@ -83,12 +89,23 @@ CONDITIONS = [
     two_leaders("A proxy sends requests to Redis twice", f"redis twice=2 flush=3 {DEEP}"),
 ]
 
+APP_WORKS = "two leaders, because the application of the last one still works"
+
 PLANTED = [
     two_leaders("On Redis, a retry creates the key", "redis flush=3 stick=2", planted.RETRY_TAKES),
     two_leaders("On Redlock, a retry creates the key", THREE_FLUSHES_ON_REDLOCK, planted.REDLOCK_RETRY_TAKES),
     two_leaders("On etcd, a late copy counts as the grant", f"etcd flush=3 twice=2 empty {DEEP}",
                 planted.LATE_COPY_IS_OURS),
     two_leaders("On Kubernetes too", f"kubernetes flush=3 twice=2 empty {DEEP}", planted.LATE_COPY_IS_OURS),
+    Search("redis overtime attached resign=1", APP_WORKS, "A grant in doubt leads again before its application is done",
+           planted.RESUMES_BEFORE_DONE),
+    two_leaders("On PostgreSQL, a probe clears the doubt", "postgres overtime drift=1 delete=1",
+                planted.PROBE_CLEARS_DOUBT),
+    two_leaders("A comeback ignores the row's revision", "postgres dump=1 delete=2", planted.ANY_REVISION),
+    two_leaders("It ignores the server", "postgres failover=1 delete=1", planted.ANY_SERVER),
+    two_leaders("It ignores the nonce", "redis counters flush=1 delete=2", planted.ANY_NONCE),
+    two_leaders("It follows a grant that was still waiting", "redis delete=2", planted.WAITING_GRANT_LEAVES_NOTE),
+    Search("redis attached delete=1", APP_WORKS, "It doesn't wait for the application", planted.COMEBACK_BEFORE_DONE),
     two_leaders("A restarted node keeps counting", ALIAS_AFTER_RESTART, planted.RESTARTED_NODE_COUNTS),
     Search(PAUSE_ON_REDLOCK, "a new leader whose token doesn't rise", "A node's proof counts after the grant's lease",
            planted.PROOF_AFTER_LEASE),
@@ -117,6 +134,12 @@ def wide(store: str, *more: str) -> list[Search]:
     return safe(*(f"{store} {words}" for words in [*singles, *pairs(store), *more]))
 
 
+def on_one_server(store: str) -> list[Search]:
+    """wide() takes the server for standalone. Its ticks pass over the margin, in which a deadline is only a doubt."""
+    singles = [f"{store} {kind}=1 {option}" for kind in KINDS[store] for option in ("replicated", "overtime")]
+    return safe(*singles, *(f"{store} {words} overtime" for words in pairs(store)))
+
+
 # On Redlock, a search with two faults has about as many states as the product of these factors, times 2,000.
 FACTORS = {"delay": 1300, "lose": 9, "stick": 90, "resign": 2, "crash": 1.4, "app": 40, "vm": 2, "drift": 2, "flush": 4,
            "delete": 5, "hint": 1, "restart": 6, "failover": 17, "step": 150, "back": 600, "alias": 22}
@@ -138,6 +161,8 @@ GROUPS = {
     "planted": PLANTED,
     "wide/redis": wide("redis", "replicas=3 delay=1 flush=1", "replicas=3 failover=1 resign=1", "counters stick=1"),
     "wide/postgres": wide("postgres", "replicas=3 delete=2", "replicas=3 stick=1 delete=1", "counters stick=1"),
+    "wide/redis-overtime": on_one_server("redis"),
+    "wide/postgres-overtime": on_one_server("postgres"),
     "wide/etcd": wide("etcd", "replicas=3 twice=1 flush=1"),
     "wide/kubernetes": wide("kubernetes", "replicas=3 twice=1 flush=1"),
     "wide/redlock": wide_on_redlock(),

@@ -81,7 +81,7 @@ static const char *execute(struct world *world, struct link *link) {
     request.token_floor = world_token_floor(world);
     if (model_session_apply(server, &server->record, &request, world->now_ns,
                             has_writer(world) ? world->activity : 0, &result)) {
-        server->record.revision = world_new_number(world);
+        server->record.revision = result.reply.revision = world_new_number(world);
     }
     if (server->record.session != writer || (!of_row && request.session == writer)) {
         world->activity = world_new_number(world);
@@ -310,6 +310,7 @@ const struct store_model postgres_model = {
     .links = LINKS,
     .client_size = sizeof(struct postgres_client),
     .notes = true,
+    .may_be_standalone = true,
     .start_servers = servers_start,
     .start_client = start_client,
     .submit = submit,

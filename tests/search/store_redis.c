@@ -162,6 +162,7 @@ const struct store_model redis_model = {
     .nodes = 2,
     .links = 1,
     .takes_once = true,
+    .may_be_standalone = true,
     .start_servers = servers_start,
     .start_client = redis_start,
     .submit = redis_submit,

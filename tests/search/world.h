@@ -71,6 +71,7 @@ struct app {
     uint64_t token;   /* under which it works ... */
     int64_t until_ns; /* ... until this true time */
     uint64_t revoked; /* the token for which it owes a `done`; 0: none */
+    uint64_t done;    /* the token in a `done` that the sidecar has not read yet; 0: none */
 };
 
 /* What a sidecar's PostgreSQL store knows. */
@@ -160,6 +161,7 @@ struct store_model {
     int nodes, links;
     size_t client_size;
     bool notes, takes_once; /* as in struct store_type */
+    bool may_be_standalone;
 
     void (*start_servers)(struct world *world);
     void (*start_client)(struct world *world, int who);
@@ -250,6 +252,10 @@ static inline void world_digest(struct world *world, uint64_t value) {
 /* A tick is 2 ms longer than its share, so that a ttl is over after exactly scope.grid. */
 static inline int64_t tick_ns(void) {
     return (TTL_NS / scope.grid / NS_PER_MS + 2) * NS_PER_MS;
+}
+
+static inline int64_t margin_ns(void) {
+    return scope.overtime ? tick_ns() : MARGIN_NS;
 }
 
 #endif

@@ -117,6 +117,9 @@ void apps_actions(struct world *world, struct host *host, const struct election_
     if (actions->app_stopped) {
         host->handouts.app_until_ns = 0;
     }
+    if (actions->revoke) {
+        host->book.revoked_token = actions->revoke_token;
+    }
     if (!actions->revoke || !app->exists) {
         return;
     }

@@ -38,21 +38,18 @@ class Accepted(NamedTuple):
 
 # A wrong cell belongs to the first group that covers it.
 EXCEPTIONS = [
-    Accepted('a', r'redis (link|store|sidecar|pod)', 12.5,
-             'The leader gives up its grant at the deadline, even if nobody else has held the lock. The next grant '
-             'has no proof that the old lease is over, so it waits 10 s. Any replica may get it.'),
-    Accepted('b', r'postgres \w+-(held|frozen)', 2.5,
-             'The leader is back after its deadline, but before its session ends. It waits for its last yes to '
-             'expire and releases the lock. Any replica may get it.'),
-    Accepted('c', r'postgres \w+-(held|refused|frozen)', 13,
-             'The session has ended, and it is too late for a comeback. So the next grant waits 10 s from when its '
-             'replica saw the lock free. Any replica may get it.'),
-    Accepted('d', r'\w+ (link|store|sidecar|pod)\S+ dead-no-timeout', math.inf,
-             'The leader is not back in time for the race, so a standby whose application never started gets the '
-             'lock. Without --ask-timeout it keeps it. The count stops 60 s after the fault.'),
-    Accepted('e', r'postgres resets-[23]', 13,
-             'A reset during a comeback rules out another one, so the next grant waits 10 s. If the leader must '
-             'keep the lock, each further reset starts that wait again.'),
+    Accepted('a', r'postgres link-refused (healthy|work|mixed) ', 3.5,
+             'A follower leaves the free lock to the leader for only 7 s, so that the members have time to take '
+             'their turns within its wait. If the leader is back later, it finds the lock taken.'),
+    Accepted('b', r'\w+ (link|sidecar|pod)\S+ dead-no-timeout ', math.inf,
+             'The leader is away for longer than its lease. Without --ask-timeout, a standby whose application never '
+             'started then takes the lock and keeps it. The count stops 60 s after the fault.'),
+    Accepted('c', r'\w+ (link|store|sidecar|pod)\S+ replicated', 13,
+             'A server with replicas may have been replaced, so the grant ends at its deadline, and a comeback needs a '
+             'lease that still runs. Any replica may get the next grant, which usually waits 10 s.'),
+    Accepted('d', r'postgres resets-[23] replicated', 13,
+             'On such a server, a reset during a comeback rules out another one, so the next grant waits 10 s. If the '
+             'leader must keep the lock, each further reset starts that wait again.'),
 ]
 
 

@@ -29,11 +29,15 @@ static void book_extend(struct grant_book *book, const struct host *host,
 }
 
 /* Updates the lease by the clocks. */
-static void book_look(struct grant_book *book, struct instant now) {
-    if (book->known && now.boot_ns >= book->boot_deadline_ns) {
+static void book_look(struct host *host, struct instant now) {
+    struct grant_book *book = &host->book;
+    bool overtime = host->standalone && !host->config.step_down;
+    int64_t end_ns = book->boot_deadline_ns + (overtime ? host->config.margin_ns : 0);
+    if (book->known && now.boot_ns >= end_ns) {
         book->dead = true;
     }
-    if (book->known && book->doubted_ns == 0 && now.real_ns >= book->real_deadline_ns) {
+    bool passed = now.boot_ns >= book->boot_deadline_ns || now.real_ns >= book->real_deadline_ns;
+    if (book->known && book->doubted_ns == 0 && passed) {
         book->doubted_ns = now.boot_ns;
     }
 }
@@ -59,7 +63,7 @@ static void book_reply(struct world *world, struct host *host, const struct stor
 
 void checks_event(struct world *world, struct host *host, const struct election_event *event) {
     struct grant_book *book = &host->book;
-    book_look(book, event->now);
+    book_look(host, event->now);
     switch (event->type) {
     case EVENT_REPLY:
         book_reply(world, host, &event->reply);
@@ -74,7 +78,7 @@ void checks_event(struct world *world, struct host *host, const struct election_
     case EVENT_APP:
         break;
     }
-    book_look(book, event->now);
+    book_look(host, event->now);
 }
 
 /* --- P1 ------------------------------------------------------------------------------------ */
@@ -86,7 +90,7 @@ static void check_lease(struct world *world, const struct host *host, struct ins
     if (!book->known || book->dead) {
         wrong = "its grant is over";
     } else if (book->doubted_ns != 0) {
-        wrong = "its REALTIME deadline passed and no later renewal was confirmed";
+        wrong = "a deadline passed and no later renewal was confirmed";
     } else if (answer->deadline_ns > book->boot_deadline_ns) {
         wrong = "the validity outlives the lease on BOOTTIME";
     } else if (answer->valid_ns > book->real_deadline_ns - now.real_ns) {
@@ -96,6 +100,8 @@ static void check_lease(struct world *world, const struct host *host, struct ins
         wrong = "the validity is out of range";
     } else if (answer->token != book->token) {
         wrong = "the token is not the grant's";
+    } else if (answer->token == book->revoked_token) {
+        wrong = "the token was revoked";
     }
     if (wrong) {
         world_violation(world, "P1: host %d answers leader, but %s", host->index, wrong);
@@ -205,7 +211,7 @@ void checks_answer(struct world *world, struct host *host, struct instant now,
 
 void checks_app_answer(struct world *world, struct host *host, struct instant now,
                        const struct answer *answer, bool app) {
-    book_look(&host->book, now);
+    book_look(host, now);
     world->digest = rng_mix(world->digest ^ answer->token ^ (uint64_t)now.boot_ns);
     if (!answer->leader) {
         return;

@@ -29,6 +29,12 @@ static const struct map_situation situations[] = {
     {.name = "mixed", .healthy = 1, .dead = 1, .ask_timeout_ns = ASK_TIMEOUT_NS},
     {.name = "dead", .dead = 1, .ask_timeout_ns = ASK_TIMEOUT_NS},
     {.name = "dead-no-timeout", .dead = 1},
+    {.name = "replicated", .healthy = 1, .replicated = true, .ask_timeout_ns = ASK_TIMEOUT_NS},
+    {.name = "replicated-work",
+     .healthy = 1,
+     .work = true,
+     .replicated = true,
+     .ask_timeout_ns = ASK_TIMEOUT_NS},
 };
 
 /* The fault begins just after a renewal, or just before one. */

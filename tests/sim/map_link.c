@@ -136,6 +136,7 @@ static void finish_op(struct map_replica *replica, const struct store_reply *rep
     struct election_event event = {.type = EVENT_REPLY, .reply = *reply};
     event.reply.sent = link->sent;
     event.reply.wrote = link->wrote;
+    event.reply.standalone = !replica->world->cell->situation->replicated;
     event.reply.row.connection = link->seat.session;
     link->op = (struct map_call){.number = 0};
     map_step(replica, &event);

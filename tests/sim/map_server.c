@@ -53,7 +53,7 @@ static void execute_request(struct map_replica *replica, const struct map_packet
         model_store_apply(store, request, now_ns, &result);
     } else if (model_session_apply(store, &store->record, request, now_ns, holder_activity(world),
                                    &result)) {
-        store->record.revision = ++world->numbers;
+        store->record.revision = result.reply.revision = ++world->numbers;
     }
     if (!session_is_of_row(request->stage)) { /* the row has a connection of its own */
         replica->link.heard_ns = now_ns;

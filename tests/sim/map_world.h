@@ -35,6 +35,7 @@ struct map_situation {
     const char *name;
     int healthy, dead; /* standbys whose application asks, and whose application never started */
     bool work;         /* the leader has announced work that outlasts the cell */
+    bool replicated;   /* the server is not standalone */
     int64_t ask_timeout_ns;
 };
 

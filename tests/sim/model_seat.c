@@ -96,6 +96,7 @@ static enum session_stage after_row(struct sim_seat *seat, const struct lock_req
     }
     seat->minted = true;
     seat->token = reply->token;
+    seat->revision = reply->revision;
     if (message->stage == STAGE_MINT) {
         *replaced = reply->row;
         seat->prior = reply->prior;
@@ -136,6 +137,7 @@ struct seat_step seat_replied(struct sim_seat *seat, struct lock_request *reques
         request->stage = STAGE_OVER; /* the other reply of the pair completes it */
         return wait;
     }
+    reply->revision = seat->revision;
     if (request->op == OP_ACQUIRE || stage == STAGE_CONFIRM) {
         reply->token = seat->token;
         reply->row = *replaced;

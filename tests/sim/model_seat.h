@@ -15,6 +15,7 @@ struct sim_seat {
     bool terminated; /* the server has said that it ends the session */
     unsigned char nonce[NONCE_BYTES];
     uint64_t token;
+    uint32_t revision;
     enum prior prior;
     enum prior_doubt doubt;
     int64_t longest_ttl_ns;

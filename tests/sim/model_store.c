@@ -177,6 +177,10 @@ static void acquire_new(struct script *script) {
     reply->prior = judge(script, &reply->doubt);
     reply->prior_end_us = reply->prior == PRIOR_END ? record->end_us : 0;
     reply->prior_token = record->present ? record->token : 0;
+    if (reply->prior == PRIOR_END && script->request->nodes == 0) {
+        reply->row.token = record->token;
+        memcpy(reply->row.nonce, record->nonce, NONCE_BYTES);
+    }
     reply->outcome = OUTCOME_YES;
     reply->token = mint(script);
     int64_t ttl_ns = script->request->ttl_ns;

@@ -93,6 +93,7 @@ void network_begin(struct world *world, struct host *host, const struct election
 static void answer(struct world *world, struct host *host, const struct store_reply *reply) {
     struct election_event event = {.type = EVENT_REPLY, .reply = *reply};
     event.reply.sent = host->op_sent;
+    event.reply.standalone = host->standalone && reply->server[0] != '\0';
     host->op = OP_NONE;
     host_event(world, host, &event);
 }

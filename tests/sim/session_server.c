@@ -126,6 +126,7 @@ bool session_apply(struct world *world, const struct lock_request *request,
     int64_t activity = holder != NULL && holder->marked ? holder->activity : 0;
     if (model_session_apply(&world->store, record, request, world->now_ns, activity, result)) {
         commit_row(world, request, record, &before);
+        result->reply.revision = record->revision;
     }
     if (!of_row) {
         heard_of(world, find(world, request->session), request->ttl_ns,

@@ -72,7 +72,9 @@ static bool excused(const struct world *world, const struct host *waited,
 static bool follows(struct world *world, const struct host *host, struct minted *minted,
                     const struct published_token *other) {
     if (memcmp(other->nonce, minted->nonce, NONCE_BYTES) == 0) {
-        return other->token == minted->token; /* a grant has one token */
+        /* A grant has one token, until that is revoked. */
+        bool revoked = other->token <= host->book.revoked_token;
+        return revoked ? minted->token > other->token : minted->token == other->token;
     }
     bool later = minted->order > other->order;
     if (!later && world->plan.kind == KIND_CAS && !world->plan.efficiency) {

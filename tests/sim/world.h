@@ -47,13 +47,14 @@ struct sim_commit {
 
 /* The grant of a process, reconstructed from its requests and replies. */
 struct grant_book {
+    uint64_t revoked_token; /* the last under which the application was told to stop */
     bool known;
-    bool dead; /* past its BOOTTIME deadline, or refused */
+    bool dead; /* too far past its BOOTTIME deadline, or refused */
     unsigned char nonce[NONCE_BYTES];
     uint64_t token;
     int64_t boot_deadline_ns;
     int64_t real_deadline_ns;
-    int64_t doubted_ns;     /* BOOTTIME at which the REALTIME deadline was found passed; 0: not */
+    int64_t doubted_ns;     /* BOOTTIME at which a deadline was found passed; 0: not */
     int64_t sent_ns;        /* BOOTTIME at which the newest confirmed request was sent */
     int64_t sent_at_ns;     /* the same in true time */
     int64_t raised_real_ns; /* REALTIME at which it asked for a new token after the wait */
@@ -118,6 +119,7 @@ struct host {
     struct sim_clock boot;
     struct sim_clock real;
     struct election_config config;
+    bool standalone; /* its store tells it so; see store_reply.standalone */
     int64_t read_every_ns;
     char identity[16];
 

@@ -60,6 +60,7 @@ struct pg_store {
     struct pg_crowd crowd;
     struct timer wake_timer; /* for the delayed report of releases */
     bool connected_before;
+    bool had_standbys; /* in any session of this process */
 };
 
 static struct pg_store *postgres_store(struct store *store) {
@@ -96,6 +97,8 @@ static void send_reply(struct pg_store *store, size_t election, struct store_eve
     const struct pg_session *session = session_for(store, election);
     pg_copy_line(event.reply.server, sizeof event.reply.server, session->peer.identity);
     set_failover_safety(store, session, &store->elections[election].grant, &event.reply);
+    event.reply.standalone = !store->had_standbys && !store->params.options->synchronous &&
+                             pg_identity_is_unique(session->peer.refused);
     event.reply.warnings |= session->peer.exposed ? (uint32_t)WARNING_TABLE_EXPOSED : 0;
     event.reply.row.connection = session->number;
     if (!pg_allows_notes(&store->params, &session->peer)) {
@@ -493,6 +496,7 @@ static const char *check_session(struct pg_session *session, const PGresult *fac
         return "the server was promoted or replaced";
     }
     session->has_standbys = strcmp(pg_value(fact, 0, "standbys"), "0") != 0;
+    session->store->had_standbys |= session->has_standbys;
     return NULL;
 }
 

@@ -62,6 +62,7 @@ static struct pg_decision reply_yes(const struct pg_election *election) {
     struct pg_decision decision = make_reply(&election->op, OUTCOME_YES);
     const struct pg_grant *grant = &election->grant;
     decision.event.reply.token = grant->token;
+    decision.event.reply.revision = grant->revision;
     decision.event.reply.longest_ttl_ns = grant->longest_ttl_ns;
     decision.event.reply.prior = grant->prior;
     decision.event.reply.doubt = grant->doubt;
@@ -621,6 +622,7 @@ static struct pg_decision after_mint(struct pg_election *election, const struct 
     grant->minted = true;
     grant->synchronous = wanted;
     grant->token = parse_number(pg_value(result, 0, "minted"));
+    grant->revision = pg_sighting_stamp(result, 0).revision;
     grant->doubt = parse_prior(pg_value(result, 0, "prior"));
     grant->prior = grant->doubt == DOUBT_NONE ? PRIOR_CLEAN : PRIOR_NONE;
     grant->longest_ttl_ns = parse_ttl(pg_value(result, 0, "longest_ttl_ms"));
@@ -637,6 +639,7 @@ static struct pg_decision after_raise(struct pg_election *election, const struct
     }
     if (result != NULL && PQntuples(result) == 1) {
         election->grant.token = parse_number(pg_value(result, 0, "raised"));
+        election->grant.revision = pg_sighting_stamp(result, 0).revision;
         election->grant.synchronous =
             election->params->options->synchronous && pg_is_synchronous(result);
         if (election->grant.synchronous == election->params->options->synchronous) {
@@ -668,6 +671,9 @@ static struct pg_decision after_row_probe(struct pg_election *election, enum pg_
     }
     if (action == PG_ROW_TOUCH && PQntuples(beat) != 1) {
         return reply_unsure(REASON_STORE_REFUSED, "the server did not update the election's row");
+    }
+    if (action == PG_ROW_TOUCH) {
+        election->grant.revision = pg_sighting_stamp(beat, 0).revision;
     }
     bool wanted = election->params->options->synchronous;
     election->grant.synchronous = wanted && pg_is_synchronous(beat);

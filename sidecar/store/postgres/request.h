@@ -49,6 +49,7 @@ struct pg_grant {
     bool synchronous; /* a standby confirmed the last write */
     unsigned char nonce[NONCE_BYTES];
     uint64_t token;
+    uint32_t revision; /* of the row, after our last confirmed write */
     enum prior prior;
     enum prior_doubt doubt;
     int64_t longest_ttl_ns;

@@ -642,7 +642,7 @@ static void add_mint(struct pg_sql *sql, const struct pg_params *params,
                " server = excluded.server"
                " WHERE e.namespace = excluded.namespace AND e.name = excluded.name AND"
                " greatest(e.token + 1, excluded.token) <= %" PRIu64
-               " RETURNING token AS minted, prior, longest_ttl_ms,"
+               " RETURNING token AS minted, xmin AS stamp, prior, longest_ttl_ms,"
                " floor(extract(epoch FROM granted) * 1000)::int8 AS granted_ms%s;",
                unique ? "true" : "false", job->seen_token, job->seen_token,
                unique ? "true" : "false", TOKEN_MAX, returned_standbys(params));
@@ -664,7 +664,7 @@ static void add_raise(struct pg_sql *sql, const struct pg_params *params,
     add_same_server(sql, job, job->peer->identity);
     pg_sql_add(sql, " AND ");
     add_lock_held(sql, job);
-    pg_sql_add(sql, " RETURNING e.token AS raised%s;", returned_standbys(params));
+    pg_sql_add(sql, " RETURNING e.token AS raised, e.xmin AS stamp%s;", returned_standbys(params));
     end_transaction(sql, params, job);
 }
 
@@ -695,7 +695,7 @@ static void add_touch(struct pg_sql *sql, const struct pg_params *params,
     add_same_server(sql, job, job->peer->identity);
     pg_sql_add(sql, " AND ");
     add_lock_held(sql, job);
-    pg_sql_add(sql, " RETURNING true AS beaten%s;", returned_standbys(params));
+    pg_sql_add(sql, " RETURNING true AS beaten, xmin AS stamp%s;", returned_standbys(params));
     end_transaction(sql, params, job);
 }
 

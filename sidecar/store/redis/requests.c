@@ -182,6 +182,7 @@ enum member {
     MEMBER_END,
     MEMBER_GRANT_COUNT,
     MEMBER_PRIOR_TOKEN = MEMBER_GRANT_COUNT, /* only if there was one */
+    MEMBER_PRIOR_NONCE,                      /* only if its lease has a recorded end */
     MEMBER_NONCE = MEMBER_COMMON_COUNT,
     MEMBER_HOLDER,
     MEMBER_EXPIRY,
@@ -294,6 +295,14 @@ static bool read_yes(const redisReply *raw, enum store_op op, struct store_reply
     if (op == OP_ACQUIRE && raw->elements > MEMBER_PRIOR_TOKEN &&
         read_whole(member(raw, MEMBER_PRIOR_TOKEN), TOKEN_MAX, &reply->prior_token) &&
         reply->prior_token != 0) {
+        count++;
+    }
+    if (count == MEMBER_PRIOR_NONCE && raw->elements > MEMBER_PRIOR_NONCE) {
+        const redisReply *nonce = member(raw, MEMBER_PRIOR_NONCE);
+        if (!parse_hex(nonce->str, nonce->len, reply->row.nonce, NONCE_BYTES)) {
+            return false;
+        }
+        reply->row.token = reply->prior_token;
         count++;
     }
     return raw->elements == count && reply->token != 0 &&

@@ -1,7 +1,7 @@
 """Mistakes that score.py plants in the notes, and in what they need from the store. `sim --sessions` plays them."""
 
 NOTES = 'notes.c'
-OWN_LEASE = 'lease_remaining_ns(&notes->own.lease, now) == 0'
+OWN_LEASE = 'lease_remaining_ns(&notes->own.lease, now) > 0'
 RUNS = 'if (lease_remaining_ns(lease, now) > 0) {'
 SAME_REVISION = 'reply->row.revision == seen->row.revision'
 SAME_ROW = 'row_counts && is_unchanged(&notes->seen, reply)'
@@ -26,11 +26,12 @@ CHANGES: list[tuple[str, ...]] = [
      'if (result->granted && request->waited_on != 0) result->reply.row = model_session_row(&world->commit.before);\n'
      'commit_row(world, request, record, &before);'),
     # the own note
-    ('notes-own-for-ever', NOTES, OWN_LEASE, 'false'),
-    ('notes-own-boot-only', NOTES, OWN_LEASE, 'lease_is_over(&notes->own.lease, now)'),
-    ('notes-own-real-only', NOTES, OWN_LEASE, 'lease_is_in_doubt(&notes->own.lease, now)'),
-    ('notes-own-while-pending', 'election.c', '(election) && election->view.state == STATE_LEADER',
-     '(election) && election->grant == GRANT_HELD'),
+    ('notes-own-for-ever', NOTES, OWN_LEASE, 'true'),
+    ('notes-own-boot-only', NOTES, OWN_LEASE, '!lease_is_over(&notes->own.lease, now)'),
+    ('notes-own-real-only', NOTES, OWN_LEASE, '!lease_is_in_doubt(&notes->own.lease, now)'),
+    ('notes-own-while-pending', 'election.c', '!election->waits || election->comeback;', 'true;'),
+    ('notes-own-any-revision', NOTES, 'row->revision == own->revision', 'row != NULL'),
+    ('notes-own-any-server', NOTES, 'server_is_same(server, own->server)', 'server != NULL'),
     ('notes-own-answers-ignored', NOTES, 'shortcut.wait_end_ns = answers_end_ns;', 'shortcut.wait_end_ns = 0;'),
     ('notes-own-app-ignored', NOTES, ' && !own->app_works', ''),
     ('notes-own-any-done', NOTES, ' || token != notes->own.token', ''),
@@ -39,7 +40,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-own-after-pause', 'election.c', 'if (advice->paused) {', 'if (false) {'),
     ('notes-deposed-returns', 'turn.c', 'notes_give_up(notes);', ''),
     ('notes-deposed-goes-first', 'turn.c', 'election->gave_way = true;', ''),
-    ('notes-restart-deposes', NOTES, 'server_is_same(reply->server, grant_server)', 'true'),
+    ('notes-restart-deposes', NOTES, 'server_is_same(reply->server, notes->own.server)', 'true'),
     # the free note
     ('notes-free-from-send', NOTES, 'seen->free_ns = arrived_ns;', 'seen->free_ns = reply->sent.boot_ns;'),
     ('notes-free-while-held', NOTES, 'notes->last_look = LOOK_HELD;',
@@ -64,7 +65,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('late-mark-lock-not-checked', 'model_session.c', 'request->late && !work->own', 'false'),
     ('late-mark-app-ignored', 'election.c', 'notes && election->app_token == 0;', 'notes;'),
     # repeated losses
-    ('losses-alone-ignored', 'turn.c', ' && !election->advice.alone', ''),
+    ('losses-alone-ignored', 'turn.c', 'too_slow) && !election->advice.alone', 'too_slow)'),
     ('losses-never-forgotten', 'turn.c', ' && now_ns - lost_ns[0] < memory_ns', ''),
     # courtesy
     ('notes-no-courtesy', NOTES, 'notes->seen.free_ns + ttl_ns * 7 / 10', '0'),
@@ -72,7 +73,8 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-courtesy-when-clean', NOTES, ' && !reply->row.clean', ''),
     ('notes-courtesy-when-silent', NOTES, ' || was_silent(&notes->seen, wait_ns)', ''),
     ('notes-courtesy-when-behind', 'turn.c', 'event->reply.row.token < election->seen_token', 'false'),
-    ('notes-courtesy-in-efficiency', 'turn.c', 'if (turn_uses_notes(election) && ', 'if (election->config->notes && '),
+    ('notes-courtesy-in-efficiency', 'turn.c', 'if (!turn_looks_first(election) || ',
+     'if ((!turn_looks_first(election) && !election->config->notes) || '),
 ]
 
 # Only `sim --lasting` finds these.
@@ -81,9 +83,9 @@ IN_LASTING: list[tuple[str, ...]] = [
     ('losses-endless-comeback', 'election.c', 'shortcut.comeback && turn_hands_over(election)', 'false'),
     ('losses-goes-first', 'turn.c', 'if (turn_hands_over(election)) {', 'if (false) {'),
     ('losses-soon-forgotten', 'turn.c', '(300 * NS_PER_S)', '0'),
-    ('losses-failed-comeback-ignored', 'turn.c', '(too_often || in_comeback)', 'too_often'),
-    ('losses-expiry-ignored', 'election.c', 'turn_count_loss(election, step->now_ns);\n        election->grant',
-     'election->grant'),
+    ('losses-failed-comeback-ignored', 'turn.c', 'too_often || in_comeback ||', 'too_often ||'),
+    ('losses-expiry-ignored', 'election.c', 'turn_count_loss(election, step->now_ns);\n        if (election->view',
+     'if (election->view'),
 ]
 
 # Only check_map.py finds these, in the rows of resets on PostgreSQL.
@@ -91,5 +93,5 @@ IN_MAP: list[tuple[str, ...]] = [
     ('losses-work-ignored', 'members-rank.c', 'now_ns < work_deadline_ns(group, candidacy)', 'false'),
     ('losses-dead-standby-counts', 'members-rank.c', 'could_replace_us(group, candidacy, group->roster.others[i])',
      'true'),
-    ('losses-needed-keeps-courtesy', 'turn.c', ' && !skips_courtesy(election)', ''),
+    ('losses-needed-keeps-courtesy', 'turn.c', ' || skips_courtesy(election)', ''),
 ]

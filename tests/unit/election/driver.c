@@ -165,6 +165,7 @@ void driver_sleep_until(struct driver *driver, int64_t boot_ns) {
 static struct store_reply reply_known(const struct driver *driver, enum outcome outcome) {
     struct store_reply reply = {.outcome = outcome,
                                 .sent = driver->sent,
+                                .standalone = driver->standalone,
                                 .longest_ttl_ns = driver->config.ttl_ns,
                                 .server_now_us = driver_server_now_us(driver)};
     memcpy(reply.server, driver->server, strlen(driver->server));

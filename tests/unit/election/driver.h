@@ -36,6 +36,7 @@ struct driver {
 
     int64_t server_ahead_us; /* the store's clock minus BOOTTIME */
     const char *server;      /* the server's identity */
+    bool standalone;         /* as its replies say */
     uint64_t next_token;     /* for the next grant or raise */
     uint64_t first_index;    /* decides when the candidate sends */
     uint64_t seed;           /* for the random bytes in events */

@@ -86,5 +86,8 @@ write_lease(state, nonce, token, ttl, identity)
 local prior = {how, doubt, how == 'end' and record.ends or '0'}
 if record.token > 0 then
   prior[4] = dec(record.token)
+  if how == 'end' and alone and string.find(record.nonce, '^%x+$') and #record.nonce == 32 then
+    prior[5] = record.nonce
+  end
 end
 return answer('yes', state, token, math.max(ttl, record.ttl), unpack(prior))

@@ -1,0 +1,256 @@
+/* A standalone server: the doubt after the deadline, the comeback, and who goes first. */
+#include "driver.h"
+
+#include <string.h>
+
+#define W (10 * S)
+
+static struct driver pod;
+static struct lock_row lost; /* the record of the grant that we have lost ... */
+static int64_t lost_end_us;  /* ... and the end in it */
+
+static int start(void **state) {
+    (void)state;
+    driver_config(&pod);
+    pod.standalone = true;
+    return 0;
+}
+
+static void await_request(void) {
+    if (pod.op == OP_NONE) {
+        driver_sleep_to_op(&pod);
+    }
+}
+
+static void confirm(void) {
+    await_request();
+    assert_int_equal(pod.op, OP_RENEW);
+    driver_yes(&pod);
+}
+
+/* A renewal is held up until this long after the deadline. */
+static void miss_deadline(int64_t by_ns) {
+    await_request();
+    lost = (struct lock_row){.token = pod.election.view.token};
+    lost_end_us = pod.election.proof.held_seen_us + W / NS_PER_US;
+    memcpy(lost.nonce, pod.election.nonce, NONCE_BYTES);
+    driver_sleep_until(&pod, pod.election.view.lease.boot_deadline_ns + by_ns);
+    assert_false(driver_read(&pod).leader);
+}
+
+static void show_free(void) {
+    await_request();
+    struct store_reply reply = reply_no(&pod);
+    driver_pass(&pod, MS);
+    driver_answer(&pod, reply);
+}
+
+/* Finds the lock free until the candidate takes it. Returns how long that grant waits. */
+static int64_t take_over(struct lock_row row) {
+    for (await_request(); !pod.request.take || pod.op != OP_ACQUIRE; await_request()) {
+        show_free();
+    }
+    struct store_reply reply = reply_yes(&pod, PRIOR_END);
+    reply.prior_end_us = lost_end_us;
+    reply.row = row;
+    driver_answer(&pod, reply);
+    assert_state(&pod, STATE_PENDING);
+    return pod.election.view.wait_until_ns - pod.now.boot_ns;
+}
+
+static void only_a_renewal_sent_after_the_deadline_resumes(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    await_request();
+    pod.now.real_ns -= W; /* so that only BOOTTIME shows it */
+    miss_deadline(S);
+    assert_reason(&pod, REASON_DEADLINE);
+    confirm();
+    assert_false(driver_read(&pod).leader);
+    confirm();
+    assert_int_equal(driver_read(&pod).token, lost.token);
+}
+
+static void assert_grant_ends(void) {
+    confirm();
+    await_request();
+    assert_int_equal(pod.op, OP_RELEASE);
+    assert_false(pod.request.clean);
+}
+
+static void doubt_ends_with_the_margin_and_only_a_quick_link_releases(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    miss_deadline(2 * S);
+    confirm();
+    for (int64_t took_ns = 2 * S; took_ns > 0; took_ns -= S) {
+        await_request();
+        assert_int_equal(pod.op, OP_ACQUIRE);
+        assert_false(pod.request.take);
+        driver_sleep_until(&pod, pod.now.boot_ns + took_ns);
+        struct store_reply reply = reply_held(&pod, "pod-a");
+        memcpy(reply.holder_nonce, lost.nonce, NONCE_BYTES);
+        driver_answer(&pod, reply);
+    }
+    assert_int_equal(pod.op, OP_RELEASE);
+    assert_false(pod.request.clean);
+}
+
+static void step_down_leaves_no_doubt(void **state) {
+    (void)state;
+    pod.config.step_down = true;
+    driver_lead(&pod);
+    miss_deadline(0);
+    assert_grant_ends();
+}
+
+static void replica_that_appears_meanwhile_ends_the_grant(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    miss_deadline(0);
+    pod.standalone = false;
+    assert_grant_ends();
+}
+
+static void third_doubt_hands_over_with_the_clean_mark(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    for (int i = 0; i <= LOSSES_ALLOWED; i++) {
+        assert_state(&pod, STATE_LEADER);
+        miss_deadline(0);
+        confirm();
+        confirm();
+    }
+    assert_state(&pod, STATE_RESIGNING);
+    await_request();
+    assert_int_equal(pod.op, OP_RELEASE);
+    assert_true(pod.request.clean);
+}
+
+static void link_that_is_too_slow_hands_over_at_its_first_doubt(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    while (pod.election.view.state != STATE_RESIGNING) {
+        assert_int_equal(pod.seen[STATE_UNKNOWN][STATE_LEADER], 1); /* at the start */
+        await_request();
+        driver_sleep_until(&pod, pod.now.boot_ns + 4500 * MS);
+        confirm();
+    }
+}
+
+/* Clients never work again under a token that was revoked. */
+static void assert_new_token_after_done(void) {
+    uint64_t revoked = pod.election.view.token;
+    assert_int_equal(pod.op, OP_NONE);
+    driver_app(&pod, APP_DONE, revoked);
+    confirm();
+    assert_state(&pod, STATE_PENDING);
+    confirm();
+    assert_true(driver_read(&pod).token > revoked);
+}
+
+static void application_resumes_after_its_done_with_a_new_token(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    driver_app(&pod, APP_ATTACHED, 0);
+    miss_deadline(0);
+    confirm();
+    assert_new_token_after_done();
+}
+
+static void so_it_does_after_a_clock_step_on_any_store(void **state) {
+    for (int efficiency = 0; efficiency <= 1; efficiency++) {
+        start(state);
+        pod.standalone = false;
+        pod.config.efficiency = efficiency;
+        driver_lead(&pod);
+        driver_app(&pod, APP_ATTACHED, 0);
+        pod.now.real_ns += W;
+        assert_true(driver_tick(&pod).revoke);
+        assert_new_token_after_done();
+    }
+}
+
+static void comeback_needs_no_clock(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    miss_deadline(100 * W);
+    assert_true(take_over(lost) <= 0);
+    confirm();
+    assert_true(driver_read(&pod).token > lost.token);
+}
+
+static void comeback_needs_our_last_write_on_the_same_standalone_server(void **state) {
+    for (int change = 0; change < 6; change++) {
+        start(state);
+        driver_lead(&pod);
+        miss_deadline(W);
+        show_free();
+        show_free();
+        await_request();
+        lost.token -= change == 0;
+        lost.nonce[0] ^= change == 1;
+        lost.revision += change == 2;
+        pod.server = change == 3 ? SERVER_B : SERVER_A;
+        pod.standalone = change != 4;
+        lost_end_us -= change == 5;
+        assert_true(pod.request.take);
+        assert_int_equal(take_over(lost), W);
+    }
+}
+
+static void waiting_grant_passes_on_its_whole_wait(void **state) {
+    (void)state;
+    driver_pend(&pod);
+    miss_deadline(2 * S);
+    assert_int_equal(take_over(lost), W);
+}
+
+static void follower_takes_the_lock_only_when_it_should_be_free(void **state) {
+    (void)state;
+    driver_follow(&pod, W);
+    await_request();
+    assert_false(pod.request.take);
+    struct store_reply reply = reply_held(&pod, "pod-b");
+    reply.expires_in_ns = S;
+    driver_answer(&pod, reply);
+    await_request();
+    assert_true(pod.request.take);
+}
+
+static void after_an_outage_the_last_leader_goes_first(void **state) {
+    for (int restarted = 0; restarted <= 1; restarted++) {
+        start(state);
+        driver_follow(&pod, W);
+        await_request();
+        driver_sleep_until(&pod, pod.now.boot_ns + W);
+        pod.server = restarted ? SERVER_B : SERVER_A;
+        int64_t back_ns = pod.now.boot_ns;
+        while (!pod.request.take) {
+            show_free();
+            await_request();
+        }
+        assert_int_equal((pod.now.boot_ns - back_ns) / S, restarted ? 0 : 1);
+    }
+}
+
+#define TEST(function) cmocka_unit_test_setup(function, start)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(only_a_renewal_sent_after_the_deadline_resumes),
+        TEST(doubt_ends_with_the_margin_and_only_a_quick_link_releases),
+        TEST(step_down_leaves_no_doubt),
+        TEST(replica_that_appears_meanwhile_ends_the_grant),
+        TEST(third_doubt_hands_over_with_the_clean_mark),
+        TEST(link_that_is_too_slow_hands_over_at_its_first_doubt),
+        TEST(application_resumes_after_its_done_with_a_new_token),
+        TEST(so_it_does_after_a_clock_step_on_any_store),
+        TEST(comeback_needs_no_clock),
+        TEST(comeback_needs_our_last_write_on_the_same_standalone_server),
+        TEST(waiting_grant_passes_on_its_whole_wait),
+        TEST(follower_takes_the_lock_only_when_it_should_be_free),
+        TEST(after_an_outage_the_last_leader_goes_first),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
