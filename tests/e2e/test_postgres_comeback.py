@@ -19,6 +19,7 @@ from kit.sidecar import Sidecar
 from kit.violation import has_risen, in_time
 
 TTL_MS = 3000
+MARGIN_MS = 900
 WAYS = ["direct", "transaction", *(pytest.param(way, marks=pytest.mark.long) for way in ("session", "synchronous"))]
 
 # A write of pod-a commits only when another one waits for it.
@@ -37,7 +38,7 @@ class Rig:
     def __init__(self, postgres: Postgres, folder: str, closing: Closing, start: Callable[..., Sidecar]) -> None:
         self.postgres, self.folder, self._closing, self._start = postgres, folder, closing, start
         self.port = postgres.port
-        self.options = ["--ttl", f"{TTL_MS}ms", "--margin", "900ms", "--valid-for", "600ms"]
+        self.options = ["--ttl", f"{TTL_MS}ms", "--margin", f"{MARGIN_MS}ms", "--valid-for", "600ms"]
 
     def connect_by(self, way: str) -> None:
         if way == "synchronous":
@@ -153,6 +154,8 @@ def test_stall_that_the_session_survives_needs_no_wait(rig: Rig, closing: Closin
     sampler = closing(Sampler(pods, ways=("socket",), every_ms=10))
     rig.relay.freeze()
     pods[0].wait_state("unknown")
+    too_late = boottime_ns() + MARGIN_MS * MS  # for a renewal to save the grant
+    wait_until(lambda: boottime_ns() > too_late, poll=0.005)
     rig.relay.thaw()
     wait_until(lambda: any(has_risen(pod.check().token, rig.token) for pod in pods), 30)
     sampler.stop()

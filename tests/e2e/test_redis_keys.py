@@ -14,6 +14,7 @@ pytestmark = pytest.mark.quick
 TTL = ("--ttl", "1s")
 TTL_NS = 1 * S
 AHEAD = "the last lease disappeared before its recorded end"
+COMEBACK = "a comeback; the old token's last yes must expire"
 FOREIGN = "another program is using the election's key"
 REPLACE = "redis.call('DEL', KEYS[1]) return redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2))"
 
@@ -50,9 +51,11 @@ def test_leaders_key_is_deleted_persisted_or_replaced(redis, start, observe, clo
     wait_lost(a, "renewal-refused", "deleted")
     new = wait_one_leader([a, b], "deleted").wait_leader(election="deleted")
     assert new.token > tokens["deleted"]
-    if host.was_on_time(since):
+    if host.was_on_time(since) and b.leads("deleted"):
         assert new.receive - since >= TTL_NS
-        assert first_wait([a, b], tokens["deleted"], "deleted") == AHEAD
+        assert first_wait([b], tokens["deleted"], "deleted") == AHEAD
+    elif host.was_on_time(since):
+        assert first_wait([a], tokens["deleted"], "deleted") == COMEBACK
     host.assert_kept(observer, a, "persisted")
 
     assert {n: redis.cli("DUMP", keys[n]) for n in strange} == dumps
