@@ -57,7 +57,12 @@ static void stop(struct world *world, int who, int at) {
     if (app->token == token) {
         app->until_ns = 0;
     }
-    app->done = token;
+    const struct election *election = &world->replicas[who].election;
+    if (election->view.token == token && election->leaving == LEAVING_NO) {
+        app->done = token; /* this grant may lead again, so a late one can matter */
+    } else {
+        send(world, who, APP_DONE, token);
+    }
 }
 
 static void read_done(struct world *world, int who, int at) {

@@ -74,7 +74,40 @@ static void fold_data(struct fold *fold, struct lock_key *key, struct lock_recor
     }
 }
 
+static bool is_own(const struct replica *replica, const unsigned char *nonce) {
+    return memcmp(replica->election.notes.own.nonce, nonce, NONCE_BYTES) == 0;
+}
+
+static bool data_is_own(const struct replica *replica, const struct lock_key *key,
+                        const struct lock_record *record) {
+    return (key->present && is_own(replica, key->nonce)) || is_own(replica, record->nonce);
+}
+
+/* Whether a reply can still show the grant of the replica's own note. */
+static bool own_note_may_fit(const struct world *world, const struct replica *replica) {
+    bool may_fit = replica->stuck_count > 0;
+    for (int node = 0; node < scope.store->nodes; node++) {
+        may_fit |= data_is_own(replica, &world->nodes[node].key, &world->nodes[node].record);
+    }
+    if (world->backup.use != FREE) {
+        may_fit |= data_is_own(replica, &world->backup.key, &world->backup.record);
+    }
+    for (int at = 0; at < scope.store->links; at++) {
+        const struct link *link = &replica->links[at];
+        may_fit |= link->state == LINK_REPLY && is_own(replica, link->answer.lock.reply.row.nonce);
+    }
+    if (scope.store == &postgres_model) {
+        may_fit |= is_own(replica, replica->client.postgres.replaced.nonce);
+    }
+    return may_fit;
+}
+
 void fold_lock_servers(struct fold *fold, struct world *world) {
+    for (int who = 0; who < scope.replicas && scope.store->may_be_standalone; who++) {
+        if (!own_note_may_fit(world, &world->replicas[who])) {
+            notes_give_up(&world->replicas[who].election.notes);
+        }
+    }
     for (fold->node = 0; fold->node < scope.store->nodes; fold->node++) {
         struct model_store *server = &world->nodes[fold->node];
         fold_server_id(fold, &server->server);

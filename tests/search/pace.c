@@ -19,7 +19,9 @@ void pace_override(struct election *election, struct election_event *event) {
     memset(election->lost_ns, 0, sizeof election->lost_ns);
     /* A replica that comes back, or clears a doubt, may be one that keeps losing its grants. */
     bool yes = event->type == EVENT_REPLY && event->reply.outcome == OUTCOME_YES;
-    bool noted = election->op == OP_ACQUIRE && election->notes.own.token != 0;
+    const struct own_note *own = &election->notes.own;
+    bool noted = election->op == OP_ACQUIRE && own->token != 0 &&
+                 memcmp(own->nonce, event->reply.row.nonce, NONCE_BYTES) == 0;
     bool comes_back = yes && (noted || (election->op == OP_RENEW && election->overdue));
     election->unreliable = comes_back && choose(2) == 1;
 }
