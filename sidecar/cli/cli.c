@@ -40,15 +40,15 @@ static const char *const group_headings[CLI_GROUP_END] = {
 /* manual.sh builds the man pages from this text, and the completions take a word that is indented
  * by two spaces for a command. So an example is indented by four. */
 static const char sidecar_introduction[] =
-    "gavel elects one leader among the replicas of an application, through a store\n"
-    "such as Redis or PostgreSQL. Start it beside each replica:\n"
+    "A sidecar that elects one leader among the replicas of an application, through\n"
+    "a store such as Redis or PostgreSQL. Start it beside each replica:\n"
     "    gavel run --store URL --election NAME\n"
     "The application then asks before it works. The leader gets 200, the others 503:\n"
     "    curl localhost:4040/v1/leader\n";
 
 static const char client_introduction[] =
-    "gavelctl talks to gavel, a sidecar that elects one leader among the replicas of\n"
-    "an application. Run it beside any replica to see who leads:\n"
+    "Talks to gavel, a sidecar that elects one leader among the replicas of an\n"
+    "application. Run it beside any replica to see who leads:\n"
     "    gavelctl status\n"
     "An application doesn't need gavelctl. It can ask the sidecar over HTTP:\n"
     "    curl localhost:4040/v1/leader\n";
