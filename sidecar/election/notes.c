@@ -31,14 +31,14 @@
  * clocks, nobody has led in between, even if a failover has lost a mint. We only have to wait until
  * our own answers have expired, and our application has stopped.
  *
- * On a standalone server, also of Redis, the own note needs no clock. Whoever leads has written the
- * record first (B). So if our next mint still finds our own last write there, nobody else has led
- * since, however long we were away. On PostgreSQL that takes the revision, because a dump can bring
- * back token and nonce. On Redis, the recorded end reveals a copy from before our last renewal.
- * Nothing reveals a later copy, or a restored snapshot of the server's memory, so the promise rules
- * those out. If we lose a comeback while it waits, its grant leaves such a note too. Where a
- * failover is possible, all this would be wrong: a master that was replaced while it was frozen
- * still has our record when it thaws.
+ * On a standalone server, also of Redis, the own note has a second use, which needs no clock.
+ * Whoever leads has written the record first (B). So if our next mint still finds our own last
+ * write there, nobody else has led since, however long we were away. On PostgreSQL that takes the
+ * revision, because a dump can bring back token and nonce. On Redis, the recorded end usually
+ * reveals a copy from before our last renewal. Nothing reveals a later copy, or a restored snapshot
+ * of the server's memory, so the promise rules those out. If we lose a comeback while it waits, its
+ * grant leaves such a note too. Where a failover is possible, all this would be wrong: a master
+ * that was replaced while it was frozen still has our record when it thaws.
  *
  * The late mark is not a note, but it also ends a wait. Our lease has expired, yet the statement
  * that writes the mark finds the lock on the session that got it for this grant. A grant never

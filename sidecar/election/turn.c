@@ -66,8 +66,8 @@ int64_t turn_free_since_ns(const struct election *election, int64_t now_ns) {
 }
 
 bool turn_lets_expire(const struct election *election, int64_t now_ns) {
-    bool slow = now_ns - election->op_started_ns > election_attempt_ns(election->config);
-    return slow && election->standalone && !election->config->notes;
+    int64_t took_ns = now_ns - election->op_started_ns;
+    return turn_prefers_expiry(election) && took_ns > election_attempt_ns(election->config);
 }
 
 void turn_count_loss(struct election *election, int64_t now_ns) {
@@ -82,8 +82,9 @@ void turn_count_loss(struct election *election, int64_t now_ns) {
     lost_ns[LOSSES_ALLOWED - 1] = now_ns;
 }
 
-/* If each renewal takes half the lease, we would go from one doubt to the next. A request that was
- * under way at the deadline says nothing about that, because any outage holds one up. */
+/* On a link where each renewal takes half the lease, we would miss one deadline after another. So
+ * we measure the renewals. The one that was under way at the deadline doesn't count: it is slow in
+ * any outage, however good the link is afterwards. */
 void turn_time_renewal(struct election *election, const struct election_event *event) {
     const struct election_config *config = election->config;
     int64_t sent_ns = event->reply.sent.boot_ns;

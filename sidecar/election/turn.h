@@ -18,6 +18,12 @@ static inline bool turn_looks_first(const struct election *election) {
     return (election->config->notes || election->standalone) && !election->config->efficiency;
 }
 
+/* Whether a successor can lead when an unreleased lock expires, but would have to wait after a
+ * release without the clean mark. */
+static inline bool turn_prefers_expiry(const struct election *election) {
+    return turn_looks_first(election) && !election->config->notes;
+}
+
 /* Whether we leave the lock to the others, because we keep losing it. */
 static inline bool turn_hands_over(const struct election *election) {
     return election->unreliable && !election->advice.needed;
