@@ -53,8 +53,7 @@ void beat_lock_took(struct group *group, int64_t took_ns) {
     }
 }
 
-/* The members don't all beat at once. The last holder goes first, because others may wait for it.
- */
+/* The members don't all beat at once. The last holder goes first, since others may wait for it. */
 void beat_lock_recovered(struct group *group) {
     if (group->beat.failures > 0) {
         bool held_last = group->candidacies[group->config.home].holder == group->hash;

@@ -38,7 +38,7 @@ struct member {
     int64_t led_twice_ns;  /* its last two records, both later than this, say that it leads; or 0 */
     bool late;             /* its beat is overdue */
     bool gone;
-    bool long_gone; /* for a further interval, by which its last beat may precede its fault */
+    bool long_gone; /* gone for one more interval: a fault can begin so long after a beat */
     bool replaced;  /* a record with the same identity has beaten later, even if it is gone now */
     bool hidden;    /* it is ours, or a record with the same identity has beaten later */
     bool twin;      /* another running sidecar has its identity */

@@ -52,7 +52,10 @@ void steady_app_ended(struct candidacy *candidacy, enum app_end end) {
 static struct steadiness own_steadiness(const struct group *group,
                                         const struct candidacy *candidacy) {
     int64_t since_ns = max_i64(candidacy->works_since_ns, group->cause_since_ns);
-    int64_t ms = candidacy->works ? (group->now.boot_ns - since_ns) / NS_PER_MS : 0;
+    int64_t ms = 0; /* tells the others that we can't work */
+    if (candidacy->works) {
+        ms = max_i64(1, (group->now.boot_ns - since_ns) / NS_PER_MS);
+    }
     return (struct steadiness){.ms = min_i64(ms, STEADY_MAX_MS),
                                .losses = candidacy->losses,
                                .led_unready = candidacy->left_unready_ns != 0};

@@ -8,6 +8,10 @@
 #define LASTING_TTLS 3 /* a grant that never leads is over sooner */
 #define OUTAGE_TTLS 2  /* for so long after our own failure, others may still be reconnecting */
 
+/* An application asks often if its --ask-timeout is within one of these. */
+#define OFTEN_NS (120 * NS_PER_S)
+#define OFTEN_TTLS 12
+
 static bool has_never_asked(const struct group *group) {
     return group->asking.last_ns == 0 && !group->config.guest &&
            group->config.election->require_app != APP_RULE_NEVER;
@@ -31,9 +35,9 @@ static bool is_back(const struct candidacy *candidacy, const struct member *memb
     return member->alive_ns >= vacant_since_ns(candidacy);
 }
 
-/* Whether the member gets its beats through, but not its requests for the lock. Either it reported
- * that before the lock became free, or it has beaten since and has had time for its turn. That time
- * must end before its next beat. */
+/* Whether the store takes the member's beats, but refuses its requests for the lock. A record from
+ * before the vacancy says so itself. If the member has beaten since, it should have taken the lock
+ * by now. We allow it less than a ttl for that, or its next beat would start this time again. */
 static bool is_refused(struct group *group, const struct candidacy *candidacy,
                        const struct cell *cell) {
     const struct member *member = &cell->member;
@@ -62,10 +66,17 @@ static bool has_used_up_wait(const struct group *group, const struct candidacy *
            began_ns - candidacy->deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
 }
 
+/* With a long timeout, our application may simply not have had a reason to ask yet. A no would cost
+ * it a whole round of its work, which is more than the wait can save. */
+static bool app_asks_often(const struct group *group) {
+    int64_t timeout_ns = group->config.ask_timeout_ns;
+    return timeout_ns > 0 && timeout_ns <= max_i64(OFTEN_NS, OFTEN_TTLS * group_ttl_ns(group));
+}
+
 /* A member that is back just in time still needs its turn. */
 static int64_t wait_for_ns(struct group *group, const struct candidacy *candidacy,
                            const struct cell *cell) {
-    if (group->config.ask_timeout_ns == 0 || has_used_up_wait(group, candidacy) ||
+    if (!app_asks_often(group) || has_used_up_wait(group, candidacy) ||
         is_refused(group, candidacy, cell)) {
         return head_start_ns(group, candidacy);
     }
@@ -84,11 +95,14 @@ static int64_t longest_wait_ns(struct group *group, const struct candidacy *cand
     return longest_ns;
 }
 
-/* The member may have left on purpose, which our copy of its record doesn't show yet. */
+/* The member may have left on purpose, which our copy of its record doesn't show yet. We read even
+ * if the store is busy, because there is no leader whose renewals we could delay. */
 static void keep_reading(struct group *group) {
     int64_t at_ns = group->beat.began_ns + group_ttl_ns(group) / 20;
-    beat_read_by(group, at_ns, false);
-    (void)group_reached(group, at_ns);
+    if (group_reached(group, at_ns) && !group->beat.read_now) {
+        beat_read_now(group);
+        group_wake_at(group, group->now.boot_ns);
+    }
 }
 
 int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy) {

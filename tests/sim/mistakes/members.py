@@ -83,7 +83,7 @@ IN_ASKING: list[tuple[str, ...]] = [
     ('unstarted-first-ask-waits', ASKING, 'first || ', ''),
     ('unstarted-waits-only-once', UNSTARTED, 'chosen || lasted', 'chosen'),
     ('unstarted-wins-the-race', UNSTARTED, 'return head_start_ns(group, candidacy);', 'return 0;'),
-    ('unstarted-waits-by-default', UNSTARTED, 'group->config.ask_timeout_ns == 0 ||', ''),
+    ('unstarted-waits-by-default', UNSTARTED, 'timeout_ns > 0 && timeout_ns <=', 'timeout_ns <='),
     ('overlap-one-record-is-proof', OVERLAP, 'member->led_twice_ns >', 'member->alive_ns >'),
     ('overlap-follower-guesses', OVERLAP, 'return reported && ', 'return '),
     ('overlap-not-passed-on', OVERLAP, 'group->self.overlaps = overlaps;', ''),

@@ -402,6 +402,8 @@ static void unstarted_replica_waits_only_for_a_member_that_can_work(void **state
         {{.asked = true, .cause = CAUSE_RESIGN_LEAVING}, 10 * S, 0},
         {{.asked = true, .has_steadiness = true, .steadiness.ms = 1}, 10 * S, 20 * S},
         {{.asked = true, .has_steadiness = true}, 10 * S, 200 * MS}, /* the store refuses it */
+        {{.asked = true}, 120 * S, 20 * S},
+        {{.asked = true}, 121 * S, 200 * MS}, /* our application may just ask rarely */
         {{.asked = true}, 0, 200 * MS},
         {{.asked = true, .priority = -1}, 0, 0},
     };
@@ -419,6 +421,14 @@ static void member_that_is_back_gets_one_turn(void **state) {
     beat_as_pod_b(rig, (struct member_record){.asked = true});
     assert_int_equal(defer_ns_after(rig, 8 * S), 30 * S);
     assert_int_equal(defer_ns_after(rig, S), 200 * MS);
+    finish(rig);
+}
+
+static void waiting_replica_keeps_reading_on_a_busy_store(void **state) {
+    (void)state;
+    struct rig *rig = outlast((struct member_record){.asked = true}, 10 * S);
+    group_lock_took(&rig->group, 4 * S, rig->group.now);
+    assert_in_range(count_requests(rig, 3 * S), 5, 8);
     finish(rig);
 }
 
@@ -640,6 +650,7 @@ int main(void) {
         cmocka_unit_test(replica_that_no_longer_gets_to_lead_is_not_needed),
         cmocka_unit_test(unstarted_replica_waits_only_for_a_member_that_can_work),
         cmocka_unit_test(member_that_is_back_gets_one_turn),
+        cmocka_unit_test(waiting_replica_keeps_reading_on_a_busy_store),
         cmocka_unit_test(record_of_an_awaited_member_stays_for_four_intervals),
         cmocka_unit_test(vacancies_share_one_wait_until_a_grant_lasts),
         cmocka_unit_test(transfer_or_refused_records_end_the_wait),
