@@ -71,6 +71,18 @@ static void only_a_renewal_sent_after_the_deadline_resumes(void **state) {
     assert_int_equal(driver_read(&pod).token, lost.token);
 }
 
+static void failure_at_the_deadline_does_not_hide_it(void **state) {
+    (void)state;
+    driver_lead(&pod);
+    await_request();
+    driver_pass(&pod, pod.election.view.lease.boot_deadline_ns - pod.now.boot_ns);
+    driver_unsure(&pod);
+    assert_reason(&pod, REASON_DEADLINE);
+    await_request();
+    driver_unsure(&pod);
+    assert_reason(&pod, REASON_STORE_UNREACHABLE);
+}
+
 static void assert_grant_ends(void) {
     confirm();
     await_request();
@@ -239,6 +251,7 @@ static void after_an_outage_the_last_leader_goes_first(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(only_a_renewal_sent_after_the_deadline_resumes),
+        TEST(failure_at_the_deadline_does_not_hide_it),
         TEST(doubt_ends_with_the_margin_and_only_a_quick_link_releases),
         TEST(step_down_leaves_no_doubt),
         TEST(replica_that_appears_meanwhile_ends_the_grant),
