@@ -62,7 +62,7 @@ def test_server_clock_jumps_while_the_leader_is_cut_off(steps, stepped, shim, cl
 
 def test_server_clock_jumps_while_a_sidecar_leads(stepped, shim, start, observe, closing):
     """After a backward jump, the lease continues. A forward jump expires the key, so the next
-    renewal is refused, and the next grant has to wait because the clock cannot be trusted."""
+    renewal is refused, and the leader makes a comeback, which needs no clock."""
     host = closing(Host(1500))
     a = start("pod-a", "--ttl", "1500ms", store=stepped.url)
     first = a.wait_leader()
@@ -76,10 +76,9 @@ def test_server_clock_jumps_while_a_sidecar_leads(stepped, shim, start, observe,
     # The recorded end did not move back with the clock.
     wait_until(lambda: time.time() * 1e6 > int(stepped.record("a")["end"]), 5)
     shim.step(0)
-    wait_status(a, state="pending",
-                detail="the store's clock stepped, or has not been watched for long enough")
     wait_log(a, '"from":"leader","to":"follower"', "renewal-refused")
     assert a.wait_leader().token > first.token
+    assert "comeback" in first_wait([a], first.token)
     observer.check()
 
 

@@ -24,6 +24,7 @@ def check_long_outage(redis, start, sample, stop, resume):
     assert a.status()["reason"] in ("store-unreachable", "deadline")
     assert a.probe("/livez").status == 200
     assert a.metrics()["gavel_store_up"] == 0
+    wait_until(lambda: boottime_ns() - since > 1 * S)  # or the same grant could go on
     resume()
     again = a.wait_leader(10)
     assert again.token > token
