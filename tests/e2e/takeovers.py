@@ -2,7 +2,7 @@
 
 from kit.clock import MS, boottime_ns, wait_stopped, wait_until
 from kit.latency import Latency
-from kit.sidecar import GAVELCTL, leaders_at_most, run
+from kit.sidecar import GAVELCTL, Sidecar, leaders_at_most, run
 from kit.violation import TooSlow
 
 
@@ -48,6 +48,13 @@ def wait_lost(sidecar, reason, election="a"):
                           10, f"{sidecar.identity} stops leading")
     assert events[0]["reason"] in (reason, "deadline", "paused"), events[0]
     return events[0]
+
+
+def outlast_doubt(sidecar: Sidecar) -> None:
+    """For a leader that has missed its deadline. Returns once no renewal can save that grant, which takes a margin.
+    Nothing shows that moment, so this waits for the largest margin."""
+    over = boottime_ns() + sidecar.event("started")[0]["ttl_ms"] * MS // 3
+    wait_until(lambda: boottime_ns() > over)
 
 
 def latest_token(sampler):

@@ -8,6 +8,7 @@ import pytest
 
 from e2e.crew import wait_change
 from e2e.replicas import Closing, wait_renewed
+from e2e.takeovers import outlast_doubt
 from kit.builds import NEW, V0_3, Build, require
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.clockshim import ClockShim
@@ -19,7 +20,6 @@ from kit.sidecar import Sidecar
 from kit.violation import has_risen, in_time
 
 TTL_MS = 3000
-MARGIN_MS = 900
 WAYS = ["direct", "transaction", *(pytest.param(way, marks=pytest.mark.long) for way in ("session", "synchronous"))]
 
 # A write of pod-a commits only when another one waits for it.
@@ -38,7 +38,7 @@ class Rig:
     def __init__(self, postgres: Postgres, folder: str, closing: Closing, start: Callable[..., Sidecar]) -> None:
         self.postgres, self.folder, self._closing, self._start = postgres, folder, closing, start
         self.port = postgres.port
-        self.options = ["--ttl", f"{TTL_MS}ms", "--margin", f"{MARGIN_MS}ms", "--valid-for", "600ms"]
+        self.options = ["--ttl", f"{TTL_MS}ms", "--margin", "900ms", "--valid-for", "600ms"]
 
     def connect_by(self, way: str) -> None:
         if way == "synchronous":
@@ -154,8 +154,7 @@ def test_stall_that_the_session_survives_needs_no_wait(rig: Rig, closing: Closin
     sampler = closing(Sampler(pods, ways=("socket",), every_ms=10))
     rig.relay.freeze()
     pods[0].wait_state("unknown")
-    too_late = boottime_ns() + MARGIN_MS * MS  # for a renewal to save the grant
-    wait_until(lambda: boottime_ns() > too_late, poll=0.005)
+    outlast_doubt(pods[0])
     rig.relay.thaw()
     wait_until(lambda: any(has_risen(pod.check().token, rig.token) for pod in pods), 30)
     sampler.stop()

@@ -7,6 +7,7 @@ import signal
 import pytest
 
 from e2e.faults import QUICK, assert_alive, connections, requests, wait_reason
+from e2e.takeovers import outlast_doubt
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.readme import text_of
 from kit.resp import RespError
@@ -99,6 +100,7 @@ def test_permissions_revoked_from_a_leader(redis, start_with, sample, timely):
     wait_stopped(lambda: a.event("state", to="unknown", reason="deadline"), 5)
     assert requests(a, "renew", "unsure") >= 2, "it stepped down after the first refusal"
     wait_reason(a, "store-refused", "gavel needs EVAL")
+    outlast_doubt(a)
     grant(redis, *KEYS, "+@all", "&*")
     assert a.wait_leader().token > token
     assert_alive(a)
@@ -111,6 +113,7 @@ def test_user_is_deleted_and_recreated(redis, start_with):
     token = a.wait_leader().token
     redis.cli("ACL", "DELUSER", "gavel")
     wait_reason(a, "store-refused", "WRONGPASS", state="unknown")
+    outlast_doubt(a)
     grant(redis, *KEYS, "+@all", "&*")
     assert a.wait_leader().token > token
     assert SECRET not in a.log()

@@ -5,8 +5,8 @@ import time
 
 import pytest
 
-from e2e.takeovers import (Host, first_wait, nonce_of, wait_log, wait_one_leader, wait_settled,
-                           wait_status, wait_takeover)
+from e2e.takeovers import (Host, first_wait, nonce_of, outlast_doubt, wait_log, wait_one_leader,
+                           wait_settled, wait_status, wait_takeover)
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.clockshim import ClockShim
 from kit.redis_server import Redis
@@ -167,6 +167,7 @@ def test_lease_counts_from_the_request(redis, relay, start):
     assert redis.lease() is not None
     relay.freeze()  # or the release would get through
     wait_status(a, state="unknown", reason="store-unreachable", detail="the store is unreachable")
+    outlast_doubt(a)
     relay.delay()
     relay.thaw()
     assert a.wait_leader().token > first.token
@@ -187,6 +188,7 @@ def test_lease_ends_without_any_event_from_a_hanging_server(redis, relay, start)
             line = lines.readline()
         assert line == b"follower -\n"
     wait_status(a, state="unknown", reason="store-unreachable", detail="the store is unreachable")
+    outlast_doubt(a)
     redis.thaw()
     assert a.wait_leader().token > first.token
 

@@ -8,6 +8,7 @@ import pytest
 
 from e2e.faults import QUICK, assert_alive, pause, requests, start_pair, wait_reason
 from e2e.replicas import Closing
+from e2e.takeovers import outlast_doubt
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.fake_redis import FakeRedis, array, error
 from kit.interceptor import RedisInterceptor
@@ -180,6 +181,7 @@ def test_foreign_script_longer_than_the_lease(redis, start, sample):
     for pod in (leader, follower):
         wait_reason(pod, "store-refused", "BUSY", state="unknown")
     pause(0.5)
+    outlast_doubt(leader)
     since = boottime_ns()
     busy.end()  # fails if a sidecar has killed the script
     assert sampler.wait_for_leader(since).token > token
@@ -225,6 +227,7 @@ def test_server_that_refuses_writes_but_not_reads(redis, start, sample, folder, 
     for pod in (leader, follower):
         wait_reason(pod, "store-refused", how)
         assert not pod.leads()
+    outlast_doubt(leader)
     since = boottime_ns()
     end()
     assert sampler.wait_for_leader(since).token > token

@@ -6,6 +6,7 @@ import signal
 import pytest
 
 from e2e.faults import assert_hidden
+from e2e.takeovers import outlast_doubt
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.resp import Resp
 
@@ -120,6 +121,7 @@ def test_password_file_is_missing_for_a_while(redis, start, password_file):
     failed = wait_until(lambda: a.event("reload-failed"), 20)[0]
     assert "--store-password-file" in failed["error"] and password_file in failed["error"]
     wait_stopped(lambda: a.state() == "unknown", 20)
+    outlast_doubt(a)
     write(password_file, "second-secret\n")
     assert a.wait_leader(20).token > token
     assert a.stop() == 0

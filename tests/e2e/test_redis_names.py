@@ -5,6 +5,7 @@ import socket
 import pytest
 
 from e2e.faults import QUICK, assert_alive, assert_within, wait_reason
+from e2e.takeovers import outlast_doubt
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.nameshim import NameShim
 from kit.ports import has_ipv6
@@ -33,6 +34,7 @@ def test_hanging_lookup_does_not_delay_answers(redis, start, folder, sample, tim
     wait_stopped(lambda: a.event("state", to="unknown", reason="deadline"), 8, "its lease expires")
     wait_reason(a, "store-unreachable", "looking up redis.test: timed out", state="unknown")
     assert names.lookups()[1:] == (1, 1)
+    outlast_doubt(a)
     names.resolve_to("127.0.0.1")
     assert a.wait_leader().token > token
     assert names.lookups()[2] == 1

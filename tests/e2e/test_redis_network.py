@@ -8,6 +8,7 @@ import pytest
 from e2e.footprint import status_field
 from e2e.faults import (assert_alive, assert_within, connections, pause, requests, start_pair,
                         wait_reason)
+from e2e.takeovers import outlast_doubt
 from kit.clock import MS, boottime_ns, wait_stopped, wait_until
 from kit.fake_redis import NO_REPLY, FakeRedis
 from kit.redis_server import Redis
@@ -97,6 +98,7 @@ def test_renewal_waits_until_the_deadline(folder, closing, start, sample, silenc
     wait_until(lambda: requests(a, "renew", "unsure") > before, 5)
     assert a.metrics()[spent] - time_before >= 2 * 0.24
     wait_reason(a, "store-unreachable", "timed out", state="unknown")
+    outlast_doubt(a)
     silent.close()
     since = boottime_ns()
     assert a.wait_leader().token > token

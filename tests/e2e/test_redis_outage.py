@@ -4,6 +4,7 @@ from datetime import datetime
 
 import pytest
 
+from e2e.takeovers import outlast_doubt
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.sidecar import TIMING
 from kit.violation import in_time
@@ -24,7 +25,7 @@ def check_long_outage(redis, start, sample, stop, resume):
     assert a.status()["reason"] in ("store-unreachable", "deadline")
     assert a.probe("/livez").status == 200
     assert a.metrics()["gavel_store_up"] == 0
-    wait_until(lambda: boottime_ns() - since > 1 * S)  # or the same grant could go on
+    outlast_doubt(a)
     resume()
     again = a.wait_leader(10)
     assert again.token > token

@@ -5,7 +5,7 @@ import concurrent.futures
 
 import pytest
 
-from e2e.takeovers import wait_log, wait_status
+from e2e.takeovers import outlast_doubt, wait_log, wait_status
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.resp import Resp
 from kit.scripted_redis import SERVER, ScriptedRedis, bulk
@@ -197,5 +197,6 @@ def test_server_with_too_many_clients(redis, start):
         wait_status(a, state="unknown", reason="store-refused", detail="max number of clients reached")
         wait_log(a, '"from":"leader","to":"unknown"')
         wait_until(lambda: "max number of clients" in a.probe("/readyz?verbose").body.decode(), 5)
+        outlast_doubt(a)
         admin.call("CONFIG", "SET", "maxclients", "100")
     assert a.wait_leader().token > first.token

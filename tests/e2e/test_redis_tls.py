@@ -11,6 +11,7 @@ import threading
 
 import pytest
 
+from e2e.takeovers import outlast_doubt
 from kit.certificates import Authority
 from kit.clock import wait_stopped, wait_until
 from kit.ports import free_port
@@ -117,6 +118,7 @@ def test_untrusted_certificate_ends_leadership_at_the_deadline(redis, start, cer
     wait_problem(a, "not trusted")
     wait_stopped(lambda: a.event("state", **{"from": "leader", "to": "unknown"}), 20)
     assert not a.check().leader
+    outlast_doubt(a)
     redis.set_certificate(certs.server)
     assert a.wait_leader(20).token > token
 
