@@ -20,7 +20,7 @@ from chaos.pods import Pod
 from chaos.schedule import Rounds
 from chaos.settings import PODS, draw
 from chaos.strain import Strain
-from chaos.testbeds import TESTBEDS, ThreeZones
+from chaos.testbeds import TESTBEDS, OnePostgres, ThreeZones
 from chaos.history import History
 from clients.fences import read_guard
 from kit.builds import NEW, OLD
@@ -41,6 +41,7 @@ STRAIN_EVERY = 20  # rounds
 def parse_arguments(words):
     parser = argparse.ArgumentParser(prog="sh tests/chaos/run.sh")
     parser.add_argument("--store", choices=sorted(TESTBEDS), required=True)
+    parser.add_argument("--no-standby", action="store_true", help="PostgreSQL is a single server")
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--seconds", type=float, default=60.0)
     length.add_argument("--hours", type=float)
@@ -55,6 +56,8 @@ def parse_arguments(words):
     options = parser.parse_args(words)
     if options.old and not os.path.exists(OLD.gavel):
         parser.error(f"--old needs {OLD.gavel}: see GAVEL_OLD_BIN and tests/setup/build_old.sh")
+    if options.no_standby and (options.store != "postgres" or options.lasting):
+        parser.error("--no-standby is only for --store postgres, without --lasting")
     if options.lasting and options.store not in LASTING:
         parser.error(f"--lasting has no faults for {options.store}; use one of {', '.join(LASTING)}")
     if options.hours:
@@ -126,7 +129,7 @@ class Chaos:
 
     def prepare(self):
         self.resource = self._add(Resource(self.folder + "/fence", self.history))
-        testbed = TESTBEDS[self.options.store]
+        testbed = OnePostgres if self.options.no_standby else TESTBEDS[self.options.store]
         if self.options.lasting and self.options.store == "redlock":
             testbed = ThreeZones
         self.testbed = self._add(testbed(self.folder, self.history, self.options.out))
@@ -270,6 +273,7 @@ def main():
     again = ["--store", options.store, "--seconds", str(options.seconds), "--seed", options.seed,
              "--out", options.out, "--mode", options.mode, "--renew", str(options.renew)]
     again += ["--locks"] * options.locks + ["--old"] * options.old + ["--lasting"] * options.lasting
+    again += ["--no-standby"] * options.no_standby
     reason = private.enter(again)
     skipped = [] if reason is None else [
         f"separate networks and disks ({reason}); relays make the partitions, and no disk is filled"]

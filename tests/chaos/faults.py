@@ -414,6 +414,9 @@ def _(fault):
 
 @kind("standby frozen", "server", ("postgres",), weight=0.5)
 def _(fault):
+    if not fault.testbed.has_standby:
+        fault.no_effect()
+        return
     standby = fault.testbed.servers[1]
     standby.freeze()
     try:
@@ -424,6 +427,9 @@ def _(fault):
 
 @kind("standby promoted", "server", ("postgres",), weight=2)
 def _(fault):
+    if not fault.testbed.has_standby:
+        fault.no_effect()
+        return
     fault.testbed.fail_over()
     fault.wait(fault.seconds / 2)
     fault.testbed.rebuild()

@@ -1,7 +1,7 @@
 #!/bin/sh
 # sh tests/chaos/run.sh --store redis|sentinel|cluster|redlock|postgres|local|etcd|kubernetes|kube-apiserver
 #                       [--seconds N | --hours H] [--seed S] [--out DIR]
-#                       [--mode correctness|efficiency] [--renew SECONDS] [--locks | --lasting] [--old]
+#                       [--mode correctness|efficiency] [--renew SECONDS] [--locks | --lasting] [--old] [--no-standby]
 #
 # Runs three sidecars with their applications on a real store, and injects random faults: partitions,
 # packet loss, delays, half-open connections, frozen and throttled processes, kill -9, restarts,
@@ -30,10 +30,11 @@
 # due jobs must run. It is for redlock, postgres, sentinel and etcd, and plays each fault at least once.
 #
 # With --old, one sidecar is of the previous version, from GAVEL_OLD_BIN or build/old.
+# With --no-standby, PostgreSQL is a single server, which has other rules for an outage.
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
-case ${1-} in '' | -h | --help) sed -n '2,32s/^# \{0,1\}//p' "$0"; exit 64 ;; esac
+case ${1-} in '' | -h | --help) sed -n '2,33s/^# \{0,1\}//p' "$0"; exit 64 ;; esac
 
 [ -n "${GAVEL_BIN-}" ] || need_to_build_tests
 need_command cc gcc

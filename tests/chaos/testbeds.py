@@ -340,11 +340,14 @@ class Shards(RedisLocks):
 class Standby(Testbed):
     """PostgreSQL with a streaming standby. A replaced primary never returns."""
 
+    has_standby = True
+
     def __init__(self, folder, history, out):
         super().__init__(folder, history, out)
         self.made = 0
         self.servers = [Postgres(folder + "/pg-0", ["wal_keep_size=64MB"])]
-        self.servers.append(self._new_standby())
+        if self.has_standby:
+            self.servers.append(self._new_standby())
         self.slots = list(self.servers)  # in the order of the URL
         self.pods = []
 
@@ -359,7 +362,7 @@ class Standby(Testbed):
         self.pods.append(pod)
 
     def url(self, pod):
-        hosts = ",".join(f"{self.host}:{pod.relays[f'postgres {i}'].port}" for i in (0, 1))
+        hosts = ",".join(f"{self.host}:{pod.relays[f'postgres {i}'].port}" for i in range(len(self.slots)))
         return f"postgres://app@{hosts}/app"
 
     def targets(self):
@@ -397,6 +400,12 @@ class Standby(Testbed):
         self.slots[slot] = self.servers[1]
         for pod in self.pods:
             pod.relays[f"postgres {slot}"].switch(self.servers[1].port)
+
+
+class OnePostgres(Standby):
+    """Only without a standby can a leader clear a missed deadline, or come back after its lease."""
+
+    has_standby = False
 
 
 class EtcdCluster(Testbed):
