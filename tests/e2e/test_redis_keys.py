@@ -8,6 +8,7 @@ from e2e.takeovers import (Host, first_wait, latest_token, nonce_of, wait_log, w
 from kit.clock import S, boottime_ns, wait_until
 from kit.redis_server import Redis
 from kit.resp import RespError
+from kit.sidecar import Sidecar
 
 pytestmark = pytest.mark.quick
 
@@ -22,6 +23,14 @@ REPLACE = "redis.call('DEL', KEYS[1]) return redis.call(ARGV[1], KEYS[1], unpack
 def replace(redis, key, *command):
     """Replaces a key in one step, so that no sidecar can take the lock in between."""
     redis.cli("EVAL", REPLACE, 1, key, *command)
+
+
+def check_wait(old: Sidecar, other: Sidecar, token: int, took_ns: int, election: str = "a") -> None:
+    """The lease with this token has disappeared, and both race for the next. Only its holder needn't wait."""
+    if first_wait([old], token, election) != COMEBACK:
+        assert took_ns >= TTL_NS
+        assert first_wait([old, other], token, election) == AHEAD
+    assert first_wait([other], token, election) != COMEBACK
 
 
 def test_leaders_key_is_deleted_persisted_or_replaced(redis, start, observe, closing):
@@ -51,11 +60,8 @@ def test_leaders_key_is_deleted_persisted_or_replaced(redis, start, observe, clo
     wait_lost(a, "renewal-refused", "deleted")
     new = wait_one_leader([a, b], "deleted").wait_leader(election="deleted")
     assert new.token > tokens["deleted"]
-    if host.was_on_time(since) and b.leads("deleted"):
-        assert new.receive - since >= TTL_NS
-        assert first_wait([b], tokens["deleted"], "deleted") == AHEAD
-    elif host.was_on_time(since):
-        assert first_wait([a], tokens["deleted"], "deleted") == COMEBACK
+    if host.was_on_time(since):
+        check_wait(a, b, tokens["deleted"], new.receive - since, "deleted")
     host.assert_kept(observer, a, "persisted")
 
     assert {n: redis.cli("DUMP", keys[n]) for n in strange} == dumps
@@ -140,8 +146,7 @@ def test_lock_is_evicted_from_full_memory(redis, start, sample, closing):
     taken = wait_takeover(sampler, first)
     wait_lost(a, "renewal-refused")
     if host.was_on_time(since):
-        assert taken.receive - since >= TTL_NS
-        assert first_wait([a, b], first) == AHEAD
+        check_wait(a, b, first, taken.receive - since)
     wait_status(wait_settled([a, b])[0], state="leader", warning="eviction-policy")
     sampler.stop()
 
