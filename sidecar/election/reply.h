@@ -53,7 +53,10 @@ struct store_reply {
     enum election_reason reason; /* for NO and UNSURE */
     bool overloaded;             /* UNSURE: the server has too much to do, so followers back off */
     bool denied;                 /* UNSURE: we have lost our rights, so a release is not retried */
-    struct instant sent;         /* read before the first byte of the request was sent */
+    /* One Redis or PostgreSQL server that shows its identity, and no sign that a failover could
+     * replace it. It has had no replica for as long as this process has known it. */
+    bool standalone;
+    struct instant sent; /* read before the first byte of the request was sent */
 
     /* From the record, for both YES and NO. */
     uint64_t token;             /* YES: the grant's token. NO: the largest on record */
@@ -62,9 +65,6 @@ struct store_reply {
     char server[SERVER_ID_MAX]; /* the server that clock and record belong to; empty: unknown */
     uint32_t warnings;          /* enum warning, as of this reply */
     enum failover_safety safety;
-    /* One Redis or PostgreSQL server that shows its identity, and no sign that a failover could
-     * replace it. It has had no replica for as long as this process has known it. */
-    bool standalone;
 
     /* When the lock was acquired: by us (YES), or by its holder (NO and held). Milliseconds since
      * 1970 by the clock of whoever recorded it; 0: not known. For display only. */
@@ -87,9 +87,9 @@ struct store_reply {
     struct lock_row row;
 
     /* Only from stores with election_config.notes. */
-    uint32_t revision;    /* YES: of the row, after our last write that the server has confirmed */
     int64_t activity;     /* NO: changes with each message on the holder's connection; 0: unknown */
     struct instant wrote; /* YES: read before this request's write to the row was sent */
+    uint32_t revision;    /* YES: of the row, after our last write that the server has confirmed */
     bool terminated;      /* LOST: an operator has ended the session, or shut the server down */
 
     /* NO: the holder. */

@@ -335,6 +335,7 @@ void fold_store_request(struct fold *fold, struct store_request *it) {
     FIELD(reason, ERASE)                                                                           \
     FIELD(overloaded, ERASE)                                                                       \
     FIELD(denied, KEEP)                                                                            \
+    FIELD(standalone, KEEP)                                                                        \
     FIELD(sent, fold_instant)                                                                      \
     FIELD(token, fold_token)                                                                       \
     FIELD(longest_ttl_ns, KEEP)                                                                    \
@@ -342,7 +343,6 @@ void fold_store_request(struct fold *fold, struct store_request *it) {
     ARRAY(server, fold_server_name)                                                                \
     FIELD(warnings, ERASE)                                                                         \
     FIELD(safety, ERASE)                                                                           \
-    FIELD(standalone, KEEP)                                                                        \
     FIELD(held_since_ms, ERASE)                                                                    \
     FIELD(prior, KEEP)                                                                             \
     FIELD(doubt, KEEP)                                                                             \
@@ -352,9 +352,9 @@ void fold_store_request(struct fold *fold, struct store_request *it) {
     FIELD(vouched, ERASE)                                                                          \
     FIELD(wait_until_ns, fold_time)                                                                \
     FIELD(row, fold_row)                                                                           \
-    FIELD(revision, fold_number)                                                                   \
     FIELD(activity, fold_signed_number)                                                            \
     FIELD(wrote, fold_instant)                                                                     \
+    FIELD(revision, fold_number)                                                                   \
     FIELD(terminated, KEEP)                                                                        \
     FIELD(held, KEEP)                                                                              \
     FIELD(other_program, ERASE)                                                                    \
