@@ -36,7 +36,7 @@ static bool is_back(const struct candidacy *candidacy, const struct member *memb
 }
 
 /* Whether the store takes the member's beats, but refuses its requests for the lock. A record from
- * before the vacancy says so itself. If the member has beaten since, it should have taken the lock
+ * before the vacancy reports this. If the member has beaten since, it should have taken the lock
  * by now. We allow it less than a ttl for that, or its next beat would start this time again. */
 static bool is_refused(struct group *group, const struct candidacy *candidacy,
                        const struct cell *cell) {

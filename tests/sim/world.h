@@ -47,7 +47,7 @@ struct sim_commit {
 
 /* The grant of a process, reconstructed from its requests and replies. */
 struct grant_book {
-    uint64_t revoked_token; /* the last under which the application was told to stop */
+    uint64_t revoked_token; /* the last token that was revoked from the application */
     bool known;
     bool dead; /* too far past its BOOTTIME deadline, or refused */
     unsigned char nonce[NONCE_BYTES];
