@@ -21,6 +21,8 @@ from kit.violation import in_time
 
 CALLERS = 100
 SIDECARS = 50
+KUBERNETES_CALLERS = 50  # all locks share one Lease there, so the manual promises smaller crowds
+KUBERNETES_SIDECARS = 25
 ROUNDS = 3
 PATIENCE_S = 120
 
@@ -40,9 +42,9 @@ def check_renewed(held: dict[Locker, int]) -> None:
     assert [locker.told(call, "lost") for locker, call in held.items() if locker.has(call, "lost")] == []
 
 
-def start_callers(crew: Crew, closing: Closing) -> Crowd:
+def start_callers(crew: Crew, callers: int, closing: Closing) -> Crowd:
     command = [GAVEL, "lock", "--store", crew.route.url, *AT_ONCE, "migrate", "--", *PRINT_TIME]
-    crowd = closing(Crowd([command] * CALLERS, crew.route.env))
+    crowd = closing(Crowd([command] * callers, crew.route.env))
     crowd.start()
     return crowd
 
@@ -61,7 +63,7 @@ def check_connections_of_waiters(crew: Crew, postgres: Postgres, holder: Locker,
         return int(monitor.ask("SELECT sum(sessions) FROM pg_stat_database")[0])
 
     before = logins()
-    crowd = start_callers(crew, closing)
+    crowd = start_callers(crew, CALLERS, closing)
     wait_until(lambda: logins() > before + 4 * CALLERS, PATIENCE_S, "those outside come and go", poll=0.2)
     samples = []
     before = logins()
@@ -75,10 +77,10 @@ def check_connections_of_waiters(crew: Crew, postgres: Postgres, holder: Locker,
     crowd.waits_s(PATIENCE_S)
 
 
-def run_callers_of_one_name(crew: Crew, closing: Closing) -> None:
-    waits_s = start_callers(crew, closing).waits_s(PATIENCE_S)
+def run_callers_of_one_name(crew: Crew, callers: int, closing: Closing) -> None:
+    waits_s = start_callers(crew, callers, closing).waits_s(PATIENCE_S)
     median_s = statistics.median(waits_s)
-    print(f"{CALLERS} callers waited {waits_s[0]:.1f} to {waits_s[-1]:.1f} s, median {median_s:.1f} s")
+    print(f"{callers} callers waited {waits_s[0]:.1f} to {waits_s[-1]:.1f} s, median {median_s:.1f} s")
     in_time(waits_s[-1] <= 3 * median_s)
 
 
@@ -89,27 +91,30 @@ def keep_one_and_use_others(locker: Locker, number: int) -> int:
     return kept.call
 
 
-def run_sidecars_with_different_names(crew: Crew, folder: str, closing: Closing) -> None:
-    lockers = [add_locker(crew, folder, f"pod-{number}", closing) for number in range(SIDECARS)]
+def run_sidecars_with_different_names(crew: Crew, sidecars: int, folder: str, closing: Closing) -> None:
+    lockers = [add_locker(crew, folder, f"pod-{number}", closing) for number in range(sidecars)]
     began_ns = boottime_ns()
-    with concurrent.futures.ThreadPoolExecutor(SIDECARS) as pool:
-        calls = list(pool.map(keep_one_and_use_others, lockers, range(SIDECARS)))
-    print(f"{SIDECARS} sidecars took {1 + ROUNDS} locks each in {(boottime_ns() - began_ns) / 1e9:.1f} s")
+    with concurrent.futures.ThreadPoolExecutor(sidecars) as pool:
+        calls = list(pool.map(keep_one_and_use_others, lockers, range(sidecars)))
+    print(f"{sidecars} sidecars took {1 + ROUNDS} locks each in {(boottime_ns() - began_ns) / 1e9:.1f} s")
     check_renewed(dict(zip(lockers, calls)))
 
 
 @pytest.mark.long
 @pytest.mark.parametrize("store", ["redis", "postgres", "local", "etcd", "kube-apiserver"])
 def test_a_crowd_is_served_and_costs_no_lock(store: str, folder: str, closing: Closing) -> None:
-    if store == "kube-apiserver" and not has_real_server():
-        pytest.skip(NO_REAL_SERVER)
+    callers, sidecars = CALLERS, SIDECARS
+    if store == "kube-apiserver":
+        if not has_real_server():
+            pytest.skip(NO_REAL_SERVER)
+        callers, sidecars = KUBERNETES_CALLERS, KUBERNETES_SIDECARS
     crew = crew_of(store, folder, closing, ttl_s=10)
     bystander = add_locker(crew, folder, "bystander", closing)
     held = {bystander: bystander.lock("backup").call}
-    run_callers_of_one_name(crew, closing)
+    run_callers_of_one_name(crew, callers, closing)
     if isinstance(crew.store, PostgresStore):
         check_connections_of_waiters(crew, crew.store.server, bystander, closing)
-    run_sidecars_with_different_names(crew, folder, closing)
+    run_sidecars_with_different_names(crew, sidecars, folder, closing)
     check_renewed(held)
 
 
