@@ -293,6 +293,7 @@ def test_gavel_accepts_the_environment_in_the_unit_s_comment(destination, tmp_pa
 
 def test_gavel_accepts_the_environment_in_the_manual(destination, tmp_path):
     document = re.search(r"billing\.env <<END\n(.*?)END\n", text_of("deploy/docs/start/hosts.md"), re.S).group(1)
+    document = document.replace("REDIS_URL", "redis://host")
     lines = dict(line.strip().split("=", 1) for line in document.splitlines())
     assert set(lines) == {"GAVEL_STORE", "GAVEL_ELECTION", "GAVEL_ASK_TIMEOUT"}
     done = run(destination + "/bin/gavel", "config",

@@ -144,13 +144,17 @@ def test_install_use_upgrade_and_remove_the_package(machine: Machine) -> None:
 def test_the_tutorial_for_hosts(machine: Machine) -> None:
     """The machine is host-a, and has the Redis. A second sidecar and application on it stand for host-b."""
     machine.download("sudo", "python3")
-    machine.sh(f"""{INSTALL} sudo redis-server && systemctl start redis-server
-        hostname host-a && echo 127.0.0.1 host-a redis.example.com >>/etc/hosts
+    for command in ("link add eth0 type bridge", "address add 10.0.0.1/32 dev eth0", "link set eth0 up"):
+        output("nsenter", "--target", machine.init, "--net", "ip", *command.split())
+    machine.sh(f"""{INSTALL} sudo
+        hostname host-a && echo 127.0.0.1 host-a >>/etc/hosts
         echo 'app ALL=NOPASSWD: ALL' >/etc/sudoers.d/app && cp {PACKAGE} ~app""")
+    urls: list[str] = []
 
     def follow(block: Block) -> None:
         script = block.text.replace("sh deploy/debian/package.sh", f"echo {os.path.basename(PACKAGE)}")
-        printed = machine.sh(script, "app")
+        printed = machine.sh(script.replace("REDIS_URL", "".join(urls)), "app")
+        urls.extend(re.findall(r"^redis://\S+$", printed, re.M))
         if block.output:
             assert_prints(block.output, printed)
     blocks = blocks_in(text_of("deploy/docs/start/hosts.md"))
