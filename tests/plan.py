@@ -134,8 +134,9 @@ def share_processors(tests: list[Test]) -> None:
 
 
 def put_timed_first(tests: list[Test], slots: int) -> None:
-    """With GAVEL_LONG, time bounds have no slack and need a quiet machine. Each of these tests takes `slots`."""
-    timed = [test.name for test in tests if test.has_label("timed")]
+    """With GAVEL_LONG, time bounds have no slack and need a quiet machine. Each of these tests takes `slots`.
+    Nothing waits for one that runs alone, since it can't start before the simulators and searches have ended."""
+    timed = [test.name for test in tests if test.has_label("timed") and not test.properties.get("RUN_SERIAL")]
     for test in tests:
         if test.has_label("timed"):
             test.properties["PROCESSORS"] = slots

@@ -59,6 +59,20 @@ def test_results_and_times(tmp_path: pathlib.Path, run: str) -> None:
         assert set([name for name in results if not name.startswith("sim.")][:2]) == {"e2e.only_a.a", "e2e.only_a.b"}
 
 
+def test_a_long_simulation_holds_up_only_the_tests_that_run_alone(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "a").mkdir()
+    (tmp_path / "a/CTestTestfile.cmake").write_text(f"""
+        add_test(sim.long timeout 20 sh -c "until [ -e {tmp_path}/ran ]; do sleep 0.1; done")
+        add_test(e2e.plain touch {tmp_path}/ran)
+        add_test(e2e.timed true)
+        add_test(e2e.alone true)
+        set_tests_properties(e2e.timed PROPERTIES LABELS timed TIMEOUT 60)
+        set_tests_properties(e2e.alone PROPERTIES LABELS timed RUN_SERIAL ON)
+        """)
+    jobs = subprocess.check_output([sys.executable, PLAN, "long", "all", "times", "a"], cwd=tmp_path, text=True)
+    assert subprocess.run(["ctest", "-j", jobs.strip()], cwd=tmp_path / "all").returncode == 0
+
+
 def test_each_case_runs_once_at_its_level(tmp_path: pathlib.Path) -> None:
     for name in ("conftest.py", "pytest.ini"):
         shutil.copy(PLAN.with_name(name), tmp_path)
