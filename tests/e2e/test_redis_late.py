@@ -47,6 +47,7 @@ def test_late_renewal_does_not_recreate_the_key(redis, relay, monitor, start, sa
     second = b.wait_leader()
     assert second.token > first.token
     assert b.ask("resign") == "ok"
+    b.kill9()  # or it would soon lead again
     assert redis.lease() is None
     record = redis.record()
     assert deliver_held_request(relay, monitor, nonce) == []
