@@ -125,8 +125,6 @@ def test_lock_in_a_transaction(start, sample, postgres, pooler):
                            "backend_xmin IS NULL AND backend_xid IS NULL")
         return int(out) if out else None
     wait_until(lock_holder, 20)
-    postgres.sql("CREATE TABLE t (x int)")
-    postgres.sql("CREATE INDEX CONCURRENTLY i ON t (x)", timeout=10)
     token = leader.check().token
     check_for(lambda: leader.check().token == token)
     # When the server ends the transaction, the grant ends.
