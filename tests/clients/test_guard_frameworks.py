@@ -12,7 +12,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import psycopg2
 import pytest
 
 from clients.fences import read_guard
@@ -83,6 +82,7 @@ def mysql_servers() -> Iterator[Callable[[str], Mysql]]:
 @pytest.fixture(params=["postgres", "mariadb", pytest.param("mysql", marks=pytest.mark.long)])
 def database(request: pytest.FixtureRequest, mysql_servers: Callable[[str], Mysql]) -> Iterator[Database]:
     if request.param == "postgres":
+        import psycopg2  # it is compiled for Debian's Python, and the oldest Python must load this file too
         port = request.getfixturevalue("postgres").port
         url = f"postgresql://app@127.0.0.1:{port}/app"
         with contextlib.closing(psycopg2.connect(url)) as connection:
