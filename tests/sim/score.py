@@ -60,6 +60,7 @@ KV = {f'kv-{name}.c': SIDECAR / 'store' / 'kv' / f'{name}.c' for name in ('items
 SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS}, **GROUP, **KV}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
               *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lease', 'quorum', 'round'))]
+MEMBERS_UNIT = {'test_member_pace.c': UNIT / 'members' / 'test_member_pace.c'}
 LOCKS_UNIT = {'test_session.c': UNIT / 'locks' / 'test_session.c'}
 LOCKS_UNIT_PARTS = {'queues.c', 'session.c', 'watch.c', 'lock_table.c', 'lock_text.c', 'kv-items.c', 'kv-plan.c',
                     'error.c', 'lease.c', 'memory.c', 'parse.c', 'text.c'}
@@ -96,11 +97,12 @@ RARE_JOBS = re.findall(r'^\d+', (SIM / 'jobs' / 'rare.txt').read_text(), re.M)
 # lost lock, and a row with an older token. The row names the last grant, and the next candidate waits.
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
            *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT, *mistakes.members.CHANGES,
-           *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING, *mistakes.notes.IN_MAP]
+           *mistakes.members.BY_UNIT, *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING, *mistakes.notes.IN_MAP]
 IN_MAP = {change[0] for change in mistakes.notes.IN_MAP}
 IN_LASTING = {change[0] for change in mistakes.notes.IN_LASTING}
 OF_NOTES = {change[0] for change in mistakes.notes.CHANGES}
 BY_LOCKS_UNIT = {change[0] for change in mistakes.locks.BY_UNIT}
+BY_MEMBERS_UNIT = {change[0] for change in mistakes.members.BY_UNIT}
 ON_KV = {change[0] for change in mistakes.locks.ON_KV}  # only `locks --crowd` and `locks --kv` find these
 OF_MEMBERS = {change[0] for change in mistakes.members.CHANGES}  # only play_members() finds these
 
@@ -242,6 +244,12 @@ class Score:
         parts = [changed.get(part, self.objects[part]) for part in LOCKS_UNIT_PARTS]
         return self.first_failure(name, LOCKS_UNIT, [*parts, '-ljansson'])
 
+    def members_unit_finds(self, name, changed):
+        """The same for the members."""
+        parts = [changed.get(part, self.objects[part]) for part in GROUP.keys() | ELECTION | BASE | BORROWED['sim']]
+        random = compiled(SIDECAR / 'base' / 'random.c', self.folder / f'random-{name}.o')  # sim has its own
+        return self.first_failure(name, MEMBERS_UNIT, [*parts, random, '-lcrypto', '-ljansson'])
+
     def first_failure(self, name, tests, parts):
         program = self.folder / f'unit-{name}'
         for test in tests:
@@ -284,8 +292,8 @@ class Score:
         of_members = [change for change in changes if change[0] in OF_MEMBERS]
         in_map = [change for change in changes if change[0] in IN_MAP]
         on_kv = [change for change in changes if change[0] in ON_KV]
-        by_unit = [change for change in changes if change[0] in BY_LOCKS_UNIT]
-        changes = [change for change in changes if change[0] not in OF_MEMBERS | IN_MAP | ON_KV | BY_LOCKS_UNIT]
+        by_unit = [change for change in changes if change[0] in BY_LOCKS_UNIT | BY_MEMBERS_UNIT]
+        changes = [change for change in changes if change not in of_members + in_map + on_kv + by_unit]
         files = {file for change in changes for file in change[1::3]}
         if CAS & files:
             self.healthy('sim', lambda: self.play('sim', 'whole', {'cas_lease.c': self.objects['cas_lease.c']}))
@@ -310,10 +318,12 @@ class Score:
         if on_kv:
             self.healthy('kv', lambda: self.play_kv('whole', {}))
             found.update(self.all_planted(on_kv, self.play_kv))
-        if by_unit:
-            self.unit = self.compile_all(LOCKS_UNIT)
-            self.healthy('unit', lambda: self.locks_unit_finds('whole', {}))
-            found.update(self.all_planted(by_unit, self.locks_unit_finds))
+        for names, tests, find in ((BY_LOCKS_UNIT, LOCKS_UNIT, self.locks_unit_finds),
+                                   (BY_MEMBERS_UNIT, MEMBERS_UNIT, self.members_unit_finds)):
+            if chosen := [change for change in by_unit if change[0] in names]:
+                self.unit = self.compile_all(tests)
+                self.healthy('unit', lambda find=find: find('whole', {}))
+                found.update(self.all_planted(chosen, find))
         return found
 
 

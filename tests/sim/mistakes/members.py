@@ -138,6 +138,11 @@ IN_WORK: list[tuple[str, ...]] = [
     ('page-cut-beside-running-app', RANK, 'asking_cause(group) != CAUSE_NONE && ', ''),
 ]
 
+# Schedules meet these too rarely, so tests/unit/members has a case for each.
+BY_UNIT: list[tuple[str, ...]] = [
+    ('rank-leaving-rebalances', RANK, 'return false; /* all that are leaving', '/*'),
+]
+
 CHANGES: list[tuple[str, ...]] = [
     *IN_LOOPS,
     *IN_ASKING,
@@ -170,7 +175,6 @@ CHANGES: list[tuple[str, ...]] = [
     # stepping down
     ('rank-unfit-stays', RANK, 'if (replaces_unfit(group, candidacy, member)) {', 'if (false) {'),
     ('rank-leaving-waits', RANK, 'if (leaving) {', 'if (false) {'),
-    ('rank-leaving-rebalances', RANK, 'return false; /* all that are leaving', '/*'),
     ('rank-unready-at-once', RANK, '#define TOGETHER_NS',
      '#undef UNREADY_NS\n#define UNREADY_NS NS_PER_S\n#define TOGETHER_NS'),
     ('rank-always-preempts', RANK, '!group->config.preempt || member', 'member'),

@@ -371,6 +371,29 @@ static void beat_as_pod_b(struct rig *rig, struct member_record record) {
     member_record_format(&record, stored_text(rig, "member.1"));
 }
 
+/* Members that are leaving wait equally long for a free lock, so we might win it back. */
+static void spread_moves_an_election_unless_both_members_are_leaving(void **state) {
+    (void)state;
+    static const struct {
+        enum member_cause cause;
+        uint64_t step_down_token;
+    } cases[] = {{CAUSE_NONE, 1}, {CAUSE_POD_TERMINATING, 0}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct rig *rig = start(1, "pod-a", NULL);
+        struct member_record better = {.cause = cases[i].cause, .spread = true, .priority = 1};
+        better.elections = rig->group.self.elections;
+        rig->group.config.spread = rig->group.self.spread = true;
+        group_set_cause(&rig->group, cases[i].cause, rig->now);
+        for (unsigned beat = 0; beat < 10; beat++) {
+            beat_as_pod_b(rig, better);
+            (void)count_requests(rig, 10 * S);
+        }
+        assert_int_equal(rig->group.candidacies[0].advice.step_down_token,
+                         cases[i].step_down_token);
+        finish(rig);
+    }
+}
+
 /* Our application has never asked. pod-b has led with this record, and now the lock is free. */
 static struct rig *outlast(struct member_record leader, int64_t ask_timeout_ns) {
     struct rig *rig = start(1, "pod-b", NULL);
@@ -648,6 +671,7 @@ int main(void) {
         cmocka_unit_test(ranks_count_again_once_the_target_has_had_the_lock),
         cmocka_unit_test(leader_is_needed_unless_a_standby_can_work),
         cmocka_unit_test(replica_that_no_longer_gets_to_lead_is_not_needed),
+        cmocka_unit_test(spread_moves_an_election_unless_both_members_are_leaving),
         cmocka_unit_test(unstarted_replica_waits_only_for_a_member_that_can_work),
         cmocka_unit_test(member_that_is_back_gets_one_turn),
         cmocka_unit_test(waiting_replica_keeps_reading_on_a_busy_store),
