@@ -60,6 +60,8 @@ def liveness_restart(release: Release) -> float:
     before = restarts()
     status_of(release.pods()[leader]["status"]["podIP"], "/unready")
     wait_until(lambda: restarts() > before, PATIENCE_S, "the application is restarted", poll=0.5)
+    restarted = time.time()  # after a quick restart, settle() would still count the old process's work
+    wait_until(lambda: release.work[-1].at > restarted, PATIENCE_S, "the work goes on", poll=0.5)
     release.settle()
     return release.longest_gap(began)
 
