@@ -39,14 +39,19 @@ def _patch(path: Path, diff: str) -> None:
     path.write_text(text)
 
 
-def create(folder: Path, repository: str = f"file://{LIBRARY}", env: dict[str, str] | None = None) -> Path:
+def create(folder: Path, repository: str = f"file://{LIBRARY}", env: dict[str, str] | None = None,
+           version: str | None = None) -> Path:
+    """Without `version`, the chart depends on the library's version that the manual names."""
     chart = folder / "billing"
     helm(folder, "create", chart)
     _patch(chart / "templates/deployment.yaml", block_with("gavel-sidecar.container", PAGE))
     for name, words in (("Chart.yaml", "dependencies:"), ("templates/gavel.yaml", "gavel-sidecar.role"),
                         ("templates/NOTES.txt", "gavel-sidecar.warnings")):
+        text = re.sub("file://.*", repository, block_with(words, PAGE))
+        if version:
+            text = re.sub("version: .*", f"version: {version}", text)
         with open(chart / name, "a") as file:
-            file.write(re.sub("file://.*", repository, block_with(words, PAGE)))
+            file.write(text)
     helm(folder, "dependency", "update", chart, env=env)
     return chart
 

@@ -186,7 +186,9 @@ def test_an_old_release_upgrades_without_a_new_right(namespace: Namespace, old_c
 def test_an_old_release_of_the_library_upgrades(namespace: Namespace, old_chart: str, tmp_path: Path) -> None:
     settings = "gavel-sidecar.image.tag=pinned,gavel-sidecar.store.urlSecret=s,gavel-sidecar.followPod=true"
     (tmp_path / "old").mkdir()
-    namespace.deploy(settings, chart=own_chart.create(tmp_path / "old", f"file://{old_chart}/charts/gavel-sidecar"))
+    library = Path(old_chart, "charts/gavel-sidecar")
+    version = yaml.safe_load((library / "Chart.yaml").read_text())["version"]
+    namespace.deploy(settings, chart=own_chart.create(tmp_path / "old", f"file://{library}", version=version))
     old = namespace.objects()
     namespace.deploy(settings, chart=own_chart.create(tmp_path))
     assert namespace.objects() == old
