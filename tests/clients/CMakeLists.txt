@@ -50,7 +50,8 @@ if(CMAKE_C_FLAGS MATCHES "--coverage")
     foreach(name program locks)
         target_compile_definitions(client_${name} PRIVATE _exit=exit) # only exit() saves the counters
     endforeach()
-    gavel_pytest(clients.coverage clients/test_clients.py clients/test_jobs.py clients/test_locks.py)
+    gavel_pytest(clients.coverage clients/test_clients.py clients/test_jobs.py clients/test_locks.py
+        -k "not gunicorn")
     set_tests_properties(clients.coverage PROPERTIES LABELS clients TIMEOUT 400
         ENVIRONMENT "${gavel_pytest_environment};GAVEL_LANGUAGES=c")
 endif()
