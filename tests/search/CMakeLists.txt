@@ -1,8 +1,8 @@
 # The search of every schedule, see README.md. It has a copy of the core of its own: without pace.c,
-# with shorter names, and optimized and without sanitizers, since it would be far too slow otherwise.
+# with shorter names, optimized, and without sanitizers, since it would be far too slow otherwise.
 set(search_flags -O2 -fno-sanitize=all -DSERVER_ID_MAX=16 -DIDENTITY_MAX=7 -DQUORUM_NODES_MAX=3)
 if(CMAKE_C_FLAGS MATCHES "--coverage")
-    # Inlining adds branches to the core's lines, which no other copy of the core has.
+    # Inlining would add branches to the core's lines. Coverage doesn't run the search, so none would be taken.
     list(REMOVE_ITEM search_flags -O2)
 endif()
 set(search_link_flags -fno-sanitize=all -Wl,--wrap=turn_ns)

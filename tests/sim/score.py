@@ -246,9 +246,8 @@ class Score:
 
     def members_unit_finds(self, name, changed):
         """The same for the members."""
-        parts = [changed.get(part, self.objects[part]) for part in GROUP.keys() | ELECTION | BASE | BORROWED['sim']]
-        random = compiled(SIDECAR / 'base' / 'random.c', self.folder / f'random-{name}.o')  # sim has its own
-        return self.first_failure(name, MEMBERS_UNIT, [*parts, random, '-lcrypto', '-ljansson'])
+        parts = [changed.get(part, self.objects[part]) for part in GROUP.keys() | ELECTION | BASE]
+        return self.first_failure(name, MEMBERS_UNIT, [*parts, '-lcrypto', '-ljansson'])
 
     def first_failure(self, name, tests, parts):
         program = self.folder / f'unit-{name}'
