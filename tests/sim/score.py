@@ -8,9 +8,9 @@ that each one is found.
     tests/sim/score.py --list
 
 A mistake is a text patch of the source, see CHANGES. It counts as found if a schedule violates a
-promise or the core ends its process, or else if a unit test of the core fails. The others are listed,
-as well as runs that hang or end in an unexpected way. The exit status is 0 if all mistakes are found,
-1 if not, and 64 for an unknown name.
+promise or the core ends its process, or else if a unit test of the core, the locks or the members fails.
+The others are listed, as well as runs that hang or end in an unexpected way. The exit status is 0 if all
+mistakes are found, 1 if not, and 64 for an unknown name.
 
 --promises plants one mistake against each promise, which must be reported as a violation of it.
 Ordinary test runs do this. --keep leaves the programs in a folder as sim-NAME, votes-NAME, jobs-NAME and
