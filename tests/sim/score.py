@@ -4,17 +4,20 @@ compare-and-swap record, in scheduled jobs, in named locks, in the members and i
 that each one is found.
 
     tests/sim/score.py [--jobs N] [--seeds N] [--keep FOLDER] [NAME...]
+    tests/sim/score.py --core
     tests/sim/score.py --promises [--keep FOLDER]
     tests/sim/score.py --list
 
-A mistake is a text patch of the source, see CHANGES. It counts as found if a schedule violates a
-promise or the core ends its process, or else if a unit test of the core, the locks or the members fails.
+A mistake is a text patch of the source, see CHANGES. It counts as found if a unit test of the core, the locks
+or the members fails, or else if a schedule violates a promise or the core ends its process. Those in PROMISES
+skip the unit tests, so that they show that the simulator's checks work.
 The others are listed, as well as runs that hang or end in an unexpected way. The exit status is 0 if all
 mistakes are found, 1 if not, and 64 for an unknown name.
 
+--core plants only the mistakes in the election, Redlock's rounds and the compare-and-swap lease, and PROMISES.
 --promises plants one mistake against each promise, which must be reported as a violation of it.
-Ordinary test runs do this. --keep leaves the programs in a folder as sim-NAME, votes-NAME, jobs-NAME and
-locks-NAME, to play schedules by hand.
+Ordinary test runs do this. --keep skips the core's unit tests, and leaves the programs in a folder as sim-NAME,
+votes-NAME, jobs-NAME and locks-NAME, to play schedules by hand.
 """
 import argparse
 import concurrent.futures
@@ -42,6 +45,7 @@ SIDECAR = ROOT / 'sidecar'
 UNIT = ROOT / 'tests' / 'unit'
 FLAGS = ['-std=c11', '-O1', '-D_GNU_SOURCE', f'-I{SIDECAR}', f'-I{ROOT}', f'-I{SIM}',
          f'-I{SIM}/jobs', f'-I{SIM}/locks', f'-I{UNIT}/election']
+COMPILER = [*os.environ.get('CMAKE_C_COMPILER_LAUNCHER', '').split(), 'cc']
 TIME_FACTOR = 10  # how much more CPU time a program may use than without a mistake
 TIME_MIN_S = 30
 
@@ -98,6 +102,7 @@ RARE_JOBS = re.findall(r'^\d+', (SIM / 'jobs' / 'rare.txt').read_text(), re.M)
 CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.CHANGES, *mistakes.jobs.CHANGES,
            *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT, *mistakes.members.CHANGES,
            *mistakes.members.BY_UNIT, *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING, *mistakes.notes.IN_MAP]
+OF_CORE = [change for change in CHANGES if change[1] in ELECTION or change[0] in PROMISES.values()]
 IN_MAP = {change[0] for change in mistakes.notes.IN_MAP}
 IN_LASTING = {change[0] for change in mistakes.notes.IN_LASTING}
 OF_NOTES = {change[0] for change in mistakes.notes.CHANGES}
@@ -141,7 +146,7 @@ def violation(program, seeds, flags, max_s, first='1'):
 
 
 def compiled(source, target, *flags):
-    subprocess.run(['cc', *FLAGS, *flags, '-c', source, '-o', target], check=True)
+    subprocess.run([*COMPILER, *FLAGS, *flags, '-c', source, '-o', target], check=True)
     return target
 
 
@@ -286,8 +291,19 @@ class Score:
         jobs = {change[0]: self.pool.submit(self.planted, change, find) for change in changes}
         return {name: job.result() for name, job in jobs.items()}
 
+    def found_by_unit_tests(self, changes: list[tuple[str, ...]]) -> dict[str, str]:
+        """The core's unit tests take a second, whereas a simulator that misses a mistake plays all its seeds."""
+        changes = [change for change in changes if change[1] in ELECTION and change[0] not in PROMISES.values()]
+        if not changes:
+            return {}
+        self.unit = self.compile_all({path.name: path for path in (UNIT / 'election' / 'driver.c', *UNIT_TESTS)})
+        self.healthy('unit', lambda: self.unit_finds('whole', {}))
+        return {name: text for name, text in self.all_planted(changes, self.unit_finds).items() if is_found(text)}
+
     def run_all(self, changes, with_unit):
         """{name: violation or failed test, or None}"""
+        found = self.found_by_unit_tests(changes) if with_unit else {}
+        changes = [change for change in changes if change[0] not in found]
         of_members = [change for change in changes if change[0] in OF_MEMBERS]
         in_map = [change for change in changes if change[0] in IN_MAP]
         on_kv = [change for change in changes if change[0] in ON_KV]
@@ -299,15 +315,9 @@ class Score:
         for program in PARTS:
             if PARTS[program] & (files - CAS):
                 self.healthy(program, lambda program=program: self.play(program, 'whole', {}))
-        found = self.all_planted(changes, lambda name, changed: self.play('sim', name, changed) or
-                                 self.play('votes', name, changed) or self.play('jobs', name, changed) or
-                                 self.play('locks', name, changed))
-        left = [change for change in changes if not found[change[0]] and
-                SOURCES[change[1]] in CORE]
-        if with_unit and left:
-            self.unit = self.compile_all({path.name: path for path in (UNIT / 'election' / 'driver.c', *UNIT_TESTS)})
-            self.healthy('unit', lambda: self.unit_finds('whole', {}))
-            found.update(self.all_planted(left, self.unit_finds))
+        found.update(self.all_planted(changes, lambda name, changed: self.play('sim', name, changed) or
+                                      self.play('votes', name, changed) or self.play('jobs', name, changed) or
+                                      self.play('locks', name, changed)))
         if of_members:
             self.healthy('members', lambda: self.play_members('whole', {}))
             found.update(self.all_planted(of_members, self.play_members))
@@ -336,7 +346,7 @@ def report(found):
     good = [text for text in found.values() if is_found(text)]
     by_unit = sum(1 for text in good if text.startswith('unit test: '))
     print(f'score: {len(good)} of {len(found)} planted mistakes found, {len(good) - by_unit} of them '
-          f'by the simulators, {by_unit} by unit tests alone')
+          f'by the simulators, {by_unit} by unit tests')
     return len(good) == len(found)
 
 
@@ -344,6 +354,8 @@ def report_promises(found):
     """Each mistake must violate its own promise."""
     right = True
     for promise, name in PROMISES.items():
+        if name not in found:
+            continue
         good = is_found(found[name]) and f': {promise}: ' in found[name]
         print(f'{promise}, {name}: {found[name] or "SURVIVES"}{"" if good else ": NOT AS EXPECTED"}')
         right = right and good
@@ -355,11 +367,12 @@ def main():
     parser.add_argument('--jobs', type=int, default=os.cpu_count())
     parser.add_argument('--seeds', type=int, help='schedules with a single lock; a third as many with a quorum')
     parser.add_argument('--keep', type=pathlib.Path, metavar='FOLDER', help='keep the programs there')
+    parser.add_argument('--core', action='store_true', help='only the mistakes in the core')
     parser.add_argument('--promises', action='store_true', help='one mistake against each promise')
     parser.add_argument('--list', action='store_true', help='list all mistakes')
     parser.add_argument('names', nargs='*', help='plant only these')
     options = parser.parse_args()
-    known = {change[0]: change for change in CHANGES}
+    known = {change[0]: change for change in (OF_CORE if options.core else CHANGES)}
     if options.list:
         print('\n'.join(known))
         return
@@ -376,8 +389,10 @@ def main():
         folder.mkdir(parents=True, exist_ok=True)
         pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(options.jobs))
         score = Score(folder, pool, seeds)
-        found = score.run_all([known[name] for name in names], not options.promises)
-    right = report_promises(found) if options.promises else report(found)
+        found = score.run_all([known[name] for name in names], not (options.promises or options.keep))
+    right = report_promises(found)
+    if not options.promises:
+        right = report(found) and right
     sys.exit(0 if right else 1)
 
 
