@@ -237,6 +237,7 @@ void locks_call(struct locks *locks, struct lock_call *call, const char *name) {
 }
 
 void locks_end_call(struct locks *locks, struct lock_call *call) {
+    session_count_if_stopped(&locks->session, call, clock_now());
     session_end_call(&locks->session, call);
     locks_wake(locks);
 }
@@ -246,6 +247,7 @@ bool locks_release_call(struct locks *locks, struct lock_call *call) {
         locks_end_call(locks, call);
         return false;
     }
+    session_count_if_stopped(&locks->session, call, clock_now());
     queues_release(&locks->session.queues, call);
     locks_wake(locks);
     return true;

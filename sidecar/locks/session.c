@@ -72,10 +72,18 @@ static void end_session(struct session *session, enum call_cause cause) {
     queues_reset(&session->queues, cause);
 }
 
+/* The clients and `gavelctl lock` stop their work when this much validity is left. */
+static int64_t holders_grace_ns(const struct session *session) {
+    return min_i64(NS_PER_S, session->lease_ns / 5);
+}
+
 /* An owner that has heard of a loss stops for good, so a doubt about the clock is final too. */
 static void check_lease(struct session *session, struct instant now) {
     if (session->id != 0 && lease_remaining_ns(&session->lease, now) == 0) {
         end_session(session, CALL_CAUSE_EXPIRED);
+    }
+    if (session_valid_ns(session, now) <= holders_grace_ns(session)) {
+        session->stopped_ns = now.boot_ns;
     }
     session->must_close &= now.boot_ns < session->close_by_ns;
     session->in_doubt = now.boot_ns >= session->stale_ns;
@@ -116,6 +124,18 @@ void session_call(struct session *session, struct lock_call *call, const char *n
     activate(session, now);
     if (queues_add(&session->queues, call, name, now.boot_ns)) {
         session->progress_ns = now.boot_ns;
+    }
+}
+
+void session_count_if_stopped(struct session *session, const struct lock_call *call,
+                              struct instant now) {
+    if (call->state != CALL_HELD || call->broken || call->has_news) {
+        return; /* it has been counted, or its owner has not begun to work */
+    }
+    /* An HTTP caller chooses its own grace, so this allows for a longer one than the clients'. */
+    bool ends_soon = session_valid_ns(session, now) <= session->lease_ns / 5;
+    if (ends_soon || call->granted_ns < session->stopped_ns) {
+        session->queues.ended[CALL_LOST]++;
     }
 }
 

@@ -112,6 +112,7 @@ struct session {
     int64_t polled_ns;   /* 0: poll now */
     int64_t progress_ns; /* of the last grant, or first waiter for a name */
     int64_t used_ns;     /* when it last had a call */
+    int64_t stopped_ns;  /* when the validity was last too short for holders to go on */
 
     bool draining;
     int64_t valid_until_ns; /* draining: no validity reaches further */
@@ -128,6 +129,10 @@ void session_call(struct session *session, struct lock_call *call, const char *n
 /* The table may be new, or the store back. If the table was ever wanted, it is read now, so that it
  * opens and an old problem ends without a call. */
 void session_check_table(struct session *session, struct instant now);
+/* Call this before an owner lets go. Holders stop shortly before their validity ends, so most
+ * losses look like releases. This counts them as losses, even if a renewal has succeeded since. */
+void session_count_if_stopped(struct session *session, const struct lock_call *call,
+                              struct instant now);
 /* The owner has let go, or no longer waits. Also for a call that is over. */
 void session_end_call(struct session *session, struct lock_call *call);
 /* The owner can't be reached, but may still work. Its slot is kept for as long as it may trust. */

@@ -164,6 +164,17 @@ def test_the_command_is_gone_before_the_next_holder(fault: str, start: Start, cl
     pod.kill9()
 
 
+@pytest.mark.full
+def test_a_command_that_an_outage_stops_counts_as_a_lost_lock(start: Start, relay: Relay, closing: Closing) -> None:
+    pod = start("a", *AT_ONCE, "--ttl", "4s", store=relay.url)
+    holder, _ = hold(pod, closing)
+    relay.sever()
+    with must_stop():
+        assert holder.wait() == 124
+    wait_until(lambda: pod.metrics()["gavel_locks_held"] == 0, PATIENCE_S)
+    assert pod.metrics()["gavel_locks_lost_total"] == 1
+
+
 def test_a_waiter_outlasts_a_restart_of_its_sidecar(pod: Sidecar, start: Start, redis: Redis, closing: Closing) -> None:
     holder = closing(Locker(start("b", *AT_ONCE).socket_path))
     holder.lock("x")

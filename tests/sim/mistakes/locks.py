@@ -234,6 +234,10 @@ BY_UNIT: list[tuple[str, ...]] = [
      'if (session->confirmed == 0) lease_extend(&session->lease, now, good_for_ns(session)); step->holds = session'),
     ('lock-dead-session-steps', 'lock_table.c', ' || session->lease_ms == 0 ||', ' ||'),
     ('lock-lost-slot-unnoticed', 'session.c', ' || !has_kept_slots(step)', ''),
+    # counting losses
+    ('lock-stop-not-counted', 'session.c', 'ends_soon || ', ''),
+    ('lock-renewal-hides-stop', 'session.c', 'session->stopped_ns = now.boot_ns;', ''),
+    ('lock-break-counts-twice', 'session.c', ' || call->broken', ''),
     # lingering
     ('lock-dead-holder-no-chore', 'session.c', '(is_closed || is_blocked)', 'is_closed'),
     ('lock-any-stale-is-chore', 'session.c', 'session->queues.met_stale && session->in_doubt', 'session->in_doubt'),

@@ -102,6 +102,7 @@ static struct lock_call *hold(struct rig *rig, const char *name) {
     struct lock_call *held = call(rig, 0, name, NEVER_NS);
     run_for(rig, NS_PER_S);
     assert_int_equal(held->state, CALL_HELD);
+    held->granted_ns = rig->now.boot_ns;
     return held;
 }
 
@@ -389,6 +390,53 @@ static void test_a_slot_that_has_left_the_table_is_lost(void **state) {
     assert_int_equal(held->state, CALL_LOST);
 }
 
+/* Delays the next renewal until only this much validity is left. */
+static void stall_until(struct rig *rig, int64_t valid_ms) {
+    await_step(rig);
+    while (session_valid_ns(&rig->session, rig->now) > valid_ms * NS_PER_MS) {
+        tick(rig);
+    }
+}
+
+/* Ends the first call, and returns the number of losses so far. */
+static uint64_t let_go(struct rig *rig) {
+    session_count_if_stopped(&rig->session, &rig->calls[0], rig->now);
+    session_end_call(&rig->session, &rig->calls[0]);
+    return rig->session.queues.ended[CALL_LOST];
+}
+
+static void test_a_release_just_before_the_deadline_counts_as_a_loss(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    stall_until(rig, 2100);
+    assert_int_equal(let_go(rig), 0);
+    answer_step(rig);
+    hold(rig, "x");
+    stall_until(rig, 1900);
+    assert_int_equal(let_go(rig), 1);
+}
+
+static void test_a_renewal_after_the_holder_has_stopped_hides_no_loss(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    stall_until(rig, 900);
+    answer_step(rig);
+    assert_int_equal(let_go(rig), 1);
+    hold(rig, "x");
+    stall_until(rig, 1100);
+    answer_step(rig);
+    assert_int_equal(let_go(rig), 1);
+}
+
+static void test_a_broken_lock_counts_as_one_loss(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    stall_until(rig, 900);
+    assert_int_equal(session_break(&rig->session, "x"), 1);
+    assert_non_null(session_next_news(&rig->session));
+    assert_int_equal(let_go(rig), 1);
+}
+
 /* --- Dead holders ----------------------------------------------------------------------------- */
 
 static void test_an_old_survey_does_not_delay_the_news_of_a_full_table(void **state) {
@@ -484,6 +532,9 @@ int main(void) {
         TEST(test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt),
         TEST(test_a_session_that_is_marked_as_dead_is_not_renewed),
         TEST(test_a_slot_that_has_left_the_table_is_lost),
+        TEST(test_a_release_just_before_the_deadline_counts_as_a_loss),
+        TEST(test_a_renewal_after_the_holder_has_stopped_hides_no_loss),
+        TEST(test_a_broken_lock_counts_as_one_loss),
         TEST(test_an_old_survey_does_not_delay_the_news_of_a_full_table),
         TEST(test_a_timed_wait_outlasts_a_dead_holder),
         TEST(test_dead_sessions_elsewhere_do_not_delay_the_answer),
