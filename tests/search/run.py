@@ -4,8 +4,11 @@
     tests/search/run.py BUILD GROUP...
 
 The groups are quick, walks, conditions and planted, and wide/STORE for the single kinds of fault and their pairs.
+small has quick and the smaller searches of wide/*. A search that ends complete and safe is recorded in
+BUILD/tests/search/safe, and is not repeated until the program or its arguments change.
 """
 
+import hashlib
 import pathlib
 import shlex
 import subprocess
@@ -41,6 +44,29 @@ def build_with(changes: list[Change], build: pathlib.Path, folder: pathlib.Path)
     return program
 
 
+def records_of(program: pathlib.Path) -> pathlib.Path:
+    """A file with the arguments of each safe search on a line. Nothing else influences the program's result."""
+    records = program.parent / "safe" / hashlib.sha256(program.read_bytes()).hexdigest()
+    records.parent.mkdir(exist_ok=True)
+    records.touch()
+    return records
+
+
+def check(search: searches.Search, build: pathlib.Path) -> bool:
+    """Runs the search, unless it is already known to be safe."""
+    if search.finds or search.planted:
+        return ends_as_expected(search, build)
+    records = records_of(build / "search")
+    if search.words in records.read_text().splitlines():
+        print(f"search {search.words}: not repeated, because this program has passed it")
+        return True
+    if not ends_as_expected(search, build):
+        return False
+    with records.open("a") as file:
+        file.write(f"{search.words}\n")
+    return True
+
+
 def ends_as_expected(search: searches.Search, build: pathlib.Path) -> bool:
     with tempfile.TemporaryDirectory() as folder:
         program = build_with(search.planted, build, pathlib.Path(folder)) if search.planted else build / "search"
@@ -63,7 +89,7 @@ def main() -> None:
     if len(sys.argv) < 3 or not set(sys.argv[2:]) <= searches.GROUPS.keys():
         sys.exit(__doc__)
     build = pathlib.Path(sys.argv[1], "tests/search").resolve()
-    results = [ends_as_expected(search, build) for group in sys.argv[2:] for search in searches.GROUPS[group]]
+    results = [check(search, build) for group in sys.argv[2:] for search in searches.GROUPS[group]]
     print(f"\n{sum(results)} of {len(results)} searches ended as expected")
     sys.exit(0 if all(results) else 1)
 
