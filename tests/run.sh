@@ -1,5 +1,5 @@
 #!/bin/sh
-# sh tests/run.sh [--full|--rest|--long|unit|lint] [--strict] [--resume]
+# sh tests/run.sh [--full|--rest|--long|--core|unit|lint] [--strict] [--resume]
 #
 # Without an argument: builds with AddressSanitizer and UndefinedBehaviorSanitizer, and runs the unit
 # tests, short simulations and searches, the contract suite and the main end-to-end tests.
@@ -8,6 +8,8 @@
 #   --rest   runs what --full adds, without the linters
 #   --long   is --full with more rounds and slow cases. It adds the static programs, valgrind, planted
 #            faults, ThreadSanitizer and coverage.
+#   --core   checks a change to sidecar/election/: its unit tests and, if they pass, its simulators, the map,
+#            the small searches, its planted faults and the lint's rules. It needs no servers.
 #   unit     runs only the unit tests
 #   lint     runs all linters, and checks clang's warnings
 #   --strict fails on a skip that tests/results/expected.py does not list, and if the machine's
@@ -31,7 +33,7 @@ for argument in "$@"; do
     case $argument in
     --strict) strict=--strict ;;
     --resume) resume=1 ;;
-    --full | --rest | --long | unit | lint)
+    --full | --rest | --long | --core | unit | lint)
         [ "$what" = quick ] || usage
         what=${argument#--} ;;
     *) usage ;;
@@ -44,7 +46,7 @@ unset GAVEL_LONG
 passed=
 if [ -n "$resume" ]; then
     case $what in
-    unit | lint) echo "tests/run.sh: --resume is for a whole run; omit it with $what" >&2; exit 64 ;;
+    core | unit | lint) echo "tests/run.sh: --resume is for a whole run; omit it with --core, unit and lint" >&2; exit 64 ;;
     esac
     [ -z "$(git status --porcelain)" ] || { echo "tests/run.sh: --resume needs a clean checkout; commit first" >&2; exit 64; }
     passed=$PWD/build/passed-$what/$(git rev-parse HEAD)
@@ -78,11 +80,13 @@ stage() {
     record "$name" "$started" "$busy"
 }
 
-# build PRESET [CMAKE OPTION]. A build directory that already exists keeps its generator.
+# build PRESET [CMAKE OPTION...] [-- TARGET...]. A build directory that already exists keeps its generator.
 build() (
     export CMAKE_GENERATOR=Ninja
-    [ "$1" = coverage ] || use_ccache # its objects have the absolute paths of their counters
-    configure_and_build "$1" $logs/"$1".log -DGAVEL_TESTS=ON ${2:+"$2"}
+    preset=$1
+    shift
+    [ "$preset" = coverage ] || use_ccache # its objects have the absolute paths of their counters
+    configure_and_build "$preset" $logs/"$preset".log -DGAVEL_TESTS=ON "$@"
 )
 
 configure() {
@@ -134,6 +138,20 @@ if [ "$what" = lint ]; then
 fi
 
 all_started=$(date +%s) all_busy=$(busy_seconds)
+if [ "$what" = core ]; then
+    use_ccache # for the planted faults too
+    stage "build (the core's unit tests)" build release -DGAVEL_REPEAT_TESTS=ON -- core_unit_tests
+    stage "the core's unit tests" run_tests build/release "$jobs" -L '^core$' -R '^unit\.test_'
+    if [ ! -s $logs/failed ]; then
+        stage "build (simulators and search)" build release -- sim votes search
+        # The unit tests take a second. They run again, so that the summary counts them.
+        stage "all tests of the core" run_tests build/release "$jobs" -L '^core$'
+    fi
+    record "all but the installation" "$all_started" "$all_busy"
+    finish
+    exit
+fi
+
 # For what all tests share. PostgreSQL's user needs access, so it cannot be in the working copy.
 GAVEL_SCRATCH=$(mktemp -d)
 export GAVEL_SCRATCH

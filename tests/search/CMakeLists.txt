@@ -36,13 +36,18 @@ function(gavel_search_test group labels)
     set_tests_properties(${name} PROPERTIES LABELS "${labels}" TIMEOUT 7200)
 endfunction()
 
+gavel_pytest(unit.search search/test_fields.py search/test_records.py)
+set_tests_properties(unit.search PROPERTIES LABELS "unit;core" TIMEOUT 180)
+
 # The program is the same in every build, so each group runs in only one.
 if(GAVEL_SANITIZE MATCHES "address")
     gavel_search_test(quick search)
 elseif(GAVEL_HARDENING AND NOT GAVEL_SANITIZE)
     foreach(group walks conditions planted)
-        gavel_search_test(${group} search)
+        gavel_search_test(${group} "search;core")
     endforeach()
+    gavel_search_test(small "search;core;long")
+    set_tests_properties(search.small PROPERTIES COST 200) # so that it starts early
     foreach(store redis redis-overtime postgres postgres-overtime etcd kubernetes redlock)
         gavel_search_test(wide/${store} "search;long")
     endforeach()

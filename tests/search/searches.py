@@ -154,11 +154,7 @@ def wide_on_redlock() -> list[Search]:
                 THREE_FLUSHES_ON_REDLOCK, ALIAS_AFTER_RESTART)
 
 
-GROUPS = {
-    "quick": QUICK,
-    "walks": WALKS,
-    "conditions": CONDITIONS,
-    "planted": PLANTED,
+WIDE = {
     "wide/redis": wide("redis", "replicas=3 delay=1 flush=1", "replicas=3 failover=1 resign=1", "counters stick=1"),
     "wide/postgres": wide("postgres", "replicas=3 delete=2", "replicas=3 stick=1 delete=1", "counters stick=1"),
     "wide/redis-overtime": on_one_server("redis"),
@@ -166,4 +162,35 @@ GROUPS = {
     "wide/etcd": wide("etcd", "replicas=3 twice=1 flush=1"),
     "wide/kubernetes": wide("kubernetes", "replicas=3 twice=1 flush=1"),
     "wide/redlock": wide_on_redlock(),
+}
+
+# On the other stores, a search has about as many states as the product of these factors, times 100.
+SINGLE_STORE_FACTORS = {"delay": 45, "lose": 8, "stick": 15, "resign": 2, "crash": 4, "app": 150, "vm": 3, "drift": 2,
+                        "flush": 5, "delete": 8, "twice": 10, "hint": 20, "label": 2, "restart": 8, "failover": 40,
+                        "dump": 20, "step": 800, "back": 500}
+OPTION_FACTORS = {"grid=3": 2, "replicas=3": 20}
+SMALL_STATES_MAX = 30_000  # about a second
+
+
+def estimate_states(search: Search) -> float:
+    store, *words = search.words.split()
+    states, factors = (2000.0, FACTORS) if store == "redlock" else (100.0, SINGLE_STORE_FACTORS)
+    for word in words:
+        kind, _, count = word.partition("=")
+        if kind in KINDS[store]:
+            states *= factors[kind] ** int(count)
+        else:
+            states *= OPTION_FACTORS.get(word, 1)
+    return states
+
+
+SMALL = [search for group in WIDE.values() for search in group if estimate_states(search) <= SMALL_STATES_MAX]
+
+GROUPS = {
+    "quick": QUICK,
+    "walks": WALKS,
+    "conditions": CONDITIONS,
+    "planted": PLANTED,
+    "small": QUICK + SMALL,
+    **WIDE,
 }

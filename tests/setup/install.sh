@@ -1,5 +1,5 @@
 #!/bin/sh
-# install.sh quick|rest|full|long|unit|lint: installs what that run of tests/run.sh needs.
+# install.sh quick|rest|full|long|core|unit|lint: installs what that run of tests/run.sh needs.
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
@@ -144,6 +144,7 @@ need_full() {
 case ${1-} in
 quick) need_quick ;;
 rest | full | long) need_full ;;
+core) need_to_build_tests ;;
 unit) need_unit ;;
 lint)
     need_to_build_tests
@@ -151,7 +152,7 @@ lint)
 *) exit 64 ;;
 esac
 install_without_services
-[ "$1" != unit ] && [ "$1" != lint ] || exit 0
+case $1 in core | unit | lint) exit 0 ;; esac
 fetch_etcd
 [ "$1" != quick ] || exit 0
 

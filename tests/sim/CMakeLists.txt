@@ -49,7 +49,7 @@ math(EXPR beside_seeds "${sim_seeds} / 20")
 add_test(NAME sim.beside COMMAND sim --beside 1 ${beside_seeds})
 set_tests_properties(sim.beside PROPERTIES LABELS sim TIMEOUT 300)
 
-# Plants one mistake against each promise, which the simulator must find. `planted` plants all
+# Plants one mistake against each promise, which the simulator must find. `planted.*` plant all
 # mistakes. score.py compiles by itself, so one build type is enough. `shrink` checks that a
 # failing schedule is shrunk and can be replayed.
 if(GAVEL_HARDENING AND NOT GAVEL_SANITIZE)
@@ -61,8 +61,10 @@ if(GAVEL_HARDENING AND NOT GAVEL_SANITIZE)
         $<TARGET_FILE:sim> ${planted}/sim-end-always-trusted)
     set_tests_properties(sim.promises PROPERTIES LABELS sim TIMEOUT 300 FIXTURES_SETUP planted)
     set_tests_properties(sim.shrink PROPERTIES LABELS sim TIMEOUT 300 FIXTURES_REQUIRED planted)
-    add_test(NAME sim.planted COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/score.py)
-    set_tests_properties(sim.planted PROPERTIES LABELS "sim;long" TIMEOUT 7200)
+    foreach(part core rest)
+        add_test(NAME sim.planted.${part} COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/score.py --${part})
+        set_tests_properties(sim.planted.${part} PROPERTIES LABELS "sim;long" TIMEOUT 7200 COST 300)
+    endforeach()
 endif()
 
 if(NOT GAVEL_SANITIZE)
@@ -142,6 +144,11 @@ add_test(NAME unit.core_symbols
         $<TARGET_PROPERTY:gavel_redlock_round,SOURCES> ${CMAKE_SOURCE_DIR}/sidecar/store/kv/cas_lease.c
     COMMAND_EXPAND_LISTS)
 set_tests_properties(unit.core_symbols PROPERTIES LABELS unit TIMEOUT 60)
+
+# `tests/run.sh --core` runs the tests above, apart from these. planted.core includes the promises.
+get_directory_property(core_tests TESTS)
+list(FILTER core_tests EXCLUDE REGEX "\\.(long|minute|promises|shrink|planted\\.rest)$")
+set_property(TEST ${core_tests} APPEND PROPERTY LABELS core)
 
 add_subdirectory(jobs)
 add_subdirectory(locks)

@@ -4,7 +4,7 @@ compare-and-swap record, in scheduled jobs, in named locks, in the members and i
 that each one is found.
 
     tests/sim/score.py [--jobs N] [--seeds N] [--keep FOLDER] [NAME...]
-    tests/sim/score.py --core
+    tests/sim/score.py --core|--rest
     tests/sim/score.py --promises [--keep FOLDER]
     tests/sim/score.py --list
 
@@ -15,6 +15,7 @@ The others are listed, as well as runs that hang or end in an unexpected way. Th
 mistakes are found, 1 if not, and 64 for an unknown name.
 
 --core plants only the mistakes in the election, Redlock's rounds and the compare-and-swap lease, and PROMISES.
+--rest plants the others.
 --promises plants one mistake against each promise, which must be reported as a violation of it.
 Ordinary test runs do this. --keep skips the core's unit tests, and leaves the programs in a folder as sim-NAME,
 votes-NAME, jobs-NAME and locks-NAME, to play schedules by hand.
@@ -103,6 +104,7 @@ CHANGES = [*mistakes.election.CHANGES, *mistakes.cas.CHANGES, *mistakes.redlock.
            *mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT, *mistakes.members.CHANGES,
            *mistakes.members.BY_UNIT, *mistakes.notes.CHANGES, *mistakes.notes.IN_LASTING, *mistakes.notes.IN_MAP]
 OF_CORE = [change for change in CHANGES if change[1] in ELECTION or change[0] in PROMISES.values()]
+REST = [change for change in CHANGES if change not in OF_CORE]
 IN_MAP = {change[0] for change in mistakes.notes.IN_MAP}
 IN_LASTING = {change[0] for change in mistakes.notes.IN_LASTING}
 OF_NOTES = {change[0] for change in mistakes.notes.CHANGES}
@@ -367,12 +369,15 @@ def main():
     parser.add_argument('--jobs', type=int, default=os.cpu_count())
     parser.add_argument('--seeds', type=int, help='schedules with a single lock; a third as many with a quorum')
     parser.add_argument('--keep', type=pathlib.Path, metavar='FOLDER', help='keep the programs there')
-    parser.add_argument('--core', action='store_true', help='only the mistakes in the core')
-    parser.add_argument('--promises', action='store_true', help='one mistake against each promise')
+    part = parser.add_mutually_exclusive_group()
+    part.add_argument('--core', dest='changes', action='store_const', const=OF_CORE, default=CHANGES,
+                      help='only the mistakes in the core')
+    part.add_argument('--rest', dest='changes', action='store_const', const=REST, help='only the others')
+    part.add_argument('--promises', action='store_true', help='one mistake against each promise')
     parser.add_argument('--list', action='store_true', help='list all mistakes')
     parser.add_argument('names', nargs='*', help='plant only these')
     options = parser.parse_args()
-    known = {change[0]: change for change in (OF_CORE if options.core else CHANGES)}
+    known = {change[0]: change for change in options.changes}
     if options.list:
         print('\n'.join(known))
         return

@@ -1,3 +1,6 @@
+# The tests that link election_driver. `tests/run.sh --core` builds and runs them first.
+add_custom_target(core_unit_tests)
+
 # gavel_unit_test(NAME SOURCE LIBRARIES...): one cmocka program, one ctest test.
 function(gavel_unit_test name source)
     add_executable(${name} ${source})
@@ -5,6 +8,10 @@ function(gavel_unit_test name source)
     set_target_properties(${name} PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/tests)
     add_test(NAME unit.${name} COMMAND ${name})
     set_tests_properties(unit.${name} PROPERTIES LABELS unit TIMEOUT 60 SKIP_RETURN_CODE 77)
+    if(election_driver IN_LIST ARGN)
+        add_dependencies(core_unit_tests ${name})
+        set_property(TEST unit.${name} APPEND PROPERTY LABELS core)
+    endif()
 
     get_filename_component(source ${source} ABSOLUTE)
     set_property(GLOBAL APPEND PROPERTY gavel_unit_sources ${source})
