@@ -19,6 +19,16 @@ static int64_t ttl_percent(struct world *world, int64_t min, int64_t max) {
     return rng_between(&world->rng, min * percent_ns, max * percent_ns);
 }
 
+/* Call it when the link falls silent. If a renewal is in flight, the store counts from that one,
+ * while the host counts from the one before. So the host stops a renewal interval earlier. */
+static void expect_lost_host(struct world *world, const struct host *host) {
+    int64_t gap_ns = LOST_HOST_GAP_NS;
+    if (host->op == OP_RENEW) {
+        gap_ns += host->config.ttl_ns / 3;
+    }
+    world->lasting.gap_max_ns = gap_ns;
+}
+
 /* --- The faults ------------------------------------------------------------------------------- */
 
 static void reset(struct world *world, const struct message *message) {
@@ -31,6 +41,9 @@ static void stall(struct world *world, const struct message *message) {
     world_trace(world, "host %d: its messages are held for %lld ms", message->host,
                 (long long)(time_ns / NS_PER_MS));
     world->lasting.held_until_ns = world->now_ns + time_ns;
+    if (world->plan.kind == KIND_SESSION) {
+        expect_lost_host(world, world->lasting.host);
+    }
     world_call(world, time_ns + ttl_percent(world, 100, 300), stall, message->host,
                message->number);
 }
@@ -39,7 +52,7 @@ static void break_link(struct world *world, struct host *host) {
     world->lasting.gap_max_ns = LATE_WAIT_GAP_NS;
     switch (rng_index(&world->rng, 5)) {
     case 0:
-        world->lasting.gap_max_ns = LOST_HOST_GAP_NS;
+        expect_lost_host(world, host);
         faults_cut(world, host, world->plan.end_ns);
         break;
     case 1:
@@ -49,9 +62,6 @@ static void break_link(struct world *world, struct host *host) {
         break;
     case 2:
         world->lasting.gap_max_ns = WAIT_GAP_NS;
-        if (world->plan.kind == KIND_SESSION) {
-            world->lasting.gap_max_ns = LOST_HOST_GAP_NS;
-        }
         world_call(world, 0, stall, host->index, (uint64_t)ttl_percent(world, 50, 130));
         break;
     case 3:
