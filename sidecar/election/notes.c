@@ -78,7 +78,7 @@ static bool is_grant(const struct lock_row *row, uint64_t token, const unsigned 
     return token != 0 && row->token == token && memcmp(row->nonce, nonce, NONCE_BYTES) == 0;
 }
 
-static bool is_unchanged(const struct row_notes *seen, const struct store_reply *reply) {
+bool notes_row_is_unchanged(const struct row_notes *seen, const struct store_reply *reply) {
     return is_grant(&reply->row, seen->row.token, seen->row.nonce) &&
            reply->row.revision == seen->row.revision &&
            reply->row.connection == seen->row.connection &&
@@ -107,12 +107,6 @@ bool notes_app_done(struct notes *notes, uint64_t token) {
     return true;
 }
 
-/* A shutdown ends sessions in the same way, but the server then has a new identity. */
-bool notes_were_deposed(const struct notes *notes, const struct store_reply *reply) {
-    return notes->own.terminated && !reply->held && reply->row.token != 0 &&
-           server_is_same(reply->server, notes->own.server);
-}
-
 static void note_activity(struct row_notes *seen, const struct store_reply *reply,
                           int64_t arrived_ns) {
     if (reply->activity != seen->activity) {
@@ -124,12 +118,11 @@ static void note_activity(struct row_notes *seen, const struct store_reply *repl
 
 void notes_look(struct notes *notes, const struct store_reply *reply, int64_t arrived_ns) {
     struct row_notes *seen = &notes->seen;
-    if (!is_unchanged(seen, reply)) {
+    if (!notes_row_is_unchanged(seen, reply)) {
         *seen = (struct row_notes){.row = reply->row};
         memcpy(seen->server, reply->server, SERVER_ID_MAX);
     }
     if (reply->held) {
-        notes->last_look = LOOK_HELD;
         if (reply->activity != 0) {
             note_activity(seen, reply, arrived_ns);
         }
@@ -138,38 +131,36 @@ void notes_look(struct notes *notes, const struct store_reply *reply, int64_t ar
     if (seen->free_ns == 0) {
         seen->free_ns = arrived_ns;
     }
-    bool unclean = is_unchanged(seen, reply) && !reply->row.clean;
-    notes->last_look = unclean ? LOOK_UNCLEAN : LOOK_OPEN;
 }
 
 /* --- Using them ------------------------------------------------------------------------------- */
 
-static bool was_silent(const struct row_notes *seen, int64_t wait_ns) {
+bool notes_holder_was_silent(const struct row_notes *seen, int64_t wait_ns) {
     return seen->silent_until_ns - seen->silent_from_ns >= wait_ns;
 }
 
-static bool own_note_fits(const struct own_note *own, const struct lock_row *row) {
+bool notes_own_fits(const struct own_note *own, const struct lock_row *row) {
     return is_grant(row, own->token, own->nonce) && !own->app_works;
 }
 
-static bool is_our_last_write(const struct own_note *own, const struct lock_row *row,
-                              const char *server) {
+bool notes_is_our_last_write(const struct own_note *own, const struct lock_row *row,
+                             const char *server) {
     return own->standalone && row->revision == own->revision && server_is_same(server, own->server);
 }
 
 static bool is_comeback(const struct own_note *own, const struct store_reply *reply) {
-    if (!own_note_fits(own, &reply->row)) {
+    if (!notes_own_fits(own, &reply->row)) {
         return false;
     }
     if (own->lease.boot_deadline_ns != 0) {
         return true;
     }
     return reply->standalone && reply->prior_end_us >= own->end_us &&
-           is_our_last_write(own, &reply->row, reply->server);
+           notes_is_our_last_write(own, &reply->row, reply->server);
 }
 
 static int64_t seen_wait_end_ns(const struct row_notes *seen, int64_t wait_ns) {
-    if (was_silent(seen, wait_ns)) {
+    if (notes_holder_was_silent(seen, wait_ns)) {
         return seen->silent_until_ns;
     }
     return seen->free_ns != 0 ? seen->free_ns + wait_ns : NEVER_NS;
@@ -184,51 +175,9 @@ struct shortcut notes_redeem(struct notes *notes, const struct store_reply *repl
     if (row_counts && is_comeback(&notes->own, reply)) {
         shortcut.wait_end_ns = answers_end_ns;
         shortcut.comeback = true;
-    } else if (row_counts && is_unchanged(&notes->seen, reply)) {
+    } else if (row_counts && notes_row_is_unchanged(&notes->seen, reply)) {
         shortcut.wait_end_ns = seen_wait_end_ns(&notes->seen, wait_ns);
     }
     memset(notes, 0, sizeof *notes);
     return shortcut;
-}
-
-/* --- When to look and when to take ------------------------------------------------------------ */
-
-/* A mint that returns too late would only spoil the free notes of the others. */
-bool notes_may_come_back(const struct notes *notes, int64_t now_ns, int64_t ttl_ns) {
-    const struct own_note *own = &notes->own;
-    if (notes->last_look != LOOK_UNCLEAN || !own_note_fits(own, &notes->seen.row)) {
-        return false;
-    }
-    return own->lease.boot_deadline_ns - now_ns > ttl_ns / 40 ||
-           is_our_last_write(own, &notes->seen.row, notes->seen.server);
-}
-
-/* Holding back costs nothing, because the wait already runs. The rest of the ttl is for the graces
- * of members, and for the mint. */
-int64_t notes_courtesy_end_ns(const struct notes *notes, int64_t ttl_ns, int64_t wait_ns) {
-    if (notes->last_look == LOOK_HELD) {
-        return NEVER_NS;
-    }
-    if (notes->last_look == LOOK_OPEN || was_silent(&notes->seen, wait_ns)) {
-        return 0;
-    }
-    return notes->seen.free_ns + ttl_ns * 7 / 10;
-}
-
-int64_t notes_next_look_ns(const struct notes *notes, int64_t wait_ns) {
-    int64_t at_ns = notes->seen.silent_from_ns + wait_ns;
-    if (notes->seen.activity == 0 || notes->watched_ns >= at_ns) {
-        return NEVER_NS;
-    }
-    return at_ns;
-}
-
-/* The server ends a silent session after ttl + margin. To watch it for a whole ttl, we must see its
- * last message within the margin. */
-bool notes_watch(struct notes *notes, int64_t now_ns, int64_t margin_ns, int64_t wait_ns) {
-    if (now_ns < min_i64(notes->watched_ns + margin_ns / 4, notes_next_look_ns(notes, wait_ns))) {
-        return false;
-    }
-    notes->watched_ns = now_ns;
-    return true;
 }

@@ -34,17 +34,9 @@ struct row_notes {
     int64_t silent_until_ns; /* when we sent the last request that still found it */
 };
 
-enum last_look {
-    LOOK_HELD,    /* the lock is held, or we have not looked */
-    LOOK_OPEN,    /* it is free, and nobody can come back */
-    LOOK_UNCLEAN, /* it is free, but its last holder may come back */
-};
-
 struct notes {
     struct own_note own;
     struct row_notes seen;
-    enum last_look last_look;
-    int64_t watched_ns; /* when we last asked for the holder's activity */
 };
 
 /* What the notes prove for a new grant. */
@@ -68,8 +60,6 @@ void notes_check_clocks(struct notes *notes, struct instant now);
 void notes_give_up(struct notes *notes);
 /* The application has stopped working under `token`. True if the own note was waiting for that. */
 bool notes_app_done(struct notes *notes, uint64_t token);
-/* Whether this NO to an acquire shows that an operator has ended our session. */
-bool notes_were_deposed(const struct notes *notes, const struct store_reply *reply);
 /* Learns from a NO to an acquire. */
 void notes_look(struct notes *notes, const struct store_reply *reply, int64_t arrived_ns);
 
@@ -79,15 +69,14 @@ void notes_look(struct notes *notes, const struct store_reply *reply, int64_t ar
 struct shortcut notes_redeem(struct notes *notes, const struct store_reply *reply, int64_t wait_ns,
                              int64_t answers_end_ns);
 
-/* --- When to look and when to take. No promise depends on these. --- */
-
-/* Whether we should take the lock back now, ahead of everybody else. */
-bool notes_may_come_back(const struct notes *notes, int64_t now_ns, int64_t ttl_ns);
-/* Until when we leave the lock alone otherwise. NEVER_NS: we must first see it free. */
-int64_t notes_courtesy_end_ns(const struct notes *notes, int64_t ttl_ns, int64_t wait_ns);
-/* When a look would complete the silent note. NEVER_NS: none is needed. */
-int64_t notes_next_look_ns(const struct notes *notes, int64_t wait_ns);
-/* Call it for each acquire. Returns whether it should ask for the holder's activity. */
-bool notes_watch(struct notes *notes, int64_t now_ns, int64_t margin_ns, int64_t wait_ns);
+/* Whether our own note is about the grant in this row, and our application has stopped. */
+bool notes_own_fits(const struct own_note *own, const struct lock_row *row);
+/* Whether a standalone server still has the row as we wrote it. */
+bool notes_is_our_last_write(const struct own_note *own, const struct lock_row *row,
+                             const char *server);
+/* Whether the reply shows the row that `seen` is about, on the same server and connection. */
+bool notes_row_is_unchanged(const struct row_notes *seen, const struct store_reply *reply);
+/* Whether the silent note is complete. */
+bool notes_holder_was_silent(const struct row_notes *seen, int64_t wait_ns);
 
 #endif

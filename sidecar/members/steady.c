@@ -28,7 +28,7 @@ void steady_observe(struct group *group, struct candidacy *candidacy) {
     const struct view *view = &candidacy->election->view;
     bool works = view->state != STATE_UNKNOWN && !candidacy->election->settings_refused &&
                  (view->sit_out == SIT_OUT_NONE || view->sit_out == SIT_OUT_APP_STOPPING);
-    bool first_app = candidacy->election->app_attached && candidacy->state.app != MEMBER_APP_SEEN;
+    bool first_app = candidacy->election->app.attached && candidacy->state.app != MEMBER_APP_SEEN;
     if (!works || !candidacy->works || first_app) {
         candidacy->works_since_ns = group->now.boot_ns;
     }

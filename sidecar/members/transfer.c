@@ -122,7 +122,7 @@ static bool check_holder(struct group *group, struct order *order,
 static void prepare(struct group *group, struct order *order, const struct candidacy *candidacy) {
     struct transfer_record *record = &order->transfer;
     int64_t begin_ns = order_round_ns(group);
-    int64_t end_ns = begin_ns + order_drain_ns(group) + election_wait_ns(candidacy->election);
+    int64_t end_ns = begin_ns + order_drain_ns(group) + grant_wait_ns(&candidacy->election->grant);
     *record =
         (struct transfer_record){.id = group_random(group) | 1,
                                  .token = candidacy->token,

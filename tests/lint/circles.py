@@ -4,13 +4,15 @@
     python3 circles.py BUILD --count  prints how many source files the programs have
 
 Files that call each other in a circle are one subject: merge them, or break the circle where a
-single call causes it. Calls through function pointers don't count.
+single call causes it. Calls through function pointers don't count. An inline function belongs to
+the source file that has the name of its header.
 """
 
 from __future__ import annotations
 
 import os
 import pathlib
+import re
 import subprocess
 import sys
 
@@ -32,6 +34,20 @@ def object_files(build: pathlib.Path, root: pathlib.Path) -> dict[str, pathlib.P
     return found
 
 
+def inline_calls(sources: list[str], root: pathlib.Path) -> Graph:
+    """The same as calls(), for the inline functions of headers. Object files don't show them."""
+    owners: dict[str, str] = {}
+    called: dict[str, set[str]] = {}
+    for source in sources:
+        path = (root / source).with_suffix(".h")
+        header = path.read_text() if path.exists() else ""
+        owners.update(dict.fromkeys(re.findall(r"^static inline [^(]*?(\w+)\(", header, re.MULTILINE), source))
+        code = re.sub(r"/\*.*?\*/", "", header + (root / source).read_text(), flags=re.DOTALL)
+        own = re.findall(r"^static [^(=]*?(\w+)\(", code, re.MULTILINE)
+        called[source] = set(re.findall(r"(\w+)\(", code)) - set(own)
+    return {source: {owners[name] for name in names if name in owners} for source, names in called.items()}
+
+
 def calls(build: pathlib.Path, root: pathlib.Path = ROOT) -> Graph:
     """Which source files each source file calls."""
     owners: dict[str, str] = {}
@@ -45,7 +61,8 @@ def calls(build: pathlib.Path, root: pathlib.Path = ROOT) -> Graph:
                 needs[source].add(symbol)
             else:
                 owners[symbol] = source
-    return {source: {owners[s] for s in symbols if s in owners} - {source}
+    inline = inline_calls(list(needs), root)
+    return {source: ({owners[s] for s in symbols if s in owners} | inline[source]) - {source}
             for source, symbols in needs.items()}
 
 

@@ -22,14 +22,18 @@ FILE_LINES = 1200
 FUNCTION_LINES = 60
 # Users copy a client by its file name, so it can't be split.
 ONE_FILE_CLIENT = re.compile(r"sidecar/clients/\w+/[Gg]avel\.(c|go|java|mjs|py|sh)")
-# Each is one state machine, which must be read as a whole. A limit must not cost it a rule or an explanation.
-SAFETY_CORE = {"sidecar/election/election.c", "sidecar/store/redlock/round.c"}
+# This is one state machine, which must be read as a whole. A limit must not cost it a rule or an explanation.
+SAFETY_CORE = {"sidecar/store/redlock/round.c"}
 
 # The rules of locks and jobs on Redlock read no clock and do no I/O.
 REDLOCK_RULES = ("cell", "claims", "fan", "merge", "registers", "voters", "votes")
+# The safety rules of an election, and all that they may include. They can't see advice, turn or pace.
+GRANT_PARTS = ("attachment", "grant", "instant", "lease", "notes", "proof", "reply", "request", "settings", "states",
+               "view")
 # Folders and headers that a folder or file may include. The longest matching prefix counts.
 USES = {
     "sidecar/election": {"election"},
+    **{f"sidecar/election/{name}": {f"election/{other}.h" for other in GRANT_PARTS} for name in GRANT_PARTS},
     "sidecar/base": {"base", "election"},
     "sidecar/net": {"net", "base", "election"},
     "sidecar/config": {"config", "kubernetes", "net", "base", "election", "store/store.h"},
@@ -117,6 +121,8 @@ def longest_prefix(path: str, prefixes: Iterable[str]) -> str | None:
 def check_includes(path: str, text: str) -> Iterator[str]:
     prefix = longest_prefix(path, USES)
     for kind, name in INCLUDE.findall(text):
+        if kind == '"' and "/" not in name and path.startswith("sidecar/election/"):
+            name = f"election/{name}"
         if kind == '"' and prefix and "/" in name:
             allowed = USES[prefix] | PURE if USES[prefix] else set()
             if name not in allowed and name.split("/")[0] not in allowed:

@@ -35,3 +35,12 @@ def test_calls_are_read_from_object_files(tmp_path: pathlib.Path) -> None:
         subprocess.run(["cc", "-c", tmp_path / name, "-o", f"{path}.o"], check=True)
     (tmp_path / "sidecar/cli/old.c").unlink()
     assert circles.circles(circles.calls(tmp_path / "build", tmp_path)) == [["sidecar/cli/run.c", "sidecar/main.c"]]
+
+
+def test_inline_calls_are_read_from_the_source(tmp_path: pathlib.Path) -> None:
+    files = {"a.h": "static inline bool is_up(void) {}", "a.c": "void a(void) { is_up(); }",
+             "b.c": "void b(void) { is_up(); }", "c.c": "/* see is_up() */", "d.c": "static bool is_up(void) {}"}
+    for name, text in files.items():
+        (tmp_path / name).write_text(text)
+    graph = circles.inline_calls(["a.c", "b.c", "c.c", "d.c"], tmp_path)
+    assert graph == {"a.c": set(), "b.c": {"a.c"}, "c.c": set(), "d.c": set()}

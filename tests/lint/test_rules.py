@@ -19,6 +19,8 @@ GUARD = "#ifndef GAVEL_{0}\n#define GAVEL_{0}\n#endif\n"
     ("sidecar/base/a.c", "typedef struct a b;\n", "typedef"),
     ("sidecar/election/a.c", '#include "base/clock.h"\n', "may not"),
     ("sidecar/election/a.c", "#include <uv.h>\n", "only"),
+    ("sidecar/election/grant.c", '#include "election/turn.h"\n', "may not"),
+    ("sidecar/election/notes.c", '#include "advice.h"\n', "may not"),
     ("sidecar/store/local/a.c", '#include "publish/board.h"\n', "may not"),
     ("sidecar/store/redlock/round.c", '#include "base/clock.h"\n', "may not"),
     ("sidecar/a.c", "int x;\n", "loose"),
@@ -33,7 +35,7 @@ def test_violations(path: str, text: str, message: str) -> None:
 @pytest.mark.parametrize("path,text", [
     ("sidecar/base/a.c", "int x;\n" * 1200),
     ("sidecar/clients/c/gavel.c", "int x;\n" * 1201),
-    ("sidecar/election/election.c", "int x;\n" * 1201),
+    ("sidecar/store/redlock/round.c", "int x;\n" * 1201),
     ("sidecar/base/a.c", "int f(void) {\n" + "    x();\n" * 58 + "}\n" * 2),
     ("sidecar/election/a.c", '#include "election/view.h"\n#include <string.h>\n'),
     ("sidecar/process/sidecar.c", '#include "store/store.h"\n#include <uv.h>\n'),

@@ -113,7 +113,7 @@ void app_offer_moves(struct moves *moves, int who) {
     } else if (replica->app.revoked != 0) {
         offer(moves, FREE, stop, who, 0);
     }
-    if (replica->election.app_hung) {
+    if (replica->election.app.hung) {
         offer(moves, FREE, beat, who, 0);
     }
     offer(moves, FAULT_APP, fail, who, 0);

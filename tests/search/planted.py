@@ -3,13 +3,14 @@
 Change = tuple[str, str, str]
 
 ELECTION = "sidecar/election/election.c"
+GRANT = "sidecar/election/grant.c"
 NOTES = "sidecar/election/notes.c"
 ROUND = "sidecar/store/redlock/round.c"
 QUORUM = "sidecar/store/redlock/quorum.c"
 CAS_LEASE = "sidecar/store/kv/cas_lease.c"
 
 # These take out the rules for late requests, one by one.
-RETRY_TAKES: list[Change] = [(ELECTION, "election->config->takes_once", "false")]
+RETRY_TAKES: list[Change] = [(GRANT, "grant->config->takes_once", "false")]
 
 REDLOCK_RETRY_TAKES: list[Change] = [
     *RETRY_TAKES,
@@ -32,10 +33,12 @@ PROOF_AFTER_LEASE: list[Change] = [(QUORUM, "!still_runs(quorum, quorum->reporte
 
 # These weaken the rule that a passed deadline is only a doubt.
 RESUMES_BEFORE_DONE: list[Change] = [
-    (ELECTION, "election->view.state == STATE_UNKNOWN &&\n           election->app_token != 0;", "false;")]
+    (GRANT, "return grant->phase == GRANT_DOUBTED && app->token != 0;", "return false;"),
+    (ELECTION, "grant_retire_token(&election->grant, step->now_ns);", ""),
+]
 
 PROBE_CLEARS_DOUBT: list[Change] = [
-    (ELECTION, "election->config->notes && election->view.lease.latched_ns != 0;", "false;"),
+    (GRANT, "grant->config->notes && grant->lease.latched_ns != 0;", "false;"),
     (NOTES, "    if (lease_remaining_ns(lease, now) > 0) {", "    {"),
 ]
 
@@ -46,10 +49,12 @@ ANY_SERVER: list[Change] = [(NOTES, "server_is_same(server, own->server)", "serv
 
 ANY_NONCE: list[Change] = [(NOTES, "is_grant(row, own->token, own->nonce)", "is_grant(row, own->token, row->nonce)")]
 
-WAITING_GRANT_LEAVES_NOTE: list[Change] = [(ELECTION, "!election->waits || election->comeback;", "true;")]
+WAITING_GRANT_LEAVES_NOTE: list[Change] = [(GRANT, " || grant->awaits == AWAITS_OTHERS", "")]
 
-COMEBACK_BEFORE_DONE: list[Change] = [(ELECTION, ".app_works = election->app_token != 0", ".app_works = false"),
-                                      (ELECTION, "app_may_be_working(election, now_ns) ? SIT_OUT_APP_STOPPING :", "")]
+COMEBACK_BEFORE_DONE: list[Change] = [
+    (GRANT, ".app_works = app->token != 0", ".app_works = false"),
+    (ELECTION, "return attachment_may_be_working(&election->app, now_ns)", "return false"),
+]
 
 # A rule that would let a leader outlast a quick rolling restart of Redlock's nodes: a node that counted for it
 # keeps counting after a restart, if it replies while the lease from its last YES still runs.

@@ -10,6 +10,7 @@ HERE = pathlib.Path(__file__).resolve().parent
 SIDECAR = HERE.parent.parent / "sidecar"
 STRUCTS = [
     ("election/election.h", "election", "fold_core.c"),
+    ("election/grant.h", "grant", "fold_core.c"),
     ("election/notes.h", "own_note", "fold_core.c"),
     ("election/reply.h", "store_reply", "fold_core.c"),
     ("store/redlock/quorum.h", "quorum_node", "fold_round.c"),

@@ -4,7 +4,7 @@ NOTES = 'notes.c'
 OWN_LEASE = 'lease_remaining_ns(&notes->own.lease, now) > 0'
 RUNS = 'if (lease_remaining_ns(lease, now) > 0) {'
 SAME_REVISION = 'reply->row.revision == seen->row.revision'
-SAME_ROW = 'row_counts && is_unchanged(&notes->seen, reply)'
+SAME_ROW = 'row_counts && notes_row_is_unchanged(&notes->seen, reply)'
 
 CHANGES: list[tuple[str, ...]] = [
     # all notes
@@ -17,11 +17,10 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-without-row', NOTES, 'return token != 0 &&', 'return'),
     ('notes-any-doubt', NOTES, 'reply->doubt == DOUBT_UNCLEAN ||', 'true ||'),
     ('notes-outlive-a-change', NOTES, '*seen = (struct row_notes){.row = reply->row};', 'seen->row = reply->row;'),
-    ('notes-used-twice', NOTES, 'memset(notes, 0, sizeof *notes);', 'notes->last_look = LOOK_HELD;'),
-    ('notes-own-ttl', 'election.c', '&election->notes, reply, election_wait_ns(election),',
-     '&election->notes, reply, election->config->ttl_ns,'),
-    ('notes-no-raise', 'election.c', 'election->waits = doubt != DOUBT_NONE ||',
-     'election->waits = (doubt != DOUBT_NONE && shortcut.wait_end_ns > step->now_ns) ||'),
+    ('notes-used-twice', NOTES, 'memset(notes, 0, sizeof *notes);', ''),
+    ('notes-own-ttl', 'grant.c', '&grant->notes, reply, wait_ns,', '&grant->notes, reply, grant->config->ttl_ns,'),
+    ('notes-no-raise', 'grant.c', 'if (doubt != DOUBT_NONE ||',
+     'if ((doubt != DOUBT_NONE && shortcut.wait_end_ns > now_ns) ||'),
     ('notes-row-not-locked', 'session_server.c', 'commit_row(world, request, record, &before);',
      'if (result->granted && request->waited_on != 0) result->reply.row = model_session_row(&world->commit.before);\n'
      'commit_row(world, request, record, &before);'),
@@ -29,22 +28,22 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-own-for-ever', NOTES, OWN_LEASE, 'true'),
     ('notes-own-boot-only', NOTES, OWN_LEASE, '!lease_is_over(&notes->own.lease, now)'),
     ('notes-own-real-only', NOTES, OWN_LEASE, '!lease_is_in_doubt(&notes->own.lease, now)'),
-    ('notes-own-while-pending', 'election.c', '!election->waits || election->comeback;', 'true;'),
+    ('notes-own-while-pending', 'grant.c', ' || grant->awaits == AWAITS_OTHERS', ''),
     ('notes-own-any-revision', NOTES, 'row->revision == own->revision', 'row != NULL'),
     ('notes-own-any-server', NOTES, 'server_is_same(server, own->server)', 'server != NULL'),
     ('notes-own-answers-ignored', NOTES, 'shortcut.wait_end_ns = answers_end_ns;', 'shortcut.wait_end_ns = 0;'),
     ('notes-own-app-ignored', NOTES, ' && !own->app_works', ''),
     ('notes-own-any-done', NOTES, ' || token != notes->own.token', ''),
-    ('notes-own-after-resign', 'election.c', 'notes_give_up(&election->notes);\n    election->leaving',
+    ('notes-own-after-resign', 'election.c', 'grant_forgo_comeback(&election->grant);\n    election->leaving',
      'election->leaving'),
     ('notes-own-after-pause', 'election.c', 'if (advice->paused) {', 'if (false) {'),
-    ('notes-deposed-returns', 'turn.c', 'notes_give_up(notes);', ''),
+    ('notes-deposed-returns', 'turn.c', 'grant_forgo_comeback(grant);', ''),
     ('notes-deposed-goes-first', 'turn.c', 'election->gave_way = true;', ''),
-    ('notes-restart-deposes', NOTES, 'server_is_same(reply->server, notes->own.server)', 'true'),
+    ('notes-restart-deposes', 'turn.c', 'server_is_same(reply->server, own->server);\n}', 'true;\n}'),
     # the free note
     ('notes-free-from-send', NOTES, 'seen->free_ns = arrived_ns;', 'seen->free_ns = reply->sent.boot_ns;'),
-    ('notes-free-while-held', NOTES, 'notes->last_look = LOOK_HELD;',
-     'notes->last_look = LOOK_HELD;\nif (seen->free_ns == 0) seen->free_ns = arrived_ns;'),
+    ('notes-free-while-held', NOTES, 'if (reply->held) {',
+     'if (reply->held) {\nif (seen->free_ns == 0) seen->free_ns = arrived_ns;'),
     ('notes-free-short', NOTES, 'seen->free_ns + wait_ns', 'seen->free_ns + wait_ns / 2'),
     # the silent note
     ('notes-silent-short', NOTES, 'seen->silent_from_ns >= wait_ns', 'seen->silent_from_ns >= wait_ns / 2'),
@@ -56,31 +55,32 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-other-holder', 'session_server.c', 'find(world, record->session)', 'find(world, record->session - 1)'),
     # the holder's promise
     ('notes-no-promise', NOTES, RUNS, 'if (true) {',
-     'election.c', 'request.touch = election->config->notes', 'request.touch = false'),
+     'grant.c', 'touch = grant->config->notes', 'touch = false'),
     ('notes-probe-starts-lease', NOTES, RUNS, 'if (true) {'),
     ('notes-lease-from-late-probe', NOTES, 'lease_extend(lease, first,', 'lease_extend(lease, reply->sent,'),
-    ('notes-no-touch', 'election.c', 'request.touch = election->config->notes', 'request.touch = false'),
+    ('notes-no-touch', 'grant.c', 'touch = grant->config->notes', 'touch = false'),
     # the late mark
-    ('late-mark-without-lock', 'election.c', 'request.late = late;', 'request.late = false;'),
+    ('late-mark-without-lock', 'grant.c', 'request->late = late;', ''),
     ('late-mark-lock-not-checked', 'model_session.c', 'request->late && !work->own', 'false'),
-    ('late-mark-app-ignored', 'election.c', 'notes && election->app_token == 0;', 'notes;'),
+    ('late-mark-app-ignored', 'grant.c', 'notes && app->token == 0;', 'notes;'),
     # repeated losses
     ('losses-alone-ignored', 'turn.c', 'too_slow) && !election->advice.alone', 'too_slow)'),
     ('losses-never-forgotten', 'turn.c', ' && now_ns - lost_ns[0] < memory_ns', ''),
     # courtesy
-    ('notes-no-courtesy', NOTES, 'notes->seen.free_ns + ttl_ns * 7 / 10', '0'),
-    ('notes-no-first-look', NOTES, 'notes->last_look == LOOK_HELD', 'false'),
-    ('notes-courtesy-when-clean', NOTES, ' && !reply->row.clean', ''),
-    ('notes-courtesy-when-silent', NOTES, ' || was_silent(&notes->seen, wait_ns)', ''),
-    ('notes-courtesy-when-behind', 'turn.c', 'event->reply.row.token < election->seen_token', 'false'),
+    ('notes-no-courtesy', 'turn.c', 'seen->free_ns + election->config->ttl_ns * 7 / 10', '0'),
+    ('notes-no-first-look', 'turn.c', 'election->last_look == LOOK_HELD', 'false'),
+    ('notes-courtesy-when-clean', 'turn.c', ' && !reply->row.clean', ''),
+    ('notes-courtesy-when-silent', 'turn.c', 'notes_holder_was_silent(seen, grant_wait_ns(&election->grant))', 'false'),
+    ('notes-courtesy-when-behind', 'turn.c', 'reply->row.token < grant->seen_token', 'false'),
     ('notes-courtesy-in-efficiency', 'turn.c', 'if (!turn_looks_first(election) || ',
      'if ((!turn_looks_first(election) && !election->config->notes) || '),
 ]
 
 # Only `sim --lasting` finds these.
 IN_LASTING: list[tuple[str, ...]] = [
-    ('late-mark-never', 'election.c', '(!late || may_be_late)', '!late'),
-    ('losses-endless-comeback', 'election.c', 'shortcut.comeback && turn_hands_over(election)', 'false'),
+    ('late-mark-never', 'grant.c', '(!late || may_be_late)', '!late'),
+    ('losses-endless-comeback', 'election.c', 'election->view.doubt == DOUBT_COMEBACK && turn_hands_over(election)',
+     'false'),
     ('losses-goes-first', 'turn.c', 'if (turn_hands_over(election)) {', 'if (false) {'),
     ('losses-soon-forgotten', 'turn.c', '(300 * NS_PER_S)', '0'),
     ('losses-failed-comeback-ignored', 'turn.c', 'too_often || in_comeback ||', 'too_often ||'),

@@ -86,7 +86,7 @@ static void later_beat_does_not_extend_the_wait(void **state) {
     assert_int_equal(driver.op, OP_NONE);
     assert_false(driver.last.revoke);
     driver_event(&driver, EVENT_DRAIN); /* does not extend it either */
-    assert_int_equal(driver.election.app_until_ns, until_ns);
+    assert_int_equal(driver.election.app.until_ns, until_ns);
     driver_sleep_to_op(&driver);
     assert_int_equal(driver.op, OP_RELEASE);
     assert_int_equal(driver.now.boot_ns, until_ns);
@@ -98,7 +98,7 @@ static void done_after_a_missed_beat_ends_the_wait(void **state) {
     start(&driver);
     app(&driver, APP_HUNG);
     app(&driver, APP_BEATS);
-    driver_app(&driver, APP_DONE, driver.election.app_token);
+    driver_app(&driver, APP_DONE, driver.election.app.token);
     assert_int_equal(driver.op, OP_RELEASE);
 }
 

@@ -128,7 +128,7 @@ static void absurd_ttl_is_ignored(void **state) {
     struct store_reply reply = reply_held(&driver, "pod-b");
     reply.longest_ttl_ns = 3600 * S + 1;
     driver_answer(&driver, reply);
-    assert_int_equal(election_wait_ns(&driver.election), 10 * S);
+    assert_int_equal(grant_wait_ns(&driver.election.grant), 10 * S);
 }
 
 /* It was sent before the end of the wait, so it cannot prove that the lock survived it. */

@@ -1,0 +1,44 @@
+#ifndef GAVEL_ELECTION_ATTACHMENT_H
+#define GAVEL_ELECTION_ATTACHMENT_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+/*
+ * The attached application, and the work that it may be doing (P5). Times are BOOTTIME.
+ *
+ * While it may still work under a grant, we neither release the lock nor acquire it again. We know
+ * that it has stopped when it sends `done` or `resign`, or closes its connection. If it misses a
+ * beat, or the sidecar had to close the connection, it may still be working. Then we wait for the
+ * end of its validity, and no longer than that, even if its beats come back.
+ */
+struct attached_app {
+    bool required; /* compete only while an application is attached */
+    bool attached;
+    bool hung;
+    bool unhealthy;
+
+    bool silent;      /* it hung while working under `token` */
+    bool cut;         /* the application working under `token` is no longer attached */
+    bool revoked;     /* we have asked it to stop by stop_ns */
+    uint64_t token;   /* it has not stopped working under this token; 0: there is none */
+    int64_t until_ns; /* end of its validity, at which it stops by itself */
+    int64_t stop_ns;
+};
+
+/* Whether we can't expect it to report that it has stopped. */
+bool attachment_is_silent(const struct attached_app *app);
+bool attachment_may_be_working(const struct attached_app *app, int64_t now_ns);
+/* Whether a `done` with this token ends the work. */
+bool attachment_accepts_done(const struct attached_app *app, uint64_t token);
+
+/* An attached application works under every grant that leads. */
+void attachment_start_work(struct attached_app *app, uint64_t token);
+/* Records a validity that the application has received. */
+void attachment_extend(struct attached_app *app, int64_t until_ns);
+/* Sets the time by which it must stop. Returns whether to send it a `revoke`. */
+bool attachment_revoke(struct attached_app *app, int64_t now_ns, int64_t by_ns);
+/* It has stopped, or its validity is over. */
+void attachment_end_work(struct attached_app *app);
+
+#endif
