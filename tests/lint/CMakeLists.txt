@@ -22,7 +22,7 @@ if(GAVEL_HARDENING AND NOT GAVEL_SANITIZE)
     add_test(NAME unit.lint.circles
         COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/circles.py ${CMAKE_BINARY_DIR})
     set_tests_properties(unit.lint.hardening unit.lint.circles PROPERTIES LABELS unit TIMEOUT 60)
-    set_property(TEST unit.lint.rules unit.lint.states unit.lint.circles APPEND PROPERTY LABELS core)
+    set_property(TEST unit.lint.rules unit.lint.states unit.lint.grant unit.lint.circles APPEND PROPERTY LABELS core)
 endif()
 
 # gavelctl is copied into arbitrary images, so it must not need any shared library.
