@@ -101,6 +101,8 @@ PLANTED = [
            planted.RESUMES_BEFORE_DONE),
     two_leaders("On PostgreSQL, a probe clears the doubt", "postgres overtime drift=1 delete=1",
                 planted.PROBE_CLEARS_DOUBT),
+    two_leaders("The same with only-overlaps, which must keep a grant in overtime",
+                "postgres overtime drift=1 delete=1 attempt=2 yes=0 only-overlaps", planted.PROBE_CLEARS_DOUBT),
     two_leaders("A comeback ignores the row's revision", "postgres dump=1 delete=2", planted.ANY_REVISION),
     two_leaders("It ignores the server", "postgres failover=1 delete=1", planted.ANY_SERVER),
     two_leaders("It ignores the nonce", "redis counters flush=1 delete=2", planted.ANY_NONCE),
