@@ -233,10 +233,19 @@ static void on_line(struct supervisor *supervisor, const struct gavel_line *line
 
 /* --- The end of the run ----------------------------------------------------------------------- */
 
+/* A shared sidecar keeps trying to store the result after we have gone, but a private one stops
+ * with us. Without the result, the next run would first have to wait for a lease. */
+static int64_t report_limit_ns(const struct supervisor *supervisor) {
+    if (!supervisor->arguments->is_private || supervisor->command.run.stop_requested) {
+        return REPORT_NS;
+    }
+    return max_i64(REPORT_NS, min_i64(supervisor->timeout_ns, JOB_LEASE_MIN_MS * NS_PER_MS));
+}
+
 static void on_ended(struct supervisor *supervisor) {
     struct runner *runner = (struct runner *)supervisor;
     runner->stage = REPORTING;
-    runner->report_by_ns = gavel_deadline_ns(REPORT_NS);
+    runner->report_by_ns = gavel_deadline_ns(report_limit_ns(supervisor));
     if (runner->known) {
         send_end(runner);
     }

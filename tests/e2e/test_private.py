@@ -196,6 +196,18 @@ def test_job_reports_a_lost_result(redis: Redis, spawn: Spawn) -> None:
     assert "result was not recorded" in command.end()[1]
 
 
+def test_job_keeps_its_result_through_an_outage(redis: Redis, spawn: Spawn, url: str) -> None:
+    command = spawn("job", "trap 'exit 7' USR1; " + LOOP, *AT_ONCE)
+    script = int(command.line())
+    redis.cli("ACL", "SETUSER", "default", "-eval", "-evalsha")
+    os.kill(script, signal.SIGUSR1)
+    time.sleep(12)  # a call through a shared sidecar gives up after 10 s
+    redis.cli("ACL", "SETUSER", "default", "+eval", "+evalsha")
+    assert command.end() == (7, "")
+    listing = json.loads(run(GAVEL, "jobs", "--store", url, "--election", "a", "--json").stdout)
+    assert listing["jobs"][0]["exit_status"] == 7
+
+
 def test_ports_and_log_on_request(url: str, folder: str) -> None:
     port = free_port()
     done = run(GAVEL, "exec", "--spread", "a", f"--store={url}", *AT_ONCE, "--health", f"127.0.0.1:{port}", "--socket",
