@@ -8,6 +8,7 @@
 #include <string.h>
 
 #define COMMAND_WARNING_MS 3600000
+#define LATE_CLAIMS_MAX 16 /* of one job's callers that have gone */
 
 /* A command may change for good, or contain the date. Two jobs meet at a due time, or alternate. */
 static void check_command(struct job *job, const struct job_call *call) {
@@ -106,9 +107,36 @@ void calls_tell_waiting(const struct job *job, const char *why) {
     }
 }
 
+static bool has_reconnected(const struct job *job, const struct caller *caller) {
+    LIST_EACH (other, &job->callers, caller, link) {
+        if (!other->gone && strcmp(other->call.id, caller->call.id) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A claim without a reply can be written for as long as the record stays the same. It must then be
+ * taken back, or its due time would count as served. After a period, that no longer matters. */
+static bool may_claim_late(const struct job *job, const struct caller *caller) {
+    const struct job_record *newest = &job->memory.newest;
+    if (caller->lowest_token == 0 || job_is_newer(newest, &caller->before) ||
+        strcmp(newest->id, caller->before.id) != 0) {
+        return false;
+    }
+    return clock_now().boot_ns - caller->claimed_ns < caller->call.period_ms * NS_PER_MS;
+}
+
 void calls_drop_gone(struct job *job) {
+    size_t kept = 0;
     LIST_EACH (caller, &job->callers, caller, link) {
-        if (caller->gone && (caller->phase == CALL_WAITING || caller->phase == CALL_FORGETTING)) {
+        if (!caller->gone || (caller->phase != CALL_WAITING && caller->phase != CALL_FORGETTING)) {
+            continue;
+        }
+        if (kept < LATE_CLAIMS_MAX && may_claim_late(job, caller) &&
+            !has_reconnected(job, caller)) {
+            kept++;
+        } else {
             remove_caller(job, caller);
         }
     }

@@ -27,6 +27,7 @@ struct caller {
     bool gone;
     struct job_run run; /* from CALL_CLAIMING on */
     int64_t claimed_ns;
+    uint64_t lowest_token;     /* of its claims; 0: it has made none */
     int64_t beat_ns;           /* when to beat next */
     struct job_record before;  /* the record that the claim replaces */
     char told[JOBS_LINE_SIZE]; /* the last "wait" line */
@@ -46,7 +47,8 @@ void calls_dismiss_all(struct job *job, enum phase phase, const char *line);
 void calls_tell(const struct job *job, struct caller *caller, const char *why);
 void calls_tell_waiting(const struct job *job, const char *why);
 
-/* Frees the callers that have gone, unless something must be written for them. */
+/* Frees the callers that have gone, unless something must be written for them, or their claim may
+ * still reach the store. */
 void calls_drop_gone(struct job *job);
 void calls_free(struct job *job);
 

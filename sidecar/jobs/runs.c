@@ -123,11 +123,24 @@ static void yield_to_same_token(struct job *job, const struct caller *caller) {
     }
 }
 
+/* A caller claims again if it doesn't find its claim, but the store may still write any of them.
+ * The call's id alone proves nothing, because the call may have a run from another connection. */
+static bool has_claim_arrived(const struct job *job, const struct caller *caller) {
+    const struct job_record *newest = &job->memory.newest;
+    if (caller->lowest_token == 0 || strcmp(job->memory.started_id, caller->call.id) == 0) {
+        return false;
+    }
+    return newest->state == JOB_RUNNING && newest->token >= caller->lowest_token &&
+           strcmp(newest->id, caller->call.id) == 0 &&
+           strcmp(newest->holder, job->setup->identity) == 0;
+}
+
 void runs_answered(struct job *job, uint32_t server_mark) {
     LIST_EACH (caller, &job->callers, caller, link) {
-        if (caller->phase == CALL_WAITING && caller->before.token != 0 &&
-            owns_record(job, caller)) {
-            caller->phase = CALL_CLAIMING; /* our claim has arrived after all */
+        bool undecided = caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING;
+        if (undecided && has_claim_arrived(job, caller)) {
+            caller->phase = CALL_CLAIMING;
+            caller->run = job_run_of(&job->memory.newest);
         }
         yield_to_other_run(job, caller);
         yield_to_same_token(job, caller);
@@ -226,6 +239,9 @@ static void claim(struct job *job, struct caller *caller, uint32_t server_mark) 
      * that the clock's milliseconds can still catch up with it. */
     uint64_t floor = job->setup->token_floor + (uint64_t)max_i64(record.started_ms, 0) / 1000;
     record.token = max_u64(record.token, floor);
+    if (caller->lowest_token == 0 || record.token < caller->lowest_token) {
+        caller->lowest_token = record.token;
+    }
     caller->phase = CALL_CLAIMING;
     caller->run = job_run_of(&record);
     caller->claimed_ns = clock_now().boot_ns;

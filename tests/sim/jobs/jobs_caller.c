@@ -58,7 +58,8 @@ void caller_add(int host, int64_t due, int64_t at_ms, bool now) {
                           .end_ns = NEVER_NS,
                           .claim = -1};
     (void)snprintf(call->call.id, sizeof call->call.id, "%032d", call->serial);
-    world.made[call->serial] = (struct made){.due = due, .host = host, .now = now};
+    world.made[call->serial] =
+        (struct made){.at_ns = world.now_ns, .due = due, .host = host, .now = now};
     trace("%s makes call %d for due time %" PRId64 "%s", world.hosts[host].name, call->serial, due,
           now ? ", --now" : "");
 }
@@ -162,7 +163,8 @@ static void end_command(struct call *call) {
     world.claims[call->claim].over = true;
     call->end_ns = NEVER_NS;
     call->stage = REPORTING;
-    call->give_up_ns = world.now_ns + REPORT_NS;
+    bool is_patient = world.brief && world.seed % 3 == 1; /* the others act as after a signal */
+    call->give_up_ns = world.now_ns + (is_patient ? JOB_LEASE_MIN_MS * NS_PER_MS : REPORT_NS);
     if (call->connection != 0 && call->known &&
         !jobs_ended(jobs_of(call), call->connection, 0, false)) {
         disconnect(call);

@@ -1,12 +1,15 @@
 /*
  * The promise: at most one start for each due time, no run beside another, tokens that rise, an
- * answer to each call in time, and a head start over hosts that are leaving. Excused are only
+ * answer to each call in time, no unused claim left behind, and a head start over hosts that are
+ * leaving. Excused are only
  * - runs beside one whose host was cut off for a lease, and the order of runs with --overlap,
  * - claims that the store has lost, if every sidecar that has read them is dead or cut off, and all
  *   of them if the server hides its identity,
  * - hosts whose clocks are more than 10 minutes apart.
  */
 #include "jobs_world.h"
+
+#include "base/minmax.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -111,7 +114,7 @@ static void strike(struct host *host) {
     }
 }
 
-void check_written(const struct job_record *record) {
+void check_written(const struct job_record *record, unsigned life) {
     struct claim *claim = NULL;
     int serial = atoi(record->id);
     if (record->state == JOB_VOID) {
@@ -139,7 +142,8 @@ void check_written(const struct job_record *record) {
         }
         excuse_cut(record->lease_ms);
         claim = &world.claims[world.claim_count++];
-        *claim = (struct claim){.token = record->token, .serial = serial, .start_ns = NEVER_NS};
+        *claim = (struct claim){
+            .token = record->token, .serial = serial, .life = life, .start_ns = NEVER_NS};
     }
     if (claim->touched_ns != 0 && record->token != world.stored) {
         world.changed_ns = world.now_ns; /* written back, so the others watch it again */
@@ -220,6 +224,30 @@ void check_start(struct call *call, uint64_t token) {
 }
 
 /* --- Calls that do not run -------------------------------------------------------------------- */
+
+/* If a call has given up, a sidecar that reaches the store takes its claim back. */
+void check_unused_claim(void) {
+    if (world.claim_count == 0) {
+        return;
+    }
+    const struct claim *claim = &world.claims[world.claim_count - 1];
+    const struct made *made = made_of(claim);
+    const struct host *host = &world.hosts[made->host];
+    if (made->fate != DIED || host->life != claim->life || host->good_ns == NEVER_NS ||
+        world.changed_ns >= made->at_ns) {
+        return;
+    }
+    int64_t since_ns =
+        max_i64(max_i64(claim->touched_ns, world.down_ns), max_i64(host->good_ns, host->unsure_ns));
+    bool is_due = world.now_ns - made->at_ns < world.period_ms * NS_PER_MS;
+    const char *text = records_get(WATCHED, false);
+    struct job_record record;
+    if (is_due && world.now_ns - since_ns > 2 * world.ttl_ns && text != NULL &&
+        job_record_parse(text, &record) && record.state == JOB_RUNNING &&
+        record.token == claim->token) {
+        violate("call %d has given up, but its claim stays", claim->serial);
+    }
+}
 
 /* There must be a reason: a run for this due time or a later one, or one that was going on. */
 void check_skipped(const struct call *call, bool busy) {

@@ -262,6 +262,7 @@ static void play(uint64_t seed, bool tracing) {
         store_turn();
         caller_turn();
         hosts_retire();
+        check_unused_claim();
     }
     check_end();
     for (int i = 0; i < world.host_count; i++) {

@@ -29,7 +29,7 @@ static void execute_one(const struct request *request, struct store_record_copy 
               request->reported ? " late" : "", is_stale(request) ? " to the old master" : "",
               text);
         if (!is_stale(request) && job_record_parse(text, &record)) {
-            check_written(&record);
+            check_written(&record, request->life);
         }
     }
 }
@@ -64,6 +64,29 @@ static int64_t one_way_ns(const struct host *host) {
     return rng_chance(&world.rng, 10) ? random_ns(0, 5000) : random_ns(1, 20);
 }
 
+static bool has_new_claim(const struct store_batch *batch, const struct host *host) {
+    struct job_record record;
+    for (size_t i = 0; i < batch->count; i++) {
+        const struct store_record *asked = &batch->records[i];
+        if (asked->replace && asked->text != NULL && strcmp(asked->name, WATCHED) == 0 &&
+            job_record_parse(asked->text, &record)) {
+            return record.state == JOB_RUNNING && record.token > host->knows;
+        }
+    }
+    return false;
+}
+
+/* As on a PostgreSQL that waits for a standby: reads work, but a claim commits much later. */
+static void delay_claim(struct request *request, struct host *host) {
+    if (world.now_ns < host->commit_ns) {
+        request->lost = true;
+    } else if (rng_chance(&world.rng, 800)) {
+        host->commit_ns = request->next_ns = world.now_ns + random_ns(5000, 200000);
+        trace("the claim of %s is stuck until %.3f", host->name,
+              (double)host->commit_ns / NS_PER_S);
+    }
+}
+
 void store_submit_batch(struct store *store, struct store_batch *batch) {
     struct request *request = world.requests;
     struct host *host = &world.hosts[world.current];
@@ -96,6 +119,9 @@ void store_submit_batch(struct store *store, struct store_batch *batch) {
     request->next_ns = world.now_ns + one_way_ns(host);
     request->back_ns = one_way_ns(host);
     request->lost = host->way_ms == 0 && rng_chance(rng, 3);
+    if (world.seed % 16 == 1 && world.fault_ns != NEVER_NS && has_new_claim(batch, host)) {
+        delay_claim(request, host);
+    }
     if (host->way_ms == 0 && request->next_ns + request->back_ns > request->patience_ns) {
         request->timeout_ns = request->patience_ns; /* only this connection is slow */
     }

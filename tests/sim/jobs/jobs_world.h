@@ -37,6 +37,7 @@ struct host {
     int64_t way_ms;    /* to a slow store, plus or minus half; 0: it is fast */
     int64_t paused_ns; /* its sidecar reads the reply that is under way only then */
     int64_t stale_ns;  /* on the old master until then */
+    int64_t commit_ns; /* when its stuck claim is written; its further claims are lost until then */
     struct store store;
     char name[16];
     unsigned life;   /* counts its sidecars */
@@ -75,6 +76,7 @@ struct call {
 /* How a call ended, by serial number. */
 enum fate { OPEN, RAN, SERVED, BUSY, DIED };
 struct made {
+    int64_t at_ns;
     int64_t due;
     int host;
     bool now;
@@ -87,6 +89,7 @@ struct claim {
     int serial;
     int64_t touched_ns; /* when the store last accepted a change of it */
     int64_t start_ns;   /* of the command; NEVER_NS: not yet */
+    unsigned life;      /* of the sidecar that has sent it */
     bool over, beaten;
     bool cut;       /* its host was cut off for so long that others may start */
     bool forgotten; /* the store lost it before any living sidecar had read it */
@@ -202,10 +205,11 @@ void caller_disconnected(int host);
 void caller_reply(void *context, uint64_t connection, const char *line, bool last);
 
 /* jobs_checks.c */
-void check_written(const struct job_record *record);
+void check_written(const struct job_record *record, unsigned life);
 void check_lost(void);
 void check_start(struct call *call, uint64_t token);
 void check_skipped(const struct call *call, bool busy);
+void check_unused_claim(void);
 void check_held(const struct call *call);
 void check_decided(const struct call *call);
 void check_drained(int host);

@@ -33,6 +33,9 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-claim-unconfirmed', 'runs.c', '} else if (job->record.written) {', '} else {'),
     ('job-stale-claim-counts', 'runs.c', 'yield_to_other_run(job, caller);', ''),
     ('job-overlap-ignored', 'runs.c', '(runs_here && !caller->call.overlap)', 'runs_here'),
+    ('job-only-last-claim-known', 'runs.c', 'newest->token >= caller->lowest_token',
+     'newest->token == caller->run.token'),
+    ('job-late-claim-forgotten', 'calls.c', 'kept < LATE_CLAIMS_MAX', 'false'),
     # a replica that is leaving
     ('job-leaving-goes-first', 'runs.c', 'leaving == NULL || !*leaving', 'true'),
     ('job-all-wait', 'runs.c', ' || !*leaving', ''),
