@@ -344,11 +344,36 @@ def test_a_refused_removal_is_made_later(start: Start, connect: Connect, redis: 
     connect(start("c", *AT_ONCE)).lock("x")
 
 
+def leave_removal_unfinished(start: Start, connect: Connect, redis: Redis, cursor: int, names: list[str]) -> None:
+    """Creates the table, with a dead session that still holds these locks."""
+    creator = start("creator", *AT_ONCE)
+    locker = connect(creator)
+    locker.release(locker.lock("x").call)
+    creator.kill9()
+    dead = "d" * 16
+    locks = [word for name in names for word in (f"l:{name}", f"1 0:{dead}:1")]
+    redis.cli("HSET", TABLE, "sessions", dead, f"s:{dead}", f"1 0 {cursor}", *locks)
+
+
+@pytest.mark.parametrize("hidden", [False, True])
+def test_a_removal_starts_over_after_a_restart(hidden: bool, start: Start, connect: Connect, redis: Redis) -> None:
+    """The cursor 1 is in the middle of a scan."""
+    leave_removal_unfinished(start, connect, redis, 1, [str(number) for number in range(1500)])
+    redis.cli("SAVE")
+    redis.stop()
+    redis.start()
+    assert len(locks_in(redis)) == 1500
+    if hidden:
+        redis.cli(*REFUSALS["identity"][0])
+    connect(start("a", *AT_ONCE)).lock("x")
+    wait_until(lambda: not redis.cli("HEXISTS", TABLE, "s:" + "d" * 16), PATIENCE_S, "the session is removed")
+    assert list(locks_in(redis)) == ["x"]
+
+
 @pytest.mark.parametrize("cursor, used", [(2**32, 2**32), (2**64 - 2**32, 2**64 - 2**32), (2**64, 0)])
 def test_a_removal_goes_on_at_any_cursor(cursor: int, used: int, start: Start, connect: Connect, redis: Redis) -> None:
     """Dragonfly's cursors mostly have ten digits or more. To Redis, these all mean the beginning."""
-    dead = "d" * 16
-    redis.cli("HSET", TABLE, "sessions", dead, f"s:{dead}", f"1 0 {cursor}", "l:x", f"1 0:{dead}:1")
+    leave_removal_unfinished(start, connect, redis, cursor, ["x"])
     redis.cli("CONFIG", "SET", "slowlog-log-slower-than", "0", "slowlog-max-len", "10000")
     connect(start("a", *AT_ONCE)).lock("x")
     commands = [entry[3] for entry in redis.cli("SLOWLOG", "GET", "-1")]

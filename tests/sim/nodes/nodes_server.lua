@@ -37,16 +37,19 @@ function commands.HDEL(key, ...)
   end
 end
 
--- In two parts, so that a removal takes several requests.
+-- In two parts, so that a removal takes several requests. A restart changes the order.
 function commands.HSCAN(key, cursor)
-  local found = {}
-  for _, field in ipairs(cursor == '0' and {'l:a', 'l:b'} or {'l:c'}) do
+  local found, first, last = {}, 'l:a', 'l:c'
+  if node.starts % 2 == 0 then
+    first, last = last, first
+  end
+  for _, field in ipairs(cursor == '0' and {first, 'l:b'} or {last}) do
     if hash(key)[field] then
       found[#found + 1] = field
       found[#found + 1] = hash(key)[field]
     end
   end
-  return {cursor == '0' and hash(key)['l:c'] and '1' or '0', found}
+  return {cursor == '0' and hash(key)[last] and '1' or '0', found}
 end
 
 function commands.PUBLISH(_, text)

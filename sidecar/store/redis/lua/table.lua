@@ -129,11 +129,31 @@ local function remove_session(id, wanted_beat, parse_lock, put_lock)
   -- A cursor has 64 bits, more than a number in Lua, so it is compared as text.
   local resumes = lease == 0 and find(cursor, '^%d+$') and
     (#cursor < 20 or (#cursor == 20 and cursor <= '18446744073709551615'))
-  cursor = drop_claims(id, resumes and cursor or '0', parse_lock, put_lock)
+  -- A server that hides its identity may be replaced unnoticed, so no cursor is kept for it.
+  local hidden = state.server == ''
+  cursor = resumes and not hidden and cursor or '0'
+  repeat
+    cursor = drop_claims(id, cursor, parse_lock, put_lock)
+  until cursor == '0' or not hidden
   if cursor == '0' then
     delete_session(id)
   elseif texts[field] or find(concat(session_ids(), ' '), id, 1, true) then
     put(field, concat({dec(beat), '0', cursor}, ' '))
+  end
+end
+
+-- Each server process scans in its own order, so the cursor of another one would skip some locks.
+local function restart_removals()
+  local fields = {}
+  for i, id in ipairs(session_ids()) do
+    fields[i] = 's:' .. id
+  end
+  read(fields)
+  for _, field in ipairs(fields) do
+    local beat = match(texts[field] or '', '^(%d+) 0 ')
+    if beat then
+      put(field, beat .. ' 0 0')
+    end
   end
 end
 
@@ -237,6 +257,7 @@ if not epoch or (state.server ~= '' and state.server ~= server) or (in_epoch and
   local seed = concat({time[1], time[2], state.server, epoch or '', me, ARGV[4]}, ' ')
   epoch = '1' .. string.sub(redis.sha1hex(seed), 2, ID_DIGITS)
   open, tick, server, table_changed, in_epoch = '0', tick or '0', state.server, true, false
+  restart_removals()
 elseif in_epoch and open == '0' and has('o') then
   open, table_changed = '1', true
 end
