@@ -343,8 +343,14 @@ bool session_step(struct session *session, struct lock_step *step, struct instan
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
+/* With a lease of 10 s, holders stop 3.7 s after a renewal was due. A long pause would stop them
+ * although the store is back in time. */
+static int64_t pause_max_ns(const struct session *session) {
+    return session->queues.held > 0 ? session->lease_ns / 40 : session->lease_ns / 10;
+}
+
 static void back_off(struct session *session, unsigned count, int64_t now_ns) {
-    int64_t pause_ns = min_i64(RETRY_NS << (count < 16 ? count : 16), session->lease_ns / 10);
+    int64_t pause_ns = min_i64(RETRY_NS << (count < 16 ? count : 16), pause_max_ns(session));
     uint64_t jitter_ns = next_random(session) % (uint64_t)(pause_ns / 2 + 1);
     session->not_before_ns = now_ns + pause_ns - (int64_t)jitter_ns;
 }
@@ -525,6 +531,9 @@ void session_stepped(struct session *session, const struct lock_step *step,
     assert(session->in_flight);
     session->in_flight = false;
     check_lease(session, now);
+    if (step->confirmed == 0 && step->session != 0 && step->session == session->id) {
+        session->attempt = step->attempt; /* see lock_step_repeat() */
+    }
     if (event->reply.outcome != OUTCOME_YES) {
         step_failed(session, step, event, now);
     } else if (event->reply.server[0] == '\0' && !session->config.one_server &&

@@ -141,6 +141,9 @@ struct lock_step {
     } result;
 };
 
+/* Call this before sending a step again whose first copy may still be made, and ignore that copy's
+ * reply. A store whose writes depend on what it has read doesn't need it. */
+void lock_step_repeat(struct lock_step *step);
 bool lock_step_suspects(const struct lock_step *step, uint64_t session);
 /* Whether the step has left its session on a list of waiters. */
 bool lock_step_waits(const struct lock_step *step);

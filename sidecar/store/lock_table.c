@@ -368,6 +368,17 @@ static enum lock_verdict step_session(struct work *work) {
     return LOCK_STEP_DONE;
 }
 
+/* The second copy must write a beat, so that the table refuses a late first one. But once the
+ * session has been removed, the first copy can create it again, with locks that its sidecar knows
+ * nothing of. Its beat must then be below the confirmed one. Otherwise a late last step would
+ * delete the session, and leave those locks taken for good. */
+void lock_step_repeat(struct lock_step *step) {
+    step->may_look = false;
+    if (step->confirmed == 0) {
+        step->attempt++;
+    }
+}
+
 bool lock_step_waits(const struct lock_step *step) {
     for (size_t i = 0; step->result.verdict == LOCK_STEP_DONE && i < step->change_count; i++) {
         const struct lock_change *change = &step->changes[i];

@@ -272,6 +272,21 @@ def test_a_step_that_is_sent_twice_shuts_out_its_first_copy(locker, postgres, cl
     outsider.granted(call)
 
 
+def test_a_late_copy_of_the_first_step_has_a_lower_beat(start, postgres, closing) -> None:
+    """With the same beat, a late last step would delete the session that this copy creates, but not its lock."""
+    beats = ("SELECT split_part(value, ' ', 1) FROM gavel_lock, jsonb_each_text(items)"
+             " WHERE value LIKE '% 10000 brief'")
+    relay = closing(Relay(postgres.port))
+    relay.hold_request_when(lambda data: b" 10000 brief" in data)
+    pod = start("brief", "--no-election", *EAGER, store=f"postgres://app@127.0.0.1:{relay.port}/app", elections=())
+    closing(Locker(pod.socket_path)).lock("x", 0)
+    pod.kill9()
+    confirmed = int(postgres.sql(beats))
+    postgres.sql("UPDATE gavel_lock SET items = '{}' WHERE part > 0")  # as after its removal
+    relay.thaw()
+    assert int(wait_until(lambda: postgres.sql(beats), 30, "the first copy arrives")) < confirmed
+
+
 def test_a_silent_connection_is_replaced(locker, postgres, closing) -> None:
     relay = closing(Relay(postgres.port))
     a = locker("a", f"postgres://app@127.0.0.1:{relay.port}/app", *EAGER)

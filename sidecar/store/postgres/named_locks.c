@@ -154,8 +154,9 @@ static void format_message(struct pg_named_locks *named, struct pg_named_request
         pg_sql_step_look(sql, &message);
         return;
     case PG_NAMED_WORK:
-        /* A step that is sent again must write a beat, so that a late first copy has no effect. */
-        request->step->may_look &= request->sent.boot_ns == 0;
+        if (request->sent.boot_ns != 0) {
+            lock_step_repeat(request->step);
+        }
         pg_sql_step(sql, &message, must_listen(named, request->step));
         break;
     case PG_NAMED_EPOCH:

@@ -461,8 +461,21 @@ static bool has_suspect_in_way(const struct caller *caller) {
     return false;
 }
 
+/* A dead sidecar's slots and waits are only ever removed together with its session. */
+static void check_sessions_exist(const struct lock_entry *entry) {
+    for (size_t i = 0; i < entry->user_count; i++) {
+        uint64_t id = entry->users[i].session;
+        if (lock_table_session(&world.table, id) == NULL) {
+            violate("session %04x is gone, but still uses %s", (unsigned)id & 0xffff, entry->name);
+        }
+    }
+}
+
 /* On store/kv, a step may have read the table at any time while it was in flight. */
 void check_table(void) {
+    LIST_EACH (entry, &world.table.entries, lock_entry, link) {
+        check_sessions_exist(entry);
+    }
     LIST_EACH (caller, &world.callers, caller, link) {
         if (world.kv && caller_waits(caller) && has_waited(caller) && !caller->crowded) {
             caller->crowded = is_crowded(caller) || (caller->host->session.in_flight &&

@@ -399,6 +399,28 @@ static bool may_revive(const struct host *host) {
            json_object_get(txn->expected.of[ITEM_HEAD], HEAD_LEFT) == NULL;
 }
 
+/* A brief session may have only a first and a last step, so their late copies can meet. */
+static bool is_first_or_last(const struct lock_step *step) {
+    return step->session != 0 && (step->confirmed == 0 || step->leave);
+}
+
+static bool is_worth_repeating(const struct host *host) {
+    if (may_revive(host)) {
+        return chance(500);
+    }
+    return world.brief && is_first_or_last(&host->step) && chance(300);
+}
+
+/* PostgreSQL sends an overdue step again, and ignores the old connection. Other copies are exact.
+ */
+static void send_first_of_two(struct host *host, int64_t late_ns) {
+    bool changes = !world.kv && host->step.confirmed == 0;
+    send_copy(host, late_ns, changes);
+    if (changes) {
+        lock_step_repeat(&host->step);
+    }
+}
+
 enum fate { LOST, REFUSED, UNANSWERED, BROKEN, LATE, TWICE, DELIVERED };
 
 void store_send(struct host *host) {
@@ -412,7 +434,7 @@ void store_send(struct host *host) {
         fate = chance(80) ? LOST : (enum fate)rng_between(&world.rng, REFUSED, TWICE);
         fate = fate == UNANSWERED && chance(700) ? LATE : fate;
         late_ns = chance(700) ? rng_between(&world.rng, 1, 8 * host->way_ns) : random_ns(1, 15000);
-    } else if (!world.crowd && world.now_ns < world.end_ns && may_revive(host) && chance(500)) {
+    } else if (!world.crowd && world.now_ns < world.end_ns && is_worth_repeating(host)) {
         fate = TWICE;
         late_ns = random_ns(1, 15000);
     } else if (world.hiccups && world.phase == PHASE_CALLS && !host->failing && is_near(host) &&
@@ -432,8 +454,10 @@ void store_send(struct host *host) {
                              .flag = fate == REFUSED && world.now_ns < host->storm_ns && chance(50),
                              .call = on_refusal});
     }
-    if (fate == LATE || fate == TWICE) {
-        send_copy(host, late_ns, fate == LATE);
+    if (fate == LATE) {
+        send_copy(host, late_ns, true);
+    } else if (fate == TWICE) {
+        send_first_of_two(host, late_ns);
     }
     if (fate >= UNANSWERED && fate != LATE) {
         send_copy(host, 0, fate < TWICE || (fate == TWICE && chance(300)));

@@ -71,6 +71,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-repeated-step-counts', 'lock_table.c', 'session->beat >= step->attempt', 'session->beat > step->attempt'),
     ('lock-same-attempt', 'session.c', 'step->attempt = session->attempt;',
      'step->attempt = session->attempt = session->confirmed + 1;'),
+    ('lock-copy-same-attempt', 'lock_table.c', 'step->attempt++;', ''),
     ('lock-unanswered-dropped', 'queues.c', 'queue->dirty = true;\n        move(queue, NULL);', 'move(queue, NULL);'),
     ('lock-confirmed-ignored', 'lock_table.c', ' || session->beat < step->confirmed', ''),
     ('lock-gone-not-closed', 'session.c', 'session->must_close = true;', ''),
@@ -209,6 +210,7 @@ ON_KV: list[tuple[str, ...]] = [
 BY_UNIT: list[tuple[str, ...]] = [
     ('lock-renewal-attempt-forgotten', 'session.c', 'add_attempt(session, step, now);\n    return taken_ns',
      'add_attempt(session, step, now);\n    session->attempt--;\n    return taken_ns'),
+    ('lock-copy-attempt-forgotten', 'session.c', 'session->attempt = step->attempt;', ''),
     ('lock-doubt-wait-ends', 'queues.c', 'if (ends && stays) {', 'if (ends && stays && call->wait_ns == 0) {'),
     ('lock-few-suspects', 'watch.c', 'step->suspects[step->suspect_count++] =',
      'if (step->suspect_count < 16) step->suspects[step->suspect_count++] ='),
@@ -234,6 +236,7 @@ BY_UNIT: list[tuple[str, ...]] = [
      'if (session->confirmed == 0) lease_extend(&session->lease, now, good_for_ns(session)); step->holds = session'),
     ('lock-dead-session-steps', 'lock_table.c', ' || session->lease_ms == 0 ||', ' ||'),
     ('lock-lost-slot-unnoticed', 'session.c', ' || !has_kept_slots(step)', ''),
+    ('lock-holder-retries-late', 'session.c', 'session->lease_ns / 40', 'session->lease_ns / 10'),
     # counting losses
     ('lock-stop-not-counted', 'session.c', 'ends_soon || ', ''),
     ('lock-renewal-hides-stop', 'session.c', 'session->stopped_ns = now.boot_ns;', ''),

@@ -139,6 +139,18 @@ static void test_attempts_rise_after_the_clock_went_back(void **state) {
     assert_true(rig->step.attempt > attempt);
 }
 
+static void test_attempts_rise_above_that_of_a_repeated_step(void **state) {
+    struct rig *rig = *state;
+    call(rig, 0, "x", NEVER_NS);
+    await_step(rig);
+    lock_step_repeat(&rig->step);
+    uint64_t attempt = rig->step.attempt;
+    rig->now.real_ns -= 2 * NS_PER_S;
+    fail_step(rig);
+    await_step(rig);
+    assert_true(rig->step.attempt > attempt);
+}
+
 static void test_no_look_follows_an_unanswered_step(void **state) {
     struct rig *rig = *state;
     hold(rig, "x");
@@ -390,6 +402,21 @@ static void test_a_slot_that_has_left_the_table_is_lost(void **state) {
     assert_int_equal(held->state, CALL_LOST);
 }
 
+/* Each outage begins at the worst moment. There are many, because the pauses are random. */
+static void test_an_outage_of_three_seconds_stops_no_holder(void **state) {
+    struct rig *rig = *state;
+    hold(rig, "x");
+    for (int outage = 0; outage < 100; outage++) {
+        await_step(rig);
+        for (int64_t end_ns = rig->now.boot_ns + 3 * NS_PER_S; rig->now.boot_ns < end_ns;) {
+            fail_step(rig);
+            await_step(rig);
+        }
+        assert_true(session_valid_ns(&rig->session, rig->now) > 1300 * NS_PER_MS);
+        answer_step(rig);
+    }
+}
+
 /* Delays the next renewal until only this much validity is left. */
 static void stall_until(struct rig *rig, int64_t valid_ms) {
     await_step(rig);
@@ -525,6 +552,7 @@ static void test_it_does_not_linger_behind_a_live_holder(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         TEST(test_attempts_rise_after_the_clock_went_back),
+        TEST(test_attempts_rise_above_that_of_a_repeated_step),
         TEST(test_no_look_follows_an_unanswered_step),
         TEST(test_a_refused_connection_is_tried_again_after_growing_pauses),
         TEST(test_only_a_step_without_news_is_a_poll),
@@ -532,6 +560,7 @@ int main(void) {
         TEST(test_an_unconfirmed_session_ends_a_lease_after_its_first_attempt),
         TEST(test_a_session_that_is_marked_as_dead_is_not_renewed),
         TEST(test_a_slot_that_has_left_the_table_is_lost),
+        TEST(test_an_outage_of_three_seconds_stops_no_holder),
         TEST(test_a_release_just_before_the_deadline_counts_as_a_loss),
         TEST(test_a_renewal_after_the_holder_has_stopped_hides_no_loss),
         TEST(test_a_broken_lock_counts_as_one_loss),
