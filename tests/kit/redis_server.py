@@ -15,14 +15,14 @@ def redis_binary():
 
 
 class Redis(Daemon):
-    def __init__(self, folder, options=(), env=None, port=None):
+    def __init__(self, folder, options=(), env=None, port=None, group=None):
         self.folder = str(folder)
         self.port = port or free_port()
         self.options = list(options)
         self.env = {**os.environ, **(env or {})}
         os.makedirs(self.folder, exist_ok=True)
         self.unix_path = os.path.join(self.folder, "r.sock")
-        super().__init__(self.command(), self.folder + "/redis.log", self.program(), env=self.env)
+        super().__init__(self.command(), self.folder + "/redis.log", self.program(), env=self.env, group=group)
         self._wait()
 
     @property

@@ -12,12 +12,12 @@ MASTER = "mymaster"
 class Sentinel(Redis):
     """One redis-sentinel, which is redis-server under another name. It rewrites its config file."""
 
-    def __init__(self, folder, watched_port, quorum=1, lines=(), host="127.0.0.1"):
+    def __init__(self, folder, watched_port, quorum=1, lines=(), host="127.0.0.1", group=None):
         self.watched_port = watched_port
         self.host = host
         self.quorum = quorum
         self.lines = lines
-        super().__init__(folder)
+        super().__init__(folder, group=group)
 
     def _write(self, path):
         with open(path, "w") as f:
@@ -49,35 +49,44 @@ class SentinelSetup:
 
     env = {"GAVEL_STORE_USER": "gavel", "GAVEL_STORE_PASSWORD": "gp"}
 
-    def __init__(self, folder, replicas=2, sentinels=3, host="127.0.0.1", lines=()):
+    def __init__(self, folder, replicas=2, sentinels=3, host="127.0.0.1", lines=(), first_group=None):
         """`host`: address that the servers use for each other. `lines`: added to each Sentinel's
-        config file."""
+        config file. The master and the first Sentinel run in the Unix group `first_group`."""
         self.host = host
         self.servers = []
         self.sentinels = []
         try:
             for i in range(1 + replicas):
-                self._add_server(f"{folder}/redis-{i}")
+                self._add_server(f"{folder}/redis-{i}", first_group if i == 0 else None)
             for i in range(sentinels):
                 self.sentinels.append(Sentinel(
                     f"{folder}/sentinel-{i}", self.servers[0].port, sentinels // 2 + 1,
                     [f"sentinel auth-user {MASTER} sentinel", f"sentinel auth-pass {MASTER} sp",
-                     *lines], host))
+                     *lines], host, first_group if i == 0 else None))
             wait_until(lambda: all(self._knows_all(s) for s in self.sentinels), 20,
                        "the Sentinels know each other and the replicas")
         except BaseException:
             self.close()
             raise
 
-    def _add_server(self, folder):
+    def _add_server(self, folder, group):
         options = ["--repl-diskless-sync-delay", "0", "--masteruser", "replica",
                    "--masterauth", "rp"]
         if self.host != "127.0.0.1":
             options += ["--bind", f"127.0.0.1 {self.host}", "--protected-mode", "no"]
         if self.servers:
             options += ["--replicaof", f"{self.host} {self.servers[0].port}"]
-        server = Redis(folder, options)
+        server = Redis(folder, options, group=group)
         self.servers.append(server)
+        self._prepare(server)
+
+    def start_as_replica(self, server: Redis) -> None:
+        """Starts a stopped server again, as a replica of the current master."""
+        server.options += ["--replicaof", f"{self.host} {self.master().port}"]
+        server.start()
+        self._prepare(server)
+
+    def _prepare(self, server: Redis) -> None:
         for user, password in (("replica", "rp"), ("sentinel", "sp"), ("gavel", "gp")):
             server.cli("ACL", "SETUSER", user, "on", ">" + password, "~*", "&*", "+@all")
         if len(self.servers) > 1:

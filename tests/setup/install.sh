@@ -124,6 +124,7 @@ need_full() {
     [ -z "${GAVEL_LONG:-}" ] || { need_long; need_frameworks; }
     need_command ccache ccache
     need_command /usr/sbin/pgbouncer pgbouncer
+    need_patroni
     need_command ip iproute2
     need_command man man-db
     need_command dpkg-shlibdeps dpkg-dev

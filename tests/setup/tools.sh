@@ -147,6 +147,12 @@ need_postgres() {
     ls /usr/lib/postgresql/*/bin/postgres >/dev/null 2>&1 || missing="$missing postgresql"
 }
 
+need_patroni() {
+    need_command patroni patroni
+    need_module etcd python3-etcd
+    need_command /usr/sbin/haproxy haproxy
+}
+
 need_to_build_tests() {
     need_to_build
     need_library cmocka libcmocka-dev

@@ -1,0 +1,149 @@
+"""Runs a Patroni cluster with its etcd and HAProxy, on free ports. Patroni keeps its default times."""
+
+import contextlib
+import json
+import os
+import signal
+from pathlib import Path
+
+from kit.clock import wait_until
+from kit.daemon import Daemon
+from kit.etcd import Etcd
+from kit.json_http import UNREACHABLE, Json, connect, request
+from kit.pg_wire import PgError, PgWire
+from kit.ports import free_port
+from kit.postgres_server import chown_to_nobody, postgres_bin, run_as_nobody
+
+HAPROXY = "/usr/sbin/haproxy"
+PATIENCE_S = 120
+
+
+def query(port: int, sql: str) -> str | None:
+    """Runs one statement as the superuser."""
+    with contextlib.closing(PgWire(port, "super", "postgres")) as session:
+        return session.ask(sql)
+
+
+class Node(Daemon):
+    """One Patroni and its PostgreSQL."""
+
+    def __init__(self, folder: str, etcd: Etcd, group: int | None) -> None:
+        self.name, self.data = os.path.basename(folder), os.path.realpath(folder + "/data")
+        self.port, self.api_port = free_port(), free_port()
+        os.mkdir(folder)
+        Path(folder, "patroni.yml").write_text(json.dumps(self._settings(etcd)))
+        chown_to_nobody(folder)
+        user = run_as_nobody()
+        if group is not None:
+            user["group"] = group
+        super().__init__(["patroni", "patroni.yml"], folder + "/patroni.log", cwd=folder,
+                         env={"PATH": os.defpath, "HOME": folder, "LANG": "C.UTF-8"}, **user)
+
+    def _settings(self, etcd: Etcd) -> Json:
+        api, address = f"127.0.0.1:{self.api_port}", f"127.0.0.1:{self.port}"
+        return {
+            "scope": "gavel", "name": self.name,
+            "etcd3": {"host": f"127.0.0.1:{etcd.port}"},
+            "watchdog": {"mode": "off"},
+            "restapi": {"listen": api, "connect_address": api},
+            "bootstrap": {"initdb": ["no-sync", {"auth": "trust"}],
+                          "dcs": {"postgresql": {"use_pg_rewind": True, "parameters": {"max_connections": 200}}}},
+            "postgresql": {
+                "listen": address, "connect_address": address, "bin_dir": postgres_bin(), "data_dir": self.data,
+                "authentication": {"superuser": {"username": "super"}, "replication": {"username": "standby"}},
+                "basebackup": ["no-sync", {"checkpoint": "fast"}],
+                "parameters": {"unix_socket_directories": "", "fsync": "off", "shared_buffers": "16MB"}}}
+
+    def has_role(self, role: str) -> bool:
+        """`role`: primary or replica."""
+        try:
+            return request(connect(self.api_port, None, 2), "GET", "/" + role, None, {})[0] == 200
+        except UNREACHABLE:
+            return False
+
+    def post(self, path: str, body: Json) -> tuple[int, Json]:
+        return request(connect(self.api_port, None, PATIENCE_S), "POST", path, body, {})
+
+    def restart_postgres(self) -> None:
+        """Like `patronictl restart`."""
+        status, reply = self.post("/restart", {})
+        assert status == 200, reply
+
+    def _postgres_pids(self) -> list[int]:
+        """Patroni detaches PostgreSQL, so its processes are found by their working directory."""
+        pids = []
+        for link in Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if os.readlink(link / "cwd") == self.data:
+                    pids.append(int(link.name))
+        return pids
+
+    def kill(self) -> None:
+        """PostgreSQL gets SIGQUIT, because SIGKILL would leave its shared memory behind."""
+        super().kill()
+        for pid in self._postgres_pids():
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGQUIT)
+        wait_until(lambda: not self._postgres_pids(), PATIENCE_S, "PostgreSQL ends")
+
+
+class Patroni:
+    """`nodes[0]` is the first primary. HAProxy listens on `port`. The role `app` owns the database `app`."""
+
+    def __init__(self, folder: str, nodes: int = 2, rise: int = 2, first_group: int | None = None) -> None:
+        """HAProxy checks every 3 s, and uses a new primary after `rise` checks. The first node runs in the Unix
+        group `first_group`."""
+        self.port = free_port()
+        self.nodes: list[Node] = []
+        os.chmod(folder, 0o755)
+        with contextlib.ExitStack() as stack:
+            etcd = stack.enter_context(contextlib.closing(Etcd(folder + "/etcd")))
+            for i in range(nodes):
+                self.nodes.append(Node(f"{folder}/db{i}", etcd, first_group if i == 0 else None))
+                stack.callback(self.nodes[i].close)
+                self.nodes[0].wait_ready(lambda: self.nodes[0].has_role("primary"), PATIENCE_S, poll=0.3)
+            query(self.nodes[0].port, "CREATE ROLE app LOGIN")
+            query(self.nodes[0].port, "CREATE DATABASE app OWNER app")
+            stack.callback(self._start_haproxy(folder, rise).close)
+            self.wait_whole()
+            self._stack = stack.pop_all()
+
+    def _start_haproxy(self, folder: str, rise: int) -> Daemon:
+        """As in deploy/docs/guides/replicated-stores.md."""
+        lines = ["global", "maxconn 400", "listen postgres", f"bind 127.0.0.1:{self.port}",
+                 "timeout connect 4s", "timeout check 5s", "timeout client 30m", "timeout server 30m",
+                 "option httpchk GET /primary",
+                 f"default-server inter 3s fall 3 rise {rise} on-marked-down shutdown-sessions",
+                 *(f"server {node.name} 127.0.0.1:{node.port} check port {node.api_port}" for node in self.nodes)]
+        Path(folder, "haproxy.cfg").write_text("\n".join(lines) + "\n")
+        return Daemon([HAPROXY, "-db", "-f", folder + "/haproxy.cfg"], folder + "/haproxy.log")
+
+    @property
+    def url(self) -> str:
+        return f"postgres://app@127.0.0.1:{self.port}/app"
+
+    @property
+    def url_of_hosts(self) -> str:
+        return "postgres://app@" + ",".join(f"127.0.0.1:{node.port}" for node in self.nodes) + "/app"
+
+    def _is_whole(self) -> bool:
+        """HAProxy takes turns among the nodes that it hasn't checked yet, so this connects once for each."""
+        streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+        standbys = len(self.nodes) - 1
+        try:
+            return all(query(self.port, streaming) == str(standbys) for _ in self.nodes) \
+                and sum(node.has_role("replica") for node in self.nodes) == standbys
+        except (OSError, PgError):
+            return False
+
+    def wait_whole(self) -> None:
+        wait_until(self._is_whole, PATIENCE_S, "HAProxy leads to a primary with all its standbys", poll=0.5)
+
+    def switch_over(self, old: Node, new: Node) -> None:
+        """Like `patronictl switchover`."""
+        status, reply = old.post("/switchover", {"leader": old.name, "candidate": new.name})
+        assert status in (200, 503), reply  # 503 if Patroni has stopped waiting for the result
+        wait_until(lambda: new.has_role("primary"), PATIENCE_S, f"{new.name} is the primary: {reply}", poll=0.3)
+
+    def close(self) -> None:
+        self._stack.close()
