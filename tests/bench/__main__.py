@@ -11,8 +11,8 @@ import sys
 import time
 import traceback
 
-from bench import (report, rows_answers, rows_candidates, rows_changes, rows_consensus,
-                   rows_elections, rows_idle, rows_jobs, rows_latency, rows_lock_cost, rows_locks, rows_map,
+from bench import (report, rows_answers, rows_candidates, rows_changes, rows_consensus, rows_elections,
+                   rows_failovers, rows_idle, rows_jobs, rows_latency, rows_lock_cost, rows_locks, rows_map,
                    rows_members, rows_polls, rows_postgres, rows_redlock, rows_scale, rows_start, rows_takeovers)
 from bench.figures import Skipped, skipped
 from bench.testbed import Testbed
@@ -23,7 +23,9 @@ MODULES = (rows_takeovers, rows_answers, rows_changes, rows_consensus, rows_poll
 
 
 def is_selected(name: str, words: list[str]) -> bool:
-    """The groups "map" and "scale/STORE/WHAT" take long, so they run only if a word starts like that."""
+    """The groups "map", "failovers" and "scale/STORE/WHAT" take long, so they run only if a word starts like that."""
+    if name == "failovers":
+        return any(word.split("/")[0] == name for word in words)
     if name == "map":
         return name in words
     if name.startswith("scale/"):
@@ -62,12 +64,14 @@ def main():
     parser.add_argument("--out", required=True, help="folder for bench.md and bench.svg")
     parser.add_argument("groups", nargs="*", help="only groups whose name contains one of these")
     rows_map.add_options(parser)
+    rows_failovers.add_options(parser)
     options = parser.parse_args()
     files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))  # for 500 sidecars
     heading = report.machine() + (" (--quick: figures are not reliable)" if options.quick else "")
     rows, start = [], time.monotonic()
-    for name, group in [*(g for m in MODULES for g in m.GROUPS), rows_map.group(options)]:
+    groups = [*(g for m in MODULES for g in m.GROUPS), rows_map.group(options), rows_failovers.group(options)]
+    for name, group in groups:
         if not is_selected(name, options.groups):
             continue
         print(f"{time.monotonic() - start:4.0f} s  {name}", flush=True)

@@ -39,6 +39,12 @@ def covered(spans: list[tuple[float, float]], since: float, until: float) -> flo
     return total
 
 
+def overlap(first: list[tuple[int, int]], second: list[tuple[int, int]]) -> float:
+    """How much time is in a span of both lists."""
+    common = [(max(a[0], b[0]), min(a[1], b[1])) for a in first for b in second]
+    return covered(common, -math.inf, math.inf)
+
+
 def longest_pause(spans: list[tuple[int, int]], since: int, until: int) -> int:
     """The longest time between two spans of work, among those that end after `since`. A pause that still lasts
     ends at `until`. The spans must not overlap."""
@@ -85,6 +91,10 @@ def at_most(what, ours, against, value, goal, unit="×"):
 def at_least(what, ours, against, value, goal, unit="×"):
     return Row(what, ours, against, number(value) + " " + unit, f"≥ {number(goal)} {unit}",
                goal / value if value > 0 else math.inf)
+
+
+def none_of(what: str, count: int, total: int) -> Row:
+    return Row(what, f"{count} of {total}", "", str(count), "0", 2 * count)
 
 
 def without_goal(what, ours, against="", ratio=""):

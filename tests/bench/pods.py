@@ -1,65 +1,28 @@
 """A sidecar, and an application that records when it works."""
 
-import http.client
-import random
 import subprocess
 import sys
-import threading
 
 from bench.testbed import Testbed, stop
-from kit.clock import MS, boottime_ns
+from kit.clock import boottime_ns
 from kit.ports import free_port
 from kit.readme import ROOT
 from kit.sidecar import Sidecar, clean_env
 from kit.stores import Route
+from kit.workers import Asker
 
 Span = tuple[int, int]  # of work, in BOOTTIME
 NEVER = sys.maxsize
 
 
-class Polling:
+class Polling(Asker):
     """Asks over HTTP, works for an instant after each yes, and sleeps."""
-    sleep_s = 1.0
-
-    def __init__(self, sidecar: Sidecar) -> None:
-        self._sidecar, self._port = sidecar, sidecar.http_port
-        self._spans: list[Span] = []
-        self._yes_ends = 0
-        self._closed = threading.Event()
-        self._thread = threading.Thread(target=self._run, daemon=True)
-        self._thread.start()
-
-    def _run(self) -> None:
-        pause_s = random.random() * self.sleep_s
-        while not self._closed.wait(pause_s):
-            pause_s = self.sleep_s
-            until = self._ask()
-            now = boottime_ns()
-            if until > now:
-                self._spans.append((now, now))
-            self._yes_ends = until
-        self._yes_ends = 0
-
-    def _ask(self) -> int:
-        """Until when it may work."""
-        sent = boottime_ns()
-        try:
-            reply = self._sidecar.request("/v1/leader", port=self._port)
-        except (OSError, http.client.HTTPException):
-            return 0
-        if reply.status != 200:
-            return 0
-        return sent + int(reply.json()["valid_for_ms"]) * MS
 
     def leads(self) -> bool:
-        return self._yes_ends > boottime_ns()
+        return self.yes_ends > boottime_ns()
 
     def spans(self) -> list[Span]:
-        return list(self._spans)
-
-    def close(self) -> None:
-        self._closed.set()
-        self._thread.join()
+        return [(yes.receive, yes.receive) for yes in self.yeses]
 
 
 class PollingOften(Polling):

@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterator
 
 from bench import map_chart, map_files
-from bench.figures import Row, Skipped, at_least, without_goal
+from bench.figures import Row, Skipped, at_least, none_of, without_goal
 from bench.map_cells import CELLS, STORES, Cell, Result
 from bench.map_sweep import Sweep
 from bench.testbed import Testbed
@@ -41,10 +41,6 @@ class Judge:
 
     def differs(self, result: Result) -> bool:
         return bool(self.findings(result))
-
-
-def none_of(what: str, count: int, total: int) -> Row:
-    return Row(what, f"{count} of {total}", "", str(count), "0", 2 * count)
 
 
 def share_of(what: str, count: int, total: int, goal_percent: int) -> Row:

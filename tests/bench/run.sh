@@ -11,10 +11,11 @@
 #   GROUP      only groups whose name contains one of these words
 #   scale      many elections, replicas and jobs on each store, 30 minutes more; or scale/STORE
 #   map        each fault at each duration on Redis and PostgreSQL, 20 minutes more; README.md has its options
+#   failovers  Patroni, Sentinel and Cluster, as root, 12 minutes more; or failovers/STORE[/EVENT]
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
-case ${1-} in -h | --help) sed -n '2,13s/^# \{0,1\}//p' "$0"; exit 0 ;; esac
+case ${1-} in -h | --help) sed -n '2,14s/^# \{0,1\}//p' "$0"; exit 0 ;; esac
 
 build=build/bench peers=$PWD/build/bench-peers results=$PWD/build/bench/results
 mkdir -p "$results" "$peers"
@@ -31,6 +32,12 @@ need_postgres
 install_without_services || echo "SKIPPED: cannot install PostgreSQL"
 need_command /usr/sbin/pgbouncer pgbouncer
 install_without_services || echo "SKIPPED: cannot install PgBouncer"
+case $* in *failovers*)
+    need_patroni
+    need_command ip iproute2
+    need_command /usr/sbin/nft nftables
+    install_without_services || echo "SKIPPED: cannot install Patroni, HAProxy and nftables" ;;
+esac
 need_command strace strace
 install_without_services || echo "SKIPPED: cannot install strace"
 need_command valgrind valgrind

@@ -23,6 +23,12 @@ def test_ratios_of_successive_measurements():
         figures.ratios([1, 2], [1])
 
 
+def test_an_overlap_counts_each_moment_once() -> None:
+    assert figures.overlap([(0, 4), (2, 6), (9, 12)], [(3, 10)]) == 4
+    assert figures.overlap([(0, 4), (2, 6)], [(6, 8)]) == 0
+    assert figures.overlap([(0, 4)], []) == 0
+
+
 def test_values_are_grouped_by_target():
     assert figures.split(["0 1.5", "1 2", "0 3"]) == {0: [1.5, 3.0], 1: [2.0]}
     assert figures.split([]) == {}
