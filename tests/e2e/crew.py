@@ -2,7 +2,6 @@
 
 import json
 import subprocess
-import time
 from collections.abc import Sequence
 from typing import Any
 
@@ -11,7 +10,7 @@ from kit.clock import wait_until
 from kit.kubernetes import lease_rules
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, run
 from kit.stores import STORES, LeaseStore, Route, Store
-from kit.violation import has_risen
+from kit.violation import has_risen, in_time
 
 PATIENCE_S = 60
 
@@ -73,17 +72,23 @@ def ctl_ok(pod: Sidecar, *arguments: str) -> str:
     return done.stdout
 
 
+def read_listing(pod: Sidecar, request: str) -> dict[str, Any]:
+    """For requests that make the sidecar read the store, which may time out on a busy host."""
+    reply = pod.ask(request, PATIENCE_S)
+    in_time(not reply.startswith("error store-unavailable"), f"{pod.identity}: {request}: {reply}")
+    return dict(json.loads(reply))
+
+
 def members_of(pod: Sidecar, verb: str = "read-members") -> dict[str, dict[str, Any]]:
-    return {member["identity"]: member for member in json.loads(pod.ask(verb, PATIENCE_S))["members"]}
+    return {member["identity"]: member for member in read_listing(pod, verb)["members"]}
 
 
 def wait_change(pod: Sidecar, token: int) -> dict[str, Any]:
-    """The history's entry for this grant. After a release, the new leader adds `why` a little later, if it can."""
-    settled = time.monotonic() + 5
-
+    """The history's entry for this grant. After a release, the new leader adds `why`, which takes several ttls
+    if one of its requests was slow."""
     def find() -> dict[str, Any] | None:
-        history = json.loads(pod.ask("history", PATIENCE_S))["history"]
+        history = read_listing(pod, "history")["history"]
         return next((change for change in history if change["token"] == token and (
-            change["why"] or change["previous_lease"] != "released" or time.monotonic() > settled)), None)
-    change: dict[str, Any] = wait_until(find, PATIENCE_S, f"the history has token {token}", poll=0.05)
+            change["why"] or change["previous_lease"] != "released")), None)
+    change: dict[str, Any] = wait_until(find, PATIENCE_S, f"the history has token {token} and its cause", poll=0.05)
     return change

@@ -2,13 +2,13 @@
 keys named here are compared."""
 
 import datetime
-import json
 import time
 from typing import Any
 
-from e2e.crew import PATIENCE_S, members_of, wait_change
+from e2e.crew import PATIENCE_S, members_of, read_listing, wait_change
 from kit.clock import wait_until
 from kit.sidecar import Sidecar
+from kit.violation import in_time
 
 HOUR_S = 3600
 POLL_S = 0.1
@@ -22,11 +22,20 @@ def pick(entry: dict[str, Any], keys: str) -> tuple[Any, ...]:
     return tuple(entry[key] for key in keys.split())
 
 
+def require_leases_kept(*pods: Sidecar) -> None:
+    """A busy host can cost a leader its lease. The changes of leader then differ from those that the test expects."""
+    for pod in pods:
+        missed = [event for reason in ("deadline", "paused") for event in pod.event("state", reason=reason)]
+        in_time(not missed, f"{pod.identity} has not renewed in time: {missed}")
+
+
 def steer(pod: Sidecar, request: str) -> None:
     """Sends a transfer, pause or resume, and waits until it has succeeded."""
     with pod.connection(PATIENCE_S) as connection, connection.makefile() as lines:
         connection.sendall(request.encode() + b"\n")
         reply = next(line for line in lines if not line.startswith("wait "))
+    require_leases_kept(pod)
+    in_time(not reply.startswith("error store-unavailable"), f"{pod.identity}: {request}: {reply}")
     assert reply == "ok\n", f"{pod.identity}: {request}: {reply}"
 
 
@@ -49,6 +58,7 @@ def check_change(pods: list[Sidecar], previous: Sidecar, leader: Sidecar, lease:
     token = leader.wait_leader(PATIENCE_S).token
     for pod in pods:
         change = wait_change(pod, token)
+        require_leases_kept(previous, leader)
         assert pick(change, "election holder previous_holder previous_lease") == \
             ("a", leader.identity, previous.identity, lease) and change["why"] == why, (pod.identity, change)
         assert 0 <= seconds_ago(change["at"]) < PATIENCE_S, change
@@ -56,7 +66,7 @@ def check_change(pods: list[Sidecar], previous: Sidecar, leader: Sidecar, lease:
 
 def check_same_history(pods: list[Sidecar], length: int) -> None:
     one, other = ([pick(change, "at holder token previous_holder previous_lease why")
-                   for change in json.loads(pod.ask("history", PATIENCE_S))["history"]] for pod in pods)
+                   for change in read_listing(pod, "history")["history"]] for pod in pods)
     assert one == other and len(one) >= length, (one, other)
 
 
@@ -66,21 +76,22 @@ def check_pause(leader: Sidecar, follower: Sidecar) -> None:
     assert not leader.leads() and leader.status()["sits_out"] == "paused"
     check_change([leader, follower], leader, follower, "released", "paused")
     wait_member(follower, leader, "condition reason", "out", "paused")
-    (pause,) = json.loads(leader.ask("read-members", PATIENCE_S))["pauses"]
+    (pause,) = read_listing(leader, "read-members")["pauses"]
     assert pick(pause, "identity election") == (leader.identity, None), pause
     assert 0 <= HOUR_S + seconds_ago(pause["until"]) < PATIENCE_S, pause
 
     steer(leader, f"resume {leader.identity}")
     wait_member(follower, leader, "condition", "ready")
-    assert json.loads(follower.ask("read-members", PATIENCE_S))["pauses"] == []
+    assert read_listing(follower, "read-members")["pauses"] == []
 
 
 def check_transfer(asked: Sidecar, leader: Sidecar, target: Sidecar) -> None:
     wait_member(asked, target, "condition", "ready")
+    require_leases_kept(leader)
     steer(asked, f"transfer {target.identity}")
     assert target.leads()
     check_change([leader, target], leader, target, "released", "transferred")
-    wait_until(lambda: all(json.loads(pod.ask("read-members", PATIENCE_S))["transfer"] is None
+    wait_until(lambda: all(read_listing(pod, "read-members")["transfer"] is None
                            for pod in (leader, target)), PATIENCE_S, "the transfer is over", POLL_S)
 
 

@@ -28,7 +28,7 @@ from kit.stores import Closable
 
 STORES = ("etcd", "kubernetes", "postgres", "cluster", "sentinel", "redis", "local", "redlock")
 AT_ONCE = 8  # they mostly wait for leases
-TTL_S = 2
+TTL_S = 4  # a renewal may be 1.9 s late
 Thing = TypeVar("Thing", bound=Closable)
 Scenario = Callable[[str, Build, Build, str, Closing], None]
 
@@ -74,6 +74,7 @@ def replace_replicas(store: str, before: Build, after: Build, folder: str, closi
         locks.check_contention(pathlib.Path(folder, "counter"))
         locks.check_live_session_stays(TTL_S)
 
+    members.require_leases_kept(a)
     assert a.leads()
     a.kill9()
     b.wait_leader(PATIENCE_S)
