@@ -9,7 +9,7 @@ from e2e.crew import PATIENCE_S, Crew, ctl, ctl_ok, members_of, wait_change
 from e2e.replicas import Closing, seconds_since
 from kit.clock import boottime_ns, wait_until
 from kit.sampler import Sampler
-from kit.sidecar import LONG, SOAK, TIMING
+from kit.sidecar import LONG, SOAK, TIMING, Sidecar
 from kit.violation import in_time
 
 pytestmark = pytest.mark.quick
@@ -101,6 +101,13 @@ def test_pause_outlasts_a_restart(store: str, folder: str, closing: Closing) -> 
     a.wait_leader(PATIENCE_S)
 
 
+def count_slow_requests(pod: Sidecar, limit_s: float) -> int:
+    """`limit_s` must be a bound of the histogram."""
+    buckets = {name: count for name, count in pod.metrics().items() if name.startswith("gavel_store_request_duration")}
+    return int(sum(count - buckets[name.replace("+Inf", str(limit_s))]
+                   for name, count in buckets.items() if "+Inf" in name))
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("store", STORES if LONG and TIMING else ["redis"])
 def test_twelve_elections_are_spread(store: str, folder: str, closing: Closing, timely: object) -> None:
@@ -125,8 +132,11 @@ def test_twelve_elections_are_spread(store: str, folder: str, closing: Closing, 
     c.start()
     wait_shares(4, 4, 4)
     took_ttls = seconds_since(returned_ns) / crew.ttl_s
-    print(f"{store}: 4/4/4 after {took_ttls:.1f} ttl")
-    in_time(took_ttls <= 6)
+    # After one request that took more than ttl/20, a member spares the store and beats a third as often.
+    slow = sum(count_slow_requests(pod, crew.ttl_s / 20) for pod in crew.running())
+    result = f"{store}: 4/4/4 after {took_ttls:.1f} ttl, with {slow} slow requests"
+    print(result)
+    in_time(took_ttls <= (18 if slow else 6), result)
 
     settled = holders()
     time.sleep((10 if LONG else 1) * crew.ttl_s)  # nothing must happen
