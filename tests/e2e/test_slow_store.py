@@ -17,9 +17,10 @@ from pathlib import Path
 
 import pytest
 
-from kit.clock import S, boottime_ns
+from kit.clock import MS, S, boottime_ns
 from kit.gavel_exec import Exec, is_running
 from kit.kubernetes import NO_REAL_SERVER, has_real_server
+from kit.latency import Latency
 from kit.sidecar import LONG, Sidecar
 from kit.stores import STORES, PostgresStore, Store
 from kit.violation import Violation, in_time
@@ -28,6 +29,10 @@ from kit.violation import Violation, in_time
 SHORT_TTL_S = 4
 POLL_S = 0.25
 Result = tuple[Exception | None, str]  # the failure and its logs
+
+
+class Interrupted(AssertionError):
+    """The leader or its command has stopped. The arguments are a message, the time, and the ttl in nanoseconds."""
 
 
 class Election:
@@ -60,6 +65,10 @@ class Election:
     def wait(self, condition: Callable[[], object], ttls: float, what: str) -> None:
         in_time(any(condition() for _ in self.during(ttls)), f"not within {ttls} ttl: {what}")
 
+    def expect_work(self, goes_on: object, message: str) -> None:
+        if not goes_on:
+            raise Interrupted(message, boottime_ns(), self.ttl_s * S)
+
     def grants(self) -> int:
         return sum(len(pod.event("state", to="leader")) for pod in self.pods)
 
@@ -68,7 +77,7 @@ class Election:
             answers = [check for pod in self.pods if (check := pod.check()).leader]
             if len(answers) > 1 and answers[1].receive < answers[0].deadline:
                 raise Violation(f"two leaders: {answers}")
-            assert answers and self.grants() == grants, f"the leader was lost {when}"
+            self.expect_work(answers and self.grants() == grants, f"the leader was lost {when}")
 
     def play(self, scenario: "Scenario") -> Result:
         try:
@@ -103,7 +112,8 @@ def exec_keeps_running(election: Election) -> None:
     election.route.slow(election.ttl_s / 5)
     for when in election.during(20):
         first, *others = started.read_text().split()
-        assert is_running(first) and not others, f"the command was stopped {when}"
+        election.expect_work(is_running(first), f"the command was stopped {when}")
+        assert not others, f"a second command runs {when}"
 
 
 def start_with_tls(election: Election) -> None:
@@ -150,6 +160,19 @@ def play_all(name: str, scenarios: list[Scenario], started: Barrier, pipe: Conne
 
 
 @pytest.fixture(scope="module")
+def latency() -> Iterator[Latency]:
+    with contextlib.closing(Latency()) as measured:
+        yield measured
+
+
+def require_timely_host(latency: Latency, error: Interrupted) -> None:
+    """The host's delays add to the round trips. If they have used up the slack, the leader was right to stop."""
+    message, at_ns, ttl_ns = error.args
+    late_ns = sum(awake - due for due, awake in latency.late(at_ns - ttl_ns, at_ns, 0))
+    in_time(late_ns < ttl_ns / 20, f"{message}, but the host was {late_ns // MS} ms late during that lease")
+
+
+@pytest.fixture(scope="module")
 def results(request: pytest.FixtureRequest) -> Iterator[dict[str, Connection]]:
     """Starts all selected cases. Each store has a process, because so many relays in one would wait for each other."""
     selected: dict[str, list[Scenario]] = {}
@@ -174,10 +197,12 @@ def results(request: pytest.FixtureRequest) -> Iterator[dict[str, Connection]]:
 
 @pytest.mark.parametrize("store", [name for name in STORES if LONG or name not in ("cluster", "kube-apiserver")])
 @pytest.mark.parametrize("scenario", [silent_connections, start_with_tls, leader_stays, exec_keeps_running])
-def test_slow_store(results: dict[str, Connection], store: str, scenario: Scenario) -> None:
+def test_slow_store(latency: Latency, results: dict[str, Connection], store: str, scenario: Scenario) -> None:
     if store not in results:
         pytest.skip(NO_REAL_SERVER)
     error, logs = results[store].recv()
     if error:
         print(logs)
+        if isinstance(error, Interrupted):
+            require_timely_host(latency, error)
         raise error
