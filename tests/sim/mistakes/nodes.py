@@ -12,6 +12,7 @@ CHANGES: list[tuple[str, str, str, str]] = [
     ('slots-may-differ', 'votes.lua', 'elseif other then', 'elseif false then'),
     # restarts
     ('restart-unnoticed', 'table.lua', "(state.server ~= '' and state.server ~= server)", 'false'),
+    ('cursor-outlives-server', 'table.lua', "put(field, beat .. ' 0 0')", ''),
     ('any-epoch', 'table.lua', 'local in_epoch = ARGV[2] == epoch', 'local in_epoch = true'),
     ('closed-node-votes', 'votes.c', 'if (reply->open || vote->step->even_if_closed)', 'if (true)'),
     ('open-by-the-reply', 'votes.c', 'if (reply->open || vote', 'if (reply->result.open || vote'),
