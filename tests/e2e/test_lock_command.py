@@ -110,6 +110,13 @@ def test_a_stuck_command_is_found_and_broken(pod: Sidecar, start: Start, closing
     assert lock(pod, "-w", "3", "x", "true").returncode == 0
 
 
+def test_break_reports_a_holder_without_a_session(pod: Sidecar, redis: Redis) -> None:
+    assert lock(pod, "x", "--", "true").returncode == 0
+    redis.cli("HSET", "gavel:{default}:locks", "l:y", f"1 0:{'d' * 16}:1")
+    done = run(GAVELCTL, "locks", "--socket", pod.socket_path, "--break", "y")
+    assert done.returncode == 1 and '"A lock is stuck"' in done.stdout
+
+
 def test_a_nested_call_fails_only_if_it_would_wait_for_itself(pod: Sidecar, start: Start) -> None:
     same, other = ([GAVELCTL, "lock", "--socket", start(name, *AT_ONCE, *options).socket_path]
                    for name, options in (("b", ()), ("c", ("--namespace", "other"))))
