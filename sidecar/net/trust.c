@@ -119,10 +119,35 @@ static void on_verification(void *verification, void *item, CRYPTO_EX_DATA *data
     }
 }
 
+static _Thread_local int last_result; /* of a verification */
+
+static void on_verified(void *verification, void *item, CRYPTO_EX_DATA *data, int index,
+                        long number, void *context) {
+    (void)item;
+    (void)data;
+    (void)index;
+    (void)number;
+    (void)context;
+    last_result = X509_STORE_CTX_get_error(verification);
+}
+
+const char *trust_date_problem(void) {
+    switch (last_result) {
+    case X509_V_ERR_CERT_HAS_EXPIRED:
+        return "the server's certificate or its CA has expired; renew it";
+    case X509_V_ERR_CERT_NOT_YET_VALID:
+        return "the server's certificate or its CA is not valid yet; check the clocks";
+    case X509_V_ERR_CRL_HAS_EXPIRED:
+        return "the revocation list has expired; renew it";
+    default:
+        return NULL;
+    }
+}
+
 /* libpq has no option for this, and PQsslStruct() is too late if the server answers quickly. But
  * OpenSSL calls the constructors of "extra data" whenever it sets up a verification. */
 static void register_constructor(void) {
-    if (X509_STORE_CTX_get_ex_new_index(0, NULL, on_verification, NULL, NULL) < 0) {
+    if (X509_STORE_CTX_get_ex_new_index(0, NULL, on_verification, NULL, on_verified) < 0) {
         abort(); /* out of memory */
     }
 }

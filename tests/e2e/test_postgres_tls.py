@@ -22,12 +22,12 @@ RULES = {"trust": "host all all all trust\n",
 @pytest.fixture
 def server(folder, closing):
     """server(tls, rules): starts PostgreSQL. With TLS, its certificate is for localhost."""
-    def one(tls, rules="trust"):
+    def one(tls, rules="trust", days=1):
         top = folder + ("/tls" if tls else "/plain")
         options = []
         if tls:
             authority = Authority(top + "/certificates")
-            shown = authority.issue("server", "DNS:localhost")
+            shown = authority.issue("server", "DNS:localhost", days)
             options = ["ssl=on", f"ssl_cert_file={shown.certificate}", f"ssl_key_file={shown.key}"]
         postgres = closing(Postgres(top, options))
         postgres.authority = top + "/certificates/ca.crt"
@@ -52,6 +52,12 @@ def check_refused(pod, *words):
     wait_until(lambda: all(w in pod.status()["detail"] for w in words), 30,
                f"{words} in {pod.status()}")
     assert not pod.leads() and not pod.event("state", to="leader")
+
+
+def test_expired_certificate(start, server) -> None:
+    postgres = server(tls=True, days=-1)
+    url = f"postgres://app@localhost:{postgres.port}/app?sslmode=verify-full&sslrootcert={postgres.authority}"
+    check_refused(start("a", store=url), "has expired; renew it")
 
 
 def test_sslrootcert_system(start, server) -> None:

@@ -114,6 +114,9 @@ static enum pg_failure connect_failure(const struct pg_link *link, const char *s
     enum pg_failure failure = pg_failure_from_sqlstate(sqlstate);
     if (sqlstate[0] == '\0') {
         failure = pg_failure_from_message(message, hint);
+        if (strstr(message, "certificate verify failed") != NULL && trust_date_problem() != NULL) {
+            *hint = trust_date_problem();
+        }
     }
     if (known != NULL) {
         pg_copy_line(message, size, known);
