@@ -364,6 +364,12 @@ void beat_succeeded(struct group *group) {
     }
 }
 
+/* Whether a refusal may be permanent. A store that has accepted members' records before is more
+ * likely to be full or read-only for a while. */
+static bool may_lack_rights(const struct group *group) {
+    return group->beat.cell == CELL_NONE && group->roster.other_count == 0;
+}
+
 void beat_failed(struct group *group, bool refused, const char *problem) {
     struct beat *beat = &group->beat;
     roster_failed(&group->roster);
@@ -373,7 +379,10 @@ void beat_failed(struct group *group, bool refused, const char *problem) {
     int64_t pause_ns = refused ? group_ttl_ns(group) : group_ttl_ns(group) / 3;
     pause_ns <<= beat->failures < DOUBLINGS_MAX ? beat->failures : DOUBLINGS_MAX;
     int64_t max_ns = beat_interval_ns(group) * (beat->full ? FULL_INTERVALS : 1);
-    pause_ns = min_i64(pause_ns, refused ? max_i64(REFUSED_RETRY_MAX_NS, max_ns) : max_ns);
+    if (refused && may_lack_rights(group)) {
+        max_ns = max_i64(REFUSED_RETRY_MAX_NS, max_ns);
+    }
+    pause_ns = min_i64(pause_ns, max_ns);
     beat->retry_ns = group->now.boot_ns + pause_ns - group_jitter_ns(group, pause_ns / 4);
     beat->failures += beat->failures <= DOUBLINGS_MAX;
     beat->refused = refused;
