@@ -47,17 +47,13 @@ static const struct {
 };
 
 /* Prints "?" for control characters, which could change the terminal. */
-static void write_text(FILE *out, const char *text) {
+static void print_text(const char *text) {
     for (; *text != '\0'; text++) {
         unsigned char byte = (unsigned char)*text;
         bool wide = byte == 0xC2 && (unsigned char)text[1] < 0xA0; /* U+0080 to U+009F */
-        (void)fputc(byte < ' ' || byte == 0x7F || wide ? '?' : byte, out);
+        (void)putchar(byte < ' ' || byte == 0x7F || wide ? '?' : byte);
         text += wide ? 1 : 0;
     }
-}
-
-static void print_text(const char *text) {
-    write_text(stdout, text);
 }
 
 /* Prints strings without quotes, arrays separated by ", ", and "-" for null or nothing. */
@@ -146,21 +142,28 @@ static void format_detail(const json_t *row, const json_t *value, char cell[CELL
     }
 }
 
-/* Prints the sidecar's verdict: a sentence, and a line for each further finding. `verdict` is NULL
- * for an older sidecar, which has none. */
-static void print_verdict(const json_t *verdict) {
+/* Writes the sidecar's verdict: a sentence, and a line for each further finding. Without a terminal
+ * it goes to stderr, where people see it and searches don't. */
+static void write_verdict(FILE *out, const json_t *verdict) {
     const json_t *findings = json_object_get(verdict, "findings");
     if (verdict == NULL) {
-        print_line("This sidecar is too old to judge its state, so read the details below.");
         return;
     }
-    print_line("%s", text_of(verdict, "text"));
+    write_line(out, "", text_of(verdict, "text"));
     for (size_t i = 1; i < json_array_size(findings); i++) {
-        print_line("  - %s", text_of(json_array_get(findings, i), "text"));
+        write_line(out, "  - ", text_of(json_array_get(findings, i), "text"));
     }
     if (json_is_true(json_object_get(verdict, "cut"))) {
-        print_line("  - and more");
+        write_line(out, "  - ", "and more");
     }
+}
+
+/* `verdict` is NULL for an older sidecar, which has none. */
+static void print_verdict(const json_t *verdict) {
+    if (verdict == NULL) {
+        print_line("This sidecar is too old to judge its state, so read the details below.");
+    }
+    write_verdict(stdout, verdict);
 }
 
 /* Prints the verdict as a row with its level and codes. Scripts search this output for "leader", so
@@ -178,18 +181,6 @@ static void print_verdict_codes(const json_t *verdict) {
         bool unsure = codes[0] == '\0' && json_is_false(json_object_get(verdict, "complete"));
         print_line("%-14s%s%s", "verdict", text_of(verdict, "level"),
                    unsure ? " (incomplete)" : codes);
-    }
-}
-
-/* The sentences for those codes go to stderr, where people see them and searches don't. With
- * --store, scripts take any line there for a problem with the login. */
-static void explain_verdict_codes(const json_t *verdict) {
-    const json_t *findings = json_object_get(verdict, "findings");
-    (void)fflush(stdout);
-    for (size_t i = 0; i < json_array_size(findings); i++) {
-        (void)fputs("  - ", stderr);
-        write_text(stderr, text_of(json_array_get(findings, i), "text"));
-        (void)fputc('\n', stderr);
     }
 }
 
@@ -268,6 +259,8 @@ static bool print_without_elections(const struct arguments *arguments, bool term
             print_verdict(json_object_get(overview, "verdict"));
             print_locks(overview);
             (void)putchar('\n');
+        } else {
+            write_verdict(stderr, json_object_get(overview, "verdict"));
         }
         (void)json_object_set(overview, "locks_held", json_object_get(locks, "held"));
         (void)json_object_set(overview, "locks_waiting", json_object_get(locks, "waiting"));
@@ -275,7 +268,6 @@ static bool print_without_elections(const struct arguments *arguments, bool term
         print_table(overview, terminal);
         if (!terminal) {
             print_verdict_codes(json_object_get(overview, "verdict"));
-            explain_verdict_codes(json_object_get(overview, "verdict"));
         }
     }
     json_decref(overview);
@@ -363,6 +355,15 @@ static json_t *request_overview_for_script(const struct arguments *arguments) {
     return request_json(arguments, "overview", arguments->timeout_ns);
 }
 
+/* With --store, scripts take any line on stderr for a problem with the login. So the row "detail"
+ * says why nobody leads. */
+static void explain_in_detail(json_t *status, const json_t *verdict) {
+    const json_t *first = json_array_get(json_object_get(verdict, "findings"), 0);
+    if (text_of(status, "detail")[0] == '\0' && strcmp(text_of(first, "code"), "vacant") == 0) {
+        (void)json_object_set(status, "detail", json_object_get(first, "text"));
+    }
+}
+
 /* On a terminal, only a sidecar without `overview` gets here. */
 static void print_election(const struct arguments *arguments, json_t *status, bool terminal) {
     json_t *overview = terminal ? NULL : request_overview_for_script(arguments);
@@ -378,16 +379,30 @@ static void print_election(const struct arguments *arguments, json_t *status, bo
         print_for_people(elections, NULL);
         json_decref(elections);
     } else {
+        if (arguments->is_private) {
+            explain_in_detail(status, verdict);
+        } else {
+            write_verdict(stderr, verdict);
+        }
         print_table(status, false);
         print_verdict_codes(verdict);
-        if (!arguments->is_private) {
-            explain_verdict_codes(verdict);
-        }
     }
     if (!arguments->json) {
         print_jobs(arguments);
     }
     json_decref(overview);
+}
+
+/* Without a terminal, a sidecar with several elections needs a name. But whoever has left it out in
+ * `kubectl exec` should still learn what is wrong. */
+static int print_verdict_and_refusal(const struct arguments *arguments, struct gavel_line reply) {
+    char line[GAVEL_LINE_BYTES]; /* the next request overwrites reply.raw */
+    (void)snprintf(line, sizeof line, "%s", reply.raw);
+    reply.raw = line;
+    json_t *overview = request_overview_for_script(arguments);
+    write_verdict(stderr, json_object_get(overview, "verdict"));
+    json_decref(overview);
+    return print_refusal(arguments, &reply);
 }
 
 /* Prints one election. Returns the exit status. */
@@ -400,6 +415,10 @@ static int print_status(const struct arguments *arguments, bool terminal) {
     }
     if (reply.kind == GAVEL_LINE_ERROR) {
         if (arguments->name[0] != '\0' || strstr(reply.raw, RELEASED_NO_ELECTION) == NULL) {
+            bool in_pipe = !terminal && !arguments->json && !arguments->is_private;
+            if (in_pipe && strcmp(reply.word, "name-needed") == 0) {
+                return print_verdict_and_refusal(arguments, reply);
+            }
             return print_refusal(arguments, &reply);
         }
         return print_without_elections(arguments, terminal)
@@ -418,8 +437,8 @@ static int print_status(const struct arguments *arguments, bool terminal) {
 static const char help[] =
     "Prints the status of an election. On a terminal it first says who leads and\n"
     "whether all is well, and without NAME it has a row for each of several elections.\n"
-    "Otherwise NAME is required if there are several, and the verdict is given as codes,\n"
-    "with a sentence for each finding on stderr unless you use --store.\n"
+    "Otherwise NAME is required if there are several, and the verdict is given as codes.\n"
+    "Its sentences then go to stderr, unless you use --store.\n"
     "A sidecar with --no-election shows its calls for named locks.\n"
     "\n"
     "`gavel status --store URL` tests a store and the login's rights, also without NAME.\n"

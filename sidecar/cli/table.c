@@ -23,15 +23,19 @@ const char *text_of(const struct json_t *object, const char *member) {
     return text != NULL ? text : "";
 }
 
+void write_line(FILE *out, const char *prefix, const char *text) {
+    char escaped[PRINTED_LINE_SIZE];
+    escape(text, escaped, sizeof escaped);
+    (void)fprintf(out, "%s%s\n", prefix, escaped);
+}
+
 void print_line(const char *format, ...) {
     char text[PRINTED_LINE_SIZE];
-    char escaped[PRINTED_LINE_SIZE];
     va_list list;
     va_start(list, format);
     (void)vsnprintf(text, sizeof text, format, list);
     va_end(list);
-    escape(text, escaped, sizeof escaped);
-    (void)puts(escaped);
+    write_line(stdout, "", text);
 }
 
 void table_format_plain(const struct json_t *row, const struct json_t *value,

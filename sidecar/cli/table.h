@@ -2,6 +2,7 @@
 #define GAVEL_CLI_TABLE_H
 
 #include <stddef.h>
+#include <stdio.h>
 
 struct json_t;
 
@@ -28,6 +29,8 @@ void table_format_local(const struct json_t *row, const struct json_t *value, ch
 
 /* Prints a line as printf(3), with control characters escaped, and adds the line end. */
 void print_line(const char *format, ...) __attribute__((format(printf, 1, 2)));
+/* The same for any stream. Only `text` is escaped. */
+void write_line(FILE *out, const char *prefix, const char *text);
 
 /* Returns object[member], or "" if that is not a string. */
 const char *text_of(const struct json_t *object, const char *member);

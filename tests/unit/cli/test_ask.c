@@ -140,10 +140,11 @@ static const char jobs_answer[] =
 static void status(void **state) {
     struct fake_sidecar *fake = *state;
     FAKE(fake, ANSWER("status", answer), ANSWER("read-jobs", jobs_answer),
-         ANSWER("overview", "{\"verdict\":{\"level\":\"warning\",\"findings\":["
-                            "{\"code\":\"a\",\"text\":\"the leader is leaving\"},"
-                            "{\"code\":\"b\",\"text\":\"\\u001b[2J\"},"
-                            "{\"code\":\"a\",\"text\":\"b is leaving\"}]}}\n"),
+         ANSWER("overview",
+                "{\"verdict\":{\"level\":\"warning\",\"text\":\"A leads.\",\"findings\":["
+                "{\"code\":\"a\",\"text\":\"the leader is leaving\"},"
+                "{\"code\":\"b\",\"text\":\"\\u001b[2J\"},"
+                "{\"code\":\"a\",\"text\":\"b is leaving\"}]}}\n"),
          ANSWER("jobs", jobs_answer), ANSWER("status billing", answer),
          ANSWER("read-jobs billing", jobs_answer), ANSWER("overview billing", "{}\n"));
     assert_int_equal(RUN(fake, "status"), 0);
@@ -170,7 +171,7 @@ static void status(void **state) {
                                    "nightly  failed  2026-12-01T02:00:00.000Z  -      pod-b  "
                                    "-             3     3m07s     -          -       ?\n"
                                    "\njobs as read from the store 1.500s ago\n");
-    assert_string_equal(fake->err, "  - the leader is leaving\n  - ?[2J\n  - b is leaving\n");
+    assert_string_equal(fake->err, "A leads.\n  - \\u001b[2J\n  - b is leaving\n");
     assert_int_equal(RUN(fake, "status", "--json", "billing"), 0);
     assert_string_equal(fake->out, answer);
     fake_join(fake);
