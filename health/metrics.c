@@ -101,6 +101,10 @@ static void write_competing(struct page *page) {
     }
 }
 
+static double apps_stopped_value(const struct page *page, size_t election) {
+    return page->board->entries[election].standing.apps_stopped;
+}
+
 static void write_standing(struct page *page) {
     family(page, "gavel_condition", "gauge",
            "1 for the current condition of this replica, 0 for all others.");
@@ -119,6 +123,9 @@ static void write_standing(struct page *page) {
         fprintf(page->out, "gavel_holder_not_asked{election=\"%s\"%s} %d\n", entry->name,
                 page->more, entry->standing.holder_not_asked);
     }
+    per_election(page, "gavel_apps_stopped", "election",
+                 "1 if an application used to poll, but now none asks on any replica.",
+                 apps_stopped_value);
     family(page, "gavel_standbys", "gauge",
            "Ready members other than the holder; absent without the members' records.");
     for (size_t i = 0; i < page->board->count; i++) {

@@ -21,7 +21,7 @@ enum counter_code {
     CODE_421,
     CODE_500,
     CODE_503,
-    CODE_403, /* these three only with --http-locks */
+    CODE_403, /* these three only with --http-locks or --http-jobs */
     CODE_409,
     CODE_410,
     CODE_OK,
@@ -79,6 +79,12 @@ struct node_counters {
     size_t total;         /* 0: it is another kind of store */
     size_t down;          /* their last request has failed */
     char down_names[256]; /* separated by commas, as far as they fit */
+};
+
+/* The replicas of the server that has an election's lease. Zeroed, nothing is known. */
+struct replica_counts {
+    unsigned connected;
+    unsigned required; /* to confirm each grant and renewal */
 };
 
 struct counters {

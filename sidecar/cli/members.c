@@ -30,7 +30,11 @@ static int print_reply(const struct arguments *arguments, enum gavel_result resu
         print(json);
         bool empty = json_array_size(json_object_get(json, member)) == 0;
         if (empty && print == members_print) {
-            (void)puts("No replica is known. Check the election's name and --namespace.");
+            (void)printf("No replica is known. Check the election's name");
+            if (arguments->scope_option != NULL) {
+                (void)printf(", %s", arguments->scope_option);
+            }
+            (void)puts(" and --namespace.");
         }
         if (empty && arguments->is_private) {
             (void)puts(MEMBERS_ELSEWHERE_TEXT ".");

@@ -9,6 +9,7 @@
 #include "cli/store_test.h"
 #include "config/options.h"
 #include "process/sidecar.h"
+#include "store/store.h"
 #include "supervisor/command.h"
 #include "supervisor/environment.h"
 #include "supervisor/streams.h"
@@ -278,6 +279,9 @@ static bool spawn(struct arguments *arguments, struct private_config *loaded) {
 }
 
 static bool launch(struct arguments *arguments, struct private_config *loaded) {
+    struct error error;
+    const struct store_type *type = store_for_url(loaded->config.store_url, &error);
+    arguments->scope_option = type != NULL ? type->scope_option : NULL;
     sigset_t before;
     block_signals(&before);
     if (arguments->private_use == PRIVATE_COMPETES) {

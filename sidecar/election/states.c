@@ -65,6 +65,13 @@ static const struct {
     {"follow-port-failed", "--follow-port has no effect, because the kernel lists no sockets"},
     {"label-failed", "this pod's label can't be changed, so a Service may select the wrong pods"},
     {"port-never-open", "the application keeps asking, but has never listened on --follow-port"},
+    {"wait-replicas-minority",
+     "a minority of the store's servers can confirm a lease, so a failover may leave two leaders"},
+    {"eviction-allkeys", "Redis may evict the records of jobs and fences"},
+    {"asks-rarely",
+     "the application asks too rarely for --ask-timeout, so a dead leader would not be replaced"},
+    {"never-asks", "the application uses jobs or locks without asking who leads, so --ask-timeout "
+                   "keeps its replica unready"},
 };
 
 static const char *const safety_names[FAILOVER_COUNT] = {

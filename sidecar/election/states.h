@@ -102,8 +102,12 @@ enum warning {
     WARNING_FOLLOW_PORT_FAILED = 1 << 14,
     WARNING_LABEL_FAILED = 1 << 15,
     WARNING_PORT_NEVER_OPEN = 1 << 16,
+    WARNING_WAIT_REPLICAS_MINORITY = 1 << 17,
+    WARNING_EVICTION_ALLKEYS = 1 << 18,
+    WARNING_ASKS_RARELY = 1 << 19,
+    WARNING_NEVER_ASKS = 1 << 20,
 };
-#define WARNING_COUNT 17
+#define WARNING_COUNT 21
 /* "identity-not-unique" for bit 0, and so on. Static strings. */
 const char *warning_name(unsigned bit_index);
 /* What it means, as a clause for people. */

@@ -114,6 +114,9 @@ static void add_caller(struct jobs *jobs, size_t election, const char *name,
 void jobs_call(struct jobs *jobs, size_t election, const char *name, const struct job_call *call,
                uint64_t caller) {
     assert(call->overdue_ms >= 0 && call->overdue_ms <= JOB_OVERDUE_MAX_MS);
+    if (jobs->setup.called != NULL) {
+        *jobs->setup.called = true;
+    }
     add_caller(jobs, election, name, call, caller);
 }
 

@@ -1,6 +1,7 @@
 #include "members/asking.h"
 
 #include "members/beat.h"
+#include "members/habit.h"
 #include "members/work.h"
 
 #define WINDOW_TTLS 12     /* by default two minutes, for applications that ask once a minute */
@@ -39,6 +40,7 @@ static void extend_series(struct group *group) {
     struct asking *asking = &group->asking;
     int64_t now_ns = group->now.boot_ns;
     bool after_gap = asking->last_ns == 0 || now_ns - asking->last_ns >= window_ns(group);
+    habit_note_ask(group, after_gap && group->self.asked);
     if (after_gap && !group->self.asked) { /* announced work bridges a gap */
         asking->first_ns = now_ns;
     } else if (after_gap) {
@@ -119,6 +121,7 @@ void asking_step(struct group *group) {
     }
     self->asked_briefly = asked && !steady;
     self->asked = asked;
+    self->stopped = group->habit.polls && !asked;
     self->quiet = quiet && group->config.election->require_app != APP_RULE_NEVER;
 }
 

@@ -72,17 +72,6 @@ const char *history_why(const struct group *group, const struct leader_record *c
     return reported[0] != '\0' ? reported : change->why;
 }
 
-unsigned history_count(const struct group *group, const struct candidacy *candidacy,
-                       int64_t span_ms) {
-    unsigned count = 0;
-    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
-        const struct cell *cell = roster_valid(&group->roster, i);
-        count += cell != NULL && cell->leader.at_ms > group->now.real_ns / NS_PER_MS - span_ms &&
-                 strcmp(cell->leader.election, candidacy_name(group, candidacy)) == 0;
-    }
-    return count;
-}
-
 /* `why` is the name of a reason, an application's end, a cause or WHY_UNRELIABLE. */
 static bool is_fault(const char *why) {
     for (enum election_reason reason = 0; reason < REASON_COUNT; reason++) {
@@ -111,16 +100,23 @@ static bool is_unplanned(const struct group *group, const struct leader_record *
     return change->previous_holder[0] != '\0' || find_previous(&group->roster, change) != NULL;
 }
 
-int64_t history_unplanned_ms(const struct group *group, const struct candidacy *candidacy) {
-    int64_t last_ms = 0;
+void history_survey(const struct group *group, const struct candidacy *candidacy,
+                    struct board_survey *survey) {
+    int64_t since_ms = group->now.real_ns / NS_PER_MS - BOARD_FLAPPING_MINUTES * INT64_C(60000);
+    survey->leaders = survey->faults = 0;
+    survey->unplanned_ms = 0;
     for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
-        if (cell != NULL && strcmp(cell->leader.election, candidacy_name(group, candidacy)) == 0 &&
-            is_unplanned(group, &cell->leader)) {
-            last_ms = max_i64(last_ms, cell->leader.at_ms);
+        if (cell == NULL || strcmp(cell->leader.election, candidacy_name(group, candidacy)) != 0) {
+            continue;
+        }
+        bool recent = cell->leader.at_ms > since_ms;
+        survey->leaders += recent;
+        if (is_unplanned(group, &cell->leader)) {
+            survey->faults += recent;
+            survey->unplanned_ms = max_i64(survey->unplanned_ms, cell->leader.at_ms);
         }
     }
-    return last_ms;
 }
 
 /* --- Our own changes -------------------------------------------------------------------------- */
@@ -172,10 +168,14 @@ static struct news *add_news(struct group *group, const struct candidacy *candid
     return news;
 }
 
-void history_granted(struct group *group, const struct candidacy *candidacy,
-                     const char *previous_holder, const char *previous_lease) {
+void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
+                     const char *previous_lease) {
     if (!group_has_records(group)) {
         return;
+    }
+    bool followed = candidacy->holder != group->hash;
+    if (followed || (previous_holder[0] != '\0' && record_hash(previous_holder) != group->hash)) {
+        candidacy->offered = false;
     }
     struct news *news = find_news(&group->history, candidacy, 0);
     news = news != NULL ? news : add_news(group, candidacy);
@@ -219,8 +219,42 @@ static void plan_write(struct group *group) {
     group_wake_at(group, history->write_ns);
 }
 
+/* The news about our last grant, to add to it. NULL: the store has replaced that change with newer
+ * ones, which only a `failure` undoes. */
+static struct news *reopen(struct group *group, const struct candidacy *candidacy, bool failure) {
+    struct news *news = find_news(&group->history, candidacy, candidacy->led_token);
+    size_t cell = find_cell(&group->roster, candidacy_name(group, candidacy), candidacy->led_token);
+    if (news != NULL || (cell == CELL_NONE && !failure)) {
+        return news;
+    }
+    news = add_news(group, candidacy);
+    news->stored = true;
+    news->record.token = candidacy->led_token;
+    news->record.at_ms = max_i64(
+        0, (group->now.real_ns - (group->now.boot_ns - candidacy->leads_since_ns)) / NS_PER_MS);
+    if (cell != CELL_NONE) {
+        news->record = group->roster.cells[cell]->leader;
+    }
+    return news;
+}
+
+/* We have offered the lock to the others, but lead again before any of them has taken it. */
+static void withdraw_handover(struct group *group, const struct candidacy *candidacy) {
+    plan_write(group);
+    struct news *news = reopen(group, candidacy, false);
+    if (news != NULL && strcmp(news->record.ended, WHY_UNRELIABLE) == 0) {
+        news->record.ended[0] = '\0';
+        news->failure = false;
+        news->attempts = 0;
+    }
+}
+
 void history_leads(struct group *group, struct candidacy *candidacy) {
     struct history *history = &group->history;
+    if (candidacy->offered) {
+        candidacy->offered = false;
+        withdraw_handover(group, candidacy);
+    }
     struct news *news = find_news(history, candidacy, 0);
     candidacy->led_token = candidacy->token;
     if (news == NULL) {
@@ -240,25 +274,6 @@ void history_leads(struct group *group, struct candidacy *candidacy) {
         }
         news->explain_ns = history->explain_ns;
     }
-}
-
-/* The news about our last grant, to add to it. NULL: the store has replaced that change with newer
- * ones, which only a `failure` undoes. */
-static struct news *reopen(struct group *group, const struct candidacy *candidacy, bool failure) {
-    struct news *news = find_news(&group->history, candidacy, candidacy->led_token);
-    size_t cell = find_cell(&group->roster, candidacy_name(group, candidacy), candidacy->led_token);
-    if (news != NULL || (cell == CELL_NONE && !failure)) {
-        return news;
-    }
-    news = add_news(group, candidacy);
-    news->stored = true;
-    news->record.token = candidacy->led_token;
-    news->record.at_ms = max_i64(
-        0, (group->now.real_ns - (group->now.boot_ns - candidacy->leads_since_ns)) / NS_PER_MS);
-    if (cell != CELL_NONE) {
-        news->record = group->roster.cells[cell]->leader;
-    }
-    return news;
 }
 
 /* Whether our last grant that has led is the newest one, apart from a comeback that hasn't. */
@@ -293,7 +308,8 @@ void history_steps_down(struct group *group, const struct candidacy *candidacy,
     }
 }
 
-void history_hands_over(struct group *group, const struct candidacy *candidacy) {
+void history_hands_over(struct group *group, struct candidacy *candidacy) {
+    candidacy->offered = true;
     set_ended(group, candidacy, WHY_UNRELIABLE, true, false);
 }
 

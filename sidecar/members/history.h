@@ -10,15 +10,15 @@
 #define WHY_UNRELIABLE "unreliable"
 
 /* We have taken the lock. Empty texts: not known. */
-void history_granted(struct group *group, const struct candidacy *candidacy,
-                     const char *previous_holder, const char *previous_lease);
+void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
+                     const char *previous_lease);
 /* That grant has begun to lead. */
 void history_leads(struct group *group, struct candidacy *candidacy);
 /* It steps down for this reason. */
 void history_steps_down(struct group *group, const struct candidacy *candidacy,
                         enum election_reason reason);
 /* We have lost our grants too often, and leave the lock to the others. */
-void history_hands_over(struct group *group, const struct candidacy *candidacy);
+void history_hands_over(struct group *group, struct candidacy *candidacy);
 /* The application has ended under our last grant. This replaces the reason for stepping down. */
 void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end);
 
@@ -34,11 +34,9 @@ bool history_is_unsaved(const struct group *group);
 
 /* Why the leader changed; empty: not known. */
 const char *history_why(const struct group *group, const struct leader_record *change);
-/* How many changes of this election the store has from the last `span_ms`. */
-unsigned history_count(const struct group *group, const struct candidacy *candidacy,
-                       int64_t span_ms);
-/* The time of this election's last stored change that was no planned handover; 0: none. */
-int64_t history_unplanned_ms(const struct group *group, const struct candidacy *candidacy);
+/* Sets `leaders`, `faults` and `unplanned_ms` from this election's stored changes. */
+void history_survey(const struct group *group, const struct candidacy *candidacy,
+                    struct board_survey *survey);
 
 /* Lists the changes that the store has, newest first. Returns their number. */
 size_t history_list(const struct group *group, const struct leader_record *list[HISTORY_MAX]);

@@ -254,6 +254,13 @@ static bool works_elsewhere(const struct member_record *record, struct member_st
     return competes && state.out == SIT_OUT_NO_APP && state.app != MEMBER_APP_SEEN;
 }
 
+/* Why a member is unready. */
+static const char *const cause_texts[CAUSE_COUNT] = {
+    [CAUSE_POD_NOT_READY] = "its pod is unready (--follow-pod)",
+    [CAUSE_NOT_ASKED] = "its application has not asked who leads within --ask-timeout",
+    [CAUSE_PORT_CLOSED] = "its application does not listen on --follow-port",
+};
+
 void listing_survey(const struct group *group, size_t election, struct board_survey *survey) {
     _Static_assert(BOARD_SURVEY_MAX > MEMBERS_MAX + PAUSES_MAX, "all fit, and this replica");
     const struct candidacy *candidacy = &group->candidacies[election];
@@ -261,8 +268,8 @@ void listing_survey(const struct group *group, size_t election, struct board_sur
         group->transfer_election == election ? transfer_in_progress(group) : NULL;
     survey->count = 0;
     survey->transfer_to = transfer != NULL ? transfer->transfer.target : NULL;
-    survey->leaders = history_count(group, candidacy, BOARD_FLAPPING_MINUTES * INT64_C(60000));
-    survey->unplanned_ms = history_unplanned_ms(group, candidacy);
+    survey->own_cause = cause_texts[group->self.cause];
+    history_survey(group, candidacy, survey);
     for (size_t i = CELL_MEMBERS; group->current && i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         const struct member *member = cell != NULL ? &cell->member : NULL;
@@ -273,6 +280,7 @@ void listing_survey(const struct group *group, size_t election, struct board_sur
             survey->members[survey->count++] =
                 (struct board_member){.identity = member->record.identity,
                                       .condition = member_cause_condition(member->record.cause),
+                                      .cause = cause_texts[member->record.cause],
                                       .out = (enum sit_out)state.out,
                                       .silent = member->gone || group_doubts(group, member)};
         }

@@ -107,6 +107,7 @@ static void format_options(const struct member_record *record, char word[RECORD_
                  {'a', record->asked},
                  {'q', record->quiet},
                  {'b', record->asked_briefly},
+                 {'d', record->stopped},
                  {'l', record->leads},
                  {'o', record->overlaps},
                  {'t', record->cause == CAUSE_NOT_ASKED},
@@ -316,6 +317,7 @@ static void read_options(struct reader *reader, struct member_record *record) {
     record->asked = strchr(word, 'a') != NULL;
     record->quiet = strchr(word, 'q') != NULL;
     record->asked_briefly = strchr(word, 'b') != NULL;
+    record->stopped = strchr(word, 'd') != NULL;
     record->leads = strchr(word, 'l') != NULL;
     record->overlaps = strchr(word, 'o') != NULL;
     if (record->cause == CAUSE_POD_NOT_READY && strchr(word, 'c') != NULL) {

@@ -87,6 +87,7 @@ struct candidacy {
     const char *why_left; /* of the last one, for the history; NULL: there was none */
     bool ends_soon;       /* one is near, because our application has failed */
     bool hands_over;      /* we leave the lock to the others, because we keep losing it */
+    bool offered;         /* the history says so, and we know of no other holder since */
     bool gave_way;        /* for a better member, and nobody has taken over yet */
     unsigned char refusals, unready_steps;
     int64_t next_try_ns;
@@ -150,6 +151,15 @@ struct asking {
     size_t lost_port_count; /* elections whose work has `lost_port` */
 };
 
+/* The same over the sidecar's whole life, for habit.c. */
+struct habit {
+    int64_t series_ns;        /* for how long it has asked since its last pause */
+    int64_t total_ns;         /* the sum of all such series */
+    unsigned pauses;          /* in a row, with only bursts of asks between them */
+    int64_t longest_pause_ns; /* of those */
+    bool polls;               /* it has shown that it asks all the time when it is healthy */
+};
+
 /* Under `gavelctl exec`, a follower's command doesn't run, so it cannot listen. */
 static inline bool asking_misses_port(const struct asking *asking) {
     return asking->port_closed && asking->attached_count == 0;
@@ -181,6 +191,7 @@ struct group {
     uint64_t claims;          /* the same for those that compete in only some elections */
 
     struct asking asking;
+    struct habit habit;
     struct beat beat;
     struct history history;
     struct list orders;

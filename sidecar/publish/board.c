@@ -244,16 +244,6 @@ void board_detail(const struct board_entry *entry, const struct answer *answer, 
              both ? ": " : "", entry->problem == NULL ? "" : entry->problem);
 }
 
-const char *board_warning_text(const struct board *board, unsigned bit,
-                               char text[BOARD_WARNING_SIZE]) {
-    (void)snprintf(text, BOARD_WARNING_SIZE, "%s", warning_text(bit));
-    if (UINT32_C(1) << bit == WARNING_PORT_NEVER_OPEN) {
-        text_append(text, BOARD_WARNING_SIZE, " %u, which may be the wrong port",
-                    (unsigned)board->follow_port);
-    }
-    return text;
-}
-
 /* ---- JSON ---- */
 
 static void put_warnings(struct json_writer *json, uint32_t warnings) {

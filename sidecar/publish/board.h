@@ -44,7 +44,10 @@ struct board_entry {
     bool other_program; /* as in the store's last reply */
     /* A hash table of the names, for board_find(). Each is an index plus 1; 0: none. */
     uint16_t bucket, next_in_bucket;
-    char *problem; /* the store's last error, for people; NULL: none */
+    struct replica_counts replicas; /* as in the store's last reply */
+    unsigned slow_replies;          /* in a row */
+    unsigned slow_ms;               /* how long the last of them took */
+    char *problem;                  /* the store's last error, for people; NULL: none */
 };
 
 struct pages;
@@ -74,7 +77,12 @@ struct board {
     const struct lock_counters *locks; /* may be NULL */
     uint32_t process_warnings;         /* enum warning; shown with every election */
     uint16_t follow_port;              /* 0: off */
+    int64_t ask_pause_ns;              /* for WARNING_ASKS_RARELY */
+    const char *members_problem;       /* for WARNING_MEMBERS_UNAVAILABLE; may be NULL */
+    bool job_called;                   /* through this sidecar, at any time */
     bool leaving;                      /* this replica is leaving, in all elections */
+    /* As in struct store_type. */
+    const char *scope_option, *replicas_option, *overlap_cure;
     /* For the verdict. The four pointers may be NULL together. */
     const struct counters *counters;
     const bool *store_up;
@@ -155,12 +163,6 @@ int64_t board_unplanned_change_ms(const struct board *board, const struct board_
 
 /* For how long a step down still waits for announced work, rounded up; 0: it doesn't. */
 int64_t board_work_ms(const struct board_entry *entry, const struct answer *answer);
-
-#define BOARD_WARNING_SIZE 200
-
-/* Like warning_text(), but with the setting that the warning is about. Returns `text`. */
-const char *board_warning_text(const struct board *board, unsigned bit,
-                               char text[BOARD_WARNING_SIZE]);
 
 /* This replica's condition in the election. */
 enum condition board_condition(const struct board_entry *entry);

@@ -29,6 +29,7 @@ struct board_standing {
     enum condition condition;   /* of this replica, as if it competed; see board_condition() */
     enum holder_doubt holder_doubt;
     bool holder_not_asked; /* the holder is quiet, but a standby is asked */
+    bool apps_stopped;     /* an application used to poll, but now none asks */
     bool ends_soon;        /* this replica is about to step down for a failed application */
     bool work_not_ended;   /* our application may be crashing in each piece of announced work */
     bool counted;          /* `standbys` is known */
@@ -43,12 +44,15 @@ struct board_survey {
     struct board_member {
         const char *identity;
         enum condition condition; /* as if it competed */
+        const char *cause;        /* why it is unready, for people; may be NULL */
         enum sit_out out;
         bool silent; /* its beat has stopped, or it has only a pause */
     } members[BOARD_SURVEY_MAX];
     size_t count;
+    const char *own_cause;   /* like `cause`, for this replica */
     const char *transfer_to; /* NULL: no transfer is in progress */
     unsigned leaders;        /* that have begun within BOARD_FLAPPING_MINUTES */
+    unsigned faults;         /* how many of those changes a fault has caused */
     int64_t unplanned_ms;    /* wall-clock time of the last change that a fault caused; 0: none */
 };
 

@@ -1,12 +1,17 @@
 #include "publish/findings.h"
 
 #include "base/clock.h"
+#include "publish/warnings.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
 #define JOBS_SLACK_MS 10000 /* for the status page's next request, and for the read */
+#define SLOW_REPLIES 2      /* in a row; the first one may have had to connect */
+#define RECURRING_MINUTES 3 /* one short outage falls into two at most */
+/* These explain why replicas are unready. */
+#define WARNINGS_OF_APP (WARNING_ASKS_RARELY | WARNING_NEVER_ASKS | WARNING_PORT_NEVER_OPEN)
 
 /* What is being examined. */
 struct scope {
@@ -14,12 +19,19 @@ struct scope {
     const struct board *board;
     const struct board_entry *entry; /* NULL: the process */
     bool vacancy;                    /* what is found now explains why no leader is known */
+    enum depth depth;                /* of what is found now */
 };
 
 /* --- The list --------------------------------------------------------------------------------- */
 
 static bool precedes(const struct finding *one, const struct finding *other) {
-    return one->vacancy != other->vacancy ? one->vacancy : one->level > other->level;
+    if (one->vacancy != other->vacancy) {
+        return one->vacancy;
+    }
+    if (one->level != other->level) {
+        return one->level > other->level;
+    }
+    return one->depth > other->depth;
 }
 
 static void insert(struct findings *findings, const struct finding *finding) {
@@ -50,6 +62,7 @@ __attribute__((format(printf, 5, 6))) static void add(const struct scope *scope,
                                                       const char *format, ...) {
     struct finding finding = {.code = code,
                               .level = level,
+                              .depth = scope->depth,
                               .vacancy = scope->vacancy,
                               .entry = scope->entry,
                               .elections = scope->entry != NULL};
@@ -73,10 +86,17 @@ static bool examine_store(const struct scope *scope, const struct answer *answer
     const char *colon = problem != NULL ? ": " : "", *why = problem != NULL ? problem : "";
     bool down = scope->board->store_up != NULL && !*scope->board->store_up;
     bool current = problem != NULL || answer->state == STATE_UNKNOWN;
-    if (answer->leader) {
-        if (problem == NULL && !down) {
-            return false;
-        }
+    struct replica_counts replicas = scope->entry->replicas;
+    if (answer->leader && problem == NULL && !down) {
+        return false;
+    }
+    if (replicas.connected < replicas.required) {
+        scope->findings->doubted = !answer->leader;
+        add(scope, LEVEL_CRITICAL, "store-replicas-missing", "",
+            "no lease can be confirmed, because the store has %u of the %u replicas that %s needs; "
+            "bring one back, or remove that option",
+            replicas.connected, replicas.required, scope->board->replicas_option);
+    } else if (answer->leader) {
         add(scope, LEVEL_WARNING, "renewal-unconfirmed", "",
             "the store did not confirm the last renewal%s%s", colon, why);
     } else if (answer->reason == REASON_FOREIGN_VALUE) {
@@ -100,6 +120,37 @@ static bool examine_store(const struct scope *scope, const struct answer *answer
     return true;
 }
 
+static void examine_speed(const struct scope *scope) {
+    if (scope->entry->slow_replies >= SLOW_REPLIES) {
+        add(scope, LEVEL_WARNING, "store-slow", "",
+            "the store is slow: its last reply took %u ms; check its load and the network, or "
+            "raise --ttl",
+            scope->entry->slow_ms);
+    }
+}
+
+/* With only one replica, waiting for it would stop all work after each failover. */
+static void examine_replication(const struct scope *scope) {
+    static const char risk[] = "the store has replicas, so a failover may leave two leaders";
+    const struct board *board = scope->board;
+    struct replica_counts replicas = scope->entry->replicas;
+    if (replicas.required > 0 && replicas.connected == replicas.required) {
+        add(scope, LEVEL_NOTICE, "store-last-replica", board->store_kind,
+            "the store has no replica to spare, so with %s all work stops while one of its "
+            "servers is down",
+            board->replicas_option);
+    }
+    if ((scope->entry->view.warnings & WARNINGS_OF_REPLICATION) == 0) {
+        return;
+    }
+    if (replicas.required == 0 && replicas.connected >= 2 && board->overlap_cure != NULL) {
+        add(scope, LEVEL_NOTICE, "store-replicated", board->store_kind, "%s; to prevent that, %s",
+            risk, board->overlap_cure);
+    } else {
+        add(scope, LEVEL_NOTICE, "store-replicated", board->store_kind, "%s", risk);
+    }
+}
+
 static void examine_vacancy(const struct scope *scope, const struct answer *answer,
                             const struct board_survey *survey) {
     size_t live = 0, out = 0, paused = 0;
@@ -118,8 +169,10 @@ static void examine_vacancy(const struct scope *scope, const struct answer *answ
     } else if (answer->state == STATE_RESIGNING) {
         add(scope, LEVEL_NOTICE, "handover", "", "this replica is handing over");
     } else if (live == 0 && scope->entry->observes) {
-        add(scope, LEVEL_CRITICAL, "vacant", "", "no running replica is known. %s",
-            MEMBERS_ELSEWHERE_TEXT);
+        const char *option = scope->board->scope_option;
+        add(scope, LEVEL_CRITICAL, "vacant", "",
+            "no running replica is known. Check the election's name%s%s and --namespace. %s",
+            option != NULL ? ", " : "", option != NULL ? option : "", MEMBERS_ELSEWHERE_TEXT);
     } else if (out < live || !scope->entry->standing.counted) {
         add(scope, LEVEL_CRITICAL, "vacant", "", "no replica has taken the lease");
     } else if (paused == live) {
@@ -142,8 +195,13 @@ static void examine_holder(const struct scope *scope, const struct board_member 
         add(scope, LEVEL_WARNING, "holder-unlisted", "",
             "the holder has no member record here, so it may have stopped. %s",
             MEMBERS_ELSEWHERE_TEXT);
+    } else if (standing->apps_stopped) {
+        add(scope, LEVEL_CRITICAL, "apps-stopped", "",
+            "the applications have stopped asking who leads, so they are down or hang; read their "
+            "logs");
     } else if (holder != NULL && holder->condition == CONDITION_UNREADY) {
-        add(scope, LEVEL_WARNING, "holder-unready", "", "the leader is not ready");
+        add(scope, LEVEL_WARNING, "holder-unready", "", "the leader is not ready%s%s",
+            holder->cause != NULL ? ": " : "", holder->cause != NULL ? holder->cause : "");
     } else if (holder != NULL && holder->condition == CONDITION_LEAVING) {
         add(scope, LEVEL_WARNING, "holder-leaving", "", "the leader is leaving");
     } else if (standing->holder_not_asked) {
@@ -183,7 +241,8 @@ static void examine_past(const struct scope *scope, const struct board_survey *s
             RECENT_MINUTES, failure);
     }
     if (is_flapping(scope, survey)) {
-        add(scope, LEVEL_WARNING, "flapping", "",
+        bool faulty = survey->faults >= RECENT_FAULTS || recent_has_many_faults(recent, now_ns);
+        add(scope, faulty ? LEVEL_WARNING : LEVEL_NOTICE, "flapping", "",
             "the leader has changed %d times or more in %d minutes", RECENT_CHANGES,
             BOARD_FLAPPING_MINUTES);
     }
@@ -205,7 +264,8 @@ static void examine_member(const struct scope *scope, const struct board_member 
             passing ? "member-resting" : "member-out", name, "%s does not compete (%s)", name,
             sit_out_name(member->out));
     } else if (member->condition == CONDITION_UNREADY) {
-        add(scope, LEVEL_WARNING, "member-unready", name, "%s is not ready", name);
+        add(scope, LEVEL_WARNING, "member-unready", name, "%s is not ready%s%s", name,
+            member->cause != NULL ? ": " : "", member->cause != NULL ? member->cause : "");
     } else if (member->condition == CONDITION_LEAVING) {
         add(scope, LEVEL_NOTICE, "member-leaving", name, "%s is leaving", name);
     }
@@ -247,8 +307,8 @@ static void examine_jobs(const struct scope *scope) {
 /* The other members, and this replica. */
 static void take_survey(const struct board *board, const struct board_entry *entry,
                         struct board_survey *survey) {
-    survey->count = survey->leaders = 0;
-    survey->transfer_to = NULL;
+    survey->count = survey->leaders = survey->faults = 0;
+    survey->transfer_to = survey->own_cause = NULL;
     if (board->survey != NULL) {
         board->survey(board->context, (size_t)(entry - board->entries), survey);
     }
@@ -256,6 +316,7 @@ static void take_survey(const struct board *board, const struct board_entry *ent
         survey->members[survey->count++] =
             (struct board_member){.identity = board->identity,
                                   .condition = entry->standing.condition,
+                                  .cause = survey->own_cause,
                                   .out = entry->view.sit_out};
     }
 }
@@ -270,7 +331,8 @@ void findings_examine_election(struct findings *findings, const struct board *bo
                                const struct board_entry *entry, const struct answer *answer) {
     const char *name = findings_holder(board, entry, answer);
     const struct board_member *holder = NULL;
-    struct scope scope = {findings, board, entry, .vacancy = name[0] == '\0'};
+    struct scope scope = {findings, board, entry, .vacancy = name[0] == '\0',
+                          .depth = DEPTH_ROOT_CAUSE};
     struct board_survey survey;
     take_survey(board, entry, &survey);
     for (size_t i = survey.count; i-- > 0;) {
@@ -280,6 +342,7 @@ void findings_examine_election(struct findings *findings, const struct board *bo
     findings->doubted = false;
     findings->incomplete |= !entry->standing.counted;
     bool failing = examine_store(&scope, answer);
+    scope.depth = DEPTH_EFFECT;
     if (!scope.vacancy) {
         examine_holder(&scope, holder);
     } else if (!failing) {
@@ -297,7 +360,11 @@ void findings_examine_election(struct findings *findings, const struct board *bo
             examine_member(&scope, member);
         }
     }
+    examine_replication(&scope);
+    scope.depth = DEPTH_CAUSE;
     examine_jobs(&scope);
+    scope.depth = DEPTH_ROOT_CAUSE;
+    examine_speed(&scope);
 }
 
 /* --- The process ------------------------------------------------------------------------------ */
@@ -335,6 +402,9 @@ static void examine_locks(const struct scope *scope) {
         add(scope, LEVEL_NOTICE, "locks-closed", "",
             "the table of locks is new, so it grants nothing for up to 10 s");
     }
+    if (recent_count(board, RECENT_LOCKS_LOST, 10) > 0) {
+        add(scope, LEVEL_WARNING, "locks-lost", "", "named locks were lost in the last 10 minutes");
+    }
     if (locks->oldest_ns != 0 && clock_now().boot_ns - locks->oldest_ns > 3600 * NS_PER_S) {
         add(scope, LEVEL_WARNING, "lock-held-long", "",
             "a named lock has been held for over an hour");
@@ -342,46 +412,66 @@ static void examine_locks(const struct scope *scope) {
     scope->findings->incomplete |= board->count == 0 && !fresh;
 }
 
-static void examine_recent(const struct scope *scope) {
-    static const struct {
-        enum recent_kind kind;
-        int minutes;
-        const char *code, *text;
-    } incidents[] = {
-        {RECENT_LOCKS_LOST, 10, "locks-lost", "named locks were lost"},
-        {RECENT_LATE_RENEWALS, 10, "lease-margin-low", "a lease has nearly expired"},
-        {RECENT_STALLS, 15, "loop-stalls", "this sidecar has stalled"},
-        {RECENT_CLOCK_STEPS, 15, "clock-steps", "a clock has stepped"},
-    };
+/* A restart or switchover of the store disturbs a few renewals, and leaves nothing to do. */
+static enum level level_by_recurrence(const struct board *board, enum recent_kind kind,
+                                      int minutes) {
+    bool recurs = recent_count_minutes(board, kind, minutes) >= RECURRING_MINUTES;
+    return recurs ? LEVEL_WARNING : LEVEL_NOTICE;
+}
+
+static void examine_renewals(const struct scope *scope) {
     const struct board *board = scope->board;
     /* Half of the alert's share, because our window may be a minute longer. */
     if (10 * recent_count(board, RECENT_FAILED_RENEWALS, 5) >
         recent_count(board, RECENT_RENEWALS, 5)) {
-        add(scope, LEVEL_WARNING, "renewals-failing", "",
+        add(scope, level_by_recurrence(board, RECENT_FAILED_RENEWALS, 5), "renewals-failing", "",
             "over a tenth of the renewals have failed in the last 5 minutes");
     }
-    for (size_t i = 0; i < sizeof incidents / sizeof incidents[0]; i++) {
-        if (recent_count(board, incidents[i].kind, incidents[i].minutes) > 0) {
-            add(scope, LEVEL_WARNING, incidents[i].code, "", "%s in the last %d minutes",
-                incidents[i].text, incidents[i].minutes);
-        }
+    if (recent_count(board, RECENT_LATE_RENEWALS, 10) > 0) {
+        add(scope, level_by_recurrence(board, RECENT_LATE_RENEWALS, 10), "lease-margin-low", "",
+            "a lease has nearly expired in the last 10 minutes");
+    }
+}
+
+static void examine_host(const struct scope *scope) {
+    const struct board *board = scope->board;
+    if (recent_count(board, RECENT_STALLS, 15) > 0) {
+        add(scope, LEVEL_WARNING, "loop-stalls", "",
+            "this sidecar has stalled in the last 15 minutes");
+    }
+    if (recent_count(board, RECENT_CLOCK_STEPS, 15) > 0) {
+        add(scope, LEVEL_WARNING, "clock-steps", "", "a clock has stepped in the last 15 minutes");
     }
     if (recent_loop_lags(&board->recent)) {
         add(scope, LEVEL_WARNING, "loop-lag", "", "this sidecar gets too little CPU time");
     }
 }
 
-void findings_examine_process(struct findings *findings, const struct board *board,
-                              uint32_t warnings) {
-    const struct scope scope = {.findings = findings, .board = board};
-    examine_nodes(&scope);
-    examine_locks(&scope);
-    examine_recent(&scope);
+static void examine_warnings(const struct scope *scope, uint32_t warnings) {
     for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
-        if (((warnings | board->process_warnings) >> bit & 1U) != 0) {
-            char text[BOARD_WARNING_SIZE];
-            add(&scope, LEVEL_WARNING, "warning", warning_name(bit), "%s (%s)",
-                board_warning_text(board, bit, text), warning_name(bit));
+        if (((warnings & ~(uint32_t)WARNINGS_HARMLESS) >> bit & 1U) != 0) {
+            char text[WARNING_TEXT_SIZE];
+            add(scope, LEVEL_WARNING, "warning", warning_name(bit), "%s (%s)",
+                warning_explain(scope->board, bit, text), warning_name(bit));
         }
     }
+    if ((warnings & WARNING_EVICTION_POLICY) != 0 && (warnings & WARNING_EVICTION_ALLKEYS) == 0) {
+        add(scope, LEVEL_NOTICE, "eviction-policy", "",
+            "Redis may evict the lease when it is full, which only interrupts the work");
+    }
+}
+
+void findings_examine_process(struct findings *findings, const struct board *board,
+                              uint32_t warnings) {
+    struct scope scope = {.findings = findings, .board = board, .depth = DEPTH_ROOT_CAUSE};
+    warnings |= board->process_warnings;
+    examine_warnings(&scope, warnings & WARNING_MEMBERS_UNAVAILABLE);
+    scope.depth = DEPTH_CAUSE;
+    examine_nodes(&scope);
+    examine_locks(&scope);
+    examine_warnings(&scope, warnings & WARNINGS_OF_APP);
+    scope.depth = DEPTH_EFFECT;
+    examine_renewals(&scope);
+    examine_host(&scope);
+    examine_warnings(&scope, warnings & ~(uint32_t)(WARNING_MEMBERS_UNAVAILABLE | WARNINGS_OF_APP));
 }

@@ -13,9 +13,13 @@
 /* The worst last. The names are a stable interface. */
 enum level { LEVEL_OK, LEVEL_NOTICE, LEVEL_WARNING, LEVEL_CRITICAL };
 
+/* Among findings of one level, a cause is listed before its effects. */
+enum depth { DEPTH_EFFECT, DEPTH_CAUSE, DEPTH_ROOT_CAUSE };
+
 struct finding {
     const char *code; /* a stable interface */
     enum level level;
+    enum depth depth;
     bool vacancy;                       /* it explains why no leader is known */
     char subject[FINDING_SUBJECT_SIZE]; /* a member, a job or a warning; may be empty */
     char text[FINDING_TEXT_SIZE];       /* a clause, for people */
@@ -25,7 +29,7 @@ struct finding {
 
 /* Zeroed at first. */
 struct findings {
-    struct finding all[FINDINGS_MAX]; /* vacancies first, then by level */
+    struct finding all[FINDINGS_MAX]; /* vacancies first, then by level and depth */
     size_t count;
     bool more;       /* less important ones did not fit */
     bool incomplete; /* members or jobs have not been read lately */

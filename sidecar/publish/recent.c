@@ -38,11 +38,22 @@ void recent_sample(struct board *board, int64_t now_ns) {
 }
 
 uint64_t recent_count(const struct board *board, enum recent_kind kind, int minutes) {
-    assert(minutes > 0 && minutes <= RECENT_MINUTES);
+    assert(minutes >= 0 && minutes <= RECENT_MINUTES);
     const struct recent *recent = &board->recent;
     uint64_t before = recent->starts[(recent->minute + RING - minutes) % RING].of[kind];
     uint64_t total = read_totals(board).of[kind];
     return total > before ? total - before : 0;
+}
+
+int recent_count_minutes(const struct board *board, enum recent_kind kind, int minutes) {
+    int found = 0;
+    uint64_t later = 0;
+    for (int back = 0; back <= minutes; back++) {
+        uint64_t count = recent_count(board, kind, back);
+        found += count > later;
+        later = count;
+    }
+    return found;
 }
 
 bool recent_loop_lags(const struct recent *recent) {
@@ -58,6 +69,11 @@ static uint32_t seconds_of(int64_t ns) {
 
 static bool is_within(uint32_t at_s, uint32_t minutes, int64_t now_ns) {
     return at_s != 0 && seconds_of(now_ns) - at_s <= 60 * minutes;
+}
+
+static void push_time(uint32_t *times_s, size_t count, int64_t now_ns) {
+    memmove(times_s + 1, times_s, (count - 1) * sizeof *times_s);
+    times_s[0] = seconds_of(now_ns);
 }
 
 /* 0: none is known. */
@@ -88,9 +104,7 @@ void recent_observe(struct recent *recent, struct recent_election *election,
                     const struct view *before, const struct view *after, struct instant now) {
     uint64_t leader = leader_of(after);
     if (leader != 0 && election->leader != 0 && leader != election->leader) {
-        memmove(election->changes_s + 1, election->changes_s,
-                (RECENT_CHANGES - 1) * sizeof *election->changes_s);
-        election->changes_s[0] = seconds_of(now.boot_ns);
+        push_time(election->changes_s, RECENT_CHANGES, now.boot_ns);
     }
     election->leader = leader != 0 ? leader : election->leader;
     if (after->state != before->state &&
@@ -113,10 +127,18 @@ void recent_app_failed(struct recent_election *election, const char *failure, st
 
 void recent_unplanned_change(struct recent_election *election, struct instant now) {
     election->unplanned_ms = now.real_ns / NS_PER_MS;
+    if (election->fault_leader != election->leader) { /* one fault may be reported twice */
+        election->fault_leader = election->leader;
+        push_time(election->faults_s, RECENT_FAULTS, now.boot_ns);
+    }
 }
 
 bool recent_is_flapping(const struct recent_election *election, int64_t now_ns) {
     return is_within(election->changes_s[RECENT_CHANGES - 1], BOARD_FLAPPING_MINUTES, now_ns);
+}
+
+bool recent_has_many_faults(const struct recent_election *election, int64_t now_ns) {
+    return is_within(election->faults_s[RECENT_FAULTS - 1], BOARD_FLAPPING_MINUTES, now_ns);
 }
 
 const char *recent_app_failure(const struct recent_election *election, int64_t now_ns) {

@@ -9,6 +9,9 @@
 
 #define RECENT_MINUTES 15
 #define RECENT_CHANGES 5 /* of leader, within BOARD_FLAPPING_MINUTES, are too many */
+#define RECENT_FAULTS                                                                              \
+    3 /* among those are more than a restart or switchover of the store causes                     \
+       */
 
 enum recent_kind {
     RECENT_STALLS,
@@ -38,6 +41,8 @@ struct recent {
 struct recent_election {
     uint64_t leader;                    /* our token, or a hash of another holder; 0: none yet */
     uint32_t changes_s[RECENT_CHANGES]; /* when that changed, the newest first; 0: never */
+    uint32_t faults_s[RECENT_FAULTS];   /* the same for the changes that a fault has caused */
+    uint64_t fault_leader;              /* `leader` at the last of them */
     uint32_t failure_s;
     const char *failure; /* how the application last cost us the lock; NULL: it never has */
     /* Wall-clock time at which a fault last ended our leadership or gave us the lock; 0: never. */
@@ -50,6 +55,8 @@ struct board;
 void recent_sample(struct board *board, int64_t now_ns);
 /* How often it has happened in the last `minutes`, and up to one more. */
 uint64_t recent_count(const struct board *board, enum recent_kind kind, int minutes);
+/* In how many different minutes of that time it has happened. */
+int recent_count_minutes(const struct board *board, enum recent_kind kind, int minutes);
 /* Whether the loop has been late for several heartbeats. */
 bool recent_loop_lags(const struct recent *recent);
 
@@ -62,6 +69,7 @@ void recent_app_failed(struct recent_election *election, const char *failure, st
 void recent_unplanned_change(struct recent_election *election, struct instant now);
 
 bool recent_is_flapping(const struct recent_election *election, int64_t now_ns);
+bool recent_has_many_faults(const struct recent_election *election, int64_t now_ns);
 /* NULL: there was none within RECENT_MINUTES. */
 const char *recent_app_failure(const struct recent_election *election, int64_t now_ns);
 

@@ -228,5 +228,6 @@ def test_synchronous_mode_needs_a_confirming_standby(start, pair, mode):
     other = start("pod-c", "--ttl", "1s", store=primary.url)
     other.wait_leader(60)
     pod.wait_state("follower", 30)
-    wait_status(pod, warning="store-replicated-async", failover_safety=None)
+    wait_status(other, warning="store-replicated-async", failover_safety="asynchronous")
+    assert (pod.status()["warnings"], pod.status()["failover_safety"]) == ([], None)
     assert other.check().token > token

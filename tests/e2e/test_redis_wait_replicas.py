@@ -117,7 +117,8 @@ def test_one_of_three_replicas_is_not_a_majority(redis, replica, link, folder, c
     quick = ("--ttl", "1s", "--mode", "efficiency", "--redis-wait-replicas")
     a = start("pod-a", *quick, "1")
     a.wait_leader(5)
-    assert a.status()["warnings"] == ["overlap-possible"]
+    assert a.status()["warnings"] == ["overlap-possible", "wait-replicas-minority"]
+    assert "set --redis-wait-replicas to half" in a.ask("overview")
     a.stop()
     b = start("pod-b", *quick, "2")
     b.wait_leader(5)

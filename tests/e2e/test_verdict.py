@@ -93,6 +93,14 @@ def not_asked(scene: Scene) -> Sidecar:
     return pod
 
 
+def poller_died(scene: Scene) -> Sidecar:
+    pod = scene.leader("--ask-timeout", "2s", ttl="1s")
+    with pod.connection() as watch:  # unlike single requests, it can't pause on a busy host
+        watch.sendall(b"watch\n")
+        time.sleep(8)
+    return pod
+
+
 def pending(scene: Scene) -> Sidecar:
     return scene.start("pod-a", "--wait", "10m")
 

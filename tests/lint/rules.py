@@ -53,7 +53,7 @@ USES = {
     "sidecar/jobs/dialogue": {"jobs", "publish/dialogue.h", "base"},
     "sidecar/members": {"members", "store/store.h", "store/records.h", "store/cache.h", "publish/board_members.h",
                         "base", "election"},
-    "sidecar/members/members": {"members", "publish/board.h", "base"},
+    "sidecar/members/members": {"members", "publish/board.h", "publish/warnings.h", "base"},
     "sidecar/members/dialogue": {"members", "publish/dialogue.h", "publish/socket.h", "config/names.h", "base"},
     "sidecar/locks": {"locks", "store/store.h", "store/lock_step.h", "store/lock_table.h", "base", "election"},
     "sidecar/locks/dialogue": {"locks", "publish/dialogue.h", "base"},

@@ -41,6 +41,7 @@ struct pg_session {
     struct instant sent;            /* not after it was sent */
     bool in_transaction;            /* --pg-lock transaction: a transaction is open */
     bool has_standbys;              /* replication is active */
+    struct replica_counts replicas; /* as last read */
     enum { POLL_UNPREPARED, POLL_READY, POLL_REFUSED } poll;
     char statement[32]; /* the name of the prepared poll */
 };
@@ -79,12 +80,13 @@ static void set_failover_safety(const struct pg_store *store, const struct pg_se
         reply->safety = FAILOVER_SYNCHRONOUS;
         return;
     }
+    if (store->params.options->synchronous) {
+        return; /* we would not lead without that confirmation */
+    }
     if (session->has_standbys) {
         reply->warnings = WARNING_STORE_REPLICATED_ASYNC | WARNING_OVERLAP_POSSIBLE;
     }
-    if (!store->params.options->synchronous) {
-        reply->safety = session->has_standbys ? FAILOVER_ASYNCHRONOUS : FAILOVER_NONE;
-    }
+    reply->safety = session->has_standbys ? FAILOVER_ASYNCHRONOUS : FAILOVER_NONE;
 }
 
 static void finish(struct pg_op *op, struct store_event *event) {
@@ -495,7 +497,13 @@ static const char *check_session(struct pg_session *session, const PGresult *fac
     if (strcmp(identity, session->peer.identity) != 0) {
         return "the server was promoted or replaced";
     }
-    session->has_standbys = strcmp(pg_value(fact, 0, "standbys"), "0") != 0;
+    const char *standbys = pg_value(fact, 0, "standbys");
+    session->has_standbys = strcmp(standbys, "0") != 0;
+    session->replicas = (struct replica_counts){.connected = 0};
+    if (strcmp(standbys, "-") != 0) {
+        session->replicas.connected = (unsigned)strtoul(standbys, NULL, 10);
+        session->replicas.required = session->store->params.options->synchronous ? 1 : 0;
+    }
     session->store->had_standbys |= session->has_standbys;
     return NULL;
 }
@@ -773,6 +781,9 @@ static void postgres_start(struct store *base, struct store_call *call) {
 static void postgres_report(struct store_call *call, struct store_event *event) {
     struct pg_store *store = postgres_store(call->store);
     size_t election = call->request.election;
+    if (call->kind == CALL_LEASE && session_for(store, election)->connection.up) {
+        event->replicas = session_for(store, election)->replicas;
+    }
     if (event->reply.outcome != OUTCOME_UNSURE || event->reply.reason != REASON_STORE_REFUSED) {
         store_status_reply(store->base.setup.status, store_call_about(call), event);
     } else if (call->kind == CALL_LEASE) {
@@ -958,5 +969,8 @@ const struct store_type postgres_store_type = {
     .parse = pg_url_parse,
     .open = postgres_open,
     .identity_cure = "grant the role EXECUTE on pg_postmaster_start_time()",
+    .scope_option = "--pg-schema",
+    .replicas_option = "--pg-synchronous",
+    .overlap_cure = "make the replication synchronous, and then set --pg-synchronous",
     .ops = &ops,
 };

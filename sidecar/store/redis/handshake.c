@@ -404,6 +404,9 @@ static void check_memory(struct redis_handshake *handshake, const redisReply *re
         find_line(reply, "\nmaxmemory_policy:", policy, sizeof policy) &&
         strcmp(policy, "noeviction") != 0) {
         handshake->warnings |= WARNING_EVICTION_POLICY;
+        if (strncmp(policy, "allkeys-", strlen("allkeys-")) == 0) {
+            handshake->warnings |= WARNING_EVICTION_ALLKEYS;
+        }
     }
 }
 

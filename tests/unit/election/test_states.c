@@ -57,12 +57,13 @@ static void warning_names_are_stable(void **state) {
         "listener-exposed",     "key-without-expiry",   "overlap-possible",
         "identity-placeholder", "members-unavailable",  "address-not-unique",
         "table-exposed",        "tls-unverified",       "follow-port-failed",
-        "label-failed",         "port-never-open"};
+        "label-failed",         "port-never-open",      "wait-replicas-minority",
+        "eviction-allkeys",     "asks-rarely",          "never-asks"};
     for (unsigned i = 0; i < WARNING_COUNT; i++) {
         assert_string_equal(warning_name(i), names[i]);
     }
     assert_string_equal(warning_name(WARNING_COUNT), "");
-    assert_int_equal(WARNING_PORT_NEVER_OPEN, 1 << (WARNING_COUNT - 1));
+    assert_int_equal(WARNING_NEVER_ASKS, 1 << (WARNING_COUNT - 1));
 }
 
 static void safety_names_are_stable(void **state) {

@@ -9,6 +9,7 @@
 #include "board_kit.h"
 #include "publish/findings.h"
 #include "publish/verdict.h"
+#include "publish/warnings.h"
 
 #include <jansson.h>
 
@@ -103,6 +104,9 @@ static void test_other_members(void **state) {
         {{.identity = "pod-b", .condition = CONDITION_UNREADY},
          "warning holder-unready",
          "pod-b leads billing, but the leader is not ready."},
+        {{.identity = "pod-b", .condition = CONDITION_UNREADY, .cause = "why"},
+         "warning holder-unready",
+         "pod-b leads billing, but the leader is not ready: why."},
         {{.identity = "pod-b", .silent = true},
          "critical holder-silent",
          "pod-b holds the lease of billing, but the holder shows no sign of life."},
@@ -129,6 +133,9 @@ static void test_other_members(void **state) {
     expect(&fixture->board, fixture->entries, "notice transfer",
            "pod-b leads billing, and a transfer to c is in progress.");
     others.unplanned_ms = (clock_now().real_ns - 14 * MINUTE_NS) / NS_PER_MS;
+    expect(&fixture->board, fixture->entries, "notice transfer flapping",
+           "pod-b leads billing, and a transfer to c is in progress.");
+    others.faults = RECENT_FAULTS;
     expect(&fixture->board, fixture->entries, "warning flapping transfer",
            "pod-b leads billing, but the leader has changed 5 times or more in 15 minutes.");
     others = (struct board_survey){.count = 0};
@@ -158,6 +165,90 @@ static void test_the_store(void **state) {
         &fixture->board, entry, "critical foreign-value",
         "This sidecar can't tell who leads billing: another program is using the election's key.");
     board_set_problem(entry, "");
+}
+
+static void test_the_replicas_of_the_store(void **state) {
+    static const struct {
+        struct replica_counts replicas;
+        uint32_t warnings;
+        const char *codes, *sentence;
+    } cases[] = {
+        {{1, 0},
+         WARNINGS_OF_REPLICATION,
+         "notice store-replicated",
+         "pod-b leads billing, and the store has replicas, so a failover may leave two leaders."},
+        {{2, 0},
+         WARNINGS_OF_REPLICATION,
+         "notice store-replicated",
+         "pod-b leads billing, and the store has replicas, so a failover may leave two leaders; to "
+         "prevent that, set --wait."},
+        {{2, 1}, 0, "ok", "pod-b leads billing with 1 standby, and all is well."},
+        {{1, 1},
+         0,
+         "notice store-last-replica",
+         "pod-b leads billing, and the store has no replica to spare, so with --wait all work "
+         "stops while one of its servers is down."},
+        {{0, 1},
+         0,
+         "critical store-replicas-missing",
+         "pod-b holds the lease of billing, but no lease can be confirmed, because the store has 0 "
+         "of the 1 replicas that --wait needs; bring one back, or remove that option."},
+        {{0, 0},
+         WARNING_EVICTION_POLICY,
+         "notice eviction-policy",
+         "pod-b leads billing, and Redis may evict the lease when it is full, which only "
+         "interrupts the work."},
+    };
+    struct board_fixture *fixture = *state;
+    fixture->board.replicas_option = "--wait";
+    fixture->board.overlap_cure = "set --wait";
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        fixture->entries[0].replicas = cases[i].replicas;
+        fixture->entries[0].view.warnings = cases[i].warnings;
+        expect(&fixture->board, fixture->entries, cases[i].codes, cases[i].sentence);
+    }
+}
+
+static void test_causes_come_before_their_effects(void **state) {
+    struct board_fixture *fixture = *state;
+    fixture->entries[0].standing.standbys = 0;
+    fixture->board.process_warnings = WARNING_EVEN_NODES | WARNING_ASKS_RARELY;
+    fixture->board.ask_pause_ns = 1440 * MINUTE_NS; /* no timeout is long enough */
+    expect(&fixture->board, fixture->entries, "warning warning no-standby warning",
+           "pod-b leads billing, but the application asks too rarely for --ask-timeout, so a dead "
+           "leader would not be replaced: it pauses for up to 86400 s. Unless it keeps crashing, "
+           "run its task as a job and remove the option (asks-rarely).");
+    fixture->board.process_warnings |= WARNING_MEMBERS_UNAVAILABLE;
+    fixture->board.members_problem = "OOM";
+    expect(&fixture->board, fixture->entries, "warning warning warning no-standby warning",
+           "pod-b leads billing, but requests for the members' records fail: OOM "
+           "(members-unavailable).");
+}
+
+static void test_only_recurring_trouble_is_a_warning(void **state) {
+    struct board *board = &((struct board_fixture *)*state)->board;
+    struct counters counters = {.loop_stalls = 0};
+    uint64_t store_steps = 0;
+    board->counters = &counters;
+    board->store_clock_steps = &store_steps;
+    for (int64_t minute = 1; minute <= 3; minute++) {
+        counters.store_requests[OP_RENEW][RESULT_UNSURE] += 10;
+        board->recent.late_renewals++;
+        recent_sample(board, minute * MINUTE_NS);
+        json_t *verdict = verdict_of(board, NULL);
+        assert_int_equal(json_array_size(json_object_get(verdict, "findings")), 2);
+        assert_string_equal(json_string_value(json_object_get(verdict, "level")),
+                            minute < 3 ? "notice" : "warning");
+        json_decref(verdict);
+    }
+
+    struct recent_election election = {.leader = 0};
+    for (election.leader = 1; election.leader <= RECENT_FAULTS; election.leader++) {
+        assert_false(recent_has_many_faults(&election, MINUTE_NS));
+        recent_app_failed(&election, "app-gone", (struct instant){.boot_ns = MINUTE_NS});
+        recent_unplanned_change(&election, (struct instant){.boot_ns = MINUTE_NS});
+    }
+    assert_true(recent_has_many_faults(&election, MINUTE_NS));
 }
 
 static void test_several_elections(void **state) {
@@ -292,6 +383,9 @@ int main(void) {
         TEST(test_other_members),
         TEST(test_jobs_that_were_not_read_lately),
         TEST(test_the_store),
+        TEST(test_the_replicas_of_the_store),
+        TEST(test_causes_come_before_their_effects),
+        TEST(test_only_recurring_trouble_is_a_warning),
         TEST(test_several_elections),
         TEST(test_many_findings_leave_room_for_a_worse_one),
         TEST(test_jobs_that_run_too_often),

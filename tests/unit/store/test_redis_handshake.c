@@ -120,7 +120,9 @@ static void eviction_policy_causes_a_warning(void **state) {
         uint32_t warnings;
     } cases[] = {
         {"# Memory\r\nmaxmemory:0\r\nmaxmemory_policy:allkeys-lru\r\n", 0},
-        {"# Memory\r\nmaxmemory:100\r\nmaxmemory_policy:allkeys-lru\r\n", WARNING_EVICTION_POLICY},
+        {"# Memory\r\nmaxmemory:100\r\nmaxmemory_policy:volatile-lru\r\n", WARNING_EVICTION_POLICY},
+        {"# Memory\r\nmaxmemory:100\r\nmaxmemory_policy:allkeys-lru\r\n",
+         WARNING_EVICTION_POLICY | WARNING_EVICTION_ALLKEYS},
         {"# Memory\r\nmaxmemory:100\r\nmaxmemory_policy:noeviction\r\n", 0},
         {"# Memory\r\nmaxmemory:100\r\n", 0},
         {"maxmemory_policy:allkeys-lru\r\n", 0},

@@ -594,9 +594,9 @@ static void replicas_cause_warnings(void **state) {
         {0, 0, 2, both},
         {0, 1, 0, WARNING_OVERLAP_POSSIBLE}, /* it may have been promoted since */
         {1, 0, 0, 0},
-        {1, 0, 1, 0},                        /* two of two */
-        {1, 0, 2, 0},                        /* two of three */
-        {1, 0, 3, WARNING_OVERLAP_POSSIBLE}, /* two of four */
+        {1, 0, 1, 0},                                                         /* two of two */
+        {1, 0, 2, 0},                                                         /* two of three */
+        {1, 0, 3, WARNING_OVERLAP_POSSIBLE | WARNING_WAIT_REPLICAS_MINORITY}, /* two of four */
         {1, 3, 1, WARNING_OVERLAP_POSSIBLE},
         {2, 0, 3, 0},
         {2, 4, 2, 0}, /* three of five */

@@ -298,7 +298,7 @@ static void demotion_is_detected(void **state) {
 static void eviction_policy_causes_a_warning(void **state) {
     struct fixture *fixture = *state;
     redis_server_run(fixture->server, "CONFIG SET maxmemory 1gb");
-    redis_server_run(fixture->server, "CONFIG SET maxmemory-policy allkeys-lru");
+    redis_server_run(fixture->server, "CONFIG SET maxmemory-policy volatile-lru");
     rig_open(&fixture->rig);
     assert_int_equal(acquire(&fixture->rig, OUTCOME_YES)->reply.warnings, WARNING_EVICTION_POLICY);
     rig_close(&fixture->rig);

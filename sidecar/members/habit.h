@@ -1,0 +1,23 @@
+#ifndef GAVEL_MEMBERS_HABIT_H
+#define GAVEL_MEMBERS_HABIT_H
+
+#include "members/state.h"
+
+/*
+ * How the application uses its sidecar: it polls, asks only when a task is due, or doesn't ask at
+ * all. That tells people what its silence means. It must never decide who leads, because an
+ * application in a crash loop looks like one that asks rarely.
+ */
+
+/* Call it for each ask, before `asking.last_ns` is updated. `bridged`: announced work or an open
+ * connection covers the time since the last one. */
+void habit_note_ask(struct group *group, bool bridged);
+
+/* The longest pause of an application that asks too rarely for --ask-timeout, or else 0. */
+int64_t habit_rare_pause_ns(const struct group *group);
+/* Whether --ask-timeout has passed, and the application has at most made one burst of asks. */
+bool habit_never_asks(const struct group *group);
+/* Whether an application that used to poll has stopped, and no member's application asks. */
+bool habit_apps_have_stopped(const struct group *group, const struct candidacy *candidacy);
+
+#endif

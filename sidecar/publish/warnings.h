@@ -1,0 +1,17 @@
+#ifndef GAVEL_PUBLISH_WARNINGS_H
+#define GAVEL_PUBLISH_WARNINGS_H
+
+#include "publish/board.h"
+
+/* What the status and the log say about each code of enum warning. */
+
+#define WARNING_TEXT_SIZE 448
+
+#define WARNINGS_OF_REPLICATION (WARNING_STORE_REPLICATED_ASYNC | WARNING_OVERLAP_POSSIBLE)
+/* These describe healthy stores too, so they are only notices. GavelWarning leaves them out. */
+#define WARNINGS_HARMLESS (WARNINGS_OF_REPLICATION | WARNING_EVICTION_POLICY)
+
+/* Says what is wrong, and what ends the warning. Returns `text`. */
+const char *warning_explain(const struct board *board, unsigned bit, char text[WARNING_TEXT_SIZE]);
+
+#endif
