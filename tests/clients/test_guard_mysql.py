@@ -123,7 +123,7 @@ def test_names_are_compared_exactly(connect: Connect) -> None:
         execute(connect(), "BEGIN", "CALL gavel_guard(_latin1 x'e9', 1)")
 
 
-@pytest.mark.parametrize("version", ["0.6.0", "this"])
+@pytest.mark.parametrize("version", ["0.6.0", "0.7.0", "this"])
 def test_installing_again_keeps_tokens_and_rights(server: Mysql, connect: Connect, version: str) -> None:
     before = GUARD if version == "this" else released_guard("mysql.sql", version)
     install(server, before)

@@ -55,8 +55,9 @@ def test_accepted_tokens(folder: str) -> None:
 
 
 @pytest.mark.parametrize("around", ["{}", "BEGIN; {} COMMIT;"], ids=["alone", "in a migration"])
-def test_the_file_replaces_the_released_trigger(folder: str, around: str) -> None:
-    released = released_guard("sqlite.sql", "0.6.0")
+@pytest.mark.parametrize("version", ["0.6.0", "0.7.0"])
+def test_the_file_replaces_the_released_trigger(folder: str, around: str, version: str) -> None:
+    released = released_guard("sqlite.sql", version)
     with contextlib.closing(sqlite3.connect(f"{folder}/app.db", isolation_level=None)) as connection:
         connection.executescript(released + CALL.format(TOKEN))
         connection.executescript(around.format(read_guard("sqlite.sql")))

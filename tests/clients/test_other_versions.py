@@ -16,7 +16,7 @@ from clients.languages import BUILT, JAVA, LANGUAGES, Program, build, build_go, 
 from e2e.crew import PATIENCE_S, Crew
 from e2e.mixed_members import wait_member
 from e2e.replicas import Closing
-from kit.builds import NEW, OLD, V0_2, Build, require
+from kit.builds import NEW, OLD, V0_2, V0_6, Build, require
 from kit.clock import S, boottime_ns, wait_until
 from kit.daemon import Daemon
 from kit.locker import Locker
@@ -27,13 +27,14 @@ C_FILES = ("gavel.c", "gavel_lock.c", "page.c", "page_read.c", "protocol.c")
 LOCK_LEASE_S = 2
 CURRENT = {"old-clients": (OLD, NEW), "old-sidecar": (NEW, OLD)}
 ALL = {**CURRENT, "clients-of-0.2.0": (V0_2, NEW), "sidecar-of-0.2.0": (NEW, V0_2)}
+WITHOUT_EXTEND = {"clients-of-0.6.0": (V0_6, NEW), "sidecar-of-0.6.0": (NEW, V0_6)}
 
 
 @functools.cache
 def build_for(version: Build) -> str:
     """Compiles the test programs, and returns their folder."""
     clients, programs = f"{version.source}/sidecar/clients", f"{version.source}/tests/clients/programs"
-    folder = f"{BUILT}/versions/{'new' if version is NEW else 'old'}"
+    folder = f"{BUILT}/versions/{'new' if version is NEW else version.version}"
     os.makedirs(folder, exist_ok=True)
 
     def compile_c() -> None:
@@ -102,7 +103,7 @@ class Pairing:
 
 @pytest.fixture
 def pairing(case: str, folder: str, closing: Closing) -> Pairing:
-    return Pairing(*ALL[case], folder, closing)
+    return Pairing(*(ALL | WITHOUT_EXTEND)[case], folder, closing)
 
 
 def wait_answer(program: Program, verb: str, *words: str) -> None:
@@ -163,7 +164,7 @@ def test_elections_and_jobs(pairing: Pairing) -> None:
         assert program.ask("is_leader") == "false"
 
 
-@pytest.mark.parametrize("case", CURRENT)
+@pytest.mark.parametrize("case", CURRENT | WITHOUT_EXTEND)
 def test_no_client_leads_during_a_long_handover(pairing: Pairing, closing: Closing) -> None:
     """The sidecar renews the lease several times between `revoke` and `done`."""
     languages = [language for language in pairing.commands("program") if language != "sh"]

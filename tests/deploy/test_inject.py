@@ -133,14 +133,17 @@ def test_an_upgrade_of_the_policy_changes_only_the_image(tmp_path: Path) -> None
                 spec["initContainers"][0]["env"].sort(key=lambda variable: variable["name"])  # the order is random
             return specs
 
-        def has_the_new_rules() -> bool:
-            for_windows = try_pod(server, pod(LEASE, nodeSelector={"kubernetes.io/os": "windows"}))
-            return "message" in for_windows and server.sidecar(LEASE, resources={"limits": SIZE})["resources"] == {}
+        def count_old_policies() -> int:
+            refusal = try_pod(server, pod({"gavel/election": "billing"}))["message"]
+            return sum("previous-" in text for text in (refusal, server.sidecar(LEASE)["image"]))
 
-        install_policy(server, Path(OLD.source, POLICY).read_text())
+        # The versions may not differ at all, so mark the old image and messages.
+        old = Path(OLD.source, POLICY).read_text()
+        install_policy(server, old.replace("'gavel:", "'gavel:previous-").replace(" message: ", " message: previous-"))
+        assert count_old_policies() == 2
         before = admitted()
         install_policy(server)
-        wait_until(has_the_new_rules, 60, "both new policies are in effect", poll=0.3)
+        wait_until(lambda: count_old_policies() == 0, 60, "both new policies are in effect", poll=0.3)
         assert admitted() == before
 
 

@@ -40,6 +40,7 @@ class Build:
 
 NEW = Build(BIN)
 OLD = Build(os.path.abspath(os.environ.get("GAVEL_OLD_BIN") or f"{ROOT}/build/old"))
+V0_6 = Build(f"{ROOT}/build/0.6.0")  # the last version without the socket's line `extend`
 V0_3 = Build(f"{ROOT}/build/0.3.0")  # only for formats that later versions have extended
 V0_2 = Build(f"{ROOT}/build/0.2.0")  # the last version without members and locks
 
