@@ -151,14 +151,20 @@ static void examine_replication(const struct scope *scope) {
     }
 }
 
+static bool lacks_app(const struct board_member *member) {
+    return member->out == SIT_OUT_NO_APP || member->out == SIT_OUT_APP_HUNG ||
+           member->out == SIT_OUT_APP_UNHEALTHY;
+}
+
 static void examine_vacancy(const struct scope *scope, const struct answer *answer,
                             const struct board_survey *survey) {
-    size_t live = 0, out = 0, paused = 0;
+    size_t live = 0, out = 0, paused = 0, without_app = 0;
     for (size_t i = 0; i < survey->count; i++) {
         const struct board_member *member = &survey->members[i];
         live += !member->silent;
         out += !member->silent && member->out != SIT_OUT_NONE;
         paused += !member->silent && member->out == SIT_OUT_PAUSED;
+        without_app += !member->silent && lacks_app(member);
     }
     if (answer->state == STATE_PENDING) {
         add(scope, LEVEL_NOTICE, "pending", "",
@@ -177,8 +183,25 @@ static void examine_vacancy(const struct scope *scope, const struct answer *answ
         add(scope, LEVEL_CRITICAL, "vacant", "", "no replica has taken the lease");
     } else if (paused == live) {
         add(scope, LEVEL_CRITICAL, "all-paused", "", "every member is paused");
+    } else if (without_app == live) {
+        add(scope, LEVEL_CRITICAL, "all-out", "",
+            "no member competes, because none has a working application");
     } else {
         add(scope, LEVEL_CRITICAL, "all-out", "", "no member competes");
+    }
+}
+
+static void report_stopped_apps(const struct scope *scope) {
+    const struct board *board = scope->board;
+    if ((board->process_warnings & WARNING_MEMBERS_UNAVAILABLE) != 0) {
+        add(scope, LEVEL_CRITICAL, "apps-stopped", "",
+            "the leader's application has stopped asking, and no handover is possible while "
+            "requests for the members' records fail: %s",
+            board->members_problem);
+    } else {
+        add(scope, LEVEL_CRITICAL, "apps-stopped", "",
+            "the applications have stopped asking who leads, so they are down or hang; read their "
+            "logs");
     }
 }
 
@@ -196,9 +219,7 @@ static void examine_holder(const struct scope *scope, const struct board_member 
             "the holder has no member record here, so it may have stopped. %s",
             MEMBERS_ELSEWHERE_TEXT);
     } else if (standing->apps_stopped) {
-        add(scope, LEVEL_CRITICAL, "apps-stopped", "",
-            "the applications have stopped asking who leads, so they are down or hang; read their "
-            "logs");
+        report_stopped_apps(scope);
     } else if (holder != NULL && holder->condition == CONDITION_UNREADY) {
         add(scope, LEVEL_WARNING, "holder-unready", "", "the leader is not ready%s%s",
             holder->cause != NULL ? ": " : "", holder->cause != NULL ? holder->cause : "");

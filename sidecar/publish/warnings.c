@@ -4,6 +4,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <string.h>
 
 #define ASK_TIMEOUT_MAX_S INT64_C(86400)
 
@@ -51,6 +52,10 @@ const char *warning_explain(const struct board *board, unsigned bit, char text[W
         explain_rare_asks(board, text);
     } else if (warning == WARNING_MEMBERS_UNAVAILABLE && board->members_problem != NULL) {
         text_append(text, WARNING_TEXT_SIZE, ": %s", board->members_problem);
+        char *last = text + strlen(text) - 1;
+        if (*last == '.') { /* the sentence goes on after the store's error */
+            *last = '\0';
+        }
     } else if (warning == WARNING_WAIT_REPLICAS_MINORITY) {
         text_append(text, WARNING_TEXT_SIZE, "; %s", board->overlap_cure);
     }

@@ -219,10 +219,29 @@ static void test_causes_come_before_their_effects(void **state) {
            "leader would not be replaced: it pauses for up to 86400 s. Unless it keeps crashing, "
            "run its task as a job and remove the option (asks-rarely).");
     fixture->board.process_warnings |= WARNING_MEMBERS_UNAVAILABLE;
-    fixture->board.members_problem = "OOM";
+    fixture->board.members_problem = "OOM.";
     expect(&fixture->board, fixture->entries, "warning warning warning no-standby warning",
            "pod-b leads billing, but requests for the members' records fail: OOM "
            "(members-unavailable).");
+}
+
+static void test_dead_applications(void **state) {
+    struct board_fixture *fixture = *state;
+    struct board_entry *entry = fixture->entries;
+    follow(entry, "");
+    entry->view.sit_out = SIT_OUT_NO_APP;
+    expect(&fixture->board, entry, "critical all-out member-out",
+           "Nobody leads billing: no member competes, because none has a working application.");
+    follow(entry, "pod-b");
+    entry->standing.apps_stopped = true;
+    expect(&fixture->board, entry, "critical apps-stopped",
+           "pod-b leads billing, but the applications have stopped asking who leads, so they are "
+           "down or hang; read their logs.");
+    fixture->board.process_warnings = WARNING_MEMBERS_UNAVAILABLE;
+    fixture->board.members_problem = "OOM";
+    expect(&fixture->board, entry, "critical apps-stopped warning",
+           "pod-b leads billing, but the leader's application has stopped asking, and no handover "
+           "is possible while requests for the members' records fail: OOM.");
 }
 
 static void test_only_recurring_trouble_is_a_warning(void **state) {
@@ -383,6 +402,7 @@ int main(void) {
         TEST(test_other_members),
         TEST(test_jobs_that_were_not_read_lately),
         TEST(test_the_store),
+        TEST(test_dead_applications),
         TEST(test_the_replicas_of_the_store),
         TEST(test_causes_come_before_their_effects),
         TEST(test_only_recurring_trouble_is_a_warning),
