@@ -9,7 +9,7 @@
 #define DEFER_TTLS_MAX 3
 
 /*
- * What the members want of a candidate. It only delays an acquire or starts an ordinary step down,
+ * What the members want of a candidate. It only times an acquire or starts an ordinary step down,
  * so no promise depends on it. Zeroed, the candidate races for a free lock and keeps it.
  */
 struct election_advice {
@@ -17,6 +17,7 @@ struct election_advice {
     bool paused;          /* neither lead nor compete */
     bool alone;           /* no other member competes; false if that is not known */
     bool needed;          /* we led last, and our work would suffer if another member took over */
+    bool working;         /* our application has announced work, and may still be at it */
     unsigned char graces; /* how long a free lock is left to others, see election_grace_ns() */
     int64_t defer_ns;     /* it is left for at least so long, up to DEFER_TTLS_MAX */
     enum election_reason reason; /* for the step down */

@@ -74,12 +74,7 @@ static void vouch_add(struct vouch *vouch, const struct vouch_sample *sample, in
     vouch->newest_ns = sample->arrived_ns;
 }
 
-bool vouch_holds(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_ns,
-                 int64_t wait_ns) {
-    if (vouch->first_ns == 0 || vouch->newest_ns != arrived_ns || wait_ns > vouch->wait_ns ||
-        arrived_ns - vouch->first_ns < wait_ns) {
-        return false;
-    }
+static bool samples_agree(const struct vouch *vouch, int64_t margin_ns) {
     int64_t min_ns = INT64_MAX;
     int64_t max_ns = INT64_MIN;
     for (int i = 0; i < 3; i++) {
@@ -91,6 +86,23 @@ bool vouch_holds(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_n
         }
     }
     return max_ns - min_ns <= margin_ns / 4;
+}
+
+bool vouch_holds(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_ns,
+                 int64_t wait_ns) {
+    if (vouch->first_ns == 0 || vouch->newest_ns != arrived_ns || wait_ns > vouch->wait_ns ||
+        arrived_ns - vouch->first_ns < wait_ns) {
+        return false;
+    }
+    return samples_agree(vouch, margin_ns);
+}
+
+int64_t vouch_expected_ns(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_ns) {
+    if (vouch->first_ns == 0 || vouch->newest_ns != arrived_ns ||
+        !samples_agree(vouch, margin_ns)) {
+        return 0;
+    }
+    return vouch->first_ns + vouch->wait_ns;
 }
 
 /* --- How the lease before a grant ended ------------------------------------------------------- */

@@ -38,6 +38,10 @@ bool server_is_same(const char *a, const char *b);
  */
 bool vouch_holds(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_ns, int64_t wait_ns);
 
+/* When a series whose samples agree will be long enough, if its newest sample arrived at
+ * arrived_ns. Otherwise 0. No promise depends on this. */
+int64_t vouch_expected_ns(const struct vouch *vouch, int64_t arrived_ns, int64_t margin_ns);
+
 /*
  * What one server's record proves about how the lease before a grant ended. A recorded end only
  * counts if we vouch for the server's clock and have not seen the lease held after it. Memory is

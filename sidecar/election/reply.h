@@ -75,7 +75,8 @@ struct store_reply {
     enum prior_doubt doubt; /* why `prior` is not better */
     int64_t prior_end_us;   /* PRIOR_END: by the store's clock */
     uint64_t prior_token;   /* the one on record before; 0: none. `holder` may name its holder */
-    bool prior_expired;     /* for the log: the record shows an expiry, even if that is no proof */
+    /* The record shows an expiry, even if that is no proof. Redis also sets it for a free lock. */
+    bool prior_expired;
 
     /* Only from stores that decide for themselves how leases ended. */
     bool vouched; /* the store could prove the end of a lease that expires now */

@@ -493,6 +493,7 @@ void rank_advise(struct group *group, struct candidacy *candidacy, struct electi
     rank_settle(group, candidacy);
     advice->graces = graces_for(group, candidacy);
     advice->alone = group->current && is_alone(group, candidacy);
+    advice->working = work_deadline_ns(group, candidacy) > group->now.boot_ns;
     advice->needed = is_needed(group, candidacy);
     candidacy->ends_soon = false;
     if (!candidacy->holds || advice->step_down_token == candidacy->token) {

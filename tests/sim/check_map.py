@@ -25,7 +25,9 @@ NOISE_S = 0.5  # ... and so far from its committed value
 HEADING = f"""\
 Seconds without work, by the seconds that a fault lasts or that lie between two resets. \
 check_map.py --write makes this file. A cell is wrong if it is more than {OVER_BOUND_S} s over the bound that safety \
-needs, or if announced work is handed over although its lease outlasts the fault by over 1 s (!). \
+needs, or if announced work is handed over although its lease outlasts the fault by over 1 s, or because \
+the server is new (!). The faults "new-" end with a restart or a failover, after refused or held messages; the leader \
+connects at once, 4 s late or never. \
 A wrong cell has the letter of its reason:"""
 
 
@@ -34,6 +36,7 @@ class Accepted(NamedTuple):
     rows: str  # a pattern for the start of "STORE FAULT SITUATION PHASE"
     max_over_s: float  # how far over their bounds its cells may be
     reason: str
+    may_move_work: bool = True
 
 
 # A wrong cell belongs to the first group that covers it.
@@ -50,6 +53,13 @@ EXCEPTIONS = [
     Accepted('d', r'postgres resets-[23] replicated', 13,
              'On such a server, a reset during a comeback rules out another one, so the next grant waits 10 s. If the '
              'leader must keep the lock, each further reset starts that wait again.'),
+    Accepted('e', r'redis new-late \S*work ', 13,
+             'On Redis, nobody\'s wait runs while the lock is free. So followers leave it to the last leader for only '
+             '1.25 s, and its work moves if it connects later.'),
+    Accepted('f', r'\w+ new-', 13,
+             'The bound leaves no time to connect again, or for the last leader\'s head start. A leader that misses '
+             'its deadline by that much waits 10 s. So does one that is late and keeps its announced work.',
+             may_move_work=False),
 ]
 
 
@@ -68,7 +78,8 @@ class Cell(NamedTuple):
     def letter(self) -> str:
         """Of its exception. Empty if it needs none, or has none."""
         letters = [group.letter for group in EXCEPTIONS
-                   if re.match(group.rows, self.row) and self.gap - self.bound <= group.max_over_s]
+                   if re.match(group.rows, self.row) and self.gap - self.bound <= group.max_over_s
+                   and (group.may_move_work or not self.handed_over)]
         return letters[0] if letters and self.is_wrong() else ''
 
     def text(self) -> str:

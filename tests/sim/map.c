@@ -10,6 +10,8 @@
 #define STEP_NS (NS_PER_S / 2) /* between two durations ... */
 #define STEPS 32               /* ... up to 16 s */
 #define LONGEST_NS (25 * NS_PER_S)
+#define FOR_GOOD_NS (3600 * NS_PER_S)
+#define NEW_SERVER .of_store = true, .new_server = true
 
 static const struct map_fault faults[] = {
     {.name = "link-held", .effect = MAP_HELD},
@@ -21,6 +23,10 @@ static const struct map_fault faults[] = {
     {.name = "resets-1", .effect = MAP_RESETS, .resets = 1},
     {.name = "resets-2", .effect = MAP_RESETS, .resets = 2},
     {.name = "resets-3", .effect = MAP_RESETS, .resets = 3},
+    {.name = "new-server", .effect = MAP_REFUSED, NEW_SERVER},
+    {.name = "new-held", .effect = MAP_HELD, NEW_SERVER},
+    {.name = "new-late", .effect = MAP_REFUSED, NEW_SERVER, .leader_late_ns = 4 * NS_PER_S},
+    {.name = "new-no-leader", .effect = MAP_REFUSED, NEW_SERVER, .leader_late_ns = FOR_GOOD_NS},
 };
 
 static const struct map_situation situations[] = {
@@ -63,10 +69,22 @@ static int64_t bound_ns(const struct map_cell *cell) {
         int64_t expiry_ns = MAP_TTL_NS - cell->age_ns + (cell->postgres ? MAP_MARGIN_NS : 0);
         resumes_ns = min_i64(resumes_ns, session_ends ? MAP_TTL_NS : expiry_ns);
     }
+    if (cell->fault->new_server) {
+        /* Its record proves nothing, so a leader that is back after its deadline waits like
+         * anybody. */
+        resumes_ns += cell->fault->leader_late_ns;
+        if (cell->age_ns + resumes_ns >= MAP_TTL_NS - MAP_MARGIN_NS) {
+            int64_t expiry_ns = cell->postgres ? 0 : min_i64(resumes_ns, MAP_TTL_NS - cell->age_ns);
+            resumes_ns = max_i64(cell->length_ns, expiry_ns) + MAP_TTL_NS;
+        }
+    }
     return max_i64(0, resumes_ns - stops_ns);
 }
 
-static bool lease_outlasts_fault(const struct map_cell *cell) {
+static bool work_should_stay(const struct map_cell *cell) {
+    if (cell->fault->new_server) {
+        return cell->fault->leader_late_ns != FOR_GOOD_NS;
+    }
     return cell->fault->effect == MAP_RESETS ||
            cell->age_ns + cell->length_ns < MAP_TTL_NS - NS_PER_S;
 }
@@ -103,7 +121,7 @@ static void draw_cell(struct drawing *drawing, const struct map_cell *cell, cons
         overlap |= result.overlap;
         moved |= result.moved;
     }
-    bool work_moved = moved && cell->situation->work && lease_outlasts_fault(cell);
+    bool work_moved = moved && cell->situation->work && work_should_stay(cell);
     printf("%s gap=%.1f bound=%.1f seed=%llu%s%s\n", name, (double)gap_ns / 1e9,
            (double)bound_ns(cell) / 1e9, (unsigned long long)worst_seed,
            overlap ? " two-leaders" : "", work_moved ? " work-handed-over" : "");
@@ -124,6 +142,9 @@ static void draw_row(struct drawing *drawing, struct map_cell cell, const char *
 
 static void draw_fault(struct drawing *drawing, struct map_cell cell) {
     for (size_t i = 0; i < COUNT(situations); i++) {
+        if (cell.fault->new_server && situations[i].dead > 0) {
+            continue;
+        }
         for (size_t j = 0; j < COUNT(phases); j++) {
             cell.situation = &situations[i];
             cell.age_ns = phases[j].age_ns;

@@ -29,6 +29,8 @@ struct map_fault {
     enum map_effect effect;
     bool of_store; /* it hits all replicas, not only the leader */
     int resets;
+    bool new_server;        /* it ends with a restart or a failover, which keeps the data */
+    int64_t leader_late_ns; /* the leader reaches that server so much later than the others */
 };
 
 struct map_situation {

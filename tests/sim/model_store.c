@@ -247,6 +247,10 @@ static void acquire(struct script *script) {
     }
     if (key->present) {
         cap_expiry(script);
+    } else if (script->request->nodes == 0) {
+        enum prior_doubt doubt = DOUBT_NONE;
+        reply->prior_expired =
+            judge(script, &doubt) == PRIOR_END && script->store->record.end_us < script->now_us;
     }
     reply->outcome = OUTCOME_NO;
     reply->reason = REASON_HELD_BY_OTHER;

@@ -367,7 +367,8 @@ static bool read_no(const redisReply *raw, enum store_op op, struct store_reply 
         reply->reason = REASON_FOREIGN_VALUE;
         reply->held = true;
         memcpy(reply->holder, "?", sizeof "?");
-    } else if (is_text(status, "free")) {
+    } else if (is_text(status, "free") || is_text(status, "expired")) {
+        reply->prior_expired = is_text(status, "expired");
         reply->reason = op == OP_ACQUIRE ? REASON_STARTING : REASON_RENEWAL_REFUSED;
     } else {
         return false;

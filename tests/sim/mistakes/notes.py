@@ -34,10 +34,10 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-own-answers-ignored', NOTES, 'shortcut.wait_end_ns = answers_end_ns;', 'shortcut.wait_end_ns = 0;'),
     ('notes-own-app-ignored', NOTES, ' && !own->app_works', ''),
     ('notes-own-any-done', NOTES, ' || token != notes->own.token', ''),
-    ('notes-own-after-resign', 'election.c', 'grant_forgo_comeback(&election->grant);\n    election->leaving',
+    ('notes-own-after-resign', 'election.c', 'turn_give_up(election);\n    election->leaving',
      'election->leaving'),
     ('notes-own-after-pause', 'election.c', 'if (advice->paused) {', 'if (false) {'),
-    ('notes-deposed-returns', 'turn.c', 'grant_forgo_comeback(grant);', ''),
+    ('notes-deposed-returns', 'turn.c', 'turn_give_up(election);', ''),
     ('notes-deposed-goes-first', 'turn.c', 'election->gave_way = true;', ''),
     ('notes-restart-deposes', 'turn.c', 'server_is_same(reply->server, own->server);\n}', 'true;\n}'),
     # the free note
@@ -66,6 +66,17 @@ CHANGES: list[tuple[str, ...]] = [
     # repeated losses
     ('losses-alone-ignored', 'turn.c', 'too_slow) && !election->advice.alone', 'too_slow)'),
     ('losses-never-forgotten', 'turn.c', ' && now_ns - lost_ns[0] < memory_ns', ''),
+    ('losses-slow-comeback-renews', 'turn.c', 'return in_comeback &&', 'return false &&'),
+    # a new server, and a new sidecar
+    ('first-work-ignored', 'turn.c', 'goes_first && election->advice.working', 'false'),
+    ('first-without-head-start', 'turn.c', 'goes_first ? reconnect_ns(election) : 0', '0'),
+    ('first-on-any-server', 'turn.c', 'return election->new_server &&', 'return'),
+    ('first-after-giving-up', 'turn.c', 'election->last_token = 0;', ''),
+    ('first-courtesy-endless', 'turn.c', ' && !election->new_server', ''),
+    ('first-courtesy-once', 'turn.c', 'event->reply.held && !turn_held_last(election)', 'false'),
+    ('first-retry-is-blind', 'election.c', 'turn_see_server(election, step->event);', ''),
+    ('vouching-not-awaited', 'turn.c', 'election->expiry_ns < vouch_ns', 'false'),
+    ('vouching-awaited-in-vain', 'turn.c', 'event->reply.prior_expired &&', ''),
     # courtesy
     ('notes-no-courtesy', 'turn.c', 'seen->free_ns + election->config->ttl_ns * 7 / 10', '0'),
     ('notes-no-first-look', 'turn.c', 'election->last_look == LOOK_HELD', 'false'),

@@ -364,6 +364,26 @@ static void recorded_end_is_returned(void **state) {
     assert_string_equal(kit_field(kit, "how"), "end");
 }
 
+static bool look_shows_expiry(struct kit *kit) {
+    struct store_request look = kit_request(9);
+    look.take = false;
+    kit_expect(kit, OP_ACQUIRE, &look, OUTCOME_NO);
+    assert_false(kit->reply.held);
+    return kit->reply.prior_expired;
+}
+
+static void look_shows_only_an_expiry_on_this_server(void **state) {
+    struct kit *kit = *state;
+    kit_release(kit, kit_acquire(kit, 1), true);
+    assert_false(look_shows_expiry(kit));
+    kit_release(kit, kit_acquire(kit, 2), false);
+    assert_false(look_shows_expiry(kit));
+    redis_server_run(kit->server, "HSET %s end 1", kit->names.record);
+    assert_true(look_shows_expiry(kit));
+    redis_server_run(kit->server, "HSET %s srv another:server", kit->names.record);
+    assert_false(look_shows_expiry(kit));
+}
+
 static void retry_gets_the_first_reply(void **state) {
     struct kit *kit = *state;
     /* 'end' becomes 'none' and stays so */
@@ -1106,6 +1126,7 @@ int main(void) {
         KIT_TEST(record_must_be_complete_and_from_this_server),
         KIT_TEST(record_with_old_token_proves_nothing),
         KIT_TEST(recorded_end_is_returned),
+        KIT_TEST(look_shows_only_an_expiry_on_this_server),
         KIT_TEST(retry_gets_the_first_reply),
         KIT_TEST(first_reply_needs_its_record),
         KIT_TEST(renewal_repairs_the_record),

@@ -56,6 +56,8 @@ elseif state.kind ~= 'free' then
   return refusal(state)
 elseif record.corrupt then
   return corrupt()
+elseif not take and alone and not listed(state) and judge(state) == 'end' and tonumber(record.ends) < state.now_us then
+  return answer('expired', state, record.token, record.ttl)
 elseif not take or state.apart > 1 or listed(state) then
   return refusal(state)
 end
