@@ -22,8 +22,9 @@ tests:
               summary: No leader for billing
               description: No replica of app has led billing for a minute.
               runbook: >-
-                Check gavel_store_up, and the reason for the last state change (in the log or in gavelctl status) on any
+                The first line of gavelctl status names the cause. If it names a leader, Prometheus does not scrape that
                 replica. See GavelNoLeader in alerts.md.
+              command: gavelctl status
 
   - name: staging's leader does not hide that production has none
     interval: 15s
@@ -50,24 +51,28 @@ tests:
               summary: No leader for billing
               description: No replica of app has led billing for a minute.
               runbook: &no_leader >-
-                Check gavel_store_up, and the reason for the last state change (in the log or in gavelctl status) on any
+                The first line of gavelctl status names the cause. If it names a leader, Prometheus does not scrape that
                 replica. See GavelNoLeader in alerts.md.
+              command: gavelctl status
           - exp_labels: {severity: critical, job: app, election: mail, election_namespace: production}
             exp_annotations:
               summary: No leader for production/mail
               description: No replica of app has led mail for a minute.
               runbook: *no_leader
+              command: gavelctl status
       - {alertname: GavelTwoLeaders, eval_time: 5m, exp_alerts: []}
       - alertname: GavelStoreDownForAll
         eval_time: 2m
         exp_alerts:
           - exp_labels: {severity: critical, job: app, election_namespace: production}
             exp_annotations:
-              summary: No replica of app (production) can reach the store
+              summary: No replica of app (production) can use the store
               description: Leadership ends with the current lease. It recovers by itself when the store is back.
               runbook: >-
-                Run gavelctl status on any replica. If the store refuses the login or a request, fix that.
-                Otherwise restore the store. See GavelStoreDownForAll in alerts.md.
+                gavelctl status shows the error. Start the store, correct the password, free memory or bring back the
+                store's replica, as the error says. The sidecars need no restart unless their settings change. See
+                GavelStoreDownForAll in alerts.md.
+              command: gavelctl status
 
   - name: queries that do not know the label election_namespace still match
     interval: 15s
@@ -110,10 +115,23 @@ tests:
           - exp_labels: {severity: critical, job: app, election: billing}
             exp_annotations:
               summary: 2 replicas lead billing
-              description: 2 replicas of app have reported for more than two scrapes that they lead billing.
+              description: "2 replicas of app have reported for more than two scrapes that they lead billing: a b"
               runbook: >-
-                Compare the replicas' lock_space. If it differs, they do not compete for the same lease. If not, the store
-                has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in alerts.md.
+                Compare lock_space in gavelctl status --json on both. If it differs, give them the same store, --namespace,
+                --pg-schema and --pg-key. If not, the store has two masters, so stop the leader with the lower token. See
+                GavelTwoLeaders in alerts.md.
+              command: gavelctl status --json
+
+  - name: all applications stop asking, for longer than a restart takes
+    interval: 1m
+    input_series:
+      - {series: 'gavel_apps_stopped{job="dead",election="billing",instance="a"}', values: '0 1x5'}
+      - {series: 'gavel_apps_stopped{job="restart",election="billing",instance="b"}', values: '0 0 1 1 1 0'}
+    promql_expr_test:
+      - expr: ALERTS{alertname="GavelApplicationsStopped",alertstate="firing"}
+        eval_time: 4m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="GavelApplicationsStopped",alertstate="firing",severity="critical",job="dead",election="billing"}', value: 1}
 
   - name: leadership changes often, also across restarts
     interval: 15s
@@ -128,20 +146,40 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="GavelFlapping",alertstate="firing",severity="warning",job="app",election="billing"}', value: 1}
 
-  - name: planned handovers alone are no flapping
+  - name: flapping needs three faults
     interval: 1m
     input_series:
       - {series: 'gavel_fencing_token{job="rollouts",instance="a"}', values: '1+1x30'}
       - {series: 'gavel_last_unplanned_change_time_seconds{job="rollouts",instance="b"}', values: '0x30'}
-      - {series: 'gavel_fencing_token{job="old-fault",instance="a"}', values: '1+1x30'}
-      - {series: 'gavel_last_unplanned_change_time_seconds{job="old-fault",instance="b"}', values: '0x4 300x25'}
-      - {series: 'gavel_fencing_token{job="fault-of-a-gone-pod",instance="a"}', values: '1+1x30'}
-      - {series: 'gavel_last_unplanned_change_time_seconds{job="fault-of-a-gone-pod",instance="b"}', values: '0x19 1200 stale'}
+      - {series: 'gavel_fencing_token{job="old-faults",instance="a"}', values: '1+1x30'}
+      - {series: 'gavel_last_unplanned_change_time_seconds{job="old-faults",instance="b"}', values: '0+60x4 300x25'}
+      # The replicas report different times for one outage, and so do the pods that replace them.
+      - {series: 'gavel_fencing_token{job="one-outage",instance="a"}', values: '1x19 0 0 2+1x8'}
+      - {series: 'gavel_last_unplanned_change_time_seconds{job="one-outage",instance="a"}', values: '0x19 1200 1260 1320 1320 stale'}
+      - {series: 'gavel_last_unplanned_change_time_seconds{job="one-outage",instance="b"}', values: '0x22 1321 1321 stale'}
+      - {series: 'gavel_last_unplanned_change_time_seconds{job="one-outage",instance="c"}', values: '_x25 0 1319x4'}
+      - {series: 'gavel_fencing_token{job="faults-of-a-gone-pod",instance="a"}', values: '1+1x30'}
+      - {series: 'gavel_last_unplanned_change_time_seconds{job="faults-of-a-gone-pod",instance="b"}', values: '0x19 1200 1260 1320 stale'}
     promql_expr_test:
       - expr: ALERTS{alertname="GavelFlapping"}
         eval_time: 30m
         exp_samples:
-          - {labels: 'ALERTS{alertname="GavelFlapping",alertstate="firing",severity="warning",job="fault-of-a-gone-pod"}', value: 1}
+          - {labels: 'ALERTS{alertname="GavelFlapping",alertstate="firing",severity="warning",job="faults-of-a-gone-pod"}', value: 1}
+
+  - name: one bad moment at the start or end of a leadership raises nothing
+    interval: 15s
+    input_series:
+      - {series: 'gavel_build_info{instance="stays"}', values: '1x100'}
+      - {series: 'gavel_loop_lag_seconds{instance="new"}', values: '0.3 0x99'}
+      - {series: 'gavel_loop_lag_seconds{instance="gone"}', values: '0x40 0.3 stale'}
+      - {series: 'gavel_leader{election="a",instance="new"}', values: '1x100'}
+      - {series: 'gavel_lease_remaining_seconds{election="a",instance="new"}', values: '1 7x99'}
+      - {series: 'gavel_leader{election="b",instance="gone"}', values: '1x41 stale'}
+      - {series: 'gavel_lease_remaining_seconds{election="b",instance="gone"}', values: '7x40 1 stale'}
+      - {series: 'gavel_store_requests_total{instance="replaced",op="renew",result="yes"}', values: '0 3x99'}
+      - {series: 'gavel_store_requests_total{instance="replaced",op="renew",result="unsure"}', values: '0 0 3 6x97'}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[25m])', eval_time: 25m, exp_samples: []}
 
   - name: nodes of Redlock stay down
     interval: 1m
@@ -307,11 +345,19 @@ tests:
       - {series: 'gavel_store_requests_total{job="app",instance="b",op="renew",result="no"}', values: '0+1x80'}
       # The acquires of a follower are always refused.
       - {series: 'gavel_store_requests_total{job="app",instance="c",op="acquire",result="no"}', values: '0+3x80'}
-    promql_expr_test:
-      - expr: ALERTS{alertname="GavelRenewalsFailing",alertstate="firing"}
+      - {series: 'gavel_build_info{namespace="shop",job="app",instance="a",pod="app-1"}', values: '1x80'}
+    alert_rule_test:
+      - alertname: GavelRenewalsFailing
         eval_time: 12m
-        exp_samples:
-          - {labels: 'ALERTS{alertname="GavelRenewalsFailing",alertstate="firing",severity="warning",job="app",instance="a"}', value: 1}
+        exp_alerts:
+          - exp_labels: {severity: warning, job: app, instance: a}
+            exp_annotations:
+              summary: More than 20% of the renewals fail on app-1
+              description: The store did not confirm 25% of the renewals of a replica of app.
+              runbook: >-
+                gavelctl status and the sidecar's log show the errors. Repair the store or the network, or raise --ttl. See
+                GavelRenewalsFailing in alerts.md.
+              command: kubectl exec -n shop app-1 -c gavel -- gavelctl status
 
   - name: the lease often nearly expires
     interval: 15s
@@ -389,6 +435,7 @@ tests:
     input_series:
       - {series: 'gavel_transitions_total{job="failed",instance="a",to="resigning",reason="unready"}', values: '_x18 1x5'}
       - {series: 'gavel_transitions_total{job="rollout",instance="b",to="resigning",reason="leaving"}', values: '_x18 1x5'}
+      - {series: 'gavel_transitions_total{job="rollout",instance="c",to="resigning",reason="app-gone"}', values: '1x16 2 stale'}
     promql_expr_test:
       - expr: ALERTS{alertname="GavelApplicationFails"}
         eval_time: 20m
@@ -516,17 +563,19 @@ tests:
           - {labels: 'ALERTS{alertname="GavelLockHeldLong",alertstate="firing",severity="warning",job="app",instance="a"}', value: 1}
       - {expr: 'ALERTS{alertname="GavelLockHeldLong"}', eval_time: 75m, exp_samples: []}
 
-  - name: a warning is active
+  - name: a warning is active, beside notices
     interval: 15s
     input_series:
-      - {series: 'gavel_warning{job="app",instance="a",code="eviction-policy"}', values: '0x8 1x80'}
-      - {series: 'gavel_warning{job="app",instance="b",code="eviction-policy"}', values: '0x88'}
-      - {series: 'gavel_warning{job="app",instance="a",code="overlap-possible"}', values: '0x88'}
+      - {series: 'gavel_warning{job="app",instance="a",code="eviction-allkeys"}', values: '0x8 1x80'}
+      - {series: 'gavel_warning{job="app",instance="b",code="eviction-allkeys"}', values: '0x88'}
+      - {series: 'gavel_warning{job="app",instance="a",code="overlap-possible"}', values: '1x88'}
+      - {series: 'gavel_warning{job="app",instance="a",code="store-replicated-async"}', values: '1x88'}
+      - {series: 'gavel_warning{job="app",instance="a",code="eviction-policy"}', values: '1x88'}
     promql_expr_test:
       - expr: ALERTS{alertname="GavelWarning",alertstate="firing"}
         eval_time: 20m
         exp_samples:
-          - {labels: 'ALERTS{alertname="GavelWarning",alertstate="firing",severity="warning",job="app",code="eviction-policy"}', value: 1}
+          - {labels: 'ALERTS{alertname="GavelWarning",alertstate="firing",severity="warning",job="app",code="eviction-allkeys"}', value: 1}
 
   - name: all sidecars of an application are down
     interval: 1m
@@ -543,6 +592,10 @@ tests:
       - {series: 'up{job="scaled-to-0",instance="f",container="gavel"}', values: '1x9 0 stale'}
       - {series: 'gavel_build_info{job="scaled-to-0",instance="f"}', values: '1x9 stale'}
       - {series: 'up{job="scaled-to-0",instance="no sidecar"}', values: '0x130'}
+      # gavel's scrape files add a prefix. Another PodMonitor may find the same sidecars.
+      - {series: 'up{job="gavel:prefixed",instance="g",container="gavel"}', values: '_x11 0x120'}
+      - {series: 'up{job="gavel:never-started",instance="c",container="gavel"}', values: '_x11 0x120'}
+      - {series: 'up{job="gavel:one-left",instance="d",container="gavel"}', values: '1x10 0x120'}
     promql_expr_test:
       - {expr: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing"}', eval_time: 12m, exp_samples: []}
       - expr: ALERTS{alertname="GavelSidecarsDown"}
@@ -550,6 +603,7 @@ tests:
         exp_samples: &down
           - {labels: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing",severity="critical",job="dead"}', value: 1}
           - {labels: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing",severity="critical",job="never-started"}', value: 1}
+          - {labels: 'ALERTS{alertname="GavelSidecarsDown",alertstate="firing",severity="critical",job="prefixed"}', value: 1}
       - {expr: 'ALERTS{alertname="GavelSidecarsDown"}', eval_time: 2h, exp_samples: *down}
 
   - name: a leader that two PodMonitors find is one leader

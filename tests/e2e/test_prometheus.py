@@ -82,10 +82,10 @@ def test_the_first_event_of_each_kind_counts(folder: str, closing: Closing) -> N
 
 
 @pytest.mark.long
-def test_flapping_needs_a_fault(folder: str, closing: Closing) -> None:
-    """The rule looks at the token every 15 s, so this takes a minute and a half."""
+def test_flapping_needs_repeated_faults(folder: str, closing: Closing) -> None:
+    """The rule looks at the token every 15 s, so this takes three minutes."""
     crew = Crew("redis", folder, closing, ttl_s=10)
-    prometheus = closing(Prometheus(folder, [crew.add(name) for name in ("pod-a", "pod-b")]))
+    prometheus = closing(Prometheus(folder, [crew.add(name) for name in ("pod-a", "pod-b", "pod-c", "pod-d")]))
     leader = crew.leader()
     for changes in range(6):
         prometheus.wait_for(f"changes((max(gavel_fencing_token) > 0)[15m:15s]) >= {changes}")
@@ -93,6 +93,12 @@ def test_flapping_needs_a_fault(folder: str, closing: Closing) -> None:
         ctl_ok(leader, "resign")
         leader = crew.leader(token)
     prometheus.wait_for("changes((max(gavel_fencing_token) > 0)[15m:15s] offset 3s) > 4")
-    assert not prometheus.has_fired("GavelFlapping")
-    leader.kill9()
+    for faults in range(3):
+        if faults < 2:
+            assert not prometheus.has_fired("GavelFlapping")
+        token = leader.check().token
+        leader.kill9()
+        leader.wait()
+        leader = crew.leader(token)
+        prometheus.wait_for(f"max_over_time(max(gavel_fencing_token)[1m:15s] offset 3s) > {token}")
     prometheus.wait_firing("GavelFlapping")

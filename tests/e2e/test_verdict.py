@@ -205,6 +205,7 @@ def warned(scene: Scene) -> Sidecar:
 ALERTS: dict[str, tuple[Callable[[Scene], Sidecar], str, str]] = {
     "GavelNoLeader": (without_application, 'state.*"follower"', "all-out"),
     "GavelPausedNoLeader": (paused, 'sitting_out.*"paused"', "all-paused"),
+    "GavelApplicationsStopped": (poller_died, "apps_stopped", "apps-stopped"),
     "GavelFlapping": (flapping, "fencing_token", "flapping"),
     "GavelLeaderUnready": (leaving, 'condition.*"leaving"', "holder-leaving"),
     "GavelLeaderNotAsked": (not_asked, "holder_not_asked", "holder-not-asked"),

@@ -5,6 +5,9 @@
 # a ttl of 10 s and a scrape interval of 15 s. `for` must be at least three times the ttl in GavelNoLeader, and
 # three scrape intervals in GavelTwoLeaders.
 #
+# A warning means that there is something to do. A rule without `for` counts events, or has the wait in its expression.
+# The annotation `command` is the first thing to run. If the alert is about a whole application, it picks one of its pods.
+#
 # If one Prometheus view covers several clusters that each have their own store, add the label cluster to each
 # grouping. See "Several clusters" in alerts.md.
 groups:
@@ -19,8 +22,12 @@ groups:
           summary: No leader for {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}
           description: No replica of {{ $labels.job }} has led {{ $labels.election }} for a minute.
           runbook: >-
-            Check gavel_store_up, and the reason for the last state change (in the log or in gavelctl status) on any
+            The first line of gavelctl status names the cause. If it names a leader, Prometheus does not scrape that
             replica. See GavelNoLeader in alerts.md.
+          command: &status_on_any_pod >-
+            {{ range printf "topk(1, gavel_build_info{pod!='',namespace=%q,election_namespace=%q,job=%q})"
+            $labels.namespace $labels.election_namespace $labels.job | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelPausedNoLeader
         expr: |
@@ -34,8 +41,27 @@ groups:
           summary: A pause leaves {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} without a leader
           description: No replica of {{ $labels.job }} competes for {{ $labels.election }}, and at least one is paused.
           runbook: >-
-            gavelctl members lists the pauses, and gavelctl resume IDENTITY ends one. See GavelPausedNoLeader in
-            alerts.md.
+            gavelctl status names the paused replicas, and gavelctl resume IDENTITY ends a pause. See GavelPausedNoLeader
+            in alerts.md.
+          command: *status_on_any_pod
+
+      - alert: GavelApplicationsStopped
+        expr: max by (namespace, election_namespace, job, election) (gavel_apps_stopped) == 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: No application works for {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}
+          description: >-
+            The applications of {{ $labels.job }} used to ask who leads {{ $labels.election }}, but none has asked for over
+            3 minutes. Their sidecars still run.
+          runbook: >-
+            They have crashed or hang. Read the application's log on the leader, and restart it or roll it back. If it is
+            only busy, let it announce its work with /v1/leader?work=10m. See GavelApplicationsStopped in alerts.md.
+          command: &status_on_the_leader >-
+            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelTwoLeaders
         # A sidecar that two PodMonitors find has two series, which differ in the label endpoint.
@@ -47,23 +73,35 @@ groups:
           summary: "{{ $value }} replicas lead {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
           description: >-
             {{ $value }} replicas of {{ $labels.job }} have reported for more than two scrapes that they lead
-            {{ $labels.election }}.
+            {{ $labels.election }}:
+            {{- range printf "gavel_leader{namespace=%q,election_namespace=%q,job=%q,election=%q} == 1"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query | sortByLabel "instance" }}
+            {{ or .Labels.pod .Labels.instance }}{{ end }}
           runbook: >-
-            Compare the replicas' lock_space. If it differs, they do not compete for the same lease. If not, the store
-            has two masters: stop the older leader (the lower gavel_fencing_token). See GavelTwoLeaders in alerts.md.
+            Compare lock_space in gavelctl status --json on both. If it differs, give them the same store, --namespace,
+            --pg-schema and --pg-key. If not, the store has two masters, so stop the leader with the lower token. See
+            GavelTwoLeaders in alerts.md.
+          command: >-
+            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status --json
 
       - alert: GavelFlapping
+        # The second half counts faults. It looks only while there is a leader, so that an outage's start and end are one.
         expr: |
           changes((max by (namespace, election_namespace, job, election) (gavel_fencing_token) > 0)[15m:15s]) > 4
-            unless max by (namespace, election_namespace, job, election) (
-              max_over_time(gavel_last_unplanned_change_time_seconds[15m])) < time() - 15 * 60
+          unless changes((
+            max by (namespace, election_namespace, job, election) (max_over_time(gavel_last_unplanned_change_time_seconds[15m]))
+              and max by (namespace, election_namespace, job, election) (gavel_fencing_token) > 0)[15m:15s]) < 3
         labels:
           severity: warning
         annotations:
           summary: Leadership of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} changes often
           description: "{{ $labels.election }} of {{ $labels.job }} had {{ $value }} new grants within 15 minutes."
           runbook: >-
-            The reasons in gavel_transitions_total show why leadership ended. See GavelFlapping in alerts.md.
+            gavelctl history shows why each leader stopped. Repair the application or the store, whichever keeps failing.
+            See GavelFlapping in alerts.md.
+          command: *status_on_any_pod
 
       - alert: GavelLeaderUnready
         expr: |
@@ -78,7 +116,9 @@ groups:
             For 5 minutes, {{ $labels.election }} of {{ $labels.job }} has been led by a replica that is not ready or is
             leaving. Its work may not be done.
           runbook: >-
-            gavelctl members shows why no better replica takes over. See GavelLeaderUnready in alerts.md.
+            gavelctl status names the cause, and gavelctl members shows why no other replica takes over. If the
+            application is down, read its log. See GavelLeaderUnready in alerts.md.
+          command: *status_on_the_leader
 
       - alert: GavelLeaderNotAsked
         expr: max by (namespace, election_namespace, job, election) (gavel_holder_not_asked) == 1
@@ -93,6 +133,7 @@ groups:
           runbook: >-
             Look at the leader's application. If it is not working, run gavelctl resign there. See GavelLeaderNotAsked in
             alerts.md.
+          command: *status_on_the_leader
 
       - alert: GavelNoStandby
         expr: |
@@ -108,8 +149,9 @@ groups:
           summary: No standby for {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}
           description: No second replica of {{ $labels.job }} is ready to take over {{ $labels.election }}.
           runbook: >-
-            Start the missing replicas, or find out why they are unknown, are not ready or do not compete. See
-            GavelNoStandby in alerts.md.
+            gavelctl status names the replicas that are not ready or do not compete. If there are none, start a second
+            replica. See GavelNoStandby in alerts.md.
+          command: *status_on_any_pod
 
       - alert: GavelNotCompeting
         expr: gavel_sitting_out{reason!="paused"} == 1
@@ -117,10 +159,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} does not compete for {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
-          description: "{{ $labels.instance }} of {{ $labels.job }} has not competed for 15 minutes: {{ $labels.reason }}."
+          summary: "{{ or $labels.pod $labels.instance }} does not compete for {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
+          description: "{{ or $labels.pod $labels.instance }} of {{ $labels.job }} has not competed for 15 minutes: {{ $labels.reason }}."
           runbook: >-
-            Look at the application on that replica. See GavelNotCompeting in alerts.md.
+            Read the application's log on that replica, and restart it. gavelctl status says what the sidecar waits for.
+            See GavelNotCompeting in alerts.md.
+          command: &status_on_this_pod >-
+            {{ range printf "topk(1, gavel_build_info{pod!='',instance=%q})"
+            $labels.instance | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelPausedLong
         expr: gavel_sitting_out{reason="paused"} == 1
@@ -128,10 +175,11 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} is still paused in {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
-          description: "{{ $labels.instance }} of {{ $labels.job }} has been paused for 4 hours."
+          summary: "{{ or $labels.pod $labels.instance }} is still paused in {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }}"
+          description: "{{ or $labels.pod $labels.instance }} of {{ $labels.job }} has been paused for 4 hours."
           runbook: >-
             If the maintenance is over, run gavelctl resume on that replica. See GavelPausedLong in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelPendingLong
         expr: max by (namespace, election_namespace, job, election) (gavel_state{state="pending"}) == 1
@@ -142,36 +190,48 @@ groups:
           summary: "{{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} has been pending for 5 minutes"
           description: A replica of {{ $labels.job }} holds the lease of {{ $labels.election }} but still waits for an older one.
           runbook: >-
-            The wait is as long as the largest ttl that any replica has used. See GavelPendingLong in alerts.md.
+            gavelctl status on that replica shows the rest of the wait, which is as long as the largest ttl that any
+            replica has used. If it keeps starting over, the sidecar's log says why. See GavelPendingLong in alerts.md.
+          command: >-
+            {{ range printf "topk(1, gavel_state{pod!='',namespace=%q,election_namespace=%q,job=%q,state='pending'})"
+            $labels.namespace $labels.election_namespace $labels.job | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelRenewalsFailing
         expr: |
           sum by (namespace, election_namespace, job, instance) (rate(gavel_store_requests_total{op="renew",result!="yes"}[5m]))
             / sum by (namespace, election_namespace, job, instance) (rate(gavel_store_requests_total{op="renew"}[5m])) > 0.2
-        for: 5m
+        for: 6m  # longer than one outage stays in the rates
         labels:
           severity: warning
         annotations:
-          summary: More than 20% of the renewals fail on {{ $labels.instance }}
-          description: "{{ $value | humanizePercentage }} of the renewals of {{ $labels.instance }} were not confirmed."
+          summary: >-
+            More than 20% of the renewals fail on
+            {{ with printf "gavel_build_info{instance=%q,pod!=''}" $labels.instance | query -}}
+            {{ first . | label "pod" }}{{ else }}{{ $labels.instance }}{{ end }}
+          description: The store did not confirm {{ $value | humanizePercentage }} of the renewals of a replica of {{ $labels.job }}.
           runbook: >-
-            The log shows the errors of the store or the network. See GavelRenewalsFailing in alerts.md.
+            gavelctl status and the sidecar's log show the errors. Repair the store or the network, or raise --ttl. See
+            GavelRenewalsFailing in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelLeaseMarginLow
         expr: |
           quantile_over_time(0.1, gavel_lease_remaining_seconds[10m])
             < 0.4 * max_over_time(gavel_lease_remaining_seconds[10m])
             and min_over_time(gavel_leader[10m]) == 1
+        for: 5m  # a new pod has so few samples that a single one is a tenth
         labels:
           severity: warning
         annotations:
           summary: The lease of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} often nearly expires
           description: >-
             For a tenth of the last 10 minutes, less than 40% of the lease on {{ $labels.election }} was left on
-            {{ $labels.instance }}.
+            {{ or $labels.pod $labels.instance }}.
           runbook: >-
-            Renewals are slow or fail. Check gavel_store_request_duration_seconds and gavel_loop_lag_seconds. See
+            gavelctl status says whether the store is slow or the sidecar lacks CPU. Fix that, or raise --ttl. See
             GavelLeaseMarginLow in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelStoreDown
         expr: gavel_store_up == 0
@@ -179,10 +239,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} cannot reach its store"
-          description: "{{ $labels.instance }} of {{ $labels.job }} has had no reply from its store for 5 minutes."
+          summary: "{{ or $labels.pod $labels.instance }} cannot use its store"
+          description: "{{ or $labels.pod $labels.instance }} of {{ $labels.job }} has had no reply, or only errors, from its store for 5 minutes."
           runbook: >-
-            /readyz?verbose on the health port shows the last problem. See GavelStoreDown in alerts.md.
+            gavelctl status on that replica shows the error. Check its network policy, DNS and password. See
+            GavelStoreDown in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelStoreDownForAll
         expr: max by (namespace, election_namespace, job) (gavel_store_up) == 0
@@ -190,11 +252,13 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No replica of {{ $labels.job }}{{ with $labels.election_namespace }} ({{ . }}){{ end }} can reach the store
+          summary: No replica of {{ $labels.job }}{{ with $labels.election_namespace }} ({{ . }}){{ end }} can use the store
           description: Leadership ends with the current lease. It recovers by itself when the store is back.
           runbook: >-
-            Run gavelctl status on any replica. If the store refuses the login or a request, fix that.
-            Otherwise restore the store. See GavelStoreDownForAll in alerts.md.
+            gavelctl status shows the error. Start the store, correct the password, free memory or bring back the store's
+            replica, as the error says. The sidecars need no restart unless their settings change. See
+            GavelStoreDownForAll in alerts.md.
+          command: *status_on_any_pod
 
       - alert: GavelStoreNodesDown
         expr: max by (namespace, election_namespace, job) (gavel_store_nodes_down) > 0
@@ -207,48 +271,59 @@ groups:
             For 5 minutes, a replica of {{ $labels.job }} has been unable to use some of the store's nodes (now:
             {{ $value }}). Leadership ends when no majority is left.
           runbook: >-
-            gavelctl status names the nodes. See GavelStoreNodesDown in alerts.md.
+            gavelctl status names the nodes. Bring them back before you restart any other. See GavelStoreNodesDown in
+            alerts.md.
+          command: >-
+            {{ range printf "topk(1, gavel_store_nodes_down{pod!='',namespace=%q,election_namespace=%q,job=%q})"
+            $labels.namespace $labels.election_namespace $labels.job | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelLoopLag
-        expr: min_over_time(gavel_loop_lag_seconds[5m]) > 0.1
+        expr: gavel_loop_lag_seconds > 0.1
+        for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} gets too little CPU time"
+          summary: "{{ or $labels.pod $labels.instance }} gets too little CPU time"
           description: >-
-            The event loop of {{ $labels.instance }} has been late by more than 100 ms for 5 minutes (minimum:
+            The event loop of {{ or $labels.pod $labels.instance }} has been late by more than 100 ms for 5 minutes (now:
             {{ $value }} s).
           runbook: >-
             Remove the CPU limit, or raise the CPU request. See GavelLoopLag in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelLoopStalls
         expr: increase(gavel_loop_stalls_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} stalled for longer than its margin"
+          summary: "{{ or $labels.pod $labels.instance }} stalled for longer than its margin"
           description: >-
-            The process on {{ $labels.instance }} did not run for longer than --margin. All answers were correct, but
+            The process on {{ or $labels.pod $labels.instance }} did not run for longer than --margin. All answers were correct, but
             it may have lost leadership.
           runbook: >-
-            Possible causes are CPU throttling, a suspended machine or a stopped process. See GavelLoopStalls in alerts.md.
+            Remove the sidecar's CPU limit, and check whether its machine swaps or was suspended. The alert ends 15
+            minutes after the last stall. See GavelLoopStalls in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelClockSteps
         expr: increase(gavel_clock_steps_total[15m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: The {{ $labels.clock }} clock stepped on {{ $labels.instance }}
+          summary: The {{ $labels.clock }} clock stepped on {{ or $labels.pod $labels.instance }}
           description: >-
-            A clock was set (real: the host's; store: the server's), as seen by {{ $labels.instance }}. Each step can
+            A clock was set (real: the host's; store: the server's), as seen by {{ or $labels.pod $labels.instance }}. Each step can
             end leadership or delay a takeover.
           runbook: >-
             Configure the time service to slew clocks instead of stepping them. See GavelClockSteps in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelApplicationFails
+        # In a rollout, an application may exit just before its sidecar. So only sidecars that keep running count.
         expr: |
           sum by (namespace, election_namespace, job, election, reason) (
-            increase(gavel_transitions_total{reason=~"app-.*|unready"}[15m]) > 0
+            (increase(gavel_transitions_total{reason=~"app-.*|unready"}[15m]) > 0 and gavel_transitions_total)
             # A series begins at 1, which is no increase. So count all that a young process reports,
             or (gavel_transitions_total{reason=~"app-.*|unready"}
               and ignoring (election, to, reason) process_start_time_seconds > time() - 15 * 60)
@@ -257,6 +332,7 @@ groups:
               unless gavel_transitions_total{reason=~"app-.*|unready"} offset 15m
               unless count_over_time(gavel_transitions_total{reason=~"app-.*|unready"}[15m])
                 == ignoring (election, to, reason) group_left count_over_time(process_start_time_seconds[15m])))
+        for: 2m
         labels:
           severity: warning
         annotations:
@@ -266,7 +342,9 @@ groups:
             exited, missed a beat or failed its health check. With the reason unready, it stopped asking, closed its port
             or failed its readiness probe.
           runbook: >-
-            This is not a problem of gavel. Check the application's log. See GavelApplicationFails in alerts.md.
+            gavelctl history names the replica. Read the application's log there. The alert ends 15 minutes after the last
+            failure. See GavelApplicationFails in alerts.md.
+          command: *status_on_any_pod
 
       - alert: GavelJobOverdue
         expr: |
@@ -286,7 +364,10 @@ groups:
             The job {{ $labels.job_name }} has not succeeded for more than two of its periods, or its --overdue-after.
             It fails, hangs, or no replica calls it.
           runbook: >-
-            See gavelctl jobs on any replica, and GavelJobOverdue in alerts.md.
+            gavelctl jobs shows the last run. If it has failed, read the application's log. If it still runs, restart that
+            application. If it is old, repair the scheduler, or retire the job with gavelctl jobs --forget JOB. See
+            GavelJobOverdue in alerts.md.
+          command: *status_on_any_pod
 
       - alert: GavelJobFailed
         expr: |
@@ -300,7 +381,9 @@ groups:
           summary: The job {{ $labels.job_name }} of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} has failed
           description: A run of {{ $labels.job_name }} has failed, timed out or been interrupted, and none has succeeded since.
           runbook: >-
-            See gavelctl jobs --runs JOB on any replica, and GavelJobFailed in alerts.md.
+            gavelctl jobs --runs JOB shows the exit status and the replica. Read the application's log there. The next
+            successful run ends the alert. See GavelJobFailed in alerts.md.
+          command: *status_on_any_pod
 
       - alert: GavelLocksLost
         expr: |
@@ -312,23 +395,30 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has lost named locks"
-          description: Locks on {{ $labels.instance }} of {{ $labels.job }} have ended before their holders let go.
+          summary: "{{ or $labels.pod $labels.instance }} has lost named locks"
+          description: Locks on {{ or $labels.pod $labels.instance }} of {{ $labels.job }} have ended before their holders let go.
           runbook: >-
-            Check the work that they protected. See GavelLocksLost in alerts.md.
+            Their holders had to stop, so check that work. The sidecar's log shows whether the store failed. The alert
+            ends 10 minutes after the last loss. See GavelLocksLost in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelLockHeldLong
         expr: gavel_lock_oldest_age_seconds > 3600
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has held a named lock for over an hour"
-          description: A holder on {{ $labels.instance }} of {{ $labels.job }} may be stuck, and keep others waiting.
+          summary: "{{ or $labels.pod $labels.instance }} has held a named lock for over an hour"
+          description: A holder on {{ or $labels.pod $labels.instance }} of {{ $labels.job }} may be stuck, and keep others waiting.
           runbook: >-
-            Run gavelctl locks on that replica. See GavelLockHeldLong in alerts.md.
+            gavelctl locks on that replica names the holder. If it hangs, restart it, or run gavelctl locks --break NAME.
+            See GavelLockHeldLong in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelWarning
-        expr: max by (namespace, election_namespace, job, code) (gavel_warning) == 1
+        # These three codes are only notices, because healthy stores have them.
+        expr: |
+          max by (namespace, election_namespace, job, code) (
+            gavel_warning{code!~"store-replicated-async|overlap-possible|eviction-policy"}) == 1
         for: 15m
         labels:
           severity: warning
@@ -336,13 +426,19 @@ groups:
           summary: "{{ $labels.job }}{{ with $labels.election_namespace }} ({{ . }}){{ end }} warns: {{ $labels.code }}"
           description: The warning {{ $labels.code }} has been active for 15 minutes on at least one replica.
           runbook: >-
-            See GavelWarning in alerts.md, and the table of warnings in states.md.
+            gavelctl status on that replica explains the warning. See GavelWarning in alerts.md.
+          command: >-
+            {{ range printf "topk(1, gavel_warning{pod!='',namespace=%q,election_namespace=%q,job=%q,code=%q})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.code | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelSidecarsDown
         expr: |
           count by (namespace, job) (
-            # A target is a sidecar if its container is named gavel, or if it has had gavel's metrics in the last day.
-            max by (namespace, job, instance) (up{container="gavel"} == 0)
+            # With gavel's scrape files, the job of `up` has a prefix.
+            max by (namespace, job, instance) (label_replace(up{job=~"gavel:.+"} == 0, "job", "$1", "job", "gavel:(.+)"))
+            # Another target is a sidecar if its container is named gavel, or if it has had gavel's metrics in the last day.
+            or max by (namespace, job, instance) (up{container="gavel",job!~"gavel:.+"} == 0)
             or (max by (namespace, job, instance) (up == 0)
               and max by (namespace, job, instance) (last_over_time(gavel_build_info[1d]))))
           unless count by (namespace, job) (gavel_build_info)
@@ -355,8 +451,12 @@ groups:
             For 2 minutes, Prometheus has reached no sidecar of {{ $labels.job }}. Probably nobody leads, and no other
             alert can fire for it.
           runbook: >-
-            Read the log of one of the sidecars. If they run, check the network policy. See GavelSidecarsDown in
-            alerts.md.
+            Read a sidecar's log, or run kubectl describe pod if it has none. If the sidecars run, check the network
+            policy and --health. See GavelSidecarsDown in alerts.md.
+          command: >-
+            {{ with printf "up{pod!='',namespace=%q,job='gavel:%s'} or up{pod!='',namespace=%[1]q,job=%[2]q}"
+            $labels.namespace $labels.job | query -}}
+            kubectl logs -n {{ $labels.namespace }} {{ first . | label "pod" }} -c gavel{{ else }}gavelctl status{{ end }}
 
       - alert: GavelAbsent
         expr: absent(gavel_build_info)
@@ -367,4 +467,5 @@ groups:
           summary: Prometheus does not scrape gavel
           description: Prometheus has no data from gavel, so none of the other alerts can fire.
           runbook: >-
-            Check the targets in Prometheus. See GavelAbsent in alerts.md.
+            Check the targets in Prometheus, and the labels by which it selects the PodMonitor. See GavelAbsent in
+            alerts.md.
