@@ -47,3 +47,6 @@ spec:
           regex: (.+);(.+)
           replacement: $1/$2
           targetLabel: job
+        - {sourceLabels: [job], replacement: "gavel:$1", targetLabel: job}
+      metricRelabelings:
+        - {sourceLabels: [job], regex: "gavel:(.+)", targetLabel: job}

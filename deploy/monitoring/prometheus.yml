@@ -33,8 +33,8 @@ scrape_configs:
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
       - {target_label: container, replacement: gavel}
 
-      # The label job names the application. The last rule that matches wins. First comes the pod's controller, without
-      # the suffix that changes with each rollout of a Deployment or run of a CronJob.
+      # The label job names the application. Of these five rules, the last that matches wins. First comes the pod's
+      # controller, without the suffix that changes with each rollout of a Deployment or run of a CronJob.
       - source_labels: [__meta_kubernetes_pod_controller_name]
         regex: (.+)
         target_label: job
@@ -53,3 +53,9 @@ scrape_configs:
         regex: (.+);(.+)
         replacement: $1/$2
         target_label: job
+
+      # A running sidecar must not count in the application's own up{job="billing"}. So the target's job is gavel:billing,
+      # and the last rule removes that prefix from everything except up and scrape_*.
+      - {source_labels: [job], replacement: "gavel:$1", target_label: job}
+    metric_relabel_configs:
+      - {source_labels: [job], regex: "gavel:(.+)", target_label: job}

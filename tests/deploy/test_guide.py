@@ -164,7 +164,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
             reader.follow("gavel_require_guard")
         prometheus = stack.enter_context(closing(reader.start_prometheus()))
         leader, token = reader.next_leader(prometheus, 0)
-        assert len(prometheus.query(f'up{{job="billing",namespace="{kind}"}}')) == REPLICAS
+        assert len(prometheus.query(f'up{{job="gavel:billing",namespace="{kind}"}}')) == REPLICAS
 
         find_leader = block_with("LEADER=", *PAGES) + 'printf %s "$LEADER"'
         failed = set()
@@ -179,7 +179,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
             if kind == "postgres":
                 assert reader.follow("HAVING") == "", f"a late write was stored after the freeze {place}"
             assert re.search(error, logged)
-        prometheus.wait_firing("GavelApplicationFails")
+        wait_until(lambda: prometheus.has_fired("GavelApplicationFails"), 180, "the alert fires", poll=1)
 
         crashed = leader
         reader.follow("set image", crashed)

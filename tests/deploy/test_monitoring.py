@@ -115,7 +115,8 @@ def test_the_pod_monitor_has_the_rules_of_the_scrape_configuration() -> None:
                                .replace("_label:", "Label:"))["scrape_configs"]
     assert yaml.safe_load(text_of("deploy/monitoring/podmonitor.yaml"))["spec"] == {
         "namespaceSelector": {"any": True}, "selector": {},
-        "podMetricsEndpoints": [{"interval": scrape["scrape_interval"], "relabelings": scrape["relabel_configs"]}]}
+        "podMetricsEndpoints": [{"interval": scrape["scrape_interval"], "relabelings": scrape["relabel_configs"],
+                                 "metricRelabelings": scrape["metric_relabel_configs"]}]}
 
 
 def used_metrics(text):
@@ -165,6 +166,25 @@ def test_the_dashboard_is_complete_and_valid(tmp_path):
     path = tmp_path / "rules.json"
     path.write_text(json.dumps({"groups": [{"name": "x", "rules": rules}]}))
     assert "SUCCESS" in promtool("check", "rules", str(path))
+
+
+def test_single_values_are_current() -> None:
+    """Grafana reduces a range to its last value, however old that is. It gives "No data" the lowest color."""
+    for panel in panels():
+        if panel["type"] in ("stat", "table"):
+            assert all(target.get("instant") for target in panel["targets"]), panel["title"]
+        if panel["type"] == "stat":
+            assert panel["fieldConfig"]["defaults"]["mappings"][0]["options"]["match"] == "null", panel["title"]
+
+
+def test_alerts_and_legends_name_the_pod() -> None:
+    for rule in yaml.safe_load(text_of("deploy/monitoring/alerts.yaml"))["groups"][0]["rules"]:
+        for text in rule["annotations"].values():
+            assert "instance" not in text or "pod" in text, rule["alert"]
+    for panel in panels():
+        for target in panel["targets"]:
+            for text in [target["legendFormat"], *re.findall(r"by \(.*?\)", target["expr"])]:
+                assert "instance" not in text or "pod" in text, panel["title"]
 
 
 def check_queries(folder: Path, rules: str, series: dict[str, str], expected: dict[str, float]) -> None:

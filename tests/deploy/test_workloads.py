@@ -169,7 +169,7 @@ def test_one_prometheus_watches_all_sidecars(cluster: Cluster, store: NodeStore,
 
         mail = "/apis/apps/v1/namespaces/shop/deployments/no-name-label"
         cluster.call("PATCH", mail, {"spec": {"replicas": 0}})
-        prometheus.wait_for('absent(up{job="no-name-label"})')
+        prometheus.wait_for('absent(up{job="gavel:no-name-label"})')
         prometheus.wait_resolved("GavelSidecarsDown")
         assert not prometheus.has_fired("GavelSidecarsDown")
 
@@ -181,4 +181,4 @@ def test_one_prometheus_watches_all_sidecars(cluster: Cluster, store: NodeStore,
         prometheus.wait_firing("GavelSidecarsDown")
         assert applications('ALERTS{alertname="GavelSidecarsDown",alertstate="firing"}') == \
             {("shop", "no-name-label"): 1}
-        assert applications("up") == expected
+        assert applications("up") == {(space, f"gavel:{job}"): count for (space, job), count in expected.items()}
