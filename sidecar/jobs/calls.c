@@ -8,7 +8,8 @@
 #include <string.h>
 
 #define COMMAND_WARNING_MS 3600000
-#define LATE_CLAIMS_MAX 16 /* of one job's callers that have gone */
+#define LATE_CLAIM_MS 3600000 /* how long to watch for one beyond its period */
+#define LATE_CLAIMS_MAX 16    /* of one job's callers that have gone */
 
 /* A command may change for good, or contain the date. Two jobs meet at a due time, or alternate. */
 static void check_command(struct job *job, const struct job_call *call) {
@@ -117,14 +118,15 @@ static bool has_reconnected(const struct job *job, const struct caller *caller) 
 }
 
 /* A claim without a reply can be written for as long as the record stays the same. It must then be
- * taken back, or its due time would count as served. After a period, that no longer matters. */
+ * taken back, or its due time would count as served, and later calls would wait for its run. */
 static bool may_claim_late(const struct job *job, const struct caller *caller) {
     const struct job_record *newest = &job->memory.newest;
     if (caller->lowest_token == 0 || job_is_newer(newest, &caller->before) ||
         strcmp(newest->id, caller->before.id) != 0) {
         return false;
     }
-    return clock_now().boot_ns - caller->claimed_ns < caller->call.period_ms * NS_PER_MS;
+    int64_t watch_ms = caller->call.period_ms + LATE_CLAIM_MS;
+    return clock_now().boot_ns - caller->claimed_ns < watch_ms * NS_PER_MS;
 }
 
 void calls_drop_gone(struct job *job) {

@@ -150,6 +150,9 @@ void check_written(const struct job_record *record, unsigned life) {
     }
     world.stored = record->token;
     note_return(claim);
+    if (world.now_ns == world.hosts[made_of(claim)->host].commit_ns) {
+        world.committed_ns = world.now_ns;
+    }
     claim->touched_ns = world.now_ns;
     claim->beaten |= record->beats > 0 && record->state == JOB_RUNNING;
     if (claim->start_ns == NEVER_NS) {
@@ -239,10 +242,9 @@ void check_unused_claim(void) {
     }
     int64_t since_ns =
         max_i64(max_i64(claim->touched_ns, world.down_ns), max_i64(host->good_ns, host->unsure_ns));
-    bool is_due = world.now_ns - made->at_ns < world.period_ms * NS_PER_MS;
     const char *text = records_get(WATCHED, false);
     struct job_record record;
-    if (is_due && world.now_ns - since_ns > 2 * world.ttl_ns && text != NULL &&
+    if (world.now_ns - since_ns > 2 * world.ttl_ns && text != NULL &&
         job_record_parse(text, &record) && record.state == JOB_RUNNING &&
         record.token == claim->token) {
         violate("call %d has given up, but its claim stays", claim->serial);
@@ -302,6 +304,8 @@ void check_decided(const struct call *call) {
     since_ns = host->unsure_ns > since_ns ? host->unsure_ns : since_ns;
     since_ns = world.changed_ns > since_ns ? world.changed_ns : since_ns;
     since_ns = world.down_ns > since_ns ? world.down_ns : since_ns;
+    since_ns =
+        max_i64(since_ns, world.committed_ns); /* that claim may be a run, so it is watched */
     if (world.now_ns - since_ns > most_ns) {
         violate("call %d has waited for %" PRId64 " s", call->serial,
                 (world.now_ns - since_ns) / NS_PER_S);

@@ -155,8 +155,9 @@ struct world {
     bool stalls;        /* as the next fault */
     bool waits;         /* for a replica, as with --redis-wait-replicas */
     unsigned stale_server;
-    uint64_t stored; /* the token of the last write */
-    uint64_t lost;   /* a token that the store has lost, until it is written back */
+    int64_t committed_ns; /* when it last wrote a claim that was stuck */
+    uint64_t stored;      /* the token of the last write */
+    uint64_t lost;        /* a token that the store has lost, until it is written back */
 
     unsigned long starts, skips, failures, losses;
 };
