@@ -343,14 +343,19 @@ bool session_step(struct session *session, struct lock_step *step, struct instan
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-/* With a lease of 10 s, holders stop 3.7 s after a renewal was due. A long pause would stop them
- * although the store is back in time. */
-static int64_t pause_max_ns(const struct session *session) {
-    return session->queues.held > 0 ? session->lease_ns / 40 : session->lease_ns / 10;
+/* The pauses shrink just before the holders have to stop, since the store may be back in time. */
+static int64_t pause_max_ns(const struct session *session, int64_t now_ns) {
+    int64_t usual_ns = session->lease_ns / 10;
+    int64_t left_ns = session->lease.boot_deadline_ns - holders_grace_ns(session) - now_ns;
+    if (session->queues.held == 0 || left_ns < usual_ns / 4) {
+        return usual_ns;
+    }
+    return min_i64(usual_ns, left_ns / 2);
 }
 
 static void back_off(struct session *session, unsigned count, int64_t now_ns) {
-    int64_t pause_ns = min_i64(RETRY_NS << (count < 16 ? count : 16), pause_max_ns(session));
+    int64_t pause_ns =
+        min_i64(RETRY_NS << (count < 16 ? count : 16), pause_max_ns(session, now_ns));
     uint64_t jitter_ns = next_random(session) % (uint64_t)(pause_ns / 2 + 1);
     session->not_before_ns = now_ns + pause_ns - (int64_t)jitter_ns;
 }

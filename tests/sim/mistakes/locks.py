@@ -236,7 +236,7 @@ BY_UNIT: list[tuple[str, ...]] = [
      'if (session->confirmed == 0) lease_extend(&session->lease, now, good_for_ns(session)); step->holds = session'),
     ('lock-dead-session-steps', 'lock_table.c', ' || session->lease_ms == 0 ||', ' ||'),
     ('lock-lost-slot-unnoticed', 'session.c', ' || !has_kept_slots(step)', ''),
-    ('lock-holder-retries-late', 'session.c', 'session->lease_ns / 40', 'session->lease_ns / 10'),
+    ('lock-holder-retries-late', 'session.c', 'min_i64(usual_ns, left_ns / 2)', 'usual_ns'),
     # counting losses
     ('lock-stop-not-counted', 'session.c', 'ends_soon || ', ''),
     ('lock-renewal-hides-stop', 'session.c', 'session->stopped_ns = now.boot_ns;', ''),
