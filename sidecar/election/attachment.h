@@ -5,12 +5,12 @@
 #include <stdint.h>
 
 /*
- * The attached application, and the work that it may be doing (P5). Times are BOOTTIME.
+ * The attached application, and the work that it may be doing. Times are BOOTTIME.
  *
  * While it may still work under a grant, we neither release the lock nor acquire it again. We know
  * that it has stopped when it sends `done` or `resign`, or closes its connection. If it misses a
- * beat, or the sidecar had to close the connection, it may still be working. Then we wait for the
- * end of its validity, and no longer than that, even if its beats come back.
+ * heartbeat, or the sidecar had to close the connection, it may still be working. Then we wait for
+ * the end of its validity, and no longer than that, even if its beats come back.
  */
 struct attached_app {
     bool required; /* compete only while an application is attached */

@@ -22,9 +22,9 @@
  *
  * The silent note. We saw that the holder's connection carried no message for W, so its lease was
  * over (A), and so were all older ones. But the holder still had the lock, and may have woken up
- * since. Therefore holders promise that a probe only extends a lease that still runs by both
- * clocks, and that anything else takes a write to the row. Again, our mint would see that write.
- * The store reports no activity for a holder that doesn't make this promise.
+ * since. Therefore holders promise that a probe (a renewal that only reads) only extends a lease
+ * that still runs by both clocks, and that anything else takes a write to the row. Again, our mint
+ * would see that write. The store reports no activity for a holder that doesn't make this promise.
  *
  * The own note, for a comeback. We led until we lost the connection, and wrote no clean mark. So
  * nobody else may lead before our old lease ends. If our next mint returns before that by both

@@ -32,7 +32,7 @@ enum prior {
     PRIOR_NONE,    /* the record proves nothing */
     PRIOR_END,     /* it expired at prior_end_us, by the store's clock */
     PRIOR_CLEAN,   /* its holder had stopped */
-    PRIOR_WATCHED, /* this sidecar has watched it expire, by its own clock */
+    PRIOR_WATCHED, /* the driver has proved its expiry, as in cas_lease.c and quorum.c */
 };
 
 /* The grant that a store has on record, for election/notes.h. */
@@ -70,7 +70,8 @@ struct store_reply {
      * 1970 by the clock of whoever recorded it; 0: not known. For display only. */
     int64_t held_since_ms;
 
-    /* YES to an acquire: how the lease before ended. */
+    /* YES to an acquire: how the lease before ended. A retry that finds its own lock gets what the
+     * first request would have got, or less. */
     enum prior prior;
     enum prior_doubt doubt; /* why `prior` is not better */
     int64_t prior_end_us;   /* PRIOR_END: by the store's clock */
@@ -78,7 +79,7 @@ struct store_reply {
     /* The record shows an expiry, even if that is no proof. Redis also sets it for a free lock. */
     bool prior_expired;
 
-    /* Only from stores that decide for themselves how leases ended. */
+    /* Only from stores that decide for themselves how leases ended, such as Redlock. */
     bool vouched; /* the store could prove the end of a lease that expires now */
     /* YES: an older lease may be trusted until this BOOTTIME, whatever else is known; 0: no such
      * limit. */
@@ -91,7 +92,7 @@ struct store_reply {
     int64_t activity;     /* NO: changes with each message on the holder's connection; 0: unknown */
     struct instant wrote; /* YES: read before this request's write to the row was sent */
     uint32_t revision;    /* YES: of the row, after our last write that the server has confirmed */
-    bool terminated;      /* LOST: an operator has ended the session, or shut the server down */
+    bool terminated;      /* grant_lost(): an operator has ended the session or the server */
 
     /* NO: the holder. */
     bool held;          /* false: the lock is free, the request only read it */

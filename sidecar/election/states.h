@@ -69,7 +69,8 @@ enum condition {
 /* "ready". Static. */
 const char *condition_name(enum condition condition);
 
-/* Why a new grant has to wait before it leads. */
+/* Why a new grant has to wait before it leads. This is about the lease before ours; a "doubt"
+ * elsewhere is about our own. */
 enum prior_doubt {
     DOUBT_NONE,
     DOUBT_NO_RECORD,      /* no record of the last lease, or an incomplete one */
