@@ -16,6 +16,7 @@ servers:
 security: []  # No request needs a login. Linters such as Redocly want that stated.
 tags:
   - {name: elections, description: Who leads.}
+  - {name: jobs, description: Scheduled tasks that run once each time they are due.}
   - {name: locks, description: Locks with any name.}
   - {name: reports, description: For people and their tools.}
   - {name: health, description: "Probes and metrics, on port 4041."}
@@ -128,6 +129,72 @@ paths:
         "400": {$ref: "#/components/responses/BadRequest"}
         "403": {$ref: "#/components/responses/WebPage"}
         "404": {$ref: "#/components/responses/NoSuchElection"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+
+  /v1/jobs/{name}:
+    parameters:
+      - name: name
+        in: path
+        required: true
+        description: The job. Percent-encode it, including its slashes.
+        schema: {type: string}
+    post:
+      operationId: claimRun
+      tags: [jobs]
+      summary: Claim the run of a job that is due now
+      description: Every worker of every replica calls this at each due time, and one gets a 200. Give the request 60 s.
+      parameters:
+        - name: once_per
+          in: query
+          required: true
+          description: The job's period, up to 400d. Calls less than half a period apart count as one due time.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - name: ttl
+          in: query
+          required: true
+          description: A run that isn't ended within this time has timed out, and the next may start. From 1s to 24h.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - name: wait
+          in: query
+          description: How long to wait for a decision, from 1s to 1h. The default is 55s.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - name: overdue_after
+          in: query
+          description: The job is overdue after this time without a success, from `once_per` to 400d. The default is two periods.
+          schema: {$ref: "#/components/schemas/Duration"}
+        - $ref: "#/components/parameters/OneElection"
+      responses:
+        "200":
+          description: Run the job now, and then send the DELETE.
+          headers:
+            Fencing-Token: {$ref: "#/components/headers/FencingToken"}
+          content: {application/json: {schema: {$ref: "#/components/schemas/ClaimedRun"}}}
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        "405": {$ref: "#/components/responses/JobsOff"}
+        "409": {$ref: "#/components/responses/SkipRun"}
+        "503": {$ref: "#/components/responses/Undecided"}
+        default: {$ref: "#/components/responses/OtherProblem"}
+    delete:
+      operationId: endRun
+      tags: [jobs]
+      summary: Report that a run has ended
+      parameters:
+        - {name: token, in: query, required: true, description: The run's token., schema: {type: integer, format: int64}}
+        - name: status
+          in: query
+          description: The default, 0, is a success. Any other number is a failure.
+          schema: {type: integer, minimum: 0, maximum: 255}
+        - $ref: "#/components/parameters/OneElection"
+      responses:
+        "204":
+          description: The store has the result, or a second has passed and the sidecar keeps trying.
+        "400": {$ref: "#/components/responses/BadRequest"}
+        "403": {$ref: "#/components/responses/WebPage"}
+        "404": {$ref: "#/components/responses/NoSuchElection"}
+        "405": {$ref: "#/components/responses/JobsOff"}
+        "410": {$ref: "#/components/responses/NotRunning"}
         default: {$ref: "#/components/responses/OtherProblem"}
 
   /v1/locks/{name}:
@@ -454,10 +521,22 @@ components:
       description: A parameter is invalid or missing.
       content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
     WebPage:
-      description: The request comes from a web page, which may neither announce work nor take or release a lock.
+      description: The request comes from a web page, which may not announce work, run jobs or use locks.
       content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
     NoSuchElection:
       description: The sidecar has no such election.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    JobsOff:
+      description: The sidecar runs without --http-jobs.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    SkipRun:
+      description: Skip this due time. Another call got its run (`done`), or an earlier run has not ended (`busy`).
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    Undecided:
+      description: Don't run the job. The code is `undecided`, `shutting-down`, `too-many` or `too-many-jobs`.
+      content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
+    NotRunning:
+      description: The run has already ended, its ttl has passed, or the sidecar has restarted.
       content: {application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}}
     LocksOff:
       description: The sidecar runs without --http-locks.
@@ -531,6 +610,13 @@ components:
       properties:
         name: {type: string, description: Empty if no leader is known.}
         work_ms: {type: integer, format: int64, description: "With `work`, the time that is left of it."}
+
+    ClaimedRun:
+      type: object
+      required: [name, token]
+      properties:
+        name: {type: string}
+        token: {type: integer, format: int64, description: The run's fencing token.}
 
     Grant:
       type: object

@@ -169,8 +169,8 @@ spec:
     - name: known
       expression: |
         ['address', 'app-check', 'app-timeout', 'ask-timeout', 'drain', 'election', 'follow-pod', 'follow-port', 'health',
-         'http', 'http-locks', 'identity', 'leader-label', 'log-format', 'log-level', 'margin', 'members', 'mode',
-         'namespace', 'no-election', 'on-renew-failure', 'page-dir', 'pg-key', 'pg-lock', 'pg-pooler', 'pg-schema',
+         'http', 'http-jobs', 'http-locks', 'identity', 'leader-label', 'log-format', 'log-level', 'margin', 'members',
+         'mode', 'namespace', 'no-election', 'on-renew-failure', 'page-dir', 'pg-key', 'pg-lock', 'pg-pooler', 'pg-schema',
          'pg-synchronous', 'pg-token', 'preempt', 'priority', 'redis-wait-replicas', 'require-app',
          'sentinel-password-file', 'sentinel-user', 'sentinel-user-file', 'socket', 'socket-mode', 'spread', 'store',
          'store-password-file', 'store-secret', 'store-user', 'store-user-file', 'tls-ca', 'tls-cert',

@@ -99,8 +99,8 @@ static bool ignores_variable(const char *entry, const struct arguments *argument
             return true;
         }
     }
-    if (id == OPTION_HTTP || id == OPTION_HTTP_LOCKS || id == OPTION_HEALTH ||
-        id == OPTION_PAGE_DIR) {
+    if (id == OPTION_HTTP || id == OPTION_HTTP_JOBS || id == OPTION_HTTP_LOCKS ||
+        id == OPTION_HEALTH || id == OPTION_PAGE_DIR) {
         return arguments->private_use != PRIVATE_COMPETES ||
                value_trim(strchr(entry, '=') + 1).length == 0;
     }

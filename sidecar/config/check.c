@@ -490,6 +490,7 @@ static void check_no_election(struct checker *checker) {
                  {OPTION_PREEMPT, config->preempt},
                  {OPTION_SPREAD, config->spread},
                  {OPTION_ADDRESS, config->address != NULL},
+                 {OPTION_HTTP_JOBS, config->http_jobs},
                  {OPTION_PAGE_DIR, !config->page_dir_off}};
     for (size_t i = 0; i < sizeof users / sizeof users[0]; i++) {
         if (users[i].on) {
@@ -503,11 +504,18 @@ static void check_no_election(struct checker *checker) {
     }
 }
 
+#define NEEDS_HTTP "needs the HTTP API, but --http is off; change one of them"
+
+static void check_jobs(struct checker *checker) {
+    if (checker->config->http_jobs && checker->config->http.off) {
+        reject(checker, OPTION_HTTP_JOBS, NEEDS_HTTP);
+    }
+}
+
 static void check_locks(struct checker *checker) {
     const struct config *config = checker->config;
     if (config->http_locks && config->http.off) {
-        reject(checker, OPTION_HTTP_LOCKS,
-               "needs the HTTP API, but --http is off; change one of them");
+        reject(checker, OPTION_HTTP_LOCKS, NEEDS_HTTP);
     } else if (config->no_election && config->socket_off && !config->http_locks) {
         reject(checker, OPTION_NO_ELECTION,
                "leaves nothing to do, because --socket is off; enable it, or set --http-locks");
@@ -832,6 +840,7 @@ void config_check(struct config *config, char *const *environment, struct config
     parse_url(&checker);
     set_computed_defaults(&checker);
     check_no_election(&checker);
+    check_jobs(&checker);
     check_locks(&checker);
     check_identity(&checker);
     check_times(&checker);

@@ -61,6 +61,7 @@ struct config {
     bool spread;
     bool follow_pod;
     bool no_election;
+    bool http_jobs;
     bool http_locks;
 
     struct listen_address http;

@@ -6,6 +6,9 @@ add_library(gavel_jobs STATIC calls.c details.c exchange.c job.c jobs.c key.c li
 target_link_libraries(gavel_jobs PUBLIC gavel_claim gavel_store_common gavel_base PkgConfig::LIBUV
     PRIVATE PkgConfig::OPENSSL)
 
+add_library(gavel_job_routes STATIC http.c http_query.c)
+target_link_libraries(gavel_job_routes PUBLIC gavel_jobs gavel_publish)
+
 # Its user adds gavel_jobs, or a stand-in.
 add_library(gavel_job_dialogue OBJECT dialogue.c)
 target_link_libraries(gavel_job_dialogue PUBLIC gavel_claim gavel_publish)

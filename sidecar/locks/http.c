@@ -94,8 +94,7 @@ static void on_request_ended(struct httpd_hold *hold) {
 
 /* Returns NULL after replying. */
 static struct pending *hold(struct lock_routes *routes, struct httpd_reply *reply) {
-    if (!http_can_hold(routes->http)) {
-        http_reply_problem(reply, 503, "too-many", "too many requests are waiting; try again");
+    if (http_reject_if_full(routes->http, reply)) {
         return NULL;
     }
     struct pending *pending = memory_zeroed(1, sizeof *pending);
@@ -194,20 +193,11 @@ void lock_routes_close(struct lock_routes *routes) {
     while (routes->claims != NULL) {
         struct claim *claim = *(struct claim **)routes->claims;
         locks_abandon_call(routes->locks, &claim->call);
-        forget(claim, 503, "shutting-down", "the sidecar is shutting down");
+        forget(claim, 503, "shutting-down", HTTP_SHUTTING_DOWN_TEXT);
     }
 }
 
 /* --- Taking, extending, releasing ------------------------------------------------------------- */
-
-static void reply_json(struct httpd_reply *reply, struct json_writer *json) {
-    reply->status = 200;
-    reply->content_type = "application/json";
-    reply->body = json->text;
-    reply->length = json->length;
-    json->text = NULL;
-    httpd_reply_header(reply, "X-Content-Type-Options", "nosniff");
-}
 
 /* A shorter ttl than before takes back no validity. */
 static void reply_grant(struct claim *claim, int64_t ttl_ns, int64_t came_ns,
@@ -228,7 +218,7 @@ static void reply_grant(struct claim *claim, int64_t ttl_ns, int64_t came_ns,
     json_put_number(&json, "waited_ms", (now.boot_ns - came_ns) / NS_PER_MS);
     json_put(&json, "new", claim->trusted_ns == 0 ? "true" : "false");
     json_append(&json, "}");
-    reply_json(reply, &json);
+    http_reply_json(reply, &json);
     httpd_reply_header(reply, "Fencing-Token", "%" PRIu64, claim->call.token);
     httpd_reply_header(reply, "Lease-Valid-Ms", "%" PRId64, valid_ns / NS_PER_MS);
     if (now.boot_ns + valid_ns > claim->trusted_ns) {
@@ -330,15 +320,13 @@ static void answer_held(const struct httpd_request *request, const struct lock_q
                !claim->call.broken && !request->hung_up) {
         reply_grant(claim, query->ttl_ns, pending->came_ns, reply);
     } else if (pending->listing.text != NULL) {
-        reply_json(reply, &pending->listing);
+        http_reply_json(reply, &pending->listing);
     } else if (pending->status != 0) {
         http_reply_problem(reply, pending->status, pending->code, pending->text.text);
     } else if (request->hung_up) {
-        http_reply_problem(
-            reply, 410, "cancelled",
-            "the connection was closed before the answer; keep both directions open");
+        http_reply_hung_up(reply);
     } else {
-        http_reply_problem(reply, 503, "shutting-down", "the sidecar is shutting down");
+        http_reply_problem(reply, 503, "shutting-down", HTTP_SHUTTING_DOWN_TEXT);
     }
     leave_claim(pending);
     lock_listing_cancel(&pending->reader);
@@ -381,9 +369,7 @@ void lock_routes_answer(void *context, const char *name, const struct httpd_requ
                 : "this API is read-only; to take locks here, start gavel with --http-locks");
         httpd_reply_header(reply, "Allow", "%s", allow);
     } else if (changes && request->from_browser) {
-        http_reply_problem(
-            reply, 403, "web-page",
-            "a web page may not take or release locks; send neither Origin nor Sec-Fetch-Site");
+        http_reply_web_page(reply, "take or release locks");
     } else if (problem != NULL) {
         http_reply_problem(reply, 400, "bad-request", problem);
     } else if (post) {

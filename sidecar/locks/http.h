@@ -17,7 +17,7 @@ struct lock_routes {
     struct list ready; /* held requests that have their answer */
 };
 
-/* http_setup.answer_locks; the context is the struct above. */
+/* For http_setup.locks; the context is the struct above. */
 void lock_routes_answer(void *context, const char *name, const struct httpd_request *request,
                         struct httpd_reply *reply);
 /* For locks_setup.told_all. */

@@ -2,7 +2,7 @@
 
 #include "base/duration.h"
 #include "base/parse.h"
-#include "net/httpd.h"
+#include "publish/http_target.h"
 
 #include <string.h>
 
@@ -74,8 +74,6 @@ static bool decode_value(struct span value, char text[LOCK_NAME_MAX + 1]) {
 }
 
 const char *lock_query_parse(struct lock_query *parsed, const char *name, const char *query) {
-    struct span rest = {query, query != NULL ? strlen(query) : 0};
-    bool given[PARAMETER_COUNT] = {false};
     char text[LOCK_NAME_MAX + 1];
     *parsed = (struct lock_query){.ttl_ns = 0};
     if (strchr(name, '/') != NULL) {
@@ -85,18 +83,14 @@ const char *lock_query_parse(struct lock_query *parsed, const char *name, const 
         (!httpd_decode(name, strlen(name), text, sizeof text) || !set_value(parsed, NAME, text))) {
         return BAD_NAME;
     }
-    while (rest.length > 0) {
-        struct span value = span_cut(&rest, '&');
-        struct span key = span_cut(&value, '=');
-        for (enum parameter i = 0; i < PARAMETER_COUNT; i++) {
-            if (key.length != strlen(parameters[i].name) ||
-                memcmp(key.text, parameters[i].name, key.length) != 0) {
-                continue;
-            }
-            if (given[i] || !decode_value(value, text) || !set_value(parsed, i, text)) {
-                return parameters[i].problem;
-            }
-            given[i] = true;
+    for (enum parameter i = 0; i < PARAMETER_COUNT; i++) {
+        struct span value;
+        size_t count = http_query_find(query, parameters[i].name, &value);
+        if (count == 0) {
+            continue;
+        }
+        if (count > 1 || !decode_value(value, text) || !set_value(parsed, i, text)) {
+            return parameters[i].problem;
         }
     }
     return NULL;

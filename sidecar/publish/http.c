@@ -23,9 +23,7 @@ struct http_api {
     struct board *board;
     struct counters *counters;
     struct httpd *httpd;
-    void (*answer_locks)(void *context, const char *name, const struct httpd_request *request,
-                         struct httpd_reply *reply);
-    void *locks_context;
+    struct http_handler locks, jobs;
     bool loopback;
     uint64_t request; /* the number of the current one */
     struct last_check last_check;
@@ -200,6 +198,52 @@ static void reply_problem(struct httpd_reply *reply, unsigned status, const char
     http_reply_problem(reply, status, NULL, detail);
 }
 
+void http_reply_json(struct httpd_reply *reply, struct json_writer *json) {
+    reply->status = 200;
+    set_body(reply, "application/json", json);
+    json->text = NULL;
+    httpd_reply_header(reply, "X-Content-Type-Options", "nosniff");
+}
+
+void http_reply_web_page(struct httpd_reply *reply, const char *action) {
+    struct error detail;
+    error_set(&detail, "a web page may not %s; send neither Origin nor Sec-Fetch-Site", action);
+    http_reply_problem(reply, 403, "web-page", detail.text);
+}
+
+void http_reply_hung_up(struct httpd_reply *reply) {
+    http_reply_problem(reply, 410, "cancelled",
+                       "the connection was closed before the answer; keep both directions open");
+}
+
+bool http_reject_if_full(const struct http_api *api, struct httpd_reply *reply) {
+    if (httpd_can_hold(api->httpd)) {
+        return false;
+    }
+    http_reply_problem(reply, 503, "too-many", "too many requests are waiting; try again");
+    return true;
+}
+
+bool http_find_election(const struct http_api *api, const struct httpd_request *request,
+                        size_t *election, struct httpd_reply *reply) {
+    char name[ELECTION_NAME_MAX + 1] = "";
+    if (!http_query_election(request->query, name)) {
+        http_reply_problem(reply, 400, "bad-request", HTTP_TWO_ELECTIONS_TEXT);
+        return false;
+    }
+    enum board_find_error why = BOARD_FOUND;
+    const struct board_entry *entry = board_find(api->board, name, strlen(name), &why);
+    if (why == BOARD_NAME_NEEDED) {
+        http_reply_problem(reply, 400, "bad-request",
+                           "there are several elections; add election=NAME to the URL");
+    } else if (why == BOARD_UNKNOWN_ELECTION) {
+        reply_problem(reply, 404, NO_SUCH_ELECTION);
+    } else {
+        *election = (size_t)(entry - api->board->entries);
+    }
+    return why == BOARD_FOUND;
+}
+
 static void set_election(struct httpd_reply *reply, const struct board *board,
                          const struct board_entry *entry, const struct answer *answer) {
     struct json_writer json = {.length = 0};
@@ -324,16 +368,23 @@ static void check_query(const struct httpd_request *request, struct http_path *p
                       "bad query: only /v1/leader, /v1/elections/NAME, /v1/elections/NAME/leader "
                       "and / take work");
     } else if (query->has_work && request->from_browser) {
-        http_reply_problem(
-            reply, 403, "web-page",
-            "a web page may not announce work; send neither Origin nor Sec-Fetch-Site");
+        http_reply_web_page(reply, "announce work");
     }
+}
+
+/* Returns NULL for the routes that this file answers. */
+static const struct http_handler *handler_of(const struct http_api *api, enum http_route route) {
+    if (route == ROUTE_LOCKS) {
+        return &api->locks;
+    }
+    return route == ROUTE_JOB_RUN ? &api->jobs : NULL;
 }
 
 /* Replies to invalid requests. Returns false if the request is valid. `query` is then parsed, and
  * `path` has the election that the query names. */
 static bool reject(const struct http_api *api, const struct httpd_request *request,
                    struct http_path *path, struct http_query *query, struct httpd_reply *reply) {
+    const struct http_handler *handler = handler_of(api, path->route);
     if (request->too_long) {
         reply_problem(reply, 414, "path and query are longer than 1024 bytes");
     } else if (reject_host(api, request, reply)) {
@@ -342,13 +393,12 @@ static bool reject(const struct http_api *api, const struct httpd_request *reque
         reply_problem(
             reply, 400,
             "the path is invalid: it must start with a slash and be correctly percent-encoded");
-    } else if (path->route == ROUTE_UNKNOWN ||
-               (path->route == ROUTE_LOCKS && api->answer_locks == NULL)) {
+    } else if (path->route == ROUTE_UNKNOWN || (handler != NULL && handler->answer == NULL)) {
         reply_problem(reply, 404,
                       "not found; the paths are /v1/elections, /v1/elections/NAME, "
                       "/v1/elections/NAME/leader, /v1/elections/NAME/jobs, /v1/leader, "
-                      "/v1/members, /v1/history, /v1/locks, /ui and /");
-    } else if (path->route == ROUTE_LOCKS) {
+                      "/v1/members, /v1/history, /v1/jobs/NAME, /v1/locks, /ui and /");
+    } else if (handler != NULL) {
         return false; /* it has methods and parameters of its own */
     } else if (request->method == HTTPD_OTHER) {
         reply_problem(reply, 405, "this API is read-only: use GET, HEAD or OPTIONS");
@@ -441,9 +491,7 @@ static void answer_report(struct board *board, const struct httpd_request *reque
     } else {
         status_page_json(board, entry, &json);
     }
-    reply->status = 200;
-    set_body(reply, "application/json", &json);
-    httpd_reply_header(reply, "X-Content-Type-Options", "nosniff");
+    http_reply_json(reply, &json);
 }
 
 static void answer(struct http_api *api, const struct httpd_request *request,
@@ -457,8 +505,9 @@ static void answer(struct http_api *api, const struct httpd_request *request,
     if (reject(api, request, &path, &query, reply)) {
         return;
     }
-    if (path.route == ROUTE_LOCKS) {
-        api->answer_locks(api->locks_context, path.lock, request, reply);
+    const struct http_handler *handler = handler_of(api, path.route);
+    if (handler != NULL) {
+        handler->answer(handler->context, path.item, request, reply);
         return;
     }
     if (request->method == HTTPD_OPTIONS) {
@@ -508,12 +557,25 @@ static void on_empty(void *context) {
     closed(closed_context);
 }
 
+static void log_exposed(const struct http_setup *setup, uint16_t port) {
+    struct error detail;
+    error_set(
+        &detail,
+        "anyone who can reach this address can %s%ssee who leads, and delay handovers by asking, "
+        "or for hours by announcing work. Use localhost if the application runs in the same pod",
+        setup->locks.writable ? "take any named lock (--http-locks), " : "",
+        setup->jobs.writable ? "take or end the run of any job (--http-jobs), " : "");
+    log_event(LOG_WARN, "listener-exposed", LOG_TEXT("listener", "http"),
+              LOG_TEXT("address", setup->host[0] != '\0' ? setup->host : "*"),
+              LOG_NUMBER("port", port), LOG_TEXT("detail", detail.text));
+}
+
 struct http_api *http_create(const struct http_setup *setup, struct error *error) {
     struct http_api *api = memory_zeroed(1, sizeof *api);
     api->board = setup->board;
     api->counters = setup->counters;
-    api->answer_locks = setup->answer_locks;
-    api->locks_context = setup->locks_context;
+    api->locks = setup->locks;
+    api->jobs = setup->jobs;
     const struct httpd_setup httpd_setup = {
         .loop = setup->loop,
         .listener = "http",
@@ -524,7 +586,7 @@ struct http_api *http_create(const struct http_setup *setup, struct error *error
         .hold_limit = WAITERS_MAX,
         .request_ms = REQUEST_MS,
         .idle_ms = IDLE_MS,
-        .any_method = setup->takes_locks,
+        .any_method = setup->locks.writable || setup->jobs.writable,
         .handle = handle,
         .context = api,
     };
@@ -540,17 +602,7 @@ struct http_api *http_create(const struct http_setup *setup, struct error *error
     api->loopback = httpd_is_loopback(api->httpd);
     if (!api->loopback) {
         setup->board->process_warnings |= WARNING_LISTENER_EXPOSED;
-        log_event(
-            LOG_WARN, "listener-exposed", LOG_TEXT("listener", "http"),
-            LOG_TEXT("address", setup->host[0] != '\0' ? setup->host : "*"),
-            LOG_NUMBER("port", httpd_port(api->httpd)),
-            LOG_TEXT("detail", setup->takes_locks
-                                   ? "anyone who can reach this address can take any named lock "
-                                     "(--http-locks), and hold up handovers by announcing work. "
-                                     "Use localhost if the application runs in the same pod"
-                                   : "anyone who can reach this address can see who leads, and "
-                                     "delay handovers by asking, or for hours by announcing work. "
-                                     "Use localhost if the application runs in the same pod"));
+        log_exposed(setup, httpd_port(api->httpd));
     }
     return api;
 }

@@ -14,8 +14,17 @@
 /* The HTTP API for applications: /v1/elections, /v1/elections/NAME[/leader], /v1/leader,
  * /v1/members, /v1/history and /, and the status page at /ui. With ?index=N&wait=TIME, a request
  * for an election waits for a change. Waiting requests have a limit of their own. Only
- * /v1/locks can change anything, and it has a handler of its own. */
+ * /v1/locks and /v1/jobs can change anything, and each has a handler of its own. */
 struct http_api;
+
+struct http_handler {
+    /* Answers all methods for PATH[/NAME], as httpd_setup.handle. `name` is percent-encoded, and
+     * may be empty. NULL: there is no such path. */
+    void (*answer)(void *context, const char *name, const struct httpd_request *request,
+                   struct httpd_reply *reply);
+    void *context;
+    bool writable; /* it accepts POST and DELETE */
+};
 
 struct http_setup {
     uv_loop_t *loop;
@@ -23,12 +32,7 @@ struct http_setup {
     struct counters *counters;
     const char *host; /* as in net/listen.h */
     uint16_t port;
-    /* Answers all methods for /v1/locks[/NAME], as httpd_setup.handle. `name` is percent-encoded,
-     * and may be empty. NULL: there is no such path. */
-    void (*answer_locks)(void *context, const char *name, const struct httpd_request *request,
-                         struct httpd_reply *reply);
-    void *locks_context;
-    bool takes_locks; /* --http-locks */
+    struct http_handler locks, jobs;
 };
 
 /* Starts listening. Sets WARNING_LISTENER_EXPOSED on the board if other hosts can connect. Returns
@@ -37,13 +41,27 @@ struct http_api *http_create(const struct http_setup *setup, struct error *error
 
 uint16_t http_port(const struct http_api *api);
 
-/* For `answer_locks`: as in net/httpd.h. */
+/* For handlers: as in net/httpd.h. */
 bool http_can_hold(const struct http_api *api);
 void http_resume(struct http_api *api, struct httpd_hold *hold);
 /* An error in the format of RFC 9457. `detail` is for people, `code` for programs; it may be NULL.
  */
 void http_reply_problem(struct httpd_reply *reply, unsigned status, const char *code,
                         const char *detail);
+
+/* Replies with 200, and takes the text out of `json`. */
+void http_reply_json(struct httpd_reply *reply, struct json_writer *json);
+/* `action` continues "a web page may not". */
+void http_reply_web_page(struct httpd_reply *reply, const char *action);
+void http_reply_hung_up(struct httpd_reply *reply);
+/* Replies and returns true if no more requests can be held. */
+bool http_reject_if_full(const struct http_api *api, struct httpd_reply *reply);
+/* Finds the election that the query names, or the only one. Replies and returns false on failure.
+ */
+bool http_find_election(const struct http_api *api, const struct httpd_request *request,
+                        size_t *election, struct httpd_reply *reply);
+
+#define HTTP_SHUTTING_DOWN_TEXT "the sidecar is shutting down"
 
 /* See httpd_close(). */
 void http_close(struct http_api *api, void (*closed)(void *context), void *context);

@@ -9,6 +9,7 @@
 
 #define ELECTIONS "/v1/elections"
 #define LOCKS "/v1/locks"
+#define JOBS "/v1/jobs"
 
 /* "NAME", "NAME/leader" or "NAME/jobs" */
 static void parse_election(struct http_path *parsed, const char *rest) {
@@ -32,18 +33,18 @@ static void parse_election(struct http_path *parsed, const char *rest) {
 }
 
 /* "" or "/NAME". An empty segment is left to http_path_parse(). */
-static void parse_lock(struct http_path *parsed, const char *rest) {
+static void parse_item(struct http_path *parsed, enum http_route route, const char *rest) {
     size_t length = strlen(rest);
     if (length == 0 || (rest[0] == '/' && rest[length - 1] != '/' && strstr(rest, "//") == NULL &&
-                        length < sizeof parsed->lock)) {
-        parsed->route = ROUTE_LOCKS;
-        (void)snprintf(parsed->lock, sizeof parsed->lock, "%s", rest + (length > 0));
+                        length < sizeof parsed->item)) {
+        parsed->route = route;
+        (void)snprintf(parsed->item, sizeof parsed->item, "%s", rest + (length > 0));
     }
 }
 
 static void parse_path(struct http_path *parsed, const char *path) {
     parsed->route = ROUTE_UNKNOWN;
-    parsed->name[0] = parsed->lock[0] = '\0';
+    parsed->name[0] = parsed->item[0] = '\0';
     const size_t prefix = strlen(ELECTIONS);
     if (strcmp(path, "*") == 0) {
         parsed->route = ROUTE_SERVER;
@@ -62,7 +63,9 @@ static void parse_path(struct http_path *parsed, const char *path) {
     } else if (strcmp(path, "/v1/history") == 0) {
         parsed->route = ROUTE_HISTORY;
     } else if (strncmp(path, LOCKS, strlen(LOCKS)) == 0) {
-        parse_lock(parsed, path + strlen(LOCKS));
+        parse_item(parsed, ROUTE_LOCKS, path + strlen(LOCKS));
+    } else if (strncmp(path, JOBS, strlen(JOBS)) == 0) {
+        parse_item(parsed, ROUTE_JOB_RUN, path + strlen(JOBS));
     } else if (strcmp(path, "/ui") == 0) {
         parsed->route = ROUTE_UI;
     } else if (strcmp(path, "/ui/status") == 0) {
@@ -166,6 +169,19 @@ bool http_query_parse(struct http_query *parsed, const char *query, const char *
     }
     parsed->wait_ns = min_i64(parsed->wait_ns, HTTP_WAIT_MAX_NS);
     return true;
+}
+
+size_t http_query_find(const char *query, const char *key, struct span *value) {
+    struct span rest = span_of(query != NULL ? query : "");
+    size_t count = 0;
+    while (rest.length > 0) {
+        struct span pair = span_cut(&rest, '&');
+        if (span_is(span_cut(&pair, '='), key)) {
+            *value = pair;
+            count++;
+        }
+    }
+    return count;
 }
 
 bool http_query_election(const char *query, char name[ELECTION_NAME_MAX + 1]) {

@@ -1,6 +1,7 @@
 #ifndef GAVEL_PUBLISH_HTTP_TARGET_H
 #define GAVEL_PUBLISH_HTTP_TARGET_H
 
+#include "base/parse.h"
 #include "net/httpd.h"
 #include "publish/board.h"
 
@@ -17,6 +18,7 @@ enum http_route {
     ROUTE_MEMBERS,   /* "/v1/members" */
     ROUTE_HISTORY,   /* "/v1/history" */
     ROUTE_LOCKS,     /* "/v1/locks" or "/v1/locks/NAME" */
+    ROUTE_JOB_RUN,   /* "/v1/jobs" or "/v1/jobs/NAME" */
     ROUTE_UI,        /* "/ui" */
     ROUTE_UI_STATUS, /* "/ui/status" */
     ROUTE_LEADER,    /* "/v1/elections/NAME/leader", or "/v1/leader" with an empty name */
@@ -25,7 +27,7 @@ enum http_route {
 struct http_path {
     enum http_route route;
     char name[ELECTION_NAME_MAX + 1]; /* empty: the only election */
-    char lock[HTTPD_TARGET_MAX + 1];  /* ROUTE_LOCKS: NAME, percent-encoded */
+    char item[HTTPD_TARGET_MAX + 1];  /* the NAME of a lock or a job, percent-encoded */
 };
 
 /* Parses a path without its query. Ignores double slashes and one at the end. A name over
@@ -47,6 +49,10 @@ struct http_query {
 /* Ignores unknown parameters. `query` may be NULL. On failure, returns false with *problem as a
  * static error message. Re-entrant. */
 bool http_query_parse(struct http_query *parsed, const char *query, const char **problem);
+
+/* Returns how often `key` is in the query, which may be NULL. If it is there, sets *value to its
+ * last value, still percent-encoded. */
+size_t http_query_find(const char *query, const char *key, struct span *value);
 
 #define HTTP_TWO_ELECTIONS_TEXT "the request names two different elections; name only one"
 

@@ -27,6 +27,8 @@ STORE = ("--store", "redis://127.0.0.1:1", "--socket", "/run/gavel.sock")
     (("--no-election", "--members", "a"), '--members "a": is only for elections'),
     (("--no-election", "--leader-label", "a=b"), '--leader-label "a=b": is only for elections'),
     (("--no-election", "--pg-key", "7"), '--pg-key "7": is only for elections'),
+    (("--no-election", "--http-jobs"), "--http-jobs"),
+    (("--election", "a", "--http-jobs", "--http", "off"), "needs the HTTP API, but --http is off"),
     (("--no-election", "--http-locks", "--http", "off"), "needs the HTTP API, but --http is off"),
 ])
 def test_contradictions_are_named(options: tuple[str, ...], message: str) -> None:

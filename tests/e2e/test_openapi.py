@@ -17,7 +17,7 @@ from kit.json_http import Json
 from kit.locker import Locker
 from kit.readme import ROOT, text_of
 from kit.redis_server import Redis
-from kit.sidecar import GAVELCTL, Sidecar, run
+from kit.sidecar import Sidecar, run
 
 jsonschema = pytest.importorskip("jsonschema")
 yaml = pytest.importorskip("yaml")
@@ -103,8 +103,9 @@ class Checker:
         return body
 
     def get_all(self, pod: Sidecar, **arguments: Any) -> None:
-        for path in PATHS:
-            self.request(pod, path, **arguments)
+        for path, method in OPERATIONS:
+            if method == "get":
+                self.request(pod, path, **arguments)
 
 
 def test_the_document_is_valid() -> None:
@@ -122,7 +123,7 @@ def test_no_route_is_missing(start: Start) -> None:
     sources = [*Path(ROOT).glob("sidecar/publish/http*.c"), Path(ROOT, "health/health.c")]
     parts = {part for source in sources for part in re.findall(r'"(/[a-z][\w/]*)"', source.read_text())}
     assert {"/v1/leader", "/livez"} <= parts
-    assert [part for part in parts if not any(path.endswith(part) for path in PATHS)] == []
+    assert [part for part in parts if not any(path.removesuffix("/{name}").endswith(part) for path in PATHS)] == []
 
 
 def check_locks(checker: Checker, pod: Sidecar, without_locks: Sidecar, path: str) -> None:
@@ -137,18 +138,34 @@ def check_locks(checker: Checker, pod: Sidecar, without_locks: Sidecar, path: st
         checker.request(without_locks, path, method, id="one", ttl="1m")
 
 
+def check_jobs(checker: Checker, pod: Sidecar, without_jobs: Sidecar, without_store: Sidecar) -> None:
+    path = "/v1/jobs/{name}"
+    query: Json = {"once_per": "1d", "ttl": "1m"}
+    query["token"] = checker.request(pod, path, "post", **query)["token"]
+    checker.request(pod, path, "delete", **query)
+    checker.request(without_store, path, "post", wait="1s", **query)
+    for method in "post", "delete":
+        checker.request(pod, path, method, **query)
+        checker.request(pod, path, method)
+        checker.request(pod, path, method, padding="x" * 1024)
+        checker.request(pod, path, method, election="other", **query)
+        checker.request(pod, path, method, headers=WEB_PAGE, **query)
+        checker.request(without_jobs, path, method, **query)
+
+
 def test_replies_and_document_agree(start: Start, redis: Redis, closing: Closing) -> None:
     checker = Checker()
-    leader = start("pod-a", *AT_ONCE, "--ttl", "6s", "--http-locks", "--address", "http://pod-a")
+    leader = start("pod-a", *AT_ONCE, "--ttl", "6s", "--http-jobs", "--http-locks", "--address", "http://pod-a")
     leader.wait_leader(PATIENCE_S)
     follower, paused = (start(identity, *AT_ONCE, "--ttl", "6s") for identity in ("pod-b", "pod-c"))
-    refused = start("pod-d", "--http-locks", "--store-user", "stranger", env={"GAVEL_STORE_PASSWORD": "wrong"})
+    refused = start("pod-d", "--http-jobs", "--http-locks", "--store-user", "stranger",
+                    env={"GAVEL_STORE_PASSWORD": "wrong"})
+    check_jobs(checker, leader, follower, refused)
     for path in "/v1/locks", "/v1/locks/{name}":
         check_locks(checker, leader, follower, path)
         checker.request(refused, path, "post", id="one", ttl="1m")
 
     # Each list gets an item.
-    assert run(GAVELCTL, "job", "--socket", leader.socket_path, "x", "--once-per", "1d", "--", "true").returncode == 0
     closing(Locker(leader.socket_path)).lock("a")
     closing(Locker(follower.socket_path)).ask("a")
     wait_until(lambda: checker.request(leader, "/v1/locks")["locks"][0]["waiters"], PATIENCE_S, poll=0.1)

@@ -21,7 +21,7 @@ static void check_path(const char *path) {
     memset(&parsed, 0x55, sizeof parsed);
     http_path_parse(&parsed, path);
     require(parsed.route >= ROUTE_UNKNOWN && parsed.route <= ROUTE_LEADER);
-    require(parsed.route != ROUTE_LOCKS || memchr(parsed.lock, '\0', sizeof parsed.lock) != NULL);
+    require(memchr(parsed.item, '\0', sizeof parsed.item) != NULL);
     bool named = parsed.route == ROUTE_ELECTION || parsed.route == ROUTE_LEADER;
     if (!named) {
         return;

@@ -72,6 +72,7 @@ static const struct samples samples[OPTION_COUNT] = {
                          .invalid = {"high", "-", "1.5", "1000001", "-1000001"}},
     [OPTION_PREEMPT] = {.valid = {"off", "0s", "30s", "24h"}, .invalid = {"30", "true", "25h"}},
     [OPTION_NO_ELECTION] = {.valid = {"false"}, .invalid = {"maybe"}},
+    [OPTION_HTTP_JOBS] = {.valid = {"true", "false"}, .invalid = {"maybe"}},
     [OPTION_HTTP_LOCKS] = {.valid = {"true", "false"}, .invalid = {"maybe"}},
     [OPTION_SPREAD] = {.valid = {"true", "false"}, .invalid = {"2"}},
     [OPTION_ADDRESS] = {.valid = {"off", "http://10.0.0.7:8080/a", "[::1]:9000"},

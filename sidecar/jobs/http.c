@@ -1,0 +1,358 @@
+#include "jobs/http.h"
+
+#include "base/clock.h"
+#include "base/memory.h"
+#include "base/random.h"
+#include "jobs/http_query.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define FIRST_CALLER (UINT64_C(1) << 63) /* the socket counts its callers from 1 */
+#define SAVE_NS NS_PER_S                 /* how long DELETE waits for the store */
+#define PICKUP_NS (5 * NS_PER_S)         /* how long a run waits if its caller has hung up */
+#define TIMED_OUT_STATUS 124             /* as with --max-time */
+#define UNDECIDED_LOG_MS 10000
+#define ALLOW "OPTIONS, POST, DELETE"
+
+/* A held request: a POST that waits for a decision, or a DELETE that waits for the store. */
+struct pending {
+    struct httpd_hold hold; /* the first member */
+    struct list_link link;
+    struct job_routes *routes;
+    size_t election;
+    struct job_query query;
+    uint64_t caller;     /* 0: it no longer waits */
+    int64_t deadline_ns; /* BOOTTIME */
+
+    /* The reply to a POST that gets no run. */
+    unsigned status;
+    char code[32];
+    struct error detail;
+};
+
+/* A run that this sidecar has claimed; a job has at most one. Any request for its due time can pick
+ * it up, so it isn't lost if the client that caused the claim has hung up. */
+struct run {
+    struct list_link link;
+    size_t election;
+    char name[JOB_NAME_MAX + 1];
+    uint64_t caller, token;
+    bool picked_up;
+    int64_t deadline_ns; /* BOOTTIME: for the pickup, and then for the DELETE */
+};
+
+static void wake_by(struct job_routes *routes, int64_t deadline_ns) {
+    if (deadline_ns < routes->timer.due_ns) {
+        timer_start(&routes->timer, deadline_ns);
+    }
+}
+
+/* --- Held requests ---------------------------------------------------------------------------- */
+
+static void stop_waiting(struct pending *pending) {
+    if (pending->caller != 0) {
+        jobs_gone(pending->routes->jobs, pending->caller);
+        pending->caller = 0;
+    }
+    pending->deadline_ns = NEVER_NS;
+}
+
+static void resume(struct pending *pending) {
+    stop_waiting(pending);
+    http_resume(pending->routes->http, &pending->hold);
+}
+
+static void set_refusal(struct pending *pending, unsigned status, struct span code,
+                        const char *detail) {
+    pending->status = status;
+    (void)snprintf(pending->code, sizeof pending->code, "%.*s", (int)code.length, code.text);
+    error_set(&pending->detail, "%s", detail);
+}
+
+/* The due time may pass without a run, and many schedulers don't report a task's errors. */
+static void log_undecided(const struct pending *pending) {
+    struct job_routes *routes = pending->routes;
+    uint64_t suppressed;
+    if (log_allow(&routes->undecided_log, UNDECIDED_LOG_MS, &suppressed)) {
+        log_event(LOG_WARN, "job-undecided",
+                  LOG_TEXT("election", routes->board->entries[pending->election].name),
+                  LOG_TEXT("job", pending->query.name),
+                  LOG_TEXT("cause", pending->caller != 0 ? "client-hung-up" : pending->code),
+                  LOG_TEXT("detail", pending->detail.text), LOG_NUMBER("suppressed", suppressed));
+    }
+}
+
+static void on_request_ended(struct httpd_hold *hold) {
+    struct pending *pending = (struct pending *)hold;
+    if (pending->status == 503) {
+        log_undecided(pending);
+    }
+    stop_waiting(pending);
+    list_remove(&pending->routes->requests, &pending->link);
+    free(pending);
+}
+
+static struct pending *hold(struct job_routes *routes, uint64_t caller, int64_t wait_ns,
+                            struct httpd_reply *reply) {
+    struct pending *pending = memory_zeroed(1, sizeof *pending);
+    pending->hold.ended = on_request_ended;
+    pending->routes = routes;
+    pending->caller = caller;
+    pending->deadline_ns = clock_now().boot_ns + wait_ns;
+    list_append(&routes->requests, &pending->link);
+    wake_by(routes, pending->deadline_ns);
+    reply->hold = &pending->hold;
+    return pending;
+}
+
+/* --- Runs ------------------------------------------------------------------------------------- */
+
+static void add_run(const struct pending *pending, struct span token) {
+    struct run *run = memory_zeroed(1, sizeof *run);
+    run->election = pending->election;
+    memcpy(run->name, pending->query.name, sizeof run->name);
+    run->caller = pending->caller;
+    (void)parse_whole(token.text, token.length, UINT64_MAX, &run->token);
+    assert(run->token != 0);
+    run->deadline_ns = clock_now().boot_ns + PICKUP_NS;
+    list_append(&pending->routes->runs, &run->link);
+    wake_by(pending->routes, run->deadline_ns);
+}
+
+static struct run *find_run(const struct job_routes *routes, size_t election, const char *name) {
+    LIST_EACH (run, &routes->runs, run, link) {
+        if (run->election == election && strcmp(run->name, name) == 0) {
+            return run;
+        }
+    }
+    return NULL;
+}
+
+static void remove_run(struct job_routes *routes, struct run *run) {
+    list_remove(&routes->runs, &run->link);
+    free(run);
+}
+
+static void expire_run(struct job_routes *routes, struct run *run) {
+    if (run->picked_up) {
+        (void)jobs_ended(routes->jobs, run->caller, TIMED_OUT_STATUS, true);
+    }
+    jobs_gone(routes->jobs, run->caller);
+    remove_run(routes, run);
+}
+
+static void on_timer(struct timer *timer) {
+    struct job_routes *routes = timer->context;
+    int64_t now_ns = clock_now().boot_ns;
+    LIST_EACH (pending, &routes->requests, pending, link) {
+        if (now_ns < pending->deadline_ns) {
+            wake_by(routes, pending->deadline_ns);
+        } else {
+            resume(pending);
+        }
+    }
+    LIST_EACH (run, &routes->runs, run, link) {
+        if (now_ns < run->deadline_ns) {
+            wake_by(routes, run->deadline_ns);
+        } else {
+            expire_run(routes, run);
+        }
+    }
+}
+
+/* --- Decisions -------------------------------------------------------------------------------- */
+
+/* jobs.h lists the lines. The "ok" for a DELETE only ends the wait. */
+static void handle_line(struct pending *pending, const char *line) {
+    struct span rest = span_of(line);
+    struct span verb = span_cut(&rest, ' ');
+    if (span_is(verb, "wait")) {
+        error_set(&pending->detail, "%s", rest.text);
+        return;
+    }
+    struct span argument = span_cut(&rest, ' ');
+    if (span_is(verb, "run")) {
+        add_run(pending, argument);
+    }
+    if (span_is(verb, "run") || span_is(verb, "done")) {
+        set_refusal(pending, 409, span_of("done"),
+                    "another call got the run for this due time; skip it");
+    } else if (span_is(verb, "busy")) {
+        set_refusal(pending, 409, verb, "an earlier run has not ended yet; skip this one");
+    } else if (span_is(verb, "error")) {
+        set_refusal(pending, 503, argument, rest.text);
+    }
+    pending->caller = 0;
+    resume(pending);
+}
+
+bool job_routes_reply(struct job_routes *routes, uint64_t caller, const char *line) {
+    if (caller < FIRST_CALLER) {
+        return false;
+    }
+    LIST_EACH (pending, &routes->requests, pending, link) {
+        if (pending->caller == caller) {
+            handle_line(pending, line);
+            break;
+        }
+    }
+    return true;
+}
+
+/* Returns NULL if no run waits for this request. The timer may be late after a pause, and by then
+ * the next run may have begun elsewhere. */
+static struct run *pick_up_run(const struct pending *pending) {
+    struct run *run = find_run(pending->routes, pending->election, pending->query.name);
+    int64_t now_ns = clock_now().boot_ns;
+    if (strcmp(pending->code, "done") != 0 || run == NULL || run->picked_up ||
+        now_ns >= run->deadline_ns) {
+        return NULL;
+    }
+    run->picked_up = true;
+    run->deadline_ns = now_ns + pending->query.ttl_ms * NS_PER_MS;
+    wake_by(pending->routes, run->deadline_ns);
+    return run;
+}
+
+static void reply_decision(const struct pending *pending, struct httpd_reply *reply) {
+    const struct run *run = pick_up_run(pending);
+    if (run == NULL) {
+        http_reply_problem(reply, pending->status, pending->code, pending->detail.text);
+        return;
+    }
+    struct json_writer json = {.length = 0};
+    json_append(&json, "{");
+    json_put_text(&json, "name", run->name);
+    json_put_number(&json, "token", (int64_t)run->token);
+    json_append(&json, "}");
+    http_reply_json(reply, &json);
+    httpd_reply_header(reply, "Fencing-Token", "%" PRIu64, run->token);
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+static void answer_post(struct job_routes *routes, size_t election, const struct job_query *query,
+                        struct httpd_reply *reply) {
+    if (routes->draining) {
+        http_reply_problem(reply, 503, "shutting-down", HTTP_SHUTTING_DOWN_TEXT);
+        return;
+    }
+    if (http_reject_if_full(routes->http, reply)) {
+        return;
+    }
+    struct job_call call = {.at_ms = clock_now().real_ns / NS_PER_MS,
+                            .period_ms = query->period_ms,
+                            .overdue_ms = query->overdue_ms};
+    unsigned char id[JOB_ID_DIGITS / 2];
+    random_bytes(id, sizeof id);
+    format_hex(id, sizeof id, call.id);
+
+    struct pending *pending =
+        hold(routes, routes->next_caller++, query->wait_ms * NS_PER_MS, reply);
+    pending->election = election;
+    pending->query = *query;
+    set_refusal(pending, 503, span_of("undecided"), "the store has not answered yet");
+    jobs_call(routes->jobs, election, query->name, &call, pending->caller);
+}
+
+static void answer_delete(struct job_routes *routes, size_t election, const struct job_query *query,
+                          struct httpd_reply *reply) {
+    struct run *run = find_run(routes, election, query->name);
+    if (run == NULL || !run->picked_up || run->token != (uint64_t)query->token) {
+        http_reply_problem(reply, 410, "not-running",
+                           "this sidecar has no open run with this token: the run has ended, its "
+                           "ttl has passed, or the sidecar has restarted");
+        return;
+    }
+    (void)jobs_ended(routes->jobs, run->caller, (unsigned)query->status, false);
+    if (http_can_hold(routes->http)) {
+        (void)hold(routes, run->caller, SAVE_NS, reply);
+    } else {
+        reply->status = 204;
+    }
+    remove_run(routes, run);
+}
+
+static void answer_new(struct job_routes *routes, bool post, const char *name,
+                       const struct httpd_request *request, struct httpd_reply *reply) {
+    struct job_query query;
+    struct error error;
+    size_t election;
+    if (!job_query_parse(&query, post, name, request->query, &error)) {
+        http_reply_problem(reply, 400, "bad-request", error.text);
+        return;
+    }
+    if (!http_find_election(routes->http, request, &election, reply)) {
+        return;
+    }
+    if (post) {
+        answer_post(routes, election, &query, reply);
+    } else {
+        answer_delete(routes, election, &query, reply);
+    }
+}
+
+static void answer_held(bool post, const struct httpd_request *request, struct httpd_reply *reply) {
+    if (!post) {
+        reply->status = 204; /* if the store is away, the end is saved later */
+    } else if (request->hung_up) {
+        http_reply_hung_up(reply);
+    } else {
+        reply_decision((const struct pending *)request->hold, reply);
+    }
+}
+
+void job_routes_answer(void *context, const char *name, const struct httpd_request *request,
+                       struct httpd_reply *reply) {
+    struct job_routes *routes = context;
+    bool post = strcmp(request->method_name, "POST") == 0;
+    if (request->hold != NULL) {
+        answer_held(post, request, reply);
+    } else if (request->method == HTTPD_OPTIONS) {
+        reply->status = 204;
+        httpd_reply_header(reply, "Allow", routes->jobs != NULL ? ALLOW : "OPTIONS");
+    } else if (routes->jobs == NULL) {
+        http_reply_problem(reply, 405, NULL,
+                           "jobs over HTTP are off; start gavel with --http-jobs");
+        httpd_reply_header(reply, "Allow", "OPTIONS");
+    } else if (!post && strcmp(request->method_name, "DELETE") != 0) {
+        /* A caller that forgot the method would take a 200 as permission to run. */
+        http_reply_problem(reply, 405, NULL,
+                           "use POST when a job is due, and DELETE when it has run; "
+                           "/v1/elections/NAME/jobs lists the jobs");
+        httpd_reply_header(reply, "Allow", ALLOW);
+    } else if (request->from_browser) {
+        http_reply_web_page(reply, "run jobs");
+    } else {
+        answer_new(routes, post, name, request, reply);
+    }
+}
+
+/* --- Start and shutdown ----------------------------------------------------------------------- */
+
+void job_routes_init(struct job_routes *routes, uv_loop_t *loop, struct board *board,
+                     struct jobs *jobs) {
+    *routes = (struct job_routes){.jobs = jobs, .board = board, .next_caller = FIRST_CALLER};
+    timer_init(&routes->timer, loop, NULL, on_timer, routes);
+    routes->timer.input_first = true; /* a DELETE may have arrived in time */
+}
+
+void job_routes_drain(struct job_routes *routes) {
+    routes->draining = true;
+    LIST_EACH (pending, &routes->requests, pending, link) {
+        if (pending->caller != 0 && pending->status == 503) {
+            set_refusal(pending, 503, span_of("shutting-down"), HTTP_SHUTTING_DOWN_TEXT);
+            resume(pending);
+        }
+    }
+}
+
+void job_routes_close(struct job_routes *routes) {
+    timer_close(&routes->timer);
+    LIST_EACH (run, &routes->runs, run, link) {
+        remove_run(routes, run);
+    }
+}

@@ -1,0 +1,156 @@
+#include "jobs/http_query.h"
+
+#include "base/duration.h"
+#include "base/text.h"
+#include "jobs/claim.h"
+#include "publish/http_target.h"
+
+#include <string.h>
+
+#define DEFAULT_WAIT_MS 55000 /* many HTTP clients give up after a minute */
+#define SHOWN_SIZE 64         /* of a bad value in an error */
+
+struct parameter {
+    const char *key;
+    bool required;
+    bool (*parse)(const char *text, int64_t *value);
+    int64_t min, max;
+    const char *expected;
+};
+
+static bool parse_ms(const char *text, int64_t *ms) {
+    int64_t ns = 0;
+    bool valid = duration_parse(text, &ns) == NULL;
+    *ms = ns / NS_PER_MS;
+    return valid;
+}
+
+static bool parse_number(const char *text, int64_t *value) {
+    uint64_t number = 0;
+    bool valid = parse_whole(text, strlen(text), INT64_MAX, &number);
+    *value = (int64_t)number;
+    return valid;
+}
+
+static const struct parameter once_per = {
+    .key = "once_per",
+    .required = true,
+    .parse = parse_ms,
+    .min = 1,
+    .max = JOB_PERIOD_MAX_MS,
+    .expected = "the job's period, from 1ms to 400d, such as once_per=1h",
+};
+static const struct parameter ttl = {
+    .key = "ttl",
+    .required = true,
+    .parse = parse_ms,
+    .min = JOB_QUERY_TIME_MIN_MS,
+    .max = JOB_QUERY_TTL_MAX_MS,
+    .expected = "the longest time that a run may take, from 1s to 24h, such as ttl=5m",
+};
+static const struct parameter wait_time = {
+    .key = "wait",
+    .parse = parse_ms,
+    .min = JOB_QUERY_TIME_MIN_MS,
+    .max = JOB_QUERY_WAIT_MAX_MS,
+    .expected = "a duration from 1s to 1h, such as wait=55s",
+};
+static const struct parameter overdue_after = {
+    .key = "overdue_after",
+    .parse = parse_ms,
+    .min = 1,
+    .max = JOB_PERIOD_MAX_MS,
+    .expected = "a duration from once_per to 400d, such as overdue_after=3d",
+};
+static const struct parameter token = {
+    .key = "token",
+    .required = true,
+    .parse = parse_number,
+    .min = 1,
+    .max = INT64_MAX,
+    .expected = "the number from the reply to the POST",
+};
+static const struct parameter status = {
+    .key = "status",
+    .parse = parse_number,
+    .min = 0,
+    .max = 255,
+    .expected = "0 for a success, or to a number from 1 to 255 for a failure",
+};
+
+/* Leaves *value as it is if an optional parameter is absent. */
+static bool read_parameter(const char *query, const struct parameter *parameter, int64_t *value,
+                           struct error *error) {
+    struct span given;
+    size_t count = http_query_find(query, parameter->key, &given);
+    if (count == 0 && !parameter->required) {
+        return true;
+    }
+    if (count == 0) {
+        error_set(error, "bad query: %s is missing from the URL; set it to %s", parameter->key,
+                  parameter->expected);
+        return false;
+    }
+    if (count > 1) {
+        error_set(error, "bad query: %s is given %zu times; give it once", parameter->key, count);
+        return false;
+    }
+    char text[SHOWN_SIZE];
+    if (span_decode(given, text, sizeof text) == SPAN_DECODED && parameter->parse(text, value) &&
+        *value >= parameter->min && *value <= parameter->max) {
+        return true;
+    }
+    text_copy_printable(text, sizeof text, given.text, given.length);
+    error_set(error, "bad query: %s=%s is not valid; set it to %s", parameter->key, text,
+              parameter->expected);
+    return false;
+}
+
+static bool read_name(const char *encoded, char name[JOB_NAME_MAX + 1], struct error *error) {
+    char shown[SHOWN_SIZE];
+    if (encoded[0] == '\0') {
+        error_set(error, "the job's name is missing; use /v1/jobs/NAME");
+        return false;
+    }
+    if (strchr(encoded, '/') != NULL) {
+        error_set(error, "the job's name %s has a slash; write that as %%2F",
+                  text_quote(encoded, shown, sizeof shown));
+        return false;
+    }
+    if (!httpd_decode(encoded, strlen(encoded), name, JOB_NAME_MAX + 1) ||
+        !job_name_is_valid(name)) {
+        error_set(error, "the job's name %s is not valid; use " JOB_NAME_SHAPE ", percent-encoded",
+                  text_quote(encoded, shown, sizeof shown));
+        return false;
+    }
+    return true;
+}
+
+static bool check_overdue(const struct job_query *parsed, struct error *error) {
+    char text[DURATION_TEXT_MAX];
+    if (parsed->overdue_ms == 0 || parsed->overdue_ms >= parsed->period_ms) {
+        return true;
+    }
+    error_set(error,
+              "bad query: overdue_after=%s is shorter than once_per; set it to the longest time "
+              "between two successful runs",
+              duration_format(parsed->overdue_ms * NS_PER_MS, text, sizeof text));
+    return false;
+}
+
+bool job_query_parse(struct job_query *parsed, bool post, const char *name, const char *query,
+                     struct error *error) {
+    *parsed = (struct job_query){.wait_ms = DEFAULT_WAIT_MS};
+    if (!read_name(name, parsed->name, error)) {
+        return false;
+    }
+    if (post) {
+        return read_parameter(query, &once_per, &parsed->period_ms, error) &&
+               read_parameter(query, &ttl, &parsed->ttl_ms, error) &&
+               read_parameter(query, &wait_time, &parsed->wait_ms, error) &&
+               read_parameter(query, &overdue_after, &parsed->overdue_ms, error) &&
+               check_overdue(parsed, error);
+    }
+    return read_parameter(query, &token, &parsed->token, error) &&
+           read_parameter(query, &status, &parsed->status, error);
+}

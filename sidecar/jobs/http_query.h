@@ -1,0 +1,25 @@
+#ifndef GAVEL_JOBS_HTTP_QUERY_H
+#define GAVEL_JOBS_HTTP_QUERY_H
+
+#include "base/error.h"
+#include "jobs/name.h"
+
+#include <stdint.h>
+
+#define JOB_QUERY_TIME_MIN_MS 1000 /* of ttl and wait */
+#define JOB_QUERY_TTL_MAX_MS 86400000
+#define JOB_QUERY_WAIT_MAX_MS 3600000
+
+/* The name and the parameters of a request for /v1/jobs/NAME. */
+struct job_query {
+    char name[JOB_NAME_MAX + 1];
+    int64_t period_ms, ttl_ms, wait_ms, overdue_ms; /* of a POST; overdue_ms may be 0 */
+    int64_t token, status;                          /* of a DELETE */
+};
+
+/* `name` is percent-encoded, and `query` may be NULL. Parameters that the method doesn't take are
+ * ignored. Returns false with `error` set if the request is invalid. */
+bool job_query_parse(struct job_query *parsed, bool post, const char *name, const char *query,
+                     struct error *error);
+
+#endif
