@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from deploy import own_chart
 from deploy.test_helm import CHART, HELM, REDIS, helm, pod_of, render, settings_of
 from kit.clock import wait_until
 from kit.json_http import Json
@@ -53,6 +54,7 @@ def test_the_sidecar_follows_the_probed_port(liveness: Json | None, port: str) -
     ("noElection=true", None, False),
     ("gavel.followPort=false,gavel.askTimeout=10s", None, False),
     ("gavel.followPort=false,gavel.askTimeout=off", None, True),
+    ("gavel.followPort=false,gavel.httpJobs=true", None, False),
     ("gavel.requireApp=never", None, True),
     ("app.readinessProbe.httpGet.port=4040", None, True),
     ("gavel.args={--members,off}", None, True),
@@ -76,6 +78,14 @@ def test_only_a_plain_sidecars_hook_waits_for_announced_work() -> None:
     plain = pod_of(render("terminationGracePeriodSeconds=90,gavel.nativeSidecar=false"))["containers"][0]
     assert native["lifecycle"]["preStop"]["exec"]["command"][1:] == ["resign", "--leaving"]
     assert plain["lifecycle"]["preStop"]["exec"]["command"][1:] == ["resign", "--leaving", "--timeout", "90s"]
+
+
+def test_both_charts_can_turn_on_jobs_over_http(tmp_path: Path) -> None:
+    assert "GAVEL_HTTP_JOBS" not in settings_of(render(REDIS))
+    assert settings_of(render(REDIS + ",gavel.httpJobs=true"))["GAVEL_HTTP_JOBS"] == "true"
+    assert {"name": "GAVEL_HTTP_JOBS", "value": "true"} in own_chart.sidecar(tmp_path, {"httpJobs": True})["env"]
+    refused = helm("template", CHART, "--set", "gavel.httpJobs=true,noElection=true,app.image=app:1")
+    assert "gavel.httpJobs is only for elections" in refused.stderr
 
 
 def test_the_ask_timeout_and_the_wait_for_the_store() -> None:

@@ -69,6 +69,9 @@ gavel:
   # A time such as 10s. Replaces a leader whose application has not asked for that long. It must be longer than the
   # time between two requests. Work that the application has announced with ?work= does not count.
   askTimeout: ""
+  # true: the application can run its scheduled tasks once, with POST /v1/jobs/NAME. Those requests don't count for
+  # askTimeout.
+  httpJobs: false
   # true: a new pod is ready only once the store has accepted its sidecar, so a wrong password stops a rollout.
   # Pods that are created during an outage of the store stay unready until it ends.
   waitForStore: false

@@ -44,7 +44,7 @@
 {{- end }}
 {{- /* Helm puts the library's defaults under this key, so the schema can't refuse it. */}}
 {{- with get .Values "gavel-sidecar" }}
-  {{- if or .election .followPort .askTimeout (dig "store" "urlSecret" "" .) (ne (dig "store" "url" "kubernetes" .) "kubernetes") }}
+  {{- if or .election .followPort .askTimeout .httpJobs (dig "store" "urlSecret" "" .) (ne (dig "store" "url" "kubernetes" .) "kubernetes") }}
     {{- fail "the values under gavel-sidecar are for your own chart, and have no effect here; set store, election and gavel" }}
   {{- end }}
 {{- end }}

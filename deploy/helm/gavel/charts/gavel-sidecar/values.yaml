@@ -27,6 +27,8 @@ followPort: false
 followPod: auto
 # A time such as 10s. A leader is replaced when its application has not asked for that long, outside announced work.
 askTimeout: ""
+# true: the application can run scheduled jobs over HTTP. Those requests don't count for askTimeout.
+httpJobs: false
 # --app-check: a URL that must answer for the replica to compete.
 appCheck: ""
 # --require-app: true, false or never.

@@ -37,6 +37,7 @@
   {{- $others = set $others "gavel.appCheck" (.appCheck | default "" | trimPrefix "off") }}
   {{- $others = set $others "gavel.followPort" (include "gavel-sidecar.followedPort" .) }}
   {{- $others = set $others "gavel.askTimeout" (include "gavel-sidecar.askTimeout" .) }}
+  {{- $others = set $others "gavel.httpJobs" .httpJobs }}
   {{- range $key, $value := set $others "gavel.requireApp" (eq (toString .requireApp) "true") }}
     {{- if $value }}{{ printf "%s is only for elections, so it contradicts noElection; remove one of them" $key | replace "gavel." $prefix | fail }}{{ end }}
   {{- end }}
@@ -77,7 +78,7 @@
       "SENTINEL_USER" "store.sentinelUser" "SENTINEL_PASSWORD_FILE" "store.sentinelPasswordSecret" "TLS_VERIFY" "store.tlsVerify"
       "ELECTION" "election" "NO_ELECTION" "noElection" "LEADER_LABEL" "leaderLabel" "FOLLOW_POD" "gavel.followPod"
       "APP_CHECK" "gavel.appCheck" "REQUIRE_APP" "gavel.requireApp" "NAMESPACE" "--namespace in gavel.args"
-      "FOLLOW_PORT" "gavel.followPort" "ASK_TIMEOUT" "gavel.askTimeout"
+      "FOLLOW_PORT" "gavel.followPort" "ASK_TIMEOUT" "gavel.askTimeout" "HTTP_JOBS" "gavel.httpJobs"
       "IDENTITY" "--identity in gavel.args" "DRAIN" "--drain in gavel.args" }}
 {{- range .env }}
   {{- if and (hasPrefix "GAVEL_" .name) (hasKey $instead (trimPrefix "GAVEL_" .name)) }}

@@ -31,10 +31,15 @@
 
 {{- define "gavel-sidecar.warningsOf" -}}
 {{- if not (or .noElection (include "gavel-sidecar.guarded" .)) }}
+{{- if eq (include "gavel-sidecar.option" (list . "http-jobs" .httpJobs)) "true" }}
+
+If your application also asks who leads, set {{ .key }}.askTimeout, so that a failed leader is replaced. Jobs don't need it.
+{{- else }}
 
 WARNING: Nothing tells gavel when your application is down, unless it attaches. If it crashes or hangs, its pod keeps
 leading. Set {{ .key }}.askTimeout to more than the longest time between two of its requests to gavel, such as 10s, or set
 {{ .key }}.followPod to true.
+{{- end }}
 {{- end }}
 {{- if and .leaderLabel (or (not (include "gavel-sidecar.followsPod" .)) (include "gavel-sidecar.lacksMembers" .)) }}
 

@@ -78,6 +78,10 @@ env:
   - name: GAVEL_ASK_TIMEOUT
     value: {{ quote . }}
   {{- end }}
+  {{- if .httpJobs }}
+  - name: GAVEL_HTTP_JOBS
+    value: "true"
+  {{- end }}
   {{- with .appCheck }}
   - name: GAVEL_APP_CHECK
     value: {{ quote . }}
