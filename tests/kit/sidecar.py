@@ -152,7 +152,8 @@ class Sidecar:
     def _is_up(self):
         assert self.process.poll() is None, f"ended with {self.process.poll()}:\n{self.log()}"
         need = [n for n, v in (("http", self.http), ("health", self.health)) if v != "off"]
-        return all(self.port_of(n) for n in need) and self.event("listening", listener="socket")
+        socket_is_up = self.socket_path == "off" or self.event("listening", listener="socket")
+        return all(self.port_of(n) for n in need) and socket_is_up
 
     def _read(self, stream):
         for raw in stream:
