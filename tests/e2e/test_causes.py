@@ -6,11 +6,12 @@ import time
 
 import pytest
 
-from e2e.crew import PATIENCE_S, Crew, ctl_ok
+from e2e.crew import PATIENCE_S, Crew, ctl_ok, members_of
 from e2e.replicas import Closing
 from e2e.test_asking import TIMEOUT, Poller, finding, reserve_port, wait_leads
 from e2e.test_postgres_standby import set_standbys
 from e2e.test_verdict import AT_ONCE, Start
+from kit.builds import OLD, require
 from kit.clock import wait_until
 from kit.postgres_server import Postgres, standby_of
 from kit.redis_server import Redis
@@ -46,14 +47,14 @@ def test_several_elections_have_a_headline_without_a_name(start: Start) -> None:
 
 
 def test_redis_without_its_required_replica(replica: Redis, start: Start) -> None:
+    alone = start("alone", *QUICK, "--redis-wait-replicas", "1", elections=("third",))  # it is never a follower
     wait_notice(start("plain", *QUICK, elections=("other",)), "store-replicated")
-    pods = [start(name, *QUICK, "--redis-wait-replicas", "1") for name in "ab"]
+    pods = [start(name, *QUICK, "--redis-wait-replicas", "1") for name in "ab"] + [alone]
     for pod in pods:
         wait_notice(pod, "store-last-replica")
     replica.kill()
     for pod in pods:
-        wait_headline(pod, "0 of .*replicas.*--redis-wait-replicas")
-    wait_until(lambda: any(finding(pod, "store-replicas-missing") for pod in pods), PATIENCE_S, poll=0.1)
+        wait_headline(pod, "0 of the 1 replicas that --redis-wait-replicas needs; bring one back")
 
 
 def test_postgres_without_its_required_standby(folder: str, closing: Closing, start: Start) -> None:
@@ -151,6 +152,25 @@ def test_a_rare_asker_gets_the_timeout_that_cures_it(follows_port: bool, folder:
     application.close()
     wait_leads(follower)
     assert not leader.event("warning") and not follower.event("warning")
+
+
+def test_dead_pollers_beside_the_last_release(folder: str, closing: Closing) -> None:
+    """The old sidecar must accept the records' letter for a stopped application."""
+    require(OLD)
+    crew = Crew("redis", folder, closing)
+    new = crew.add("new", *TIMEOUT)
+    with new.connection() as watch:
+        watch.sendall(b"watch\n")
+        wait_leads(new)
+        old, unasked = crew.add("old", *TIMEOUT, binary=OLD.gavel), crew.add("unasked", *TIMEOUT)
+        time.sleep(8)
+    for pod in new, unasked:
+        wait_headline(pod, "the applications have stopped asking")
+        assert pod.metrics()['gavel_apps_stopped{election="a"}'] == 1
+    assert members_of(old)["new"]["condition"] == "unready"
+    closing(Poller(old))
+    wait_leads(old)
+    wait_until(lambda: not finding(new, "apps-stopped"), PATIENCE_S, poll=0.1)
 
 
 @pytest.mark.parametrize("call", [("job", "j", "--once-per", "1h"), ("lock", "x")], ids=["job", "lock"])

@@ -52,8 +52,9 @@ static int64_t first_deadline_ns(const struct list *ops) {
 }
 
 void redis_op_set_unsure(struct redis_op *op, enum election_reason reason, const char *text) {
-    free(op->event);
-    op->event = memory_zeroed(1, sizeof *op->event);
+    if (op->event == NULL) { /* an unconfirmed reply keeps its count of replicas */
+        op->event = memory_zeroed(1, sizeof *op->event);
+    }
     op->event->reply = (struct store_reply){
         .outcome = OUTCOME_UNSURE, .reason = reason, .sent = op->sent, .expires_in_ns = -1};
     snprintf(op->event->text, sizeof op->event->text, "%s", text);
