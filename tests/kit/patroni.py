@@ -112,7 +112,7 @@ class Patroni:
         """As in deploy/docs/guides/replicated-stores.md."""
         lines = ["global", "maxconn 400", "listen postgres", f"bind 127.0.0.1:{self.port}",
                  "timeout connect 4s", "timeout check 5s", "timeout client 30m", "timeout server 30m",
-                 "option httpchk GET /primary",
+                 "option httpchk OPTIONS /primary",
                  f"default-server inter 3s fall 3 rise {rise} on-marked-down shutdown-sessions",
                  *(f"server {node.name} 127.0.0.1:{node.port} check port {node.api_port}" for node in self.nodes)]
         Path(folder, "haproxy.cfg").write_text("\n".join(lines) + "\n")
