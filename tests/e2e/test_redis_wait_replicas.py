@@ -1,5 +1,7 @@
 """Elections with and without --redis-wait-replicas."""
 
+import pytest
+
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.redis_server import Redis
 
@@ -35,6 +37,21 @@ def test_leader_on_an_isolated_master_stops_by_its_deadline(redis, replica, link
     wait_until(lambda: boottime_ns() - since > 2 * TTL_NS)
     assert not a.leads() and b.leads()
     sampler.stop()
+
+
+@pytest.mark.parametrize("acknowledged", [False, True])
+def test_killed_lone_replica_waits_only_once(redis, replica, start, acknowledged):
+    """Its new sidecar holds back until it can prove the expiry. With the option it never can, so it doesn't."""
+    options = ("--ttl", "6s", *(("--redis-wait-replicas", "1") if acknowledged else ()))
+    old = start("pod-a", *options, "--mode", "efficiency")
+    old.wait_leader(10)
+    old.kill9()
+    wait_until(lambda: int(redis.cli("PTTL", redis.lease_key("a"))) < 3000, 5)
+    new = start("pod-b", *options)
+    if acknowledged:
+        new.wait_state("pending", 5)
+    else:
+        new.wait_leader(8)
 
 
 def test_slow_replica_keeps_the_leader(redis, replica, link, start, sample):
