@@ -365,8 +365,8 @@ groups:
             It fails, hangs, or no replica calls it.
           runbook: >-
             gavelctl jobs shows the last run. If it has failed, read the application's log. If it still runs, restart that
-            application. If it is old, repair the scheduler, or retire the job with gavelctl jobs --forget JOB. See
-            GavelJobOverdue in alerts.md.
+            application; a run over HTTP then ends with its ttl. If it is old, repair the scheduler, or retire the job
+            with gavelctl jobs --forget JOB. See GavelJobOverdue in alerts.md.
           command: *status_on_any_pod
 
       - alert: GavelJobFailed
