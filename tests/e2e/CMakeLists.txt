@@ -156,6 +156,7 @@ if(NOT gavel_timing)
 endif()
 if(gavel_timing)
     gavel_e2e(bench.map 240 bench/test_map.py) # needs the simulator
+    gavel_e2e(alerts 3000 e2e/test_alerts.py HEAVY) # with GAVEL_LONG, it waits for the real alerts
     gavel_e2e(restarts 600 e2e/test_restarts.py)
     gavel_e2e(footprint 120 e2e/test_footprint.py TIMED)
     gavel_e2e(pauses 120 e2e/test_pauses.py -k "not reload" TIMED)

@@ -40,11 +40,14 @@ class PrometheusServer(Daemon):
         except json_http.UNREACHABLE:
             return False
 
-    def query(self, expression: str) -> list[Json]:
-        """The labels of each series in the result."""
+    def samples(self, expression: str) -> list[Json]:
         status, reply = self._get("/api/v1/query?query=" + urllib.parse.quote(expression))
         assert status == 200, reply
-        return [series["metric"] for series in reply["data"]["result"]]
+        return list(reply["data"]["result"])
+
+    def query(self, expression: str) -> list[Json]:
+        """The labels of each series in the result."""
+        return [series["metric"] for series in self.samples(expression)]
 
     def wait_for(self, expression: str) -> list[Json]:
         return list(wait_until(lambda: self.query(expression), PATIENCE_S, expression, poll=0.2))

@@ -1,0 +1,1 @@
+"""The parts of test_alerts.py: its times, stores, applications, pods and monitoring."""
