@@ -268,13 +268,13 @@ class Score:
                 raise Unsure(f'{test} exited with status {done.returncode}')
         return None
 
-    def healthy(self, kind, find):
+    def healthy(self, kind, find, min_s=TIME_MIN_S, factor=TIME_FACTOR):
         """Checks that nothing fails without a mistake, and sets the time limit."""
         start_s = used_s()
         found = find()
         if found:
             sys.exit(f'fails without a mistake: {found}')
-        self.max_s[kind] = TIME_MIN_S + TIME_FACTOR * (used_s() - start_s)
+        self.max_s[kind] = min_s + factor * (used_s() - start_s)
 
     def planted(self, change, find):
         """The result of `find` with the mistake planted."""
@@ -299,7 +299,8 @@ class Score:
         if not changes:
             return {}
         self.unit = self.compile_all({path.name: path for path in (UNIT / 'election' / 'driver.c', *UNIT_TESTS)})
-        self.healthy('unit', lambda: self.unit_finds('whole', {}))
+        # Some mistakes make a test loop for ever. The limit is for one test, and is measured on all of them.
+        self.healthy('unit', lambda: self.unit_finds('whole', {}), min_s=2, factor=2)
         return {name: text for name, text in self.all_planted(changes, self.unit_finds).items() if is_found(text)}
 
     def run_all(self, changes, with_unit):
