@@ -53,7 +53,7 @@ TIME_MIN_S = 30
 CORE = [*(SIDECAR / 'election').glob('*.c'), SIDECAR / 'store' / 'kv' / 'cas_lease.c',
         *(SIDECAR / 'store' / 'redlock' / f'{name}.c' for name in ('quorum', 'round'))]
 MODELS = list(SIM.glob('*.c'))
-JOBS = [*(path for path in (SIDECAR / 'jobs').glob('*.c') if path.name != 'dialogue.c'),
+JOBS = [*(path for path in (SIDECAR / 'jobs').glob('*.c') if path.stem not in ('dialogue', 'http', 'http_query')),
         *(SIDECAR / 'base' / f'{name}.c' for name in ('memory', 'parse', 'text')),
         *(SIDECAR / 'store' / f'{name}.c' for name in ('cache', 'records')), *(SIM / 'jobs').glob('*.c')]
 LOCKS = [*(SIDECAR / 'locks' / f'{name}.c' for name in ('queues', 'session', 'watch')),
