@@ -510,8 +510,8 @@ enum gavel_result arguments_connect(const struct arguments *arguments,
     char remedy[GAVEL_TEXT_MAX + 1];
     bool has_store = getenv("GAVEL_STORE") != NULL || getenv("GAVEL_STORE_FILE") != NULL;
     (void)snprintf(remedy, sizeof remedy,
-                   "start a sidecar, check --socket and GAVEL_SOCKET, or work without one: `gavel "
-                   "%s --store URL ...`%s",
+                   "start a sidecar, check --socket and GAVEL_SOCKET (in a container, mount "
+                   "/run/gavel), or work without one: `gavel %s --store URL ...`%s",
                    arguments->command,
                    has_store && cli_private != NULL ? ", or add --standalone" : "");
     reach_suggest(remedy);

@@ -245,6 +245,7 @@ def test_a_client_says_why_it_answers_no(program, folder, closing, code):
         wait_until(lambda x=client: answers(x, code), 20, f"{language} says {code}")
         text = " ".join(client.lines("problem")[-1][2:])
         assert any(x in text for x in (path, "no election a", "GAVEL_ELECTION")), (language, text)
+        assert code != "no-socket" or "mount the volume with /run/gavel" in text, (language, text)
         if fake and code in fake.refuse_attach.decode() and language != "c":
             assert "as the test wants" in text, (language, text)
         for _ in range(2):

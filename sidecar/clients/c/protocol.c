@@ -254,7 +254,8 @@ void gavel_explain_problem(enum gavel_problem problem, const char *path, const c
     /* Before the socket, after it, and after the detail (the election or the error). */
     static const char *const texts[][3] = {
         [GAVEL_PROBLEM_NO_SOCKET] = {"there is no socket ",
-                                     "; start the sidecar, or set GAVEL_SOCKET to its socket"},
+                                     "; start the sidecar, or set GAVEL_SOCKET to its socket; in a "
+                                     "container, mount the volume with /run/gavel"},
         [GAVEL_PROBLEM_NO_PERMISSION] = {"no permission for ", ": ", ""},
         [GAVEL_PROBLEM_SEVERAL_SOCKETS] = {"found several sidecars; set GAVEL_SOCKET to one: ", ""},
         [GAVEL_PROBLEM_NO_REPLY] = {"no answer at ", " (", "); check that the sidecar runs"},

@@ -490,7 +490,8 @@ func (g *Gavel) describe(reason Reason, cause error) string {
 	}
 	switch reason {
 	case NoSocket:
-		return "there is no socket " + path + "; start the sidecar, or set GAVEL_SOCKET to its socket"
+		return "there is no socket " + path + "; start the sidecar, or set GAVEL_SOCKET to its socket; " +
+			"in a container, mount the volume with /run/gavel"
 	case NoPermission:
 		return "no permission for " + path + "; " + explainDenial(path)
 	case UnknownElection:

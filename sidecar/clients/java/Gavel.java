@@ -206,7 +206,8 @@ public class Gavel implements Closeable {
 
     /** Why a client cannot tell who leads, and so answers no. */
     public enum Reason {
-        NO_SOCKET("there is no socket %1$s; start the sidecar, or set GAVEL_SOCKET to its socket"),
+        NO_SOCKET("there is no socket %1$s; start the sidecar, or set GAVEL_SOCKET to its socket; "
+                + "in a container, mount the volume with /run/gavel"),
         /** For the socket. */
         NO_PERMISSION("no permission for %1$s; %3$s"),
         SEVERAL_SOCKETS("found several sidecars; set GAVEL_SOCKET to one: %1$s"),

@@ -105,7 +105,8 @@ export class LockLost extends LockError {
 }
 
 const PROBLEMS = {
-  'no-socket': (path) => `there is no socket ${path}; start the sidecar, or set GAVEL_SOCKET to its socket`,
+  'no-socket': (path) => `there is no socket ${path}; start the sidecar, or set GAVEL_SOCKET to its socket; ` +
+    'in a container, mount the volume with /run/gavel',
   'no-permission': (path) => `no permission for ${path}; ${explainDenial(path)}`,
   'several-sockets': (path) => `found several sidecars; set GAVEL_SOCKET to one: ${path}`,
   'no-reply': (path, _, error) => `no answer at ${path} (${error}); check that the sidecar runs`,

@@ -96,7 +96,8 @@ _connections: weakref.WeakSet[_Connection] = weakref.WeakSet()
 _enclosing: contextvars.ContextVar[tuple[_LockCall, ...]] = contextvars.ContextVar("gavel_locks", default=())
 _log = logging.getLogger("gavel")
 _PROBLEMS = {
-    "no-socket": "there is no socket {path}; start the sidecar, or set GAVEL_SOCKET to its socket",
+    "no-socket": "there is no socket {path}; start the sidecar, or set GAVEL_SOCKET to its socket; "
+                 "in a container, mount the volume with /run/gavel",
     "no-permission": "no permission for {path}; {error}",
     "several-sockets": "found several sidecars; set GAVEL_SOCKET to one: {path}",
     "no-reply": "no answer at {path} ({error}); check that the sidecar runs",

@@ -85,7 +85,9 @@ gavel_explain() {
     '') ;; # it answers now
     *unknown-election*) gavel_note unknown-election "no election ${GAVEL_ELECTION:-}: $gavel_why" ;;
     *name-needed*) gavel_note name-needed "set GAVEL_ELECTION: $gavel_why" ;;
-    *"$gavel_released_no_socket"*) gavel_note no-socket "$gavel_why; start the sidecar, or set GAVEL_SOCKET to its socket" ;;
+    *"$gavel_released_no_socket"*)
+        gavel_note no-socket \
+            "$gavel_why; start the sidecar, or set GAVEL_SOCKET to its socket; in a container, mount the volume with /run/gavel" ;;
     *"$gavel_released_no_permission"*) gavel_note no-permission "$gavel_why" ;;
     *"$gavel_released_several_sockets"*) gavel_note several-sockets "$gavel_why" ;;
     *) gavel_note no-reply "$gavel_why; check that the sidecar runs" ;;
