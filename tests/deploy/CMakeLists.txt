@@ -37,9 +37,10 @@ gavel_deploy(same_sidecar 600 deploy/test_same_sidecar.py)
 gavel_deploy(inject 600 deploy/test_inject.py)
 gavel_deploy(pod_examples 1200 deploy/test_pod_examples.py)
 gavel_deploy(workloads 1200 deploy/test_workloads.py)
+gavel_deploy(scheduler 1200 deploy/test_scheduler.py)
 gavel_deploy(pod_deletion 900 deploy/test_pod_deletion.py)
 set_property(TEST deploy.cluster deploy.pod_deletion deploy.machines deploy.newest deploy.oldest APPEND PROPERTY LABELS long)
-set_property(TEST deploy.inject deploy.tutorial deploy.workloads APPEND PROPERTY LABELS long)
+set_property(TEST deploy.inject deploy.scheduler deploy.tutorial deploy.workloads APPEND PROPERTY LABELS long)
 # It measures gaps of a second, and keeps two processors busy.
 set_tests_properties(deploy.cluster PROPERTIES RUN_SERIAL ${GAVEL_REPEAT_TESTS})
 # podman takes seconds per command, so these two do not run at the same time.
