@@ -85,7 +85,11 @@ static void test_leader(void **state) {
 static void test_errors(void **state) {
     struct health_fixture *fixture = *state;
     health_expect(fixture, "GET /leader/other HTTP/1.1" END, 404, NULL);
-    health_expect(fixture, "GET /leader/%00 HTTP/1.1" END, 404, NULL);
+    struct reply nul; /* a recent libmicrohttpd refuses this itself, with 400 */
+    health_request(fixture, "GET /leader/%00 HTTP/1.1" END, &nul);
+    bool nul_is_ours = nul.status == 404;
+    assert_true(nul_is_ours || nul.status == 400);
+    reply_free(&nul);
     health_expect(fixture, "GET /leaders HTTP/1.1" END, 404, NULL);
     health_expect(fixture, "GET / HTTP/1.1" END, 404, NULL);
     health_expect(fixture, "GET /livez/x/ HTTP/1.1" END, 404, NULL);
@@ -94,7 +98,8 @@ static void test_errors(void **state) {
     health_expect(fixture, request, 404, NULL);
     snprintf(request, sizeof request, "GET /%01500d HTTP/1.1" END, 0);
     health_expect(fixture, request, 414, NULL);
-    assert_int_equal(fixture->counters.api_requests[LISTENER_HEALTH][CODE_404], 6);
+    assert_int_equal(fixture->counters.api_requests[LISTENER_HEALTH][CODE_404],
+                     nul_is_ours ? 6 : 5);
     assert_int_equal(fixture->counters.api_requests[LISTENER_HEALTH][CODE_414], 1);
 }
 

@@ -307,8 +307,11 @@ static void tries_another_address_after_a_failure(void **state) {
     names_kit_resolve_to("127.0.0.2 127.0.0.1");
     set_url(fixture, "http://two.example", "/");
     fixture->request.timeout_ms = 300;
-    expect_error(fixture, "timeout");
     ask(fixture);
+    /* A recent libcurl reaches the second address within the first request. */
+    if (strstr(fixture->error, "timeout") != NULL) {
+        ask(fixture);
+    }
     assert_string_equal(fixture->error, "");
     for (size_t i = 0; i < sizeof fds / sizeof fds[0]; i++) {
         assert_int_equal(close(fds[i]), 0);

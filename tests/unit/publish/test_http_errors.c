@@ -60,16 +60,16 @@ static void expect_problem(struct http_fixture *fixture, const struct error_case
 #define METHOD 405, "Method Not Allowed", CODE_405
 #define MISDIRECTED 421, "Misdirected Request", CODE_421
 
-/* Since version 1.0, libmicrohttpd refuses this request itself, with a text of its own. */
-static void expect_missing_host(struct http_fixture *fixture) {
-    static const struct error_case missing = {"GET /v1/leader HTTP/1.1\r\n\r\n", BAD};
+/* Since version 1.0, libmicrohttpd may refuse such a request itself, with a text of its own. */
+static void expect_malformed(struct http_fixture *fixture, const char *request) {
+    const struct error_case malformed = {request, BAD};
     struct reply reply;
     if (MHD_get_version()[0] == '0') {
-        expect_problem(fixture, &missing);
+        expect_problem(fixture, &malformed);
         return;
     }
-    http_request(fixture, missing.request, &reply);
-    assert_int_equal(reply.status, missing.status);
+    http_request(fixture, request, &reply);
+    assert_int_equal(reply.status, malformed.status);
     assert_null(reply_header(&reply, "Fencing-Token"));
     reply_free(&reply);
 }
@@ -97,13 +97,9 @@ static void test_errors(void **state) {
         {"GET /v1/leader?index=1 HTTP/1.1\r\n" HOST, BAD},
         {"GET /v1/leader/?x=1&index=x HTTP/1.1\r\n" HOST, BAD},
         {"GET /v1/elections?wait=1s HTTP/1.1\r\n" HOST, BAD},
-        {"GET /v1/elections/billing%00x HTTP/1.1\r\n" HOST, BAD},
-        {"GET /v1/elections/%zz HTTP/1.1\r\n" HOST, BAD},
-        {"GET /v1/elections/billing% HTTP/1.1\r\n" HOST, BAD},
         {"GET http://localhost/v1/leader HTTP/1.1\r\n" HOST, BAD},
         {"GET v1/leader HTTP/1.1\r\n" HOST, BAD},
         {"GET * HTTP/1.1\r\n" HOST, BAD},
-        {"GET /v1/leader HTTP/1.1\r\nHost: localhost\r\nHost: localhost\r\n\r\n", BAD},
         {"GET /v1/leader HTTP/1.1\r\nHost: evil.example\r\n\r\n", MISDIRECTED},
         {"GET //v1/leader/?x=1 HTTP/1.1\r\nHost: evil.example\r\n\r\n", MISDIRECTED},
         {"OPTIONS / HTTP/1.1\r\nHost: evil.example\r\n\r\n", MISDIRECTED},
@@ -112,7 +108,11 @@ static void test_errors(void **state) {
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         expect_problem(fixture, &cases[i]);
     }
-    expect_missing_host(fixture);
+    expect_malformed(fixture, "GET /v1/leader HTTP/1.1\r\n\r\n");
+    expect_malformed(fixture, "GET /v1/leader HTTP/1.1\r\nHost: localhost\r\n" HOST);
+    expect_malformed(fixture, "GET /v1/elections/billing%00x HTTP/1.1\r\n" HOST);
+    expect_malformed(fixture, "GET /v1/elections/%zz HTTP/1.1\r\n" HOST);
+    expect_malformed(fixture, "GET /v1/elections/billing% HTTP/1.1\r\n" HOST);
     /* Errors hand out no validity. */
     assert_int_equal(fixture->entries[0].handouts.until_ns, 0);
 }
