@@ -85,7 +85,7 @@ def test_python(new_project: Callable[[str], Project]) -> None:
 
     project.sh('sh "$CLIENTS/package.sh" dist python; mkdir -p git/sidecar; cp -R "$CLIENTS" git/sidecar; cd git;'
                "git init; git add .; git -c user.name=test -c user.email=test@example.com commit -m clients")
-    for source in ("dist/*.whl", "dist/*.tar.gz", re.findall(r'"git\+file[^"]*"', README)[0]):
+    for source in ("dist/*.whl", "dist/*.tar.gz", '"git+file://$CHECKOUT#subdirectory=sidecar/clients/python"'):
         project.sh(f"rm -r venv/lib/*/site-packages/gavel*; pip install {source}")
         project.assert_works("python main.py")
 
