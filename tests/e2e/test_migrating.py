@@ -162,16 +162,27 @@ class PostgresSite(Site):
         super().__init__(self.server.url_of("gavel"), psql_shell(admin_url))
         self.admin_url = admin_url
 
-    def contents(self) -> set[str]:
-        return set(self.server.sql("SELECT 'election', namespace, name FROM gavel_election UNION "
-                                   "SELECT 'job', namespace, election FROM gavel_job UNION "
-                                   "SELECT 'locks', namespace, '' FROM gavel_lock").splitlines())
-
     def restore_login(self) -> None:
         self.server.sql("ALTER ROLE gavel LOGIN")
 
     def library(self) -> AdvisoryLibrary:
         return AdvisoryLibrary(self.server.port)
+
+
+class SchemaSite(PostgresSite):
+    """With the schema that the manual advises."""
+
+    def __init__(self, rig: "Rig") -> None:
+        super().__init__(rig)
+        self.server.sql("CREATE SCHEMA gavel AUTHORIZATION gavel")
+
+    def env(self, namespace: str) -> dict[str, str]:
+        return {"GAVEL_PG_SCHEMA": "gavel"}
+
+    def contents(self) -> set[str]:
+        return set(self.server.sql("SELECT 'election', namespace, name FROM gavel.gavel_election UNION "
+                                   "SELECT 'job', namespace, election FROM gavel.gavel_job UNION "
+                                   "SELECT 'locks', namespace, '' FROM gavel.gavel_lock").splitlines())
 
 
 class PgpoolSite(PostgresSite):
@@ -242,7 +253,7 @@ class Rig:
         sites: dict[str, Callable[[Rig], Site]] = {
             "redis": RedisSite, "redlock": RedlockSite, "postgres": PostgresSite, "etcd": EtcdSite,
             "kubernetes": KubernetesSite, "local": LocalSite, "sentinel": SentinelSite, "cluster": ClusterSite,
-            "pgpool": PgpoolSite}
+            "pgpool": PgpoolSite, "postgres-schema": SchemaSite}
         return sites[store](self)
 
     def sidecar(self, site: Site, *options: str, ttl_s: int = 2, namespace: str = "",
@@ -506,7 +517,7 @@ def test_to_another_store_from_one_without_a_login(rig: Rig) -> None:
 
 # --- Removing gavel's data
 
-@pytest.mark.parametrize("store", ["redis", "postgres", "local", *(
+@pytest.mark.parametrize("store", ["redis", "postgres-schema", "local", *(
     pytest.param(store, marks=long) for store in ("redlock", "cluster", "etcd", "kubernetes"))])
 def test_removing_one_applications_data(rig: Rig, store: str) -> None:
     """The names of the two other applications begin with those of ours."""

@@ -10,7 +10,7 @@ import pytest
 from e2e.takeovers import wait_settled, wait_status
 from kit.clock import S, boottime_ns, wait_until
 from kit.pgbouncer import PgBouncer
-from kit.postgres_server import Session
+from kit.postgres_server import Postgres, Session
 from kit.readme import ROOT, commands, sql
 from kit.sidecar import GAVEL, run
 
@@ -133,7 +133,8 @@ def run_as_operator(postgres, command, options="-v ON_ERROR_STOP=1"):
 
 def test_holders_query(pods, postgres):
     before = postgres.sql("SELECT now()")
-    pod, = pods("a")
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+    pod, = pods("a", "--pg-schema", "gavel")
     token = pod.wait_leader().token
     shown = postgres.sql(sql("holders")).split("|")
     assert shown[:4] == ["default", "a", "pod-a", str(token)]
@@ -143,12 +144,24 @@ def test_holders_query(pods, postgres):
     wait_until(lambda: postgres.sql(sql("holders")) == "", 10)  # until the backend has exited
 
 
+def operator_commands() -> list[str]:
+    return [line for mark, text in commands() if mark == "operator" for line in text.splitlines()]
+
+
+def test_operator_prepares_the_advised_schema(postgres: Postgres) -> None:
+    postgres.sql("REVOKE CREATE ON DATABASE app FROM app")
+    for command in operator_commands():
+        run_as_operator(postgres, command)
+    status = run(GAVEL, "status", "--store", postgres.url_of("app"), "--pg-schema", "gavel").stdout
+    assert "elections yes jobs and members yes locks yes" in " ".join(status.split())
+    assert postgres.sql("SELECT DISTINCT schemaname FROM pg_tables WHERE tablename LIKE 'gavel%'") == "gavel"
+
+
 def test_errors_name_the_missing_step(pods, postgres, capfd):
     postgres.sql("REVOKE CREATE ON SCHEMA public FROM app")
     pod, = pods("a")
     wait_until(lambda: "CREATE on the schema, or run deploy/sql/gavel_election.sql" in pod.log(), 30)
-    create, grant = [line for mark, text in commands() if mark == "operator"
-                     for line in text.strip().splitlines()]
+    _, create, grant = [line.replace("/gavel/", "/public/") for line in operator_commands()]
     run_as_operator(postgres, create)
     wait_until(lambda: "deploy/sql/grants.sql" in pod.log(), 30)
     with pytest.raises(subprocess.CalledProcessError):

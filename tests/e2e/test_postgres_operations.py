@@ -1,5 +1,7 @@
 """What operators do to a PostgreSQL with running sidecars: cutovers, restores and a new --pg-key."""
 
+import re
+import subprocess
 from collections.abc import Callable
 
 import pytest
@@ -105,6 +107,28 @@ def test_dropped_tables_are_left_to_a_restore(pods: Pods, postgres: Postgres, fo
     restore = run(postgres_bin() + "/pg_restore", "--single-transaction", "-d", url, dump)
     assert restore.returncode == 0, restore.stderr
     assert pod.wait_leader(15).token > token
+
+
+@pytest.mark.parametrize("schema, option", [("gavel", "-N"), ("public", "-T")])
+def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postgres, folder: str, schema: str,
+                                                     option: str) -> None:
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+    pod, = pods("a", "--pg-schema", schema, "--mode", "efficiency", ttl="10s")
+    token = pod.wait_leader(30).token
+    assert run(GAVEL, "lock", "--socket", pod.socket_path, "x", "--", "true").returncode == 0
+    wait_until(lambda: postgres.sql(f"SELECT to_regclass('{schema}.gavel_job')"), 30)
+    postgres.sql(readme.text_of("sidecar/clients/guards/postgres.sql"))
+    postgres.sql(f"BEGIN; CALL gavel_guard('a', {token}); COMMIT")
+    table_ids = "SELECT oid FROM pg_class WHERE relname ~ '^gavel_(election|job|lock)$' ORDER BY oid"
+    before = postgres.sql(table_ids)
+
+    dump, = re.findall(f"pg_dump -Fc {option} .*", readme.text_of("deploy/docs/stores/postgres.md"))
+    env = {"PATH": postgres_bin(), "PGHOST": "127.0.0.1", "PGPORT": str(postgres.port), "PGUSER": "super"}
+    for command in (dump, "psql -d app -c 'DELETE FROM gavel_fence'", "pg_restore --clean -d app app.dump"):
+        subprocess.run(command, shell=True, cwd=folder, env=env, check=True, timeout=60)
+    assert postgres.sql("SELECT count(*) FROM gavel_fence") == "1"
+    assert postgres.sql(table_ids) == before
+    assert pod.wait_leader(30).token == token
 
 
 @pytest.mark.parametrize("table", ["gavel_election", "gavel_job"])
