@@ -11,8 +11,9 @@ from bench.testbed import Testbed
 from kit import zone
 from kit.clock import boottime_ns, wait_until
 from kit.daemon import Daemon
-from kit.patroni import Patroni, query
+from kit.patroni import Patroni, query, url_for
 from kit.pg_wire import PgError, PgWire
+from kit.ports import free_port
 from kit.redis_cluster import LOCKS, LOGIN, RedisCluster
 from kit.redis_server import Redis
 from kit.resp import Resp, RespError
@@ -69,6 +70,7 @@ class Setup:
     writers: list[Writer]
     options: tuple[str, ...] = ()
     advised: bool = True
+    zone_url: str = ""  # if sidecars in the zone use another
 
     def writes(self) -> list[int]:
         return [at for writer in self.writers for at in writer.times]
@@ -98,8 +100,11 @@ class PatroniStore(Store):
         first, second, _ = patroni.nodes
         query(first.port, "CREATE TABLE writes ()")
         proxied, *direct = (testbed.closing(PostgresWriter(server.port)) for server in (patroni, *patroni.nodes))
-        self.setups = [Setup("Patroni, HAProxy", patroni.url, [proxied]),
-                       Setup("Patroni, several hosts", patroni.url_of_hosts, direct, advised=False)]
+        zone_proxy = free_port()  # otherwise a cut would also part the leaders from their primary
+        testbed.closing(patroni.start_haproxy(zone_proxy, zone.GROUP))
+        hosts = url_for(*(node.port for node in patroni.nodes))
+        self.setups = [Setup("Patroni, HAProxy", patroni.url, [proxied], zone_url=url_for(zone_proxy)),
+                       Setup("Patroni, several hosts", hosts, direct, advised=False)]
         self.primary, self.replica, self.zone_ports = [first], [second], [first.port, first.api_port]
 
     def switch_over(self) -> None:

@@ -64,6 +64,12 @@ class Election:
             return False
         return any(asker.has_worked_since(since) for asker in self.askers)
 
+    def check_follower(self) -> None:
+        """Without a rival, the leader would stay and never overlap."""
+        follower = self.sidecars[1]
+        wait_until(lambda: follower.state() != "unknown", RECOVERY_S, "the follower reaches the store", poll=0.5)
+        assert follower.status()["competes"], follower.log()
+
 
 class Trial:
     def __init__(self, testbed: Testbed, store: str, event: str, against: str | None) -> None:
@@ -84,9 +90,11 @@ class Trial:
         return kinds
 
     def _add_replica(self, election: Election, in_zone: bool) -> None:
+        setup = election.setup
+        url = setup.zone_url if in_zone and setup.zone_url else setup.url
         sidecar = self._testbed.sidecar(
-            "--namespace", election.namespace, "--ask-timeout", "10s", *election.setup.options,
-            store=election.setup.url, env=self._store.env, http="127.0.0.1:0", prefix=zone.PREFIX if in_zone else (),
+            "--namespace", election.namespace, "--ask-timeout", "10s", *setup.options,
+            store=url, env=self._store.env, http="127.0.0.1:0", prefix=zone.PREFIX if in_zone else (),
             binary=f"{self._against}/gavel" if election.kind is Kind.EARLIER else GAVEL)
         if in_zone:
             self._zone.spare(sidecar.http_port)
@@ -147,6 +155,8 @@ class Trial:
         settled = boottime_ns()
         with contextlib.suppress(TooSlow):
             self._wait_work()
+        for election in self._elections:
+            election.check_follower()
         return [self._outcome(election, began, settled) for election in self._elections]
 
     def _outcome(self, election: Election, began: int, settled: int) -> Outcome:

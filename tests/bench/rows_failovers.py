@@ -19,11 +19,14 @@ AT_ONCE = 4
 LATER_S = 1.5
 MOVED_PERCENT = 100 * 2 / 60
 ROUNDS = {("patroni", "switchover"): 5, ("sentinel", "dead-primary"): 5}  # for 60 leaders in announced work
+CONTROL = "Sentinel, defaults, cut-zone"  # must overlap, or the benchmark is blind
 
 
 def safety_row(name: str, outcomes: list[Outcome]) -> Row:
     what = f"{name}: elections with an overlap"
     row = none_of(what, sum(o.two_leaders > 0 or o.two_holders > 0 for o in outcomes), len(outcomes))
+    if name == CONTROL and not any(o.two_leaders > 0 and o.two_holders > 0 for o in outcomes):
+        return skipped(what, "failed: the expected overlap was not seen")
     if row.share:
         row.ours += (f", two leaders for up to {max(o.two_leaders for o in outcomes):.1f} s"
                      f", two holders for up to {max(o.two_holders for o in outcomes):.1f} s")

@@ -24,6 +24,10 @@ def query(port: int, sql: str) -> str | None:
         return session.ask(sql)
 
 
+def url_for(*ports: int) -> str:
+    return "postgres://app@" + ",".join(f"127.0.0.1:{port}" for port in ports) + "/app"
+
+
 class Node(Daemon):
     """One Patroni and its PostgreSQL."""
 
@@ -95,6 +99,7 @@ class Patroni:
         group `first_group`."""
         self.port = free_port()
         self.nodes: list[Node] = []
+        self._folder, self._rise = folder, rise
         os.chmod(folder, 0o755)
         with contextlib.ExitStack() as stack:
             etcd = stack.enter_context(contextlib.closing(Etcd(folder + "/etcd")))
@@ -104,27 +109,24 @@ class Patroni:
                 self.nodes[0].wait_ready(lambda: self.nodes[0].has_role("primary"), PATIENCE_S, poll=0.3)
             query(self.nodes[0].port, "CREATE ROLE app LOGIN")
             query(self.nodes[0].port, "CREATE DATABASE app OWNER app")
-            stack.callback(self._start_haproxy(folder, rise).close)
+            stack.callback(self.start_haproxy(self.port).close)
             self.wait_whole()
             self._stack = stack.pop_all()
 
-    def _start_haproxy(self, folder: str, rise: int) -> Daemon:
+    def start_haproxy(self, port: int, group: int | None = None) -> Daemon:
         """As in deploy/docs/guides/replicated-stores.md."""
-        lines = ["global", "maxconn 400", "listen postgres", f"bind 127.0.0.1:{self.port}",
-                 "timeout connect 4s", "timeout check 5s", "timeout client 30m", "timeout server 30m",
+        lines = ["global", "maxconn 400", "listen postgres", f"bind 127.0.0.1:{port}", "mode tcp",
+                 "timeout connect 4s", "timeout client 30m", "timeout server 30m",
                  "option httpchk OPTIONS /primary",
-                 f"default-server inter 3s fall 3 rise {rise} on-marked-down shutdown-sessions",
+                 f"default-server inter 3s fall 3 rise {self._rise} on-marked-down shutdown-sessions",
                  *(f"server {node.name} 127.0.0.1:{node.port} check port {node.api_port}" for node in self.nodes)]
-        Path(folder, "haproxy.cfg").write_text("\n".join(lines) + "\n")
-        return Daemon([HAPROXY, "-db", "-f", folder + "/haproxy.cfg"], folder + "/haproxy.log")
+        path = f"{self._folder}/haproxy-{port}"
+        Path(path + ".cfg").write_text("\n".join(lines) + "\n")
+        return Daemon([HAPROXY, "-db", "-f", path + ".cfg"], path + ".log", group=group)
 
     @property
     def url(self) -> str:
-        return f"postgres://app@127.0.0.1:{self.port}/app"
-
-    @property
-    def url_of_hosts(self) -> str:
-        return "postgres://app@" + ",".join(f"127.0.0.1:{node.port}" for node in self.nodes) + "/app"
+        return url_for(self.port)
 
     def _is_whole(self) -> bool:
         """HAProxy takes turns among the nodes that it hasn't checked yet, so this connects once for each."""

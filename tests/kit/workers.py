@@ -12,10 +12,11 @@ from kit.sidecar import Sidecar
 
 
 class Repeater:
-    """Calls step() again and again, with a sleep in between."""
+    """Calls step() again and again, with a sleep in between. If a step raises an exception, so does close()."""
     sleep_s = 1.0
 
     def __init__(self) -> None:
+        self._error: Exception | None = None
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
         self._thread.start()
@@ -25,13 +26,18 @@ class Repeater:
 
     def _run(self) -> None:
         pause_s = random.random() * self.sleep_s
-        while not self._closed.wait(pause_s):
-            pause_s = self.sleep_s
-            self.step()
+        try:
+            while not self._closed.wait(pause_s):
+                pause_s = self.sleep_s
+                self.step()
+        except Exception as error:
+            self._error = error
 
     def close(self) -> None:
         self._closed.set()
         self._thread.join()
+        if self._error:
+            raise self._error
 
 
 class Asker(Repeater):
