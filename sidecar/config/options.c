@@ -245,8 +245,9 @@ const struct option options[OPTION_COUNT] = {
                       .value = "TIME|none",
                       .default_text = "10s",
                       .help = "how long a shutdown or handover waits for the application to stop "
-                              "leading. none: release the lease at once; use it only if "
-                              "the application has certainly stopped by then",
+                              "leading. none: a shutdown releases the lease at once, so use it "
+                              "only if the application has certainly stopped by then. A handover "
+                              "still waits for the last yes to expire",
                       .parse = parse_drain,
                       .print = print_drain,
                       .offset = AT(drain_ns),
