@@ -32,7 +32,6 @@ static struct board_entry entries[2];
 static struct board board;
 static struct counters counters;
 static struct socket_server *server;
-static size_t doubts;
 
 static void on_resign(void *context, size_t election) {
     (void)context;
@@ -187,7 +186,7 @@ static void stop_locks(void) {
 
 static void on_doubt(void *context, size_t election) {
     (void)context;
-    doubts += election;
+    (void)election;
 }
 
 static char folder[] = "/tmp/gavel-fuzz-XXXXXX";
