@@ -403,7 +403,7 @@ static void write_requests(struct page *page) {
     static const char *const names[LISTENER_COUNT] = {
         [LISTENER_HTTP] = "http", [LISTENER_HEALTH] = "health", [LISTENER_SOCKET] = "socket"};
     family(page, "gavel_api_requests_total", "counter", "Requests answered, by listener and code.");
-    for (int cell = 0; cell < LISTENER_COUNT * CODE_COUNT; cell++) {
+    for (int cell = 0; cell < (int)LISTENER_COUNT * (int)CODE_COUNT; cell++) {
         enum counter_listener listener = (enum counter_listener)(cell / CODE_COUNT);
         enum counter_code code = (enum counter_code)(cell % CODE_COUNT);
         bool rare = code == CODE_403 || code == CODE_409 || code == CODE_410;
