@@ -35,7 +35,7 @@ SLOTS_PER_PROCESSOR = int(os.environ.get("GAVEL_TEST_SLOTS", "7"))
 SLOTS = {
     r"fuzz\.run|clients\.(fencing|packages)|deploy\.(debian|helm|kubernetes)": SLOTS_PER_PROCESSOR,
     r"unit\.(page_threads|test_tls)|contract\.valgrind": SLOTS_PER_PROCESSOR,
-    r"unit\.kit|fuzz|deploy\.(machines|oldest|release)|e2e\.alerts": 3,
+    r"unit\.kit|fuzz|e2e\.patroni|deploy\.(machines|oldest|release)|e2e\.alerts": 3,
     r"chaos|clients|contract|deploy|unit|e2e\.(config|readme|redis\.many|url_secrets)": 2,
     r"e2e\.postgres": 1,
 }

@@ -15,7 +15,8 @@ from kit.netns import can_make_networks
 from kit.patroni import HAPROXY
 from kit.sidecar import clean_env
 
-AT_ONCE = 4
+# The stores take turns, because a crowd that reconnects to PostgreSQL can starve a Redis beside it.
+AT_ONCE = {"patroni": 2, "sentinel": 5, "cluster": 6}
 LATER_S = 1.5
 MOVED_PERCENT = 100 * 2 / 60
 ROUNDS = {("patroni", "switchover"): 5, ("sentinel", "dead-primary"): 5}  # for 60 leaders in announced work
@@ -66,29 +67,34 @@ def rows_of_trials(store: str, event: str, trials: list[Future[list[Outcome]]]) 
         yield from rows_of(f"{setup}, {event}", [o for o in outcomes if o.setup == setup])
 
 
+def measure_store(store: str, events: list[str], options: argparse.Namespace, testbed: Testbed) -> Iterator[Row]:
+    pool = ProcessPoolExecutor(AT_ONCE[store], multiprocessing.get_context("fork"))
+    try:
+        trials = {}
+        for event in events:
+            rounds = options.rounds or testbed.rounds(ROUNDS.get((store, event), 1), 1)
+            trials[event] = [pool.submit(run_trial, store, event, options.quick, options.against,
+                                         f"{options.out}/failovers/{store}-{event}-{i + 1}") for i in range(rounds)]
+        for event in events:
+            yield from rows_of_trials(store, event, trials[event])
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
 def measure_failovers(options: argparse.Namespace, testbed: Testbed) -> Iterator[Row]:
-    selected = [(store, event) for event in EVENTS for store in STORES
-                if f"failovers/{store}/{event}".startswith(tuple(options.groups))]
-    if not selected:
+    selected = {store: [event for event in EVENTS if f"failovers/{store}/{event}".startswith(tuple(options.groups))]
+                for store in STORES}
+    if not any(selected.values()):
         raise Skipped(f"failed: write failovers/STORE/EVENT, with one of {list(STORES)} and one of {list(EVENTS)}")
     if not can_make_networks():
         raise Skipped("needs root and network namespaces")
     need("nft", "nftables")
-    if any(store == "patroni" for store, _ in selected):
+    if selected["patroni"]:
         need("patroni", "patroni")
         need(HAPROXY, "haproxy")
     clean_env()  # creates its folder here, because a process of the pool wouldn't remove it
-    pool = ProcessPoolExecutor(AT_ONCE, multiprocessing.get_context("fork"))
-    testbed.stack.callback(pool.shutdown, cancel_futures=True)
-    trials: dict[tuple[str, str], list[Future[list[Outcome]]]] = {pair: [] for pair in selected}
-    rounds = {pair: options.rounds or testbed.rounds(ROUNDS.get(pair, 1), 1) for pair in selected}
-    for number in range(max(rounds.values())):
-        for store, event in selected:
-            if number < rounds[store, event]:
-                logs = f"{options.out}/failovers/{store}-{event}-{number + 1}"
-                trials[store, event].append(pool.submit(run_trial, store, event, options.quick, options.against, logs))
-    for store, event in selected:
-        yield from rows_of_trials(store, event, trials[store, event])
+    for store, events in selected.items():
+        yield from measure_store(store, events, options, testbed)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
