@@ -121,7 +121,7 @@ void asking_step(struct group *group) {
     }
     self->asked_briefly = asked && !steady;
     self->asked = asked;
-    self->stopped = group->habit.polls && !asked;
+    self->stopped = group->habit.polls && !steady;
     self->quiet = quiet && group->config.election->require_app != APP_RULE_NEVER;
 }
 

@@ -3,7 +3,8 @@
 #include "members/rank.h"
 
 #define POLLING_TTLS 3 /* longer than an application waits for the first leader */
-#define RARE_PAUSES 3  /* in a row */
+#define CERTAIN_TTLS 30
+#define RARE_PAUSES 3 /* in a row */
 
 /* A longer time between two asks is a pause. */
 static int64_t gap_max_ns(const struct group *group) {
@@ -19,6 +20,9 @@ static void note_pause(struct group *group, int64_t pause_ns) {
     habit->longest_pause_ns = max_i64(habit->longest_pause_ns, pause_ns);
     if (habit->pauses < RARE_PAUSES) {
         habit->pauses++;
+    }
+    if (habit->pauses == RARE_PAUSES && !habit->certain) {
+        habit->polls = false;
     }
     group_wake_at(group, group->now.boot_ns);
 }
@@ -38,6 +42,9 @@ static void extend_series(struct group *group, int64_t gap_ns) {
     if (mostly &&
         habit->series_ns >= max_i64(POLLING_TTLS * group_ttl_ns(group), 2 * gap_max_ns(group))) {
         habit->polls = true;
+        /* A follower runs no task. */
+        habit->certain |=
+            group->held_count == 0 || habit->total_ns >= CERTAIN_TTLS * group_ttl_ns(group);
     }
 }
 
@@ -75,9 +82,10 @@ struct census {
 
 static void count_member(struct census *census, const struct member_record *record, bool holds) {
     bool unready = member_cause_condition(record->cause) == CONDITION_UNREADY;
-    census->any_asked |= record->asked;
+    /* An application in a crash loop may ask briefly in each life. */
+    census->any_asked |= record->asked && !record->asked_briefly;
     if (holds) {
-        census->holder_idle = record->quiet || unready;
+        census->holder_idle = record->quiet || record->asked_briefly || unready;
     }
     /* Unless an option watches it, the holder's application may just be busy. */
     if (!holds || unready) {

@@ -17,7 +17,7 @@ void habit_note_ask(struct group *group, bool bridged);
 int64_t habit_rare_pause_ns(const struct group *group);
 /* Whether --ask-timeout has passed, and the application has at most made one burst of asks. */
 bool habit_never_asks(const struct group *group);
-/* Whether an application that used to poll has stopped, and no member's application asks. */
+/* Whether an application that used to poll has stopped, and no other keeps asking. */
 bool habit_apps_have_stopped(const struct group *group, const struct candidacy *candidacy);
 
 #endif

@@ -11,7 +11,7 @@
 #define FORMAT "gavel1"
 #define NOTHING "-"
 #define TIME_MAX_MS INT64_C(253402300799999) /* the end of the year 9999 */
-#define VERSION_LENGTH 20                    /* at most, or the longest record would not fit */
+#define VERSION_LENGTH 19                    /* at most, or the longest record would not fit */
 #define STORED_CAUSES (CAUSE_RESIGN_LEAVING + 1)
 #define STATE_LENGTH 2
 #define PART_LENGTH (1 + 8 + STATE_LENGTH)

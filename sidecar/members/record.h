@@ -86,7 +86,7 @@ struct member_record {
     bool preempt, spread; /* p, s */
     bool asked, quiet;    /* a, q; neither: it is too early to say, or the sidecar is older */
     bool asked_briefly;   /* b: its application has not kept asking for one --ask-timeout yet */
-    bool stopped;         /* d: its application used to poll, and no longer asks */
+    bool stopped;         /* d: its application used to poll, and no longer does */
     bool leads;           /* l: in the election that has the records */
     bool overlaps;        /* o: it has seen another member lead at the same time */
     uint64_t elections;   /* a digest of their names */

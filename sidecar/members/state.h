@@ -158,6 +158,7 @@ struct habit {
     unsigned pauses;          /* in a row, with only bursts of asks between them */
     int64_t longest_pause_ns; /* of those */
     bool polls;               /* it has shown that it asks all the time when it is healthy */
+    bool certain;             /* and that was not just a task which ran at its start */
 };
 
 /* Under `gavelctl exec`, a follower's command doesn't run, so it cannot listen. */

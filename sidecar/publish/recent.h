@@ -9,9 +9,8 @@
 
 #define RECENT_MINUTES 15
 #define RECENT_CHANGES 5 /* of leader, within BOARD_FLAPPING_MINUTES, are too many */
-#define RECENT_FAULTS                                                                              \
-    3 /* among those are more than a restart or switchover of the store causes                     \
-       */
+/* If faults have caused this many of them, it was not just one restart of the store. */
+#define RECENT_FAULTS 3
 
 enum recent_kind {
     RECENT_STALLS,

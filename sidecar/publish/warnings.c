@@ -26,7 +26,8 @@ static const struct {
     {WARNING_LABEL_FAILED, "the log has the error"},
     {WARNING_EVICTION_ALLKEYS,
      "use a Redis whose maxmemory-policy is not allkeys-*, and restart the sidecars"},
-    {WARNING_NEVER_ASKS, "remove that option, unless the application is meant to poll too"},
+    {WARNING_NEVER_ASKS,
+     "if it should poll, it is down or hangs, so read its log; otherwise remove that option"},
 };
 
 /* The timeout that we advise lets the application miss one due time. */
@@ -35,10 +36,12 @@ static void explain_rare_asks(const struct board *board, char *text) {
     int64_t timeout_s = pause_s * 5 / 2;
     text_append(text, WARNING_TEXT_SIZE,
                 ": it pauses for up to %" PRId64 " s. Unless it keeps crashing, run its task as a "
-                "job and remove the option",
+                "job (--http-jobs) and remove the option",
                 pause_s);
     if (timeout_s <= ASK_TIMEOUT_MAX_S) {
-        text_append(text, WARNING_TEXT_SIZE, ", or set --ask-timeout %" PRId64 "s", timeout_s);
+        text_append(text, WARNING_TEXT_SIZE,
+                    ", or set --ask-timeout %" PRId64 "s, with which a crash costs a few runs",
+                    timeout_s);
     }
 }
 

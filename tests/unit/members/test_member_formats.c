@@ -121,6 +121,7 @@ static void largest_member_keeps_the_parts_that_fit(void **state) {
                                    .preempt = true,
                                    .spread = true,
                                    .asked = true,
+                                   .stopped = true,
                                    .quiet = true,
                                    .leads = true,
                                    .overlaps = true,

@@ -217,7 +217,7 @@ static void test_causes_come_before_their_effects(void **state) {
     expect(&fixture->board, fixture->entries, "warning warning no-standby warning",
            "pod-b leads billing, but the application asks too rarely for --ask-timeout, so a dead "
            "leader would not be replaced: it pauses for up to 86400 s. Unless it keeps crashing, "
-           "run its task as a job and remove the option (asks-rarely).");
+           "run its task as a job (--http-jobs) and remove the option (asks-rarely).");
     fixture->board.process_warnings |= WARNING_MEMBERS_UNAVAILABLE;
     fixture->board.members_problem = "OOM.";
     expect(&fixture->board, fixture->entries, "warning warning warning no-standby warning",
