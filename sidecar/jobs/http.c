@@ -285,6 +285,13 @@ static void answer_new(struct job_routes *routes, bool post, const char *name,
         http_reply_problem(reply, 400, "bad-request", error.text);
         return;
     }
+    struct span status;
+    if (!post && request->has_body && http_query_find(request->query, "status", &status) == 0) {
+        /* Otherwise a failure that is reported in the body would count as a success. */
+        http_reply_problem(reply, 400, "bad-request",
+                           "the body is ignored; put status into the URL, such as status=0");
+        return;
+    }
     if (!http_find_election(routes->http, request, &election, reply)) {
         return;
     }
@@ -353,6 +360,9 @@ void job_routes_drain(struct job_routes *routes) {
 void job_routes_close(struct job_routes *routes) {
     timer_close(&routes->timer);
     LIST_EACH (run, &routes->runs, run, link) {
+        log_event(LOG_WARN, "job-left-open",
+                  LOG_TEXT("election", routes->board->entries[run->election].name),
+                  LOG_TEXT("job", run->name), LOG_NUMBER("token", run->token));
         remove_run(routes, run);
     }
 }

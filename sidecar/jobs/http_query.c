@@ -78,6 +78,36 @@ static const struct parameter status = {
     .expected = "0 for a success, or to a number from 1 to 255 for a failure",
 };
 
+static bool is_known(struct span key) {
+    static const struct parameter *const all[] = {&once_per, &ttl,    &wait_time, &overdue_after,
+                                                  &token,    &status, NULL};
+    for (size_t i = 0; all[i] != NULL; i++) {
+        if (span_is(key, all[i]->key)) {
+            return true;
+        }
+    }
+    return span_is(key, "election");
+}
+
+/* The other routes ignore unknown keys. Here, a misspelled status would hide every failure. */
+static bool check_keys(const char *query, struct error *error) {
+    struct span rest = span_of(query != NULL ? query : "");
+    while (rest.length > 0) {
+        struct span pair = span_cut(&rest, '&');
+        struct span key = span_cut(&pair, '=');
+        if (key.length > 0 && !is_known(key)) {
+            char shown[SHOWN_SIZE];
+            text_copy_printable(shown, sizeof shown, key.text, key.length);
+            error_set(error,
+                      "bad query: %s is unknown; POST takes once_per, ttl, wait and overdue_after, "
+                      "DELETE takes token and status, and both take election",
+                      shown);
+            return false;
+        }
+    }
+    return true;
+}
+
 /* Leaves *value as it is if an optional parameter is absent. */
 static bool read_parameter(const char *query, const struct parameter *parameter, int64_t *value,
                            struct error *error) {
@@ -141,7 +171,7 @@ static bool check_overdue(const struct job_query *parsed, struct error *error) {
 bool job_query_parse(struct job_query *parsed, bool post, const char *name, const char *query,
                      struct error *error) {
     *parsed = (struct job_query){.wait_ms = DEFAULT_WAIT_MS};
-    if (!read_name(name, parsed->name, error)) {
+    if (!read_name(name, parsed->name, error) || !check_keys(query, error)) {
         return false;
     }
     if (post) {

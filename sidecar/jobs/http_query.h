@@ -17,8 +17,8 @@ struct job_query {
     int64_t token, status;                          /* of a DELETE */
 };
 
-/* `name` is percent-encoded, and `query` may be NULL. Parameters that the method doesn't take are
- * ignored. Returns false with `error` set if the request is invalid. */
+/* `name` is percent-encoded, and `query` may be NULL. The other method's parameters are ignored.
+ * Returns false with `error` set if the request is invalid. */
 bool job_query_parse(struct job_query *parsed, bool post, const char *name, const char *query,
                      struct error *error);
 

@@ -243,7 +243,7 @@ static void check_drain(struct timer *timer) {
 
 void jobs_drain(struct jobs *jobs, int64_t limit_ns, void (*drained)(void *context),
                 void *context) {
-    assert(jobs->setup.brief && jobs->drain.done == NULL);
+    assert(jobs->drain.done == NULL);
     jobs->drain.until_ns = clock_now().boot_ns + limit_ns;
     jobs->drain.done = drained;
     jobs->drain.context = context;

@@ -51,8 +51,9 @@ const char *jobs_damaged(const struct jobs *jobs, size_t election);
 /* How long ago they were read; -1: never. */
 int64_t jobs_age_ms(const struct jobs *jobs, size_t election);
 
-/* For a brief sidecar, which has no successor to report to. Calls `drained` once the store knows
- * what has become of each claim and run, or after `limit_ns`. */
+/* For callers that can't report to the next sidecar: those of a brief one, and those over HTTP.
+ * Calls `drained` once the store knows what has become of each claim and run, or after `limit_ns`.
+ */
 void jobs_drain(struct jobs *jobs, int64_t limit_ns, void (*drained)(void *context), void *context);
 /* Forgets all callers: their runs go on, and they will call the next sidecar. Free it once the loop
  * has ended. */

@@ -432,6 +432,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
         return read_body ? MHD_YES : answer(cls, connection, request);
     }
     if (*upload_data_size > 0) {
+        request->has_body = true;
         exchange->body_bytes += *upload_data_size;
         *upload_data_size = 0;
         return exchange->body_bytes <= HTTPD_BODY_MAX ? MHD_YES : MHD_NO;

@@ -45,9 +45,10 @@ struct httpd_request {
     const char *query;       /* after the "?"; NULL: none */
     const char *host;        /* the first Host header; NULL: none */
     unsigned host_count;
-    bool needs_host;         /* HTTP/1.1 or later */
-    bool from_browser;       /* it has Origin or Sec-Fetch-Site, which a web page can't suppress */
-    bool hung_up;            /* was held, and the client has closed or half-closed the connection */
+    bool needs_host;   /* HTTP/1.1 or later */
+    bool from_browser; /* it has Origin or Sec-Fetch-Site, which a web page can't suppress */
+    bool hung_up;      /* was held, and the client has closed or half-closed the connection */
+    bool has_body;
     bool too_long;           /* over HTTPD_TARGET_MAX: path and query are truncated */
     struct httpd_hold *hold; /* not NULL: was held, must be answered now */
     /* The handler's previous reply is still at hand, and nothing else has run on the loop since. */

@@ -1,6 +1,8 @@
 """Scheduled jobs over HTTP."""
 
+import http.client
 import json
+import re
 import resource
 import shutil
 import sys
@@ -15,15 +17,18 @@ from kit.builds import OLD, require
 from kit.clock import S, boottime_ns, wait_until
 from kit.http_jobs import GUIDE, PATIENCE_S, begin_post, delete, fill_up, post, verdict
 from kit.many_jobs import LIMIT, run_all
-from kit.readme import block_with
+from kit.readme import block_with, text_of
 from kit.redis_server import Redis
+from kit.relay import Relay
 from kit.sidecar import GAVELCTL, Reply, Sidecar, run
 from kit.stores import STORES
+from kit.violation import in_time
 
 pytestmark = pytest.mark.quick
 
 Start = Callable[..., Sidecar]
-AT_ONCE = ("--http-jobs", "--mode", "efficiency")
+NO_FIRST_WAIT = ("--http-jobs", "--mode", "efficiency")
+AT_ONCE = (*NO_FIRST_WAIT, "--drain", "none")  # a shutdown would wait for the runs that a test leaves open
 ALWAYS_DUE = "1ms"
 
 
@@ -82,6 +87,8 @@ def test_a_run_without_a_delete_blocks_the_job_for_its_ttl(a: Sidecar) -> None:
     second = next_run(a)
     assert boottime_ns() - began >= S and second.json()["token"] > hung.json()["token"]
     assert delete(a, hung) == 410
+    (ended,) = wait_until(lambda: a.event("job-timed-out"))
+    in_time(ended["took_ms"] < 2000, ended)
     assert states(a) == ["timed-out", "running"]
     wait_until(lambda: verdict(post(a, once_per=ALWAYS_DUE)) == "409 busy")
 
@@ -170,12 +177,29 @@ def test_a_shutdown_refuses_waiting_calls(a: Sidecar, redis: Redis) -> None:
     redis.thaw()
 
 
-def test_a_shutdown_does_not_end_a_run(a: Sidecar) -> None:
+def test_a_shutdown_waits_for_the_delete_and_for_the_store(start: Start, a: Sidecar, relay: Relay) -> None:
+    a.wait_leader(PATIENCE_S)
+    follower = start("pod-b", *NO_FIRST_WAIT, store=relay.url)
+    reply = post(follower)
+    relay.refuse()
+    follower.terminate()
+    wait_until(lambda: follower.event("draining"))
+    assert verdict(post(follower, "other")) == "503 shutting-down"
+    assert delete(follower, reply) == 204
+    relay.accept_again()
+    follower.wait()
+    assert states(a) == ["succeeded"]
+
+
+@pytest.mark.parametrize("wait, expected", [("1s", "503 undecided"),
+                                            pytest.param("90s", "200", marks=pytest.mark.long)])
+def test_a_run_that_outlasts_its_sidecar_blocks_the_job_for_a_minute(a: Sidecar, wait: str, expected: str) -> None:
     reply = next_run(a)
     a.stop()
+    assert a.event("job-left-open", job="mail")
     a.start()
     assert delete(a, reply) == 410
-    assert verdict(post(a, once_per=ALWAYS_DUE, wait="1s")) == "503 undecided"
+    assert verdict(post(a, once_per=ALWAYS_DUE, wait=wait)) == expected
 
 
 @pytest.mark.full
@@ -210,6 +234,7 @@ BAD_REQUESTS = {
     "POST x?once_per=1m&ttl=25h": "ttl=25h", f"POST x?{GOOD}&ttl=1m": "ttl is given 2 times",
     f"POST x?{GOOD}&wait=2h": "wait=2h", f"POST x?{GOOD}&overdue_after=59s": "overdue_after=59s is shorter",
     f"POST x?{GOOD}&election=a&election=b": "two different elections",
+    f"POST x?{GOOD}&overdue-after=4d": "overdue-after is unknown", "DELETE x?token=1&exit=1": "exit is unknown",
     "DELETE x": "token is missing", "DELETE x?token=None": "token=None", "DELETE x?token=1&status=256": "status=256"}
 
 
@@ -226,6 +251,12 @@ def test_a_wrong_request_is_explained_and_takes_no_run(a: Sidecar, start: Start)
     reply = post(start("pod-b", "--http-locks"), "x")
     assert reply.status == 405 and "--http-jobs" in reply.json()["detail"]
     assert post(a, "x").status == 200
+
+
+def test_a_failure_in_the_body_is_not_taken_for_a_success(a: Sidecar, closing: Closing) -> None:
+    connection = closing(http.client.HTTPConnection("127.0.0.1", a.http_port, timeout=30))
+    connection.request("DELETE", f"/v1/jobs/mail?token={post(a).json()['token']}", body="status=1")
+    assert b"put status into the URL" in connection.getresponse().read() and states(a) == ["running"]
 
 
 @pytest.mark.full
@@ -265,3 +296,16 @@ def test_the_guide_s_function_runs_skips_and_reports_errors(a: Sidecar, language
     assert (second.returncode, second.stdout) == (0, "")
     assert "ZeroDivisionError" in failing.stderr and "once_per=hourly" in wrong.stderr and not wrong.stdout
     wait_until(lambda: (states(a), states(a, "report")) == (["succeeded"], ["failed"]), 30, poll=0.1)
+
+
+@pytest.mark.full
+def test_the_guide_s_signal_handler_lets_a_run_finish(a: Sidecar) -> None:
+    pytest.importorskip("apscheduler")
+    (handler,) = re.findall(r"`(signal\.signal.*?)`", text_of(GUIDE))
+    done = run(sys.executable, "-c", "\n".join([
+        "import os, signal, sys, time", handler,
+        "def import_orders(token): os.kill(os.getpid(), signal.SIGTERM); time.sleep(0.5)",
+        block_with("import json", GUIDE).replace("4040", str(a.http_port)),
+        block_with("apscheduler", GUIDE).replace('minute="*/5"', 'second="*"'), "while True: time.sleep(0.1)"]))
+    assert done.returncode == 0, done.stderr
+    wait_until(lambda: states(a, "import") == ["succeeded"], 30, poll=0.1)

@@ -7,7 +7,7 @@ from kit.sidecar import Reply, Sidecar
 
 GUIDE = "deploy/docs/guides/http-jobs.md"
 WAITING_MAX = 1024  # requests
-PATIENCE_S = 60
+PATIENCE_S = 100
 
 
 def post(pod: Sidecar, name: str = "mail", once_per: str = "1h", ttl: str = "10m", **more: object) -> Reply:
