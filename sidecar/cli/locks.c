@@ -83,7 +83,7 @@ static void print_holders(const json_t *listing) {
     size_t others = 0;
     for (size_t i = 0; i < json_array_size(holders); i++) {
         const json_t *holder = json_array_get(holders, i);
-        if (json_is_null(json_object_get(holder, "identity"))) {
+        if (text_of(holder, "identity")[0] == '\0') {
             print_line("%s", "Nothing was changed: the store doesn't know the holder's sidecar. "
                              "See \"A lock is stuck\" in the manual.");
             return;

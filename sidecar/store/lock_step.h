@@ -109,7 +109,7 @@ struct lock_step {
 
     /* Work of a session. A new one gets store_setup.identity, for people. */
     uint64_t session;   /* 0: none */
-    uint64_t attempt;   /* its new beat */
+    uint64_t attempt;   /* its new beat; lock_step_repeat() may raise it */
     uint64_t confirmed; /* the last attempt known to be done. Only 0 creates it, with a change */
     int64_t lease_ms;
     bool holds;          /* callers depend on its lease, so renewing it is urgent */
