@@ -108,25 +108,21 @@ void calls_tell_waiting(const struct job *job, const char *why) {
     }
 }
 
-static bool has_reconnected(const struct job *job, const struct caller *caller) {
+/* The same call on a new connection; NULL: there is none. */
+static struct caller *find_successor(const struct job *job, const struct caller *caller) {
     LIST_EACH (other, &job->callers, caller, link) {
         if (!other->gone && strcmp(other->call.id, caller->call.id) == 0) {
-            return true;
+            return other;
         }
     }
-    return false;
+    return NULL;
 }
 
-/* A claim without a reply can be written for as long as the record stays the same. It must then be
- * taken back, or its due time would count as served, and later calls would wait for its run. */
-static bool may_claim_late(const struct job *job, const struct caller *caller) {
-    const struct job_record *newest = &job->memory.newest;
-    if (caller->lowest_token == 0 || job_is_newer(newest, &caller->before) ||
-        strcmp(newest->id, caller->before.id) != 0) {
-        return false;
-    }
-    int64_t watch_ms = caller->call.period_ms + LATE_CLAIM_MS;
-    return clock_now().boot_ns - caller->claimed_ns < watch_ms * NS_PER_MS;
+/* A claim may be written late even after the record has changed, because a failover can bring the
+ * old one back. It must then be taken back, or its due time would count as served. */
+static bool may_claim_late(const struct caller *caller) {
+    int64_t watch_ns = (caller->call.period_ms + LATE_CLAIM_MS) * NS_PER_MS;
+    return caller->lowest_token != 0 && clock_now().boot_ns - caller->claimed_ns < watch_ns;
 }
 
 void calls_drop_gone(struct job *job) {
@@ -135,8 +131,13 @@ void calls_drop_gone(struct job *job) {
         if (!caller->gone || (caller->phase != CALL_WAITING && caller->phase != CALL_FORGETTING)) {
             continue;
         }
-        if (kept < LATE_CLAIMS_MAX && may_claim_late(job, caller) &&
-            !has_reconnected(job, caller)) {
+        struct caller *successor = caller->lowest_token != 0 ? find_successor(job, caller) : NULL;
+        if (successor != NULL && successor->lowest_token == 0) {
+            successor->lowest_token = caller->lowest_token;
+            successor->before = caller->before;
+            successor->claimed_ns = caller->claimed_ns;
+        }
+        if (successor == NULL && kept < LATE_CLAIMS_MAX && may_claim_late(caller)) {
             kept++;
         } else {
             remove_caller(job, caller);

@@ -94,6 +94,12 @@ static void start_command(struct call *call, uint64_t token) {
     trace("%s runs call %d with token %" PRIu64, world.hosts[call->host].name, call->serial, token);
 }
 
+/* While a claim is stuck, an HTTP client may time out and repeat its call. */
+static bool is_impatient(const struct call *call) {
+    bool is_stuck = world.now_ns + NS_PER_S < world.hosts[call->host].commit_ns;
+    return call->stage == ASKING && is_stuck && rng_chance(&world.rng, 300);
+}
+
 static void handle_line(struct call *call, const struct line *line) {
     const char *text = line->text;
     bool busy = strncmp(text, "busy ", 5) == 0;
@@ -127,6 +133,9 @@ static void handle_line(struct call *call, const struct line *line) {
         }
     } else if (strncmp(text, "wait ", 5) != 0) {
         violate("unexpected line: %s", text);
+    } else if (is_impatient(call)) {
+        trace("%s: call %d reconnects", world.hosts[call->host].name, call->serial);
+        disconnect(call);
     }
 }
 

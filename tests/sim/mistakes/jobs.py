@@ -36,6 +36,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-only-last-claim-known', 'runs.c', 'newest->token >= caller->lowest_token',
      'newest->token == caller->run.token'),
     ('job-late-claim-forgotten', 'calls.c', 'kept < LATE_CLAIMS_MAX', 'false'),
+    ('job-reconnect-forgets-claim', 'calls.c', 'successor->lowest_token = caller->lowest_token;', ''),
     # a replica that is leaving
     ('job-leaving-goes-first', 'runs.c', 'leaving == NULL || !*leaving', 'true'),
     ('job-all-wait', 'runs.c', ' || !*leaving', ''),
