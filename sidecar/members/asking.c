@@ -121,7 +121,7 @@ void asking_step(struct group *group) {
     }
     self->asked_briefly = asked && !steady;
     self->asked = asked;
-    self->stopped = group->habit.polls && !steady;
+    self->stopped = habit_has_stopped(group, steady);
     self->quiet = quiet && group->config.election->require_app != APP_RULE_NEVER;
 }
 

@@ -1,10 +1,15 @@
 #include "members/habit.h"
 
 #include "members/rank.h"
+#include "members/work.h"
 
 #define POLLING_TTLS 3 /* longer than an application waits for the first leader */
-#define CERTAIN_TTLS 30
+#define RECOVERY_TTLS 6
+#define TASK_TTLS 30  /* few tasks poll for longer */
 #define RARE_PAUSES 3 /* in a row */
+#define RESTART_MAX_NS                                                                             \
+    (600 * NS_PER_S) /* twice the longest delay in a crash loop on Kubernetes                      \
+                      */
 
 /* A longer time between two asks is a pause. */
 static int64_t gap_max_ns(const struct group *group) {
@@ -14,37 +19,65 @@ static int64_t gap_max_ns(const struct group *group) {
     return POLLING_TTLS * group_ttl_ns(group);
 }
 
+static bool asks_mostly(const struct group *group) {
+    return 2 * group->habit.total_ns >= group->now.boot_ns - group->started_ns;
+}
+
 static void note_pause(struct group *group, int64_t pause_ns) {
     struct habit *habit = &group->habit;
-    habit->series_ns = 0;
+    habit->series_ns = habit->following_ns = 0;
+    habit->last_pause_ns = pause_ns;
     habit->longest_pause_ns = max_i64(habit->longest_pause_ns, pause_ns);
     if (habit->pauses < RARE_PAUSES) {
         habit->pauses++;
     }
-    if (habit->pauses == RARE_PAUSES && !habit->certain) {
+    if (pause_ns > RESTART_MAX_NS && !asks_mostly(group)) {
         habit->polls = false;
     }
     group_wake_at(group, group->now.boot_ns);
 }
 
+static bool keeps_asking(const struct member_record *record) {
+    return record->asked && !record->asked_briefly && !record->stopped;
+}
+
+static bool another_keeps_asking(const struct group *group) {
+    for (size_t i = 0; i < group->known; i++) {
+        if (keeps_asking(&group->roster.others[i]->record)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A scheduled task may poll while it runs, and then be silent until its next due time. But it runs
+ * only on the leader, whereas a poller asks on all replicas. */
+static bool series_shows_poller(const struct group *group) {
+    const struct habit *habit = &group->habit;
+    int64_t min_ns = max_i64(POLLING_TTLS * group_ttl_ns(group), 2 * gap_max_ns(group));
+    if (!asks_mostly(group) || habit->series_ns < min_ns) {
+        return false;
+    }
+    if (habit->following_ns >= min_ns || another_keeps_asking(group)) {
+        return true;
+    }
+    return group->roster.other_count == 0 && habit->series_ns >= TASK_TTLS * group_ttl_ns(group);
+}
+
 static void extend_series(struct group *group, int64_t gap_ns) {
     struct habit *habit = &group->habit;
     /* One long piece of announced work doesn't make a poller. */
-    habit->series_ns += min_i64(gap_ns, gap_max_ns(group));
-    habit->total_ns += gap_ns;
-    if (habit->series_ns < gap_max_ns(group)) {
-        return;
+    int64_t counted_ns = min_i64(gap_ns, gap_max_ns(group));
+    habit->series_ns += counted_ns;
+    if (group->held_count == 0) {
+        habit->following_ns += counted_ns;
     }
-    habit->pauses = 0;
-    habit->longest_pause_ns = 0;
-    /* A scheduled task may poll while it runs, and then be silent until its next due time. */
-    bool mostly = 2 * habit->total_ns >= group->now.boot_ns - group->started_ns;
-    if (mostly &&
-        habit->series_ns >= max_i64(POLLING_TTLS * group_ttl_ns(group), 2 * gap_max_ns(group))) {
-        habit->polls = true;
-        /* A follower runs no task. */
-        habit->certain |=
-            group->held_count == 0 || habit->total_ns >= CERTAIN_TTLS * group_ttl_ns(group);
+    habit->total_ns += gap_ns;
+    bool polls = series_shows_poller(group);
+    habit->polls |= polls;
+    if (polls || habit->series_ns >= TASK_TTLS * group_ttl_ns(group)) {
+        habit->pauses = 0;
+        habit->longest_pause_ns = 0;
     }
 }
 
@@ -75,29 +108,37 @@ bool habit_never_asks(const struct group *group) {
     return timed_out && group->habit.pauses == 0 && group->habit.total_ns < timeout_ns;
 }
 
+bool habit_has_stopped(struct group *group, bool steady) {
+    const struct habit *habit = &group->habit;
+    /* The short lives of a crash loop must not restart the alert's timer. */
+    int64_t recovery_ns = min_i64(habit->last_pause_ns, RECOVERY_TTLS * group_ttl_ns(group));
+    bool recovered = habit->series_ns >= recovery_ns || group->asking.attached_count > 0 ||
+                     work_is_in_progress(group);
+    return habit->polls && (!steady || (group->self.stopped && !recovered));
+}
+
 /* What the members' records say about their applications. */
 struct census {
+    bool has_timeout;
     bool any_asked, any_stopped, holder_idle;
 };
 
 static void count_member(struct census *census, const struct member_record *record, bool holds) {
     bool unready = member_cause_condition(record->cause) == CONDITION_UNREADY;
-    /* An application in a crash loop may ask briefly in each life. */
-    census->any_asked |= record->asked && !record->asked_briefly;
+    census->any_asked |= keeps_asking(record);
     if (holds) {
-        census->holder_idle = record->quiet || record->asked_briefly || unready;
+        census->holder_idle = record->quiet || record->asked_briefly || record->stopped || unready;
     }
     /* Unless an option watches it, the holder's application may just be busy. */
-    if (!holds || unready) {
+    if (!holds || unready || census->has_timeout) {
         census->any_stopped |= record->stopped;
     }
 }
 
 bool habit_apps_have_stopped(const struct group *group, const struct candidacy *candidacy) {
-    struct census census = {.any_asked = false};
-    if (!candidacy->held) {
-        return false;
-    }
+    /* A handover, in which nobody holds the lease, changes nothing. */
+    struct census census = {.has_timeout = group->config.ask_timeout_ns > 0,
+                            .holder_idle = candidacy->standing.apps_stopped};
     if (!group->config.guest) {
         count_member(&census, &group->self, candidacy->holds);
     }
@@ -105,7 +146,8 @@ bool habit_apps_have_stopped(const struct group *group, const struct candidacy *
         const struct member *member = group->roster.others[i];
         struct member_state state;
         if (rank_state(group, candidacy, &member->record, &state) && state.out == SIT_OUT_NONE) {
-            count_member(&census, &member->record, member->hash == candidacy->holder);
+            count_member(&census, &member->record,
+                         candidacy->held && member->hash == candidacy->holder);
         }
     }
     return census.holder_idle && census.any_stopped && !census.any_asked;

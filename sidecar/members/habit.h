@@ -17,6 +17,9 @@ void habit_note_ask(struct group *group, bool bridged);
 int64_t habit_rare_pause_ns(const struct group *group);
 /* Whether --ask-timeout has passed, and the application has at most made one burst of asks. */
 bool habit_never_asks(const struct group *group);
+/* Whether our application used to poll, and has stopped or only just resumed. `steady`: it has now
+ * kept asking for one --ask-timeout. */
+bool habit_has_stopped(struct group *group, bool steady);
 /* Whether an application that used to poll has stopped, and no other keeps asking. */
 bool habit_apps_have_stopped(const struct group *group, const struct candidacy *candidacy);
 

@@ -154,11 +154,12 @@ struct asking {
 /* The same over the sidecar's whole life, for habit.c. */
 struct habit {
     int64_t series_ns;        /* for how long it has asked since its last pause */
+    int64_t following_ns;     /* the part of that in which we held no lease */
+    int64_t last_pause_ns;    /* the length of that pause */
     int64_t total_ns;         /* the sum of all such series */
     unsigned pauses;          /* in a row, with only bursts of asks between them */
     int64_t longest_pause_ns; /* of those */
     bool polls;               /* it has shown that it asks all the time when it is healthy */
-    bool certain;             /* and that was not just a task which ran at its start */
 };
 
 /* Under `gavelctl exec`, a follower's command doesn't run, so it cannot listen. */

@@ -95,8 +95,10 @@ def not_asked(scene: Scene) -> Sidecar:
 
 def poller_died(scene: Scene) -> Sidecar:
     pod = scene.leader("--ask-timeout", "2s", ttl="1s")
-    with pod.connection() as watch:  # unlike single requests, it can't pause on a busy host
-        watch.sendall(b"watch\n")
+    follower = scene.start("pod-b", "--ask-timeout", "2s", "--ttl", "1s")
+    with pod.connection() as first, follower.connection() as second:
+        for watch in first, second:  # unlike single requests, it can't pause on a busy host
+            watch.sendall(b"watch\n")
         time.sleep(8)
     return pod
 
