@@ -68,6 +68,7 @@ struct lock_counters {
     bool closed;            /* the table grants nothing to this sidecar yet */
     uint64_t held, waiting; /* gauges */
     uint64_t granted, busy, failed, lost;
+    const char *last_lost;  /* the name of that lock; may be NULL */
     int64_t oldest_ns;      /* BOOTTIME of the oldest grant that is still held; 0: there is none */
     int64_t fresh_until_ns; /* BOOTTIME; until then, the last step says how the store is doing */
     int64_t sent_ns;        /* BOOTTIME of the step in flight; 0: there is none */

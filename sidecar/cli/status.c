@@ -142,8 +142,7 @@ static void format_detail(const json_t *row, const json_t *value, char cell[CELL
     }
 }
 
-/* Writes the sidecar's verdict: a sentence, and a line for each further finding. Without a terminal
- * it goes to stderr, where people see it and searches don't. */
+/* Writes the sidecar's verdict: a sentence, and a line for each further finding. */
 static void write_verdict(FILE *out, const json_t *verdict) {
     const json_t *findings = json_object_get(verdict, "findings");
     if (verdict == NULL) {
@@ -155,6 +154,15 @@ static void write_verdict(FILE *out, const json_t *verdict) {
     }
     if (json_is_true(json_object_get(verdict, "cut"))) {
         write_line(out, "  - ", "and more");
+    }
+}
+
+/* Without a terminal the sentences go to stderr, where people see them and searches don't. But cron
+ * mails that output, so there is none unless something is wrong. */
+static void report_trouble(const json_t *verdict) {
+    const char *level = text_of(verdict, "level");
+    if (strcmp(level, "warning") == 0 || strcmp(level, "critical") == 0) {
+        write_verdict(stderr, verdict);
     }
 }
 
@@ -260,7 +268,7 @@ static bool print_without_elections(const struct arguments *arguments, bool term
             print_locks(overview);
             (void)putchar('\n');
         } else {
-            write_verdict(stderr, json_object_get(overview, "verdict"));
+            report_trouble(json_object_get(overview, "verdict"));
         }
         (void)json_object_set(overview, "locks_held", json_object_get(locks, "held"));
         (void)json_object_set(overview, "locks_waiting", json_object_get(locks, "waiting"));
@@ -382,7 +390,7 @@ static void print_election(const struct arguments *arguments, json_t *status, bo
         if (arguments->is_private) {
             explain_in_detail(status, verdict);
         } else {
-            write_verdict(stderr, verdict);
+            report_trouble(verdict);
         }
         print_table(status, false);
         print_verdict_codes(verdict);
@@ -400,7 +408,7 @@ static int print_verdict_and_refusal(const struct arguments *arguments, struct g
     (void)snprintf(line, sizeof line, "%s", reply.raw);
     reply.raw = line;
     json_t *overview = request_overview_for_script(arguments);
-    write_verdict(stderr, json_object_get(overview, "verdict"));
+    report_trouble(json_object_get(overview, "verdict"));
     json_decref(overview);
     return print_refusal(arguments, &reply);
 }
@@ -438,7 +446,7 @@ static const char help[] =
     "Prints the status of an election. On a terminal it first says who leads and\n"
     "whether all is well, and without NAME it has a row for each of several elections.\n"
     "Otherwise NAME is required if there are several, and the verdict is given as codes.\n"
-    "Its sentences then go to stderr, unless you use --store.\n"
+    "A warning or worse is then explained on stderr, unless you use --store.\n"
     "A sidecar with --no-election shows its calls for named locks.\n"
     "\n"
     "`gavel status --store URL` tests a store and the login's rights, also without NAME.\n"

@@ -83,7 +83,9 @@ __attribute__((format(printf, 5, 6))) static void add(const struct scope *scope,
  * entry's problem. */
 static bool examine_store(const struct scope *scope, const struct answer *answer) {
     const char *problem = scope->entry->problem;
-    const char *colon = problem != NULL ? ": " : "", *why = problem != NULL ? problem : "";
+    const char *colon = problem != NULL ? ": " : "";
+    char text[WARNING_TEXT_SIZE];
+    const char *why = problem != NULL ? warning_explain_store(problem, text) : "";
     bool down = scope->board->store_up != NULL && !*scope->board->store_up;
     bool current = problem != NULL || answer->state == STATE_UNKNOWN;
     struct replica_counts replicas = scope->entry->replicas;
@@ -194,14 +196,15 @@ static void examine_vacancy(const struct scope *scope, const struct answer *answ
 static void report_stopped_apps(const struct scope *scope) {
     const struct board *board = scope->board;
     if ((board->process_warnings & WARNING_MEMBERS_UNAVAILABLE) != 0) {
+        char text[WARNING_TEXT_SIZE];
         add(scope, LEVEL_CRITICAL, "apps-stopped", "",
             "the leader's application has stopped asking, and no handover is possible while "
             "requests for the members' records fail: %s",
-            board->members_problem);
+            warning_explain_store(board->members_problem, text));
     } else {
         add(scope, LEVEL_CRITICAL, "apps-stopped", "",
-            "the applications have stopped asking who leads, so they are down or hang; read their "
-            "logs");
+            "the applications have stopped asking who leads, so they are down, hang or have only "
+            "just restarted; read their logs");
     }
 }
 
@@ -415,8 +418,9 @@ static void examine_locks(const struct scope *scope) {
     }
     bool fresh = clock_now().boot_ns < locks->fresh_until_ns;
     if (fresh && locks->problem != NULL) {
+        char text[WARNING_TEXT_SIZE];
         add(scope, LEVEL_CRITICAL, "locks-failing", "", "requests for locks fail: %s",
-            locks->problem);
+            warning_explain_store(locks->problem, text));
     } else if (fresh && board->count == 0 && board->store_up != NULL && !*board->store_up) {
         add(scope, LEVEL_CRITICAL, "store-unreachable", "", "the store is unreachable");
     } else if (locks->closed) {
@@ -424,7 +428,10 @@ static void examine_locks(const struct scope *scope) {
             "the table of locks is new, so it grants nothing for up to 10 s");
     }
     if (recent_count(board, RECENT_LOCKS_LOST, 10) > 0) {
-        add(scope, LEVEL_WARNING, "locks-lost", "", "named locks were lost in the last 10 minutes");
+        bool named = scope->findings->names_locks && locks->last_lost != NULL;
+        add(scope, LEVEL_WARNING, "locks-lost", "",
+            "named locks were lost in the last 10 minutes%s%s", named ? ", most recently " : "",
+            named ? locks->last_lost : "");
     }
     if (locks->oldest_ns != 0 && clock_now().boot_ns - locks->oldest_ns > 3600 * NS_PER_S) {
         add(scope, LEVEL_WARNING, "lock-held-long", "",

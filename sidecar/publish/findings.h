@@ -31,8 +31,9 @@ struct finding {
 struct findings {
     struct finding all[FINDINGS_MAX]; /* vacancies first, then by level and depth */
     size_t count;
-    bool more;       /* less important ones did not fit */
-    bool incomplete; /* members or jobs have not been read lately */
+    bool more;        /* less important ones did not fit */
+    bool incomplete;  /* members or jobs have not been read lately */
+    bool names_locks; /* set by the caller; those names may be personal data */
 
     /* Of the election that was examined last. */
     struct finding worst; /* about its leadership; its level is LEVEL_OK if there is none */

@@ -78,7 +78,7 @@ void status_page_json(const struct board *board, const struct board_entry *only,
     put_elections(json, board, entries, count);
     put_schedules(json, board, entries, count);
     board_put_locks(board, json);
-    verdict_put(board, only, json);
+    verdict_put(board, only, false, json);
     put_vacancies(json, entries, count, now);
     json_append(json, "}");
 }

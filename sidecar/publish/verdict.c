@@ -140,11 +140,12 @@ static void put_election(struct json_writer *json, const struct finding *worst) 
     json_append(json, "}");
 }
 
-void verdict_put(const struct board *board, const struct board_entry *only,
+void verdict_put(const struct board *board, const struct board_entry *only, bool names_locks,
                  struct json_writer *json) {
     struct findings *findings = memory_zeroed(1, sizeof *findings);
     struct tally tally = {.count = 0};
     size_t count = only != NULL ? 1 : board->count;
+    findings->names_locks = names_locks;
     json_put(json, "verdict", "{");
     json_put(json, "elections", "[");
     for (size_t i = 0; i < count; i++) {

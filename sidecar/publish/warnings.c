@@ -45,6 +45,21 @@ static void explain_rare_asks(const struct board *board, char *text) {
     }
 }
 
+const char *warning_explain_store(const char *problem, char text[WARNING_TEXT_SIZE]) {
+    size_t length = strlen(problem);
+    if (length > 0 && problem[length - 1] == '.') { /* our sentence goes on */
+        length--;
+    }
+    (void)snprintf(text, WARNING_TEXT_SIZE, "%.*s", (int)length, problem);
+    if (strstr(problem, "OOM command") != NULL) {
+        text_append(text, WARNING_TEXT_SIZE,
+                    "; Redis is full, so raise its maxmemory or remove other programs' data");
+    } else if (strstr(problem, "No space left") != NULL) {
+        text_append(text, WARNING_TEXT_SIZE, "; give the store more disk space");
+    }
+    return text;
+}
+
 const char *warning_explain(const struct board *board, unsigned bit, char text[WARNING_TEXT_SIZE]) {
     uint32_t warning = UINT32_C(1) << bit;
     (void)snprintf(text, WARNING_TEXT_SIZE, "%s", warning_text(bit));
@@ -54,11 +69,9 @@ const char *warning_explain(const struct board *board, unsigned bit, char text[W
     } else if (warning == WARNING_ASKS_RARELY) {
         explain_rare_asks(board, text);
     } else if (warning == WARNING_MEMBERS_UNAVAILABLE && board->members_problem != NULL) {
-        text_append(text, WARNING_TEXT_SIZE, ": %s", board->members_problem);
-        char *last = text + strlen(text) - 1;
-        if (*last == '.') { /* the sentence goes on after the store's error */
-            *last = '\0';
-        }
+        char problem[WARNING_TEXT_SIZE];
+        text_append(text, WARNING_TEXT_SIZE, ": %s",
+                    warning_explain_store(board->members_problem, problem));
     } else if (warning == WARNING_WAIT_REPLICAS_MINORITY) {
         text_append(text, WARNING_TEXT_SIZE, "; %s", board->overlap_cure);
     }

@@ -13,5 +13,7 @@
 
 /* Says what is wrong, and what ends the warning. Returns `text`. */
 const char *warning_explain(const struct board *board, unsigned bit, char text[WARNING_TEXT_SIZE]);
+/* Quotes the store's error, and adds the cure if the store is full. Returns `text`. */
+const char *warning_explain_store(const char *problem, char text[WARNING_TEXT_SIZE]);
 
 #endif

@@ -43,6 +43,22 @@ def test_several_elections_have_a_headline_without_a_name(start: Start) -> None:
     wait_headline(start("a", *QUICK, elections=("x", "y")), "^a leads all 2 elections")
 
 
+@pytest.mark.parametrize("level", ["ok", "notice"])
+def test_scripts_get_no_sentences_while_all_is_well(level: str, redis: Redis, start: Start) -> None:
+    if level == "notice":
+        redis.cli("CONFIG", "SET", "maxmemory", "1gb")
+        redis.cli("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+
+    def is_well(pod: Sidecar) -> bool:
+        done = run(GAVELCTL, "status", "--socket", pod.socket_path)
+        well = re.search(r"^verdict +(ok|notice)", done.stdout, re.MULTILINE)
+        assert not (well and done.stderr), done
+        return well is not None and (well[1] == level or pod.identity == "locks")
+
+    pods = [start(name, *QUICK) for name in "ab"] + [start("locks", "--no-election", elections=())]
+    wait_until(lambda: all(is_well(pod) for pod in pods), PATIENCE_S, poll=0.2)
+
+
 # --- The store ------------------------------------------------------------------------------------
 
 
@@ -63,7 +79,7 @@ def test_postgres_without_its_required_standby(folder: str, closing: Closing, st
     set_standbys(primary, "s1")
     pods = [start(name, *QUICK, "--pg-synchronous", store=primary.url) for name in "ab"]
     for pod in pods:
-        wait_headline(pod, "^[ab] leads")
+        wait_until(lambda: pod.status()["standbys"] == 1, PATIENCE_S, poll=0.1)
         wait_notice(pod, "store-last-replica")
     standby.kill()
     for pod in pods:
@@ -118,7 +134,7 @@ def test_a_full_redis(redis: Redis, start: Start) -> None:
     wait_until(lambda: all(pod.status()["standbys"] == 1 for pod in pods), PATIENCE_S, poll=0.1)
     redis.cli("CONFIG", "SET", "maxmemory", "1")
     for pod in pods:
-        wait_headline(pod, "OOM")
+        wait_headline(pod, "OOM.*raise its maxmemory")
     redis.cli("CONFIG", "SET", "maxmemory", "0")
     wait_until(lambda: not any(pod.status()["warnings"] for pod in pods), PATIENCE_S, poll=0.1)
 
@@ -163,7 +179,9 @@ def test_dead_pollers_beside_the_last_release(folder: str, closing: Closing) -> 
         watch.sendall(b"watch\n")
         wait_leads(new)
         old, unasked = crew.add("old", *TIMEOUT, binary=OLD.gavel), crew.add("unasked", *TIMEOUT)
-        time.sleep(8)
+        with old.connection() as second:
+            second.sendall(b"watch\n")
+            time.sleep(8)
     for pod in new, unasked:
         wait_headline(pod, "the applications have stopped asking")
         assert pod.metrics()['gavel_apps_stopped{election="a"}'] == 1
@@ -178,6 +196,6 @@ def test_an_application_that_never_asks(call: tuple[str, ...], start: Start, clo
     pod = start("a", *QUICK, *TIMEOUT)
     wait_headline(pod, "has not asked who leads within --ask-timeout")
     assert run(GAVELCTL, *call, "--socket", pod.socket_path, "--", "true").returncode == 0
-    wait_headline(pod, "uses jobs or locks.*--ask-timeout.*remove that option")
+    wait_headline(pod, "uses jobs or locks.*--ask-timeout.*if it should poll.*read its log; otherwise remove that option")
     closing(Poller(pod))
     wait_until(lambda: pod.event("warning-over", code="never-asks"), PATIENCE_S, poll=0.1)

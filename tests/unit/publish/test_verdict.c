@@ -45,7 +45,7 @@ static int setup_followers(void **state) {
 static json_t *verdict_of(const struct board *board, const struct board_entry *only) {
     struct json_writer json = {.length = 0};
     json_append(&json, "{");
-    verdict_put(board, only, &json);
+    verdict_put(board, only, true, &json);
     json_append(&json, "}");
     json_t *object = json_loadb(json.text, json.length, JSON_REJECT_DUPLICATES, NULL);
     json_t *verdict = json_incref(json_object_get(object, "verdict"));
@@ -219,9 +219,10 @@ static void test_causes_come_before_their_effects(void **state) {
            "leader would not be replaced: it pauses for up to 86400 s. Unless it keeps crashing, "
            "run its task as a job (--http-jobs) and remove the option (asks-rarely).");
     fixture->board.process_warnings |= WARNING_MEMBERS_UNAVAILABLE;
-    fixture->board.members_problem = "OOM.";
+    fixture->board.members_problem = "No space left.";
     expect(&fixture->board, fixture->entries, "warning warning warning no-standby warning",
-           "pod-b leads billing, but requests for the members' records fail: OOM "
+           "pod-b leads billing, but requests for the members' records fail: No space left; give "
+           "the store more disk space "
            "(members-unavailable).");
 }
 
@@ -236,7 +237,7 @@ static void test_dead_applications(void **state) {
     entry->standing.apps_stopped = true;
     expect(&fixture->board, entry, "critical apps-stopped",
            "pod-b leads billing, but the applications have stopped asking who leads, so they are "
-           "down or hang; read their logs.");
+           "down, hang or have only just restarted; read their logs.");
     fixture->board.process_warnings = WARNING_MEMBERS_UNAVAILABLE;
     fixture->board.members_problem = "OOM";
     expect(&fixture->board, entry, "critical apps-stopped warning",
