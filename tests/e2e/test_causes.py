@@ -196,6 +196,6 @@ def test_an_application_that_never_asks(call: tuple[str, ...], start: Start, clo
     pod = start("a", *QUICK, *TIMEOUT)
     wait_headline(pod, "has not asked who leads within --ask-timeout")
     assert run(GAVELCTL, *call, "--socket", pod.socket_path, "--", "true").returncode == 0
-    wait_headline(pod, "uses jobs or locks.*--ask-timeout.*if it should poll.*read its log; otherwise remove that option")
+    wait_headline(pod, "jobs or locks.*--ask-timeout.*if it should poll.*read its log; otherwise remove that option")
     closing(Poller(pod))
     wait_until(lambda: pod.event("warning-over", code="never-asks"), PATIENCE_S, poll=0.1)
