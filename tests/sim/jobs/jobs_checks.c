@@ -258,6 +258,9 @@ void check_skipped(const struct call *call, bool busy) {
     if (busy && world.overlap) {
         violate("call %d is skipped in spite of --overlap", call->serial);
     }
+    if (busy && world.hosts[call->host].stray_ns > call->made_ns) {
+        return; /* a new claim counts as alive, but `claims` lacks those on the old master */
+    }
     for (int i = 0; i < world.claim_count; i++) {
         const struct claim *claim = &world.claims[i];
         bool alive = is_running(claim) || claim->touched_ns >= call->made_ns - MINUTE_NS / 2;

@@ -31,6 +31,10 @@ static void execute_one(const struct request *request, struct store_record_copy 
         if (!is_stale(request) && job_record_parse(text, &record)) {
             check_written(&record, request->life);
         }
+        struct host *host = &world.hosts[request->host];
+        if (is_stale(request) && request->life != host->life && world.now_ns == host->commit_ns) {
+            host->stray_ns = world.now_ns;
+        }
     }
 }
 
