@@ -109,6 +109,7 @@ static void update_counters(const struct locks *locks) {
     counters->busy = queues->ended[CALL_BUSY];
     counters->failed = queues->ended[CALL_FAILED];
     counters->lost = queues->ended[CALL_LOST];
+    counters->last_lost = queues->last_lost;
     counters->sent_ns = session->in_flight ? session->sent_ns : 0;
     counters->problem = session->problem.text[0] != '\0' ? session->problem.text : NULL;
 }

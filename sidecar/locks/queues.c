@@ -3,6 +3,7 @@
 #include "base/memory.h"
 
 #include <search.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -90,6 +91,15 @@ static void settle(struct lock_queues *queues, struct lock_queue *queue) {
 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
+static void remember_loss(struct lock_queues *queues, const struct lock_call *call) {
+    (void)snprintf(queues->last_lost, sizeof queues->last_lost, "%s", queues_name(call));
+}
+
+void queues_count_loss(struct lock_queues *queues, const struct lock_call *call) {
+    queues->ended[CALL_LOST]++;
+    remember_loss(queues, call);
+}
+
 static void tell(struct lock_queues *queues, struct lock_call *call, enum call_state state,
                  enum call_cause cause) {
     queues->ended[state] += state != CALL_WAITING && !call->broken;
@@ -141,6 +151,9 @@ static void detach(struct lock_queues *queues, struct lock_call *call) {
 /* The same. */
 static void end_call(struct lock_queues *queues, struct lock_call *call, enum call_state state,
                      enum call_cause cause) {
+    if (state == CALL_LOST && !call->broken && !call->orphan && !call->has_news) {
+        remember_loss(queues, call);
+    }
     detach(queues, call);
     if (call->orphan) {
         free(call);
@@ -281,7 +294,7 @@ size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_
         /* A grant that its owner has not heard of yet is not stuck. */
         if (call->queue == queue && !call->broken && !call->has_news) {
             call->broken = true;
-            queues->ended[CALL_LOST]++;
+            queues_count_loss(queues, call);
             set_due(queues, call, until_ns < call->due_ns ? until_ns : call->due_ns);
             tell(queues, call, CALL_HELD, CALL_CAUSE_BROKEN);
         }

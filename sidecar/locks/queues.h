@@ -16,6 +16,8 @@ struct lock_queues {
     uint64_t ended[CALL_LOST + 1]; /* by state; CALL_HELD counts the grants */
     int64_t due_ns;                /* no call is due earlier */
 
+    char last_lost[LOCK_NAME_MAX + 1]; /* the name, for the status */
+
     /* A queue is in one of these, unless it only holds. */
     struct list urgent;  /* the store must hear from it */
     struct list polled;  /* it asks again when there is room */
@@ -47,6 +49,8 @@ void queues_release(struct lock_queues *queues, struct lock_call *call);
 /* Notifies the holders of this name that they are `broken`, which counts as their loss. Each stays
  * CALL_HELD and keeps its slot until it is removed, or until `until_ns`. Returns their number. */
 size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_ns);
+/* Counts a held call as lost, although its state stays. */
+void queues_count_loss(struct lock_queues *queues, const struct lock_call *call);
 /* Of a call that is not over. */
 const char *queues_name(const struct lock_call *call);
 /* NULL: there is none. */

@@ -135,7 +135,7 @@ void session_count_if_stopped(struct session *session, const struct lock_call *c
     /* An HTTP caller chooses its own grace, so this allows for a longer one than the clients'. */
     bool ends_soon = session_valid_ns(session, now) <= session->lease_ns / 5;
     if (ends_soon || call->granted_ns < session->stopped_ns) {
-        session->queues.ended[CALL_LOST]++;
+        queues_count_loss(&session->queues, call);
     }
 }
 

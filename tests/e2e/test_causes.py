@@ -13,6 +13,7 @@ from e2e.test_postgres_standby import set_standbys
 from e2e.test_verdict import AT_ONCE, Start
 from kit.builds import OLD, require
 from kit.clock import wait_until
+from kit.locker import Locker
 from kit.postgres_server import Postgres, standby_of
 from kit.redis_server import Redis
 from kit.relay import Relay
@@ -137,6 +138,18 @@ def test_a_full_redis(redis: Redis, start: Start) -> None:
         wait_headline(pod, "OOM.*raise its maxmemory")
     redis.cli("CONFIG", "SET", "maxmemory", "0")
     wait_until(lambda: not any(pod.status()["warnings"] for pod in pods), PATIENCE_S, poll=0.1)
+
+
+@pytest.mark.parametrize("broken", [False, True])
+def test_only_the_command_names_a_lost_lock(broken: bool, redis: Redis, start: Start, closing: Closing) -> None:
+    pod = start("a", "--no-election", "--mode", "efficiency", elections=())
+    closing(Locker(pod.socket_path)).lock("invoice-7")
+    if broken:
+        ctl_ok(pod, "locks", "--break", "invoice-7")
+    else:
+        redis.cli("FLUSHALL")
+    wait_headline(pod, "locks were lost.*invoice-7")
+    assert "invoice-7" not in pod.log() + str(pod.request("/ui/status").json())
 
 
 # --- The application ------------------------------------------------------------------------------

@@ -252,11 +252,12 @@ def test_the_manual_explains_each_code() -> None:
 def shown_everywhere(pod: Sidecar) -> Json:
     """The verdict, once /ui, the JSON, a pipe and a terminal show the same."""
     def agreed() -> Json | None:
-        verdict: Json = pod.request("/ui/status").json()["verdict"]
+        verdict: Json = json.loads(ctl_ok(pod, "status", "--json"))["verdict"]
+        public = json.loads(json.dumps(verdict).replace(", most recently x", ""))  # the page names no lock
         row = ", ".join(dict.fromkeys(finding["code"] for finding in verdict["findings"]))
         row = f": {row}" if row else "" if verdict["complete"] else " (incomplete)"
         lines = [verdict["text"], *(f"  - {finding['text']}" for finding in verdict["findings"][1:]), ""]
-        same = (json.loads(ctl_ok(pod, "status", "--json"))["verdict"] == verdict and
+        same = (pod.request("/ui/status").json()["verdict"] == public and
                 f"verdict       {verdict['level']}{row}" in ctl_ok(pod, "status").splitlines() and
                 on_terminal(GAVELCTL, "status", "--socket", pod.socket_path).splitlines()[:len(lines)] == lines)
         return verdict if same else None
