@@ -187,6 +187,13 @@ def test_alerts_and_legends_name_the_pod() -> None:
                 assert "instance" not in text or "pod" in text, panel["title"]
 
 
+def test_no_panel_lets_one_application_hide_another() -> None:
+    for grouping in re.findall(r"by \((.*?)\)", "\n".join(dashboard_expressions())):
+        labels = set(grouping.split(", "))
+        if "election" in labels:
+            assert "instance" in labels or {"namespace", "job"} <= labels, grouping
+
+
 def check_queries(folder: Path, rules: str, series: dict[str, str], expected: dict[str, float]) -> None:
     """The series have a sample every 15 s. Each query must have its value after 10 minutes."""
     (folder / "rules.yaml").write_text(rules)
