@@ -117,10 +117,10 @@ tests:
               summary: 2 replicas lead billing
               description: "2 replicas of app have reported for more than two scrapes that they lead billing: a b"
               runbook: >-
-                Compare lock_space in gavelctl status --json on both. If it differs, give them the same store, --namespace,
-                --pg-schema and --pg-key. If not, the store has two masters, so stop the leader with the lower token. See
-                GavelTwoLeaders in alerts.md.
-              command: gavelctl status --json
+                If the store has failed over or is partitioned, it has two masters. Stop the leader with the lower token,
+                and remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the
+                same store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
+              command: gavelctl status
 
   - name: all applications stop asking, for longer than a restart takes
     interval: 1m

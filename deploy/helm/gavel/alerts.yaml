@@ -56,8 +56,9 @@ groups:
             The applications of {{ $labels.job }} used to ask who leads {{ $labels.election }}, but none has asked for over
             3 minutes. Their sidecars still run.
           runbook: >-
-            They have crashed or hang. Read the application's log on the leader, and restart it or roll it back. If it is
-            only busy, let it announce its work with /v1/leader?work=10m. See GavelApplicationsStopped in alerts.md.
+            They have crashed or hang. Read the application's log on the leader, and restart it or roll it back. New pods
+            end this alert even if they don't work, so check their status too. If the application is only busy, let it
+            announce its work with /v1/leader?work=10m. See GavelApplicationsStopped in alerts.md.
           command: &status_on_the_leader >-
             {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
             $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
@@ -78,13 +79,10 @@ groups:
             $labels.namespace $labels.election_namespace $labels.job $labels.election | query | sortByLabel "instance" }}
             {{ or .Labels.pod .Labels.instance }}{{ end }}
           runbook: >-
-            Compare lock_space in gavelctl status --json on both. If it differs, give them the same store, --namespace,
-            --pg-schema and --pg-key. If not, the store has two masters, so stop the leader with the lower token. See
-            GavelTwoLeaders in alerts.md.
-          command: >-
-            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
-            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
-            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status --json
+            If the store has failed over or is partitioned, it has two masters. Stop the leader with the lower token, and
+            remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the same
+            store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
+          command: *status_on_the_leader
 
       - alert: GavelFlapping
         # The second half counts faults. It looks only while there is a leader, so that an outage's start and end are one.
@@ -364,10 +362,13 @@ groups:
             The job {{ $labels.job_name }} has not succeeded for more than two of its periods, or its --overdue-after.
             It fails, hangs, or no replica calls it.
           runbook: >-
-            gavelctl jobs shows the last run. If it has failed, read the application's log. If it still runs, restart that
-            application; a run over HTTP then ends with its ttl. If it is old, repair the scheduler, or retire the job
-            with gavelctl jobs --forget JOB. See GavelJobOverdue in alerts.md.
-          command: *status_on_any_pod
+            gavelctl jobs shows the last run and its replica. If it has failed, read the application's log there. If it
+            hangs, delete that pod. If it is old, repair the scheduler, or retire the job with gavelctl jobs --forget JOB.
+            See GavelJobOverdue in alerts.md.
+          command: &jobs_on_any_pod >-
+            {{ range printf "topk(1, gavel_build_info{pod!='',namespace=%q,election_namespace=%q,job=%q})"
+            $labels.namespace $labels.election_namespace $labels.job | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl jobs
 
       - alert: GavelJobFailed
         expr: |
@@ -381,9 +382,9 @@ groups:
           summary: The job {{ $labels.job_name }} of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} has failed
           description: A run of {{ $labels.job_name }} has failed, timed out or been interrupted, and none has succeeded since.
           runbook: >-
-            gavelctl jobs --runs JOB shows the exit status and the replica. Read the application's log there. The next
-            successful run ends the alert. See GavelJobFailed in alerts.md.
-          command: *status_on_any_pod
+            gavelctl jobs names the replica of the last run. Read the application's log there. The next successful run
+            ends the alert. See GavelJobFailed in alerts.md.
+          command: *jobs_on_any_pod
 
       - alert: GavelLocksLost
         expr: |
@@ -398,8 +399,9 @@ groups:
           summary: "{{ or $labels.pod $labels.instance }} has lost named locks"
           description: Locks on {{ or $labels.pod $labels.instance }} of {{ $labels.job }} have ended before their holders let go.
           runbook: >-
-            Their holders had to stop, so check that work. The sidecar's log shows whether the store failed. The alert
-            ends 10 minutes after the last loss. See GavelLocksLost in alerts.md.
+            Their holders had to stop. Find their errors in the application's log, and check or repeat that work. The
+            sidecar's log shows whether the store failed. The alert ends 10 minutes after the last loss. See
+            GavelLocksLost in alerts.md.
           command: *status_on_this_pod
 
       - alert: GavelLockHeldLong
@@ -451,12 +453,13 @@ groups:
             For 2 minutes, Prometheus has reached no sidecar of {{ $labels.job }}. Probably nobody leads, and no other
             alert can fire for it.
           runbook: >-
-            Read a sidecar's log, or run kubectl describe pod if it has none. If the sidecars run, check the network
-            policy and --health. See GavelSidecarsDown in alerts.md.
+            Read a sidecar's log, with --previous if it has just restarted. If there is none, run kubectl describe pod. If
+            the sidecars run, check the network policy and --health. See GavelSidecarsDown in alerts.md.
           command: >-
             {{ with printf "up{pod!='',namespace=%q,job='gavel:%s'} or up{pod!='',namespace=%[1]q,job=%[2]q}"
             $labels.namespace $labels.job | query -}}
-            kubectl logs -n {{ $labels.namespace }} {{ first . | label "pod" }} -c gavel{{ else }}gavelctl status{{ end }}
+            kubectl logs -n {{ $labels.namespace }} {{ first . | label "pod" }} -c gavel --tail 20
+            {{- else }}gavelctl status{{ end }}
 
       - alert: GavelAbsent
         expr: absent(gavel_build_info)
