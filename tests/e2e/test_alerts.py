@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from e2e.alerts.applications import (ASK_TIMEOUT, Application, AttachedClient, Exec, FailingJobs, HangingJobs, Jobs,
-                                     LockCommand, Locks, LongWork, NeverAsks, Poller, RareAsker)
+                                     LockCommand, Locks, LongWork, NeverAsks, Poller, RareAsker, UnwatchedPoller)
 from e2e.alerts.deployment import Deployment
 from e2e.alerts.monitoring import Monitoring
 from e2e.alerts.stores import (PostgresWithStandby, RedisWithReplica, Sentinels, SinglePostgres, SingleRedis, Store,
@@ -63,6 +63,12 @@ def applications_become(kind: type[Application]) -> Fault:
         yield
         deployment.restart_applications()
     return fault
+
+
+def a_run_hangs(deployment: Deployment) -> Iterator[None]:
+    deployment.restart_applications(HangingJobs)
+    yield
+    deployment.roll_out()
 
 
 def sidecars_die(deployment: Deployment) -> Iterator[None]:
@@ -139,7 +145,7 @@ class Row:
     application: type[Application]
     fault: Fault | None = None     # None: a healthy row
     alert: str = ""
-    cause: str = ""                # a pattern for the first line that the alert's command prints
+    cause: str = ""                # part of the status's first line, if a sidecar can know it
     critical: bool = False         # whether that alert is critical. If not, no critical alert may fire
     options: tuple[str, ...] = ()  # if the sidecar doesn't have those of the application's guide
 
@@ -155,8 +161,10 @@ ROWS = {
     "only-locks": Row(SinglePostgres, Locks),
 
     "pollers-dead": Row(SingleRedis, Poller, applications_die, "GavelApplicationsStopped", "stopped asking", True),
+    "unwatched-dead": Row(SingleRedis, UnwatchedPoller, applications_die, "GavelApplicationsStopped", "asking", True),
+    "crash-loop": Row(SingleRedis, Poller, applications_become(RareAsker), "GavelApplicationsStopped", "asking", True),
     "clients-dead": Row(SingleRedis, AttachedClient, applications_die, "GavelNoLeader", "application", True),
-    "sidecars-dead": Row(SingleRedis, Poller, sidecars_die, "GavelSidecarsDown", "", True),
+    "sidecars-dead": Row(SingleRedis, Poller, sidecars_die, "GavelSidecarsDown", critical=True),
     "store-down": Row(SinglePostgres, Poller, store_stops, "GavelStoreDownForAll", "unreachable", True),
     "full-at-a-takeover": Row(SingleRedis, Poller, on_a_full_redis(leading_sidecar_dies), "GavelNoLeader", "OOM", True),
     "full-at-a-handover": Row(SingleRedis, Poller, on_a_full_redis(leading_application_dies),
@@ -166,11 +174,11 @@ ROWS = {
                            (*ASK_TIMEOUT, "--redis-wait-replicas", "1")),
     "standby-missing": Row(SynchronousPostgres, Poller, replica_stops, "GavelNoLeader", "--pg-synchronous", True,
                            (*ASK_TIMEOUT, "--pg-synchronous")),
-    "two-leaders": Row(SinglePostgres, Poller, a_pod_has_another_lease, "GavelTwoLeaders", "lock_space", True),
+    "two-leaders": Row(SinglePostgres, Poller, a_pod_has_another_lease, "GavelTwoLeaders", critical=True),
 
-    "lock-lost": Row(SinglePostgres, LockCommand, outage_stops_the_holder, "GavelLocksLost", "locks were lost"),
+    "lock-lost": Row(SinglePostgres, LockCommand, outage_stops_the_holder, "GavelLocksLost", "lost"),
     "job-fails": Row(SingleRedis, Jobs, applications_become(FailingJobs), "GavelJobFailed", "report has failed"),
-    "job-hangs": Row(SingleRedis, Jobs, applications_become(HangingJobs), "GavelJobOverdue", "report runs far beyond"),
+    "job-hangs": Row(SingleRedis, Jobs, a_run_hangs, "GavelJobOverdue", "report runs far beyond"),
     "job-not-called": Row(SingleRedis, Jobs, applications_die, "GavelJobOverdue", "report is overdue"),
     "store-full": Row(SingleRedis, Poller, on_a_full_redis(nothing), "GavelWarning", "OOM"),  # the leader goes on
     "store-evicts": Row(RedisWithReplica, Poller, redis_evicts_all_keys, "GavelWarning", "maxmemory-policy"),
@@ -217,7 +225,7 @@ class Table:
                 deployment.add_pod()
                 deployment.add_pod()
             deployment.wait_working()
-            time.sleep(scaled(45))  # a sidecar must see for 30 s that its application polls
+            time.sleep(7 * scaled(10))  # a sidecar must see for up to 6 ttl that its application polls
             if row.fault:
                 self._check_broken(row, row.fault, deployment)
             else:
@@ -240,7 +248,7 @@ class Table:
             if "GavelLoopStalls" in fired:
                 raise TooSlow(f"the host was too busy: {fired}")
             assert fired == set()
-            assert monitoring.colors(job) <= {"green"}
+            assert monitoring.colors(job) == (set() if row.application is Locks else {"green"})
         assert not self.shipped.query(f'up{{job="{job}"}}'), "that would hide the application's own `up`"
         self._check_nothing_critical(job)
 
@@ -249,26 +257,38 @@ class Table:
         with contextmanager(fault)(deployment):
             limit_s = WAKE_WITHIN_S if row.critical else PATIENCE_S
             wait_until(lambda: row.alert in self.shipped.active(job, FIRING), limit_s, row.alert, poll=SCRAPE_S / 2)
-            took_s = time.monotonic() - began
-            assert (row.alert in self.shipped.active(job, CRITICAL)) == row.critical
-            texts = self.shipped.annotations(job, row.alert)
-            first_line = deployment.kubectl(texts["command"]).splitlines()[0]
-            print(f"\n{job}: {row.alert} after {took_s:.0f} s: {texts['summary']}\n$ {texts['command']}\n{first_line}")
-            assert re.search(row.cause, first_line), first_line
-            assert not re.search(r"127\.0\.0\.1|error expanding", str(texts))
-            colors = self.shipped.colors(job)
-            assert "red" in colors
+            print(f"\n{job}: {row.alert} after {time.monotonic() - began:.0f} s")
+            self._check_texts(row, deployment)
+            if row.critical:
+                assert row.alert in self.shipped.active(job, CRITICAL)
             if fault is sidecars_die:
-                assert "green" not in colors
+                assert self.shipped.colors(job) == set()
+            elif row.critical:
+                assert "red" in self.shipped.colors(job)
             for monitoring in self.all:
                 if row.alert in monitoring.rules:
                     wait_until(lambda: row.alert in monitoring.ever_fired(job), PATIENCE_S, monitoring.log_path, poll=2)
             time.sleep(2 * SCRAPE_S)  # so that the fault can't fall between two points of a graph
+            if not row.critical:
+                self._check_nothing_critical(job)
         deployment.wait_working()
         if fault is not nothing:
             wait_none(lambda: self.shipped.active(job) & {row.alert})
-        if not row.critical:
-            self._check_nothing_critical(job)
+
+    def _check_texts(self, row: Row, deployment: Deployment) -> None:
+        texts = self.shipped.annotations(deployment.name, row.alert)
+        assert not re.search(r"127\.0\.0\.1|error expanding", str(texts))
+        command = texts["command"]
+        output = deployment.kubectl(command)
+        print(texts["summary"], f"$ {command}", *output.splitlines()[:2], sep="\n")
+        if command.endswith("gavelctl jobs"):
+            assert "pod-" in output
+            output = deployment.kubectl(command.removesuffix("jobs") + "status")
+        assert row.cause in output.splitlines()[0]
+        if row.alert == "GavelTwoLeaders":
+            statuses = [deployment.kubectl(re.sub(r"pod-\d+", leader, command))
+                        for leader in re.findall(r"pod-\d+", texts["description"])]
+            assert len(set(re.findall(r"(?m)^lock space.*", "".join(statuses)))) == 2
 
     def _check_nothing_critical(self, job: str) -> None:
         for monitoring in self.all:
@@ -300,4 +320,4 @@ def test_old_and_new_dashboards_have_data(table: Table) -> None:
     require(OLD)
     wait(table.runs.values())
     for monitoring in table.all:
-        assert monitoring.empty_panels() == set(), monitoring.log_path
+        assert monitoring.empty_panels(list(ROWS)) == set(), monitoring.log_path

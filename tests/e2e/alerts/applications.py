@@ -54,6 +54,10 @@ class Poller(Loop):
         return self.sidecar.request("/v1/leader").status == 200
 
 
+class UnwatchedPoller(Poller):
+    options = ()
+
+
 class RareAsker(Poller):
     period_s = 30
 
@@ -83,7 +87,8 @@ class Jobs(Loop):
             return False
         if self.status is None:
             self._stopping.wait()
-        self.sidecar.request(f"/v1/jobs/report?token={reply.json()['token']}&status={self.status or 0}", "DELETE")
+            return False
+        self.sidecar.request(f"/v1/jobs/report?token={reply.json()['token']}&status={self.status}", "DELETE")
         return self.status == 0
 
 

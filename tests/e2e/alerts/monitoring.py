@@ -74,10 +74,12 @@ class Monitoring(PrometheusServer):
         return [value for value in values if not math.isnan(value)]
 
     def colors(self, job: str) -> set[str]:
-        """Those of the dashboard's single values, as Grafana would compute them."""
+        """Those of the dashboard's single values, as Grafana would compute them. The alerts are left out."""
         return {color_of(panel, value) for panel in self._panels
                 if panel["type"] == "stat" and panel["options"].get("colorMode") != "none"
+                and panel["title"] != "Firing alerts"
                 for value in self._panel_values(panel, job)}
 
-    def empty_panels(self) -> set[str]:
-        return {panel["title"] for panel in self._panels if not self._panel_values(panel, ".*", ever=True)}
+    def empty_panels(self, jobs: list[str]) -> set[str]:
+        return {panel["title"] for panel in self._panels
+                if not any(self._panel_values(panel, job, ever=True) for job in jobs)}

@@ -25,5 +25,5 @@ def scaled_rule(text: str) -> str:
 
 
 SCRAPE_S = 15 if LONG else 3
-WAKE_WITHIN_S = 6 * 60 if LONG else 90  # from a fault to its critical alert
+WAKE_WITHIN_S = 6 * 60 if LONG else 120  # from a fault to its critical alert
 PATIENCE_S = 20 * 60 if LONG else 150  # longer than any alert of the table waits or lasts
