@@ -289,6 +289,9 @@ void queues_release(struct lock_queues *queues, struct lock_call *call) {
 
 size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_ns) {
     const struct lock_queue *queue = find_queue(queues, name);
+    if (queue == NULL) {
+        return 0;
+    }
     size_t count = 0;
     LIST_EACH (call, &queues->holders, lock_call, in_queue) {
         /* A grant that its owner has not heard of yet is not stuck. */
