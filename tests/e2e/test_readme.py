@@ -88,10 +88,13 @@ def test_no_file_names_a_page_or_a_heading_that_is_gone() -> None:
     assert not dead, "\n".join(dead)
 
 
-def test_tutorials_and_guides_are_short() -> None:
-    """The aim is at most 900 words, with the code. Split a longer page, or move its rare cases to the reference."""
-    words = {page: len(text_of(page).split()) for page in PAGES if re.match("deploy/docs/(start|guides)/", page)}
-    assert words and {page: count for page, count in words.items() if count > 1000} == {}
+def test_the_manual_is_short() -> None:
+    """A guide aims at 900 words, with the code. Split a longer one, or move its rare cases to the reference."""
+    words = {page: len(text_of(page).split()) for page in PAGES}
+    guides = {page: count for page, count in words.items() if re.match("deploy/docs/(start|guides)/", page)}
+    assert guides and {page: count for page, count in guides.items() if count > 1000} == {}
+    assert sum(count for page, count in words.items() if page.startswith("deploy/docs/")) <= 58_000
+    assert words["README.md"] < 1300
 
 
 def test_troubleshooting_lists_its_sections() -> None:
