@@ -340,8 +340,9 @@ groups:
             exited, missed a beat or failed its health check. With the reason unready, it stopped asking, closed its port
             or failed its readiness probe.
           runbook: >-
-            gavelctl history names the replica. Read the application's log there. The alert ends 15 minutes after the last
-            failure. See GavelApplicationFails in alerts.md.
+            gavelctl history names the replica. Read the application's log there. If it was only slow to start in a
+            rollout, give it a readiness probe or minReadySeconds. The alert ends 15 minutes after the last failure. See
+            GavelApplicationFails in alerts.md.
           command: *status_on_any_pod
 
       - alert: GavelJobOverdue

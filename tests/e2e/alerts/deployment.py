@@ -8,7 +8,7 @@ import time
 from contextlib import ExitStack, closing
 from pathlib import Path
 
-from e2e.alerts.applications import Application
+from e2e.alerts.applications import Application, Program
 from e2e.alerts.monitoring import NAMESPACE, Monitoring, announce
 from e2e.alerts.stores import Store
 from e2e.alerts.times import PATIENCE_S, duration
@@ -53,9 +53,17 @@ class Deployment:
         pod.stop()
         announce(self._folder.parent, self.name, list(self.pods))
 
+    def _wait_ready(self, pod: Sidecar) -> None:
+        """Stands for the pod's probes. On a busy host, a program can take seconds to start."""
+        time.sleep(1)
+        if isinstance(self.pods[pod], Program):
+            wait_until(lambda: any(value for name, value in pod.metrics().items() if "attached_apps" in name),
+                       PATIENCE_S, "the application attaches", poll=1)
+
     def roll_out(self, kind: type[Application] | None = None) -> None:
         for old in list(self.pods):
             self.add_pod(kind=kind)
+            self._wait_ready(list(self.pods)[-1])
             self.remove_pod(old)
 
     def stop_applications(self) -> None:
