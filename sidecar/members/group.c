@@ -362,9 +362,9 @@ static void update_knowledge(struct group *group) {
 }
 
 static void advise_all(struct group *group) {
+    update_knowledge(group); /* first: an exchange may have freed members that `known` counts */
     asking_step(group);
     update_cause(group);
-    update_knowledge(group);
     rank_spread(group);
     transfer_step(group);
     for (size_t i = 0; i < group->config.election_count; i++) {

@@ -7,9 +7,8 @@
 #define RECOVERY_TTLS 6
 #define TASK_TTLS 30  /* few tasks poll for longer */
 #define RARE_PAUSES 3 /* in a row */
-#define RESTART_MAX_NS                                                                             \
-    (600 * NS_PER_S) /* twice the longest delay in a crash loop on Kubernetes                      \
-                      */
+/* Twice the longest delay in a crash loop on Kubernetes. */
+#define RESTART_MAX_NS (600 * NS_PER_S)
 
 /* A longer time between two asks is a pause. */
 static int64_t gap_max_ns(const struct group *group) {
