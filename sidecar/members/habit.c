@@ -54,7 +54,9 @@ static bool another_keeps_asking(const struct group *group) {
 static bool series_shows_poller(const struct group *group) {
     const struct habit *habit = &group->habit;
     int64_t min_ns = max_i64(POLLING_TTLS * group_ttl_ns(group), 2 * gap_max_ns(group));
-    if (!asks_mostly(group) || habit->series_ns < min_ns) {
+    /* After a long outage, asks_mostly() stays false for up to as long again. */
+    bool followed_long = habit->following_ns >= TASK_TTLS * group_ttl_ns(group);
+    if (!(followed_long || asks_mostly(group)) || habit->series_ns < min_ns) {
         return false;
     }
     if (habit->following_ns >= min_ns || another_keeps_asking(group)) {
