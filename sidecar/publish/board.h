@@ -82,7 +82,7 @@ struct board {
     bool job_called;                   /* through this sidecar, at any time */
     bool leaving;                      /* this replica is leaving, in all elections */
     /* As in struct store_type. */
-    const char *scope_option, *replicas_option, *overlap_cure;
+    const char *scope_option, *replicas_option, *overlap_cure, *waiting_cure;
     /* For the verdict. The four pointers may be NULL together. */
     const struct counters *counters;
     const bool *store_up;

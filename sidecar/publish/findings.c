@@ -96,8 +96,9 @@ static bool examine_store(const struct scope *scope, const struct answer *answer
         scope->findings->doubted = !answer->leader;
         add(scope, LEVEL_CRITICAL, "store-replicas-missing", "",
             "no lease can be confirmed, because the store has %u of the %u replicas that %s needs; "
-            "bring one back, or remove that option",
-            replicas.connected, replicas.required, scope->board->replicas_option);
+            "bring one back, or %s, after which a failover may leave two leaders",
+            replicas.connected, replicas.required, scope->board->replicas_option,
+            scope->board->waiting_cure);
     } else if (answer->leader) {
         add(scope, LEVEL_WARNING, "renewal-unconfirmed", "",
             "the store did not confirm the last renewal%s%s", colon, why);

@@ -71,7 +71,7 @@ def test_redis_without_its_required_replica(replica: Redis, start: Start) -> Non
         wait_notice(pod, "store-last-replica")
     replica.kill()
     for pod in pods:
-        wait_headline(pod, "0 of the 1 replicas that --redis-wait-replicas needs; bring one back")
+        wait_headline(pod, "0 of the 1 replicas that --redis-wait-replicas needs; .*remove that option, .*two leaders")
 
 
 def test_postgres_without_its_required_standby(folder: str, closing: Closing, start: Start) -> None:
@@ -84,7 +84,13 @@ def test_postgres_without_its_required_standby(folder: str, closing: Closing, st
         wait_notice(pod, "store-last-replica")
     standby.kill()
     for pod in pods:
-        wait_headline(pod, "0 of .*replicas.*--pg-synchronous")
+        wait_headline(pod, "0 of .*replicas.*--pg-synchronous.*empty synchronous_standby_names.*two leaders")
+
+    for pod in pods:
+        pod.kill9()
+    plain = start("c", *QUICK, store=primary.url)
+    set_standbys(primary, "")
+    wait_until(lambda: plain.status()["state"] == "leader", PATIENCE_S, poll=0.1)
 
 
 def test_only_the_eviction_of_all_keys_is_a_warning(redis: Redis, start: Start) -> None:

@@ -972,5 +972,6 @@ const struct store_type postgres_store_type = {
     .scope_option = "--pg-schema",
     .replicas_option = "--pg-synchronous",
     .overlap_cure = "make the replication synchronous, and then set --pg-synchronous",
+    .waiting_cure = "remove that option and empty synchronous_standby_names",
     .ops = &ops,
 };

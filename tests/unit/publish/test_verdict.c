@@ -192,7 +192,8 @@ static void test_the_replicas_of_the_store(void **state) {
          0,
          "critical store-replicas-missing",
          "pod-b holds the lease of billing, but no lease can be confirmed, because the store has 0 "
-         "of the 1 replicas that --wait needs; bring one back, or remove that option."},
+         "of the 1 replicas that --wait needs; bring one back, or stop waiting, after which a "
+         "failover may leave two leaders."},
         {{0, 0},
          WARNING_EVICTION_POLICY,
          "notice eviction-policy",
@@ -202,6 +203,7 @@ static void test_the_replicas_of_the_store(void **state) {
     struct board_fixture *fixture = *state;
     fixture->board.replicas_option = "--wait";
     fixture->board.overlap_cure = "set --wait";
+    fixture->board.waiting_cure = "stop waiting";
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         fixture->entries[0].replicas = cases[i].replicas;
         fixture->entries[0].view.warnings = cases[i].warnings;
