@@ -24,7 +24,7 @@ tests:
               runbook: >-
                 The first line of gavelctl status names the cause. If it names a leader, Prometheus does not scrape that
                 replica. See GavelNoLeader in alerts.md.
-              command: gavelctl status
+              command: gavelctl status billing
 
   - name: staging's leader does not hide that production has none
     interval: 15s
@@ -53,13 +53,13 @@ tests:
               runbook: &no_leader >-
                 The first line of gavelctl status names the cause. If it names a leader, Prometheus does not scrape that
                 replica. See GavelNoLeader in alerts.md.
-              command: gavelctl status
+              command: gavelctl status billing
           - exp_labels: {severity: critical, job: app, election: mail, election_namespace: production}
             exp_annotations:
               summary: No leader for production/mail
               description: No replica of app has led mail for a minute.
               runbook: *no_leader
-              command: gavelctl status
+              command: gavelctl status mail
       - {alertname: GavelTwoLeaders, eval_time: 5m, exp_alerts: []}
       - alertname: GavelStoreDownForAll
         eval_time: 2m
@@ -120,7 +120,7 @@ tests:
                 If the store has failed over or is partitioned, it has two masters. Stop the leader with the lower token,
                 and remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the
                 same store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
-              command: gavelctl status
+              command: gavelctl status billing
 
   - name: all applications stop asking, for longer than a restart takes
     interval: 1m

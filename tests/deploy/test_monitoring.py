@@ -177,6 +177,13 @@ def test_single_values_are_current() -> None:
             assert panel["fieldConfig"]["defaults"]["mappings"][0]["options"]["match"] == "null", panel["title"]
 
 
+def test_commands_name_the_alert_s_election() -> None:
+    """A sidecar with several elections would refuse them otherwise."""
+    for rule in yaml.safe_load(text_of("deploy/monitoring/alerts.yaml"))["groups"][0]["rules"]:
+        if "$labels.election " in rule["annotations"]["summary"]:
+            assert "$labels.election " in rule["annotations"]["command"].partition("gavelctl")[2], rule["alert"]
+
+
 def test_alerts_and_legends_name_the_pod() -> None:
     for rule in yaml.safe_load(text_of("deploy/monitoring/alerts.yaml"))["groups"][0]["rules"]:
         for text in rule["annotations"].values():

@@ -28,9 +28,12 @@ from kit.builds import OLD, require
 from kit.clock import wait_until
 from kit.postgres_server import template
 from kit.readme import ROOT
-from kit.violation import TooSlow
+from kit.violation import TooSlow, in_time
 
 CRITICAL, FIRING = 'severity="critical"', 'alertstate="firing"'
+# The findings and alerts that a busy host can cause.
+TIMING_CODES = {"loop-lag", "loop-stalls", "store-slow", "lease-margin-low", "renewal-unconfirmed", "renewals-failing"}
+TIMING_ALERTS = {"GavelLoopLag", "GavelLoopStalls", "GavelLeaseMarginLow", "GavelRenewalsFailing"}
 Fault = Callable[[Deployment], Iterator[None]]
 
 # --- Faults. Each lasts until its `yield` returns, and is then cured as the alert advises. --------
@@ -230,6 +233,11 @@ class Table:
                 self._check_broken(row, row.fault, deployment)
             else:
                 self._check_healthy(row, deployment)
+            self._check_rules_work()
+
+    def _check_rules_work(self) -> None:
+        for monitoring in self.with_new_rules:
+            assert monitoring.rule_errors() == {}, monitoring.log_path
 
     def _check_healthy(self, row: Row, deployment: Deployment) -> None:
         job = deployment.name
@@ -241,13 +249,13 @@ class Table:
         time.sleep(scaled(60))
         deployment.wait_working()
         if complaints := deployment.complaints():
-            raise TooSlow(f"it has not settled: {complaints}")
+            assert {finding["code"] for finding in complaints} <= TIMING_CODES, complaints
+            raise TooSlow(f"the host was too busy: {complaints}")
         for monitoring in self.with_new_rules:
-            wait_none(lambda: monitoring.active(job))  # nothing is pending, so nothing would fire later
+            wait_none(lambda: monitoring.active(job, 'alertstate="pending"'))  # so nothing would fire later
             fired = monitoring.ever_fired(job)
-            if "GavelLoopStalls" in fired:
-                raise TooSlow(f"the host was too busy: {fired}")
-            assert fired == set()
+            assert fired <= TIMING_ALERTS
+            in_time(not fired, f"the host was too busy: {fired}")
             assert monitoring.colors(job) == (set() if row.application is Locks else {"green"})
         assert not self.shipped.query(f'up{{job="{job}"}}'), "that would hide the application's own `up`"
         self._check_nothing_critical(job)
@@ -259,6 +267,7 @@ class Table:
             wait_until(lambda: row.alert in self.shipped.active(job, FIRING), limit_s, row.alert, poll=SCRAPE_S / 2)
             print(f"\n{job}: {row.alert} after {time.monotonic() - began:.0f} s")
             self._check_texts(row, deployment)
+            self._check_rules_work()
             if row.critical:
                 assert row.alert in self.shipped.active(job, CRITICAL)
             if fault is sidecars_die:
@@ -274,6 +283,7 @@ class Table:
         deployment.wait_working()
         if fault is not nothing:
             wait_none(lambda: self.shipped.active(job) & {row.alert})
+        wait_none(lambda: self.shipped.active(job, CRITICAL))
 
     def _check_texts(self, row: Row, deployment: Deployment) -> None:
         texts = self.shipped.annotations(deployment.name, row.alert)
@@ -281,9 +291,9 @@ class Table:
         command = texts["command"]
         output = deployment.kubectl(command)
         print(texts["summary"], f"$ {command}", *output.splitlines()[:2], sep="\n")
-        if command.endswith("gavelctl jobs"):
+        if "gavelctl jobs" in command:
             assert "pod-" in output
-            output = deployment.kubectl(command.removesuffix("jobs") + "status")
+            output = deployment.kubectl(command.replace("gavelctl jobs", "gavelctl status"))
         assert row.cause in output.splitlines()[0]
         if row.alert == "GavelTwoLeaders":
             statuses = [deployment.kubectl(re.sub(r"pod-\d+", leader, command))

@@ -6,7 +6,7 @@
 # three scrape intervals in GavelTwoLeaders.
 #
 # A warning means that there is something to do. A rule without `for` counts events, or has the wait in its expression.
-# The annotation `command` is the first thing to run. If the alert is about a whole application, it picks one of its pods.
+# The annotation `command` is the first thing to run. For an election, it picks the leader's pod, or else another replica.
 #
 # If one Prometheus view covers several clusters that each have their own store, add the label cluster to each
 # grouping. See "Several clusters" in alerts.md.
@@ -24,10 +24,10 @@ groups:
           runbook: >-
             The first line of gavelctl status names the cause. If it names a leader, Prometheus does not scrape that
             replica. See GavelNoLeader in alerts.md.
-          command: &status_on_any_pod >-
-            {{ range printf "topk(1, gavel_build_info{pod!='',namespace=%q,election_namespace=%q,job=%q})"
-            $labels.namespace $labels.election_namespace $labels.job | query -}}
-            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
+          command: &status_of_the_election >-
+            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status {{ $labels.election }}
 
       - alert: GavelPausedNoLeader
         expr: |
@@ -43,7 +43,7 @@ groups:
           runbook: >-
             gavelctl status names the paused replicas, and gavelctl resume IDENTITY ends a pause. See GavelPausedNoLeader
             in alerts.md.
-          command: *status_on_any_pod
+          command: *status_of_the_election
 
       - alert: GavelApplicationsStopped
         expr: max by (namespace, election_namespace, job, election) (gavel_apps_stopped) == 1
@@ -59,10 +59,7 @@ groups:
             They have crashed or hang. Read the application's log on the leader, and restart it or roll it back. New pods
             end this alert even if they don't work, so check their status too. If the application is only busy, let it
             announce its work with /v1/leader?work=10m. See GavelApplicationsStopped in alerts.md.
-          command: &status_on_the_leader >-
-            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
-            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
-            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
+          command: *status_of_the_election
 
       - alert: GavelTwoLeaders
         # A sidecar that two PodMonitors find has two series, which differ in the label endpoint.
@@ -82,7 +79,7 @@ groups:
             If the store has failed over or is partitioned, it has two masters. Stop the leader with the lower token, and
             remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the same
             store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
-          command: *status_on_the_leader
+          command: *status_of_the_election
 
       - alert: GavelFlapping
         # The second half counts faults. It looks only while there is a leader, so that an outage's start and end are one.
@@ -99,7 +96,7 @@ groups:
           runbook: >-
             gavelctl history shows why each leader stopped. Repair the application or the store, whichever keeps failing.
             See GavelFlapping in alerts.md.
-          command: *status_on_any_pod
+          command: *status_of_the_election
 
       - alert: GavelLeaderUnready
         expr: |
@@ -116,7 +113,7 @@ groups:
           runbook: >-
             gavelctl status names the cause, and gavelctl members shows why no other replica takes over. If the
             application is down, read its log. See GavelLeaderUnready in alerts.md.
-          command: *status_on_the_leader
+          command: *status_of_the_election
 
       - alert: GavelLeaderNotAsked
         expr: max by (namespace, election_namespace, job, election) (gavel_holder_not_asked) == 1
@@ -131,7 +128,7 @@ groups:
           runbook: >-
             Look at the leader's application. If it is not working, run gavelctl resign there. See GavelLeaderNotAsked in
             alerts.md.
-          command: *status_on_the_leader
+          command: *status_of_the_election
 
       - alert: GavelNoStandby
         expr: |
@@ -149,7 +146,7 @@ groups:
           runbook: >-
             gavelctl status names the replicas that are not ready or do not compete. If there are none, start a second
             replica. See GavelNoStandby in alerts.md.
-          command: *status_on_any_pod
+          command: *status_of_the_election
 
       - alert: GavelNotCompeting
         expr: gavel_sitting_out{reason!="paused"} == 1
@@ -166,6 +163,7 @@ groups:
             {{ range printf "topk(1, gavel_build_info{pod!='',instance=%q})"
             $labels.instance | query -}}
             kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
+            {{- with $labels.election }} {{ . }}{{ end }}
 
       - alert: GavelPausedLong
         expr: gavel_sitting_out{reason="paused"} == 1
@@ -191,9 +189,9 @@ groups:
             gavelctl status on that replica shows the rest of the wait, which is as long as the largest ttl that any
             replica has used. If it keeps starting over, the sidecar's log says why. See GavelPendingLong in alerts.md.
           command: >-
-            {{ range printf "topk(1, gavel_state{pod!='',namespace=%q,election_namespace=%q,job=%q,state='pending'})"
-            $labels.namespace $labels.election_namespace $labels.job | query -}}
-            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
+            {{ range printf "topk(1, gavel_state{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q,state='pending'})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status {{ $labels.election }}
 
       - alert: GavelRenewalsFailing
         expr: |
@@ -256,7 +254,10 @@ groups:
             gavelctl status shows the error. Start the store, correct the password, free memory or bring back the store's
             replica, as the error says. The sidecars need no restart unless their settings change. See
             GavelStoreDownForAll in alerts.md.
-          command: *status_on_any_pod
+          command: >-
+            {{ range printf "topk(1, gavel_build_info{pod!='',namespace=%q,election_namespace=%q,job=%q})"
+            $labels.namespace $labels.election_namespace $labels.job | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
 
       - alert: GavelStoreNodesDown
         expr: max by (namespace, election_namespace, job) (gavel_store_nodes_down) > 0
@@ -343,7 +344,10 @@ groups:
             gavelctl history names the replica. Read the application's log there. If it was only slow to start in a
             rollout, give it a readiness probe or minReadySeconds. The alert ends 15 minutes after the last failure. See
             GavelApplicationFails in alerts.md.
-          command: *status_on_any_pod
+          command: >-
+            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl history {{ $labels.election }}
 
       - alert: GavelJobOverdue
         expr: |
@@ -366,10 +370,10 @@ groups:
             gavelctl jobs shows the last run and its replica. If it has failed, read the application's log there. If it
             hangs, delete that pod. If it is old, repair the scheduler, or retire the job with gavelctl jobs --forget JOB.
             See GavelJobOverdue in alerts.md.
-          command: &jobs_on_any_pod >-
-            {{ range printf "topk(1, gavel_build_info{pod!='',namespace=%q,election_namespace=%q,job=%q})"
-            $labels.namespace $labels.election_namespace $labels.job | query -}}
-            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl jobs
+          command: &jobs_of_the_election >-
+            {{ range printf "topk(1, gavel_leader{pod!='',namespace=%q,election_namespace=%q,job=%q,election=%q})"
+            $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl jobs {{ $labels.election }}
 
       - alert: GavelJobFailed
         expr: |
@@ -385,7 +389,7 @@ groups:
           runbook: >-
             gavelctl jobs names the replica of the last run. Read the application's log there. The next successful run
             ends the alert. See GavelJobFailed in alerts.md.
-          command: *jobs_on_any_pod
+          command: *jobs_of_the_election
 
       - alert: GavelLocksLost
         expr: |

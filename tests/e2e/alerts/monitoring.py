@@ -58,6 +58,11 @@ class Monitoring(PrometheusServer):
         found = self.query(f'count_over_time(ALERTS{{job=~"(gavel:)?{job}",alertstate="firing",{labels}}}[1d])')
         return {series["alertname"] for series in found}
 
+    def rule_errors(self) -> dict[str, str]:
+        """Those of the last evaluation. A rule that fails is as quiet as one that finds nothing."""
+        (group,) = self._get("/api/v1/rules")[1]["data"]["groups"]
+        return {rule["name"]: rule["lastError"] for rule in group["rules"] if rule.get("lastError")}
+
     def annotations(self, job: str, name: str) -> Json:
         alerts = self._get("/api/v1/alerts")[1]["data"]["alerts"]
         return next(alert["annotations"] for alert in alerts
