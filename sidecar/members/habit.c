@@ -1,6 +1,5 @@
 #include "members/habit.h"
 
-#include "members/rank.h"
 #include "members/work.h"
 
 #define POLLING_TTLS 3 /* longer than an application waits for the first leader */
@@ -36,13 +35,13 @@ static void note_pause(struct group *group, int64_t pause_ns) {
     group_wake_at(group, group->now.boot_ns);
 }
 
-static bool keeps_asking(const struct member_record *record) {
+bool habit_keeps_asking(const struct member_record *record) {
     return record->asked && !record->asked_briefly && !record->stopped;
 }
 
 static bool another_keeps_asking(const struct group *group) {
     for (size_t i = 0; i < group->known; i++) {
-        if (keeps_asking(&group->roster.others[i]->record)) {
+        if (habit_keeps_asking(&group->roster.others[i]->record)) {
             return true;
         }
     }
@@ -116,40 +115,4 @@ bool habit_has_stopped(struct group *group, bool steady) {
     bool recovered = habit->series_ns >= recovery_ns || group->asking.attached_count > 0 ||
                      work_is_in_progress(group);
     return habit->polls && (!steady || (group->self.stopped && !recovered));
-}
-
-/* What the members' records say about their applications. */
-struct census {
-    bool has_timeout;
-    bool any_asked, any_stopped, holder_idle;
-};
-
-static void count_member(struct census *census, const struct member_record *record, bool holds) {
-    bool unready = member_cause_condition(record->cause) == CONDITION_UNREADY;
-    census->any_asked |= keeps_asking(record);
-    if (holds) {
-        census->holder_idle = record->quiet || record->asked_briefly || record->stopped || unready;
-    }
-    /* Unless an option watches it, the holder's application may just be busy. */
-    if (!holds || unready || census->has_timeout) {
-        census->any_stopped |= record->stopped;
-    }
-}
-
-bool habit_apps_have_stopped(const struct group *group, const struct candidacy *candidacy) {
-    /* A handover, in which nobody holds the lease, changes nothing. */
-    struct census census = {.has_timeout = group->config.ask_timeout_ns > 0,
-                            .holder_idle = candidacy->standing.apps_stopped};
-    if (!group->config.guest) {
-        count_member(&census, &group->self, candidacy->holds);
-    }
-    for (size_t i = 0; i < group->known && !census.any_asked; i++) {
-        const struct member *member = group->roster.others[i];
-        struct member_state state;
-        if (rank_state(group, candidacy, &member->record, &state) && state.out == SIT_OUT_NONE) {
-            count_member(&census, &member->record,
-                         candidacy->held && member->hash == candidacy->holder);
-        }
-    }
-    return census.holder_idle && census.any_stopped && !census.any_asked;
 }

@@ -20,7 +20,7 @@ bool habit_never_asks(const struct group *group);
 /* Whether our application used to poll, and has stopped or only just resumed. `steady`: it has now
  * kept asking for one --ask-timeout. */
 bool habit_has_stopped(struct group *group, bool steady);
-/* Whether an application that used to poll has stopped, and no other keeps asking. */
-bool habit_apps_have_stopped(const struct group *group, const struct candidacy *candidacy);
+/* Whether the record shows an application that polls steadily. */
+bool habit_keeps_asking(const struct member_record *record);
 
 #endif
