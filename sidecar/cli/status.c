@@ -401,8 +401,8 @@ static void print_election(const struct arguments *arguments, json_t *status, bo
     json_decref(overview);
 }
 
-/* Without a terminal, a sidecar with several elections needs a name. But whoever has left it out in
- * `kubectl exec` should still learn what is wrong. */
+/* Without a terminal, a sidecar with several elections needs a name. If the user omits it, as in
+ * `kubectl exec`, we still print what is wrong. */
 static int print_verdict_and_refusal(const struct arguments *arguments, struct gavel_line reply) {
     char line[GAVEL_LINE_BYTES]; /* the next request overwrites reply.raw */
     (void)snprintf(line, sizeof line, "%s", reply.raw);

@@ -87,7 +87,7 @@ struct candidacy {
     const char *why_left; /* of the last one, for the history; NULL: there was none */
     bool ends_soon;       /* one is near, because our application has failed */
     bool hands_over;      /* we leave the lock to the others, because we keep losing it */
-    bool offered;         /* the history says so, and we know of no other holder since */
+    bool offered;         /* that is in the history, and we have seen no other holder since */
     bool gave_way;        /* for a better member, and nobody has taken over yet */
     unsigned char refusals, unready_steps;
     int64_t next_try_ns;

@@ -22,8 +22,8 @@ struct trust_result trust_add(struct x509_store_st *store, const char *text, siz
  * holds for the whole process, libcurl and libpq included. */
 void trust_partial_chains(void);
 
-/* If this thread's last verification has failed because of a date, says so; otherwise NULL. libpq
- * reports only that it has failed. This needs trust_partial_chains(). */
+/* Returns the reason if this thread's last verification failed because of a date, or else NULL.
+ * libpq reports only that it failed. This needs trust_partial_chains(). */
 const char *trust_date_problem(void);
 
 /* The path of the system's CA bundle. */
