@@ -150,10 +150,17 @@ def operator_commands() -> list[str]:
 
 def test_operator_prepares_the_advised_schema(postgres: Postgres) -> None:
     postgres.sql("REVOKE CREATE ON DATABASE app FROM app")
-    for command in operator_commands():
+
+    def status_after(command: str) -> str:
         run_as_operator(postgres, command)
-    status = run(GAVEL, "status", "--store", postgres.url_of("app"), "--pg-schema", "gavel").stdout
-    assert "elections yes jobs and members yes locks yes" in " ".join(status.split())
+        status = run(GAVEL, "status", "--store", postgres.url_of("app"), "--pg-schema", "gavel")
+        return " ".join((status.stdout + status.stderr).split())
+
+    create_schema, create_tables, grant = operator_commands()
+    for command in create_schema, "psql -d app -c 'GRANT USAGE ON SCHEMA gavel TO app'", create_tables:
+        assert "grants.sql (edit the schema name)" in status_after(command)
+    postgres.sql("REVOKE USAGE ON SCHEMA gavel FROM app")
+    assert "elections yes jobs and members yes locks yes" in status_after(grant)
     assert postgres.sql("SELECT DISTINCT schemaname FROM pg_tables WHERE tablename LIKE 'gavel%'") == "gavel"
 
 

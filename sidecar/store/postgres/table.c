@@ -8,7 +8,12 @@
 #define EXPOSED_EVERY_MS 3600000
 #define RESTORE_TTLS 3
 /* What one login creates belongs to it alone, unless it acts as its group. */
-#define GRANT_CURE "run deploy/sql/grants.sql; with a login per pod, use ?options=-crole%%3DGROUP"
+#define GRANT_CURE "run deploy/sql/grants.sql%s; with a login per pod, use ?options=-crole%%3DGROUP"
+
+/* The files in deploy/sql are written for the schema public. */
+static const char *schema_hint(const char *schema) {
+    return strcmp(schema, "public") == 0 ? "" : " (edit the schema name)";
+}
 
 static void explain_missing(const struct pg_table *table, const struct pg_params *params,
                             const char *role, const PGresult *found, char text[PG_TEXT_MAX]) {
@@ -20,14 +25,14 @@ static void explain_missing(const struct pg_table *table, const struct pg_params
     if (own[0] != '\0' && may_move) {
         (void)snprintf(text, PG_TEXT_MAX,
                        "table %.24s.%s is missing: run deploy/sql/%s.sql "
-                       "and grants.sql, or give all replicas --pg-schema %s",
-                       schema, table->name, table->name, own);
+                       "and grants.sql%s, or give all replicas --pg-schema %s",
+                       schema, table->name, table->name, schema_hint(schema), own);
         return;
     }
     (void)snprintf(text, PG_TEXT_MAX,
                    "table %.24s.%s is missing, and role %.24s may not create it: grant CREATE "
-                   "on the schema, or run deploy/sql/%s.sql and grants.sql",
-                   schema, table->name, role, table->name);
+                   "on the schema, or run deploy/sql/%s.sql and grants.sql%s",
+                   schema, table->name, role, table->name, schema_hint(schema));
 }
 
 enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg_params *params,
@@ -47,22 +52,22 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
     const char *kind = pg_value(found, 0, "kind");
     if (!pg_is_true(pg_value(found, 0, "usage"))) {
         (void)snprintf(text, PG_TEXT_MAX, "role %.30s has no USAGE on schema %.30s: " GRANT_CURE,
-                       role, schema);
+                       role, schema, schema_hint(schema));
     } else if (kind[0] == '\0') {
         explain_missing(table, params, role, found, text);
         return creates ? PG_TABLE_MISSING : PG_TABLE_DENIED;
     } else if (kind[0] != 'r' || pg_value(found, 0, "persistence")[0] != 'p') {
         (void)snprintf(text, PG_TEXT_MAX,
                        "%.30s.%s must be a permanent table: ALTER TABLE ... SET LOGGED, or "
-                       "recreate it with deploy/sql/%s.sql",
-                       schema, table->name, table->name);
+                       "recreate it with deploy/sql/%s.sql%s",
+                       schema, table->name, table->name, schema_hint(schema));
     } else if (strcmp(pg_value(found, 0, "columns"), table->columns) != 0) {
         (void)snprintf(text, PG_TEXT_MAX,
                        "the columns of %.30s.%s differ from deploy/sql/%s.sql: recreate the table",
                        schema, table->name, table->name);
     } else if (!pg_is_true(pg_value(found, 0, "granted"))) {
         (void)snprintf(text, PG_TEXT_MAX, "role %.24s needs %s on %.24s.%s: " GRANT_CURE, role,
-                       table->privileges, schema, table->name);
+                       table->privileges, schema, table->name, schema_hint(schema));
     } else {
         return PG_TABLE_GOOD;
     }
