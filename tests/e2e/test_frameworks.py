@@ -21,7 +21,7 @@ from e2e.hosts import STORE, Hosts, Shell
 from e2e.replicas import Closing
 from kit.ports import free_port
 from kit.postgres_server import Postgres
-from kit.readme import PAGES, ROOT, framework, text_of
+from kit.readme import PAGES, ROOT, block_with, framework, text_of
 from kit.redis_server import Redis
 from kit.violation import in_time
 
@@ -39,6 +39,10 @@ def note(event, detail):
 APP = NOTE + """
 def send_reminders(token):
     note("work", os.getpid())
+def poll():
+    while True:
+        send_reminders(0)
+        time.sleep(1)
 def app(environ, start_response):
     import views
     start_response(f"{views.pay(42)} -", [])
@@ -124,6 +128,19 @@ def test_a_loop_runs_in_one_worker_of_gunicorn(hosts: Hosts, options: str) -> No
 
     os.kill(int(pid), signal.SIGKILL)
     hosts.wait(lambda: sum(event[2] != pid for event in hosts.events()) >= 3)
+    assert len({event[2] for event in hosts.events()}) == 2
+
+
+@pytest.mark.parametrize("options", ["", "--preload"])
+def test_one_worker_of_gunicorn_polls(hosts: Hosts, options: str) -> None:
+    config = block_with("poll_in_one_worker", *PAGES)
+    (hosts.folder / "gunicorn.conf.py").write_text(config.replace("/dev/shm", str(hosts.folder)))
+    server = start_gunicorn(hosts, "host-a", f"--bind unix:http {options}")
+    hosts.wait(lambda: server.log().count("Booting worker") == 4 and len(hosts.events()) >= 4)
+    (pid,) = {event[2] for event in hosts.events()}
+
+    os.kill(int(pid), signal.SIGKILL)
+    hosts.wait(lambda: sum(event[2] != pid for event in hosts.events()) >= 4)
     assert len({event[2] for event in hosts.events()}) == 2
 
 
