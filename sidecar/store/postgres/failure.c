@@ -148,8 +148,9 @@ enum pg_failure pg_failure_from_message(const char *message, const char **hint) 
         enum pg_failure failure;
         const char *hint;
     } known[] = {
-        {"read-only", PG_FAILURE_WRONG_SERVER, ""}, /* from target_session_attrs */
-        {"local user", PG_FAILURE_CONFIG,           /* libpq's default for a missing name */
+        {"read-only", PG_FAILURE_WRONG_SERVER, /* from target_session_attrs */
+         "check that the primary is up and accepts writes"},
+        {"local user", PG_FAILURE_CONFIG, /* libpq's default for a missing name */
          "name the database user, as in postgres://USER@host/db, or set PGUSER"},
         {"could not create SSL context", PG_FAILURE_CONFIG, provider_hint},
         {"could not generate nonce", PG_FAILURE_CONFIG, provider_hint},

@@ -64,7 +64,7 @@ static void messages_without_sqlstate_are_classified(void **state) {
         {"root certificate file \"x\" does not exist", PG_FAILURE_CONFIG, "sslrootcert"},
         {"SSL error: tlsv1 alert protocol version", PG_FAILURE_CONFIG, ""},
         {"invalid sslmode value: \"maybe\"", PG_FAILURE_CONFIG, ""},
-        {"session is read-only", PG_FAILURE_WRONG_SERVER, ""},
+        {"session is read-only", PG_FAILURE_WRONG_SERVER, "the primary is up"},
         {"SSL SYSCALL error: EOF detected", PG_FAILURE_LOST, ""},
         {"SSL error: unexpected eof while reading", PG_FAILURE_LOST, ""},
         {"server closed the connection unexpectedly", PG_FAILURE_LOST, ""},
