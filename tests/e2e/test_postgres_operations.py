@@ -12,6 +12,7 @@ from kit import readme
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.postgres_server import Postgres, postgres_bin
 from kit.sidecar import GAVEL, Sidecar, run
+from kit.violation import has_risen
 
 Pods = Callable[..., list[Sidecar]]
 
@@ -139,6 +140,26 @@ def test_dropped_table_is_created_after_three_ttls(pods: Pods, postgres: Postgre
     postgres.sql(f"DROP TABLE {table}")
     wait_until(lambda: postgres.sql(f"SELECT to_regclass('{table}')"), 30)
     assert boottime_ns() - dropped >= 3 * S
+
+
+@pytest.mark.parametrize("drop", ["SCHEMA gavel CASCADE",
+                                  "TABLE gavel.gavel_election, gavel.gavel_job, gavel.gavel_lock"])
+def test_tables_that_vanish_together_share_one_wait(pods: Pods, postgres: Postgres, drop: str) -> None:
+    """As after the restore of a dump that lacks them. No other table is checked before that of elections is back."""
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+    pod, = pods("a", "--pg-schema", "gavel", "--mode", "efficiency", "--members", "off", ttl="3s")
+    token = pod.wait_leader(30).token
+
+    def run_a_job_and_a_lock() -> None:
+        for command in ["job", "--once-per", "1h", "--now", "--timeout", "7s"], ["lock", "-w", "7"]:
+            done = run(GAVEL, *command, "--socket", pod.socket_path, "x", "--", "true")
+            assert done.returncode == 0, done.stderr
+
+    run_a_job_and_a_lock()
+    postgres.sql(f"DROP {drop}")
+    postgres.terminate_backend(postgres.locks()[0])
+    wait_until(lambda: has_risen(pod.check().token, token), 30)
+    run_a_job_and_a_lock()  # a second wait would take 9 s
 
 
 def test_role_is_pointed_to_its_own_schema(pods: Pods, postgres: Postgres) -> None:

@@ -89,7 +89,7 @@ static void after_check(struct pg_batches *batches, struct store_call *call,
     const char *role = pg_value(pg_find_result(reply, "row"), 0, "role");
     char text[PG_TEXT_MAX];
     enum pg_table_state state = pg_table_check(&pg_job_table, batches->params, role, reply, text);
-    bool must_wait = pg_table_must_wait(&pg_job_table, batches->params, state, text);
+    bool must_wait = pg_table_must_wait(&pg_job_table, batches->params, reply, state, text);
     bool may_be_empty =
         state == PG_TABLE_MISSING || (state == PG_TABLE_DENIED && call->lane != LANE_ADVICE);
     if (state == PG_TABLE_GOOD) {

@@ -180,7 +180,7 @@ static bool check_table(struct pg_lease_check *check, const struct pg_reply *rep
     char text[PG_TEXT_MAX];
     enum pg_table_state state =
         pg_table_check(&pg_election_table, check->params, check->role, reply, text);
-    if (pg_table_must_wait(&pg_election_table, check->params, state, text)) {
+    if (pg_table_must_wait(&pg_election_table, check->params, reply, state, text)) {
         return reject(check, PG_FAILURE_TEMPORARY, text);
     }
     check->peer.no_table = state == PG_TABLE_MISSING && check->params->setup->guest;

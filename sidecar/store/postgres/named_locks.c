@@ -244,7 +244,7 @@ static void after_check(struct pg_named_locks *named, struct pg_named_request *r
     const char *role = pg_value(pg_find_result(reply, "role"), 0, "role");
     char text[PG_TEXT_MAX];
     enum pg_table_state state = pg_table_check(&pg_lock_table, named->params, role, reply, text);
-    bool must_wait = pg_table_must_wait(&pg_lock_table, named->params, state, text);
+    bool must_wait = pg_table_must_wait(&pg_lock_table, named->params, reply, state, text);
     if (named->params->setup->election_count == 0) { /* else lease_check.c does it */
         (void)pg_table_report_exposed(reply, &named->exposed_limit);
     }

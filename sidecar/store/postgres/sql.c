@@ -216,6 +216,12 @@ void pg_sql_exposed(struct pg_sql *sql, const struct pg_params *params) {
     " AND pg_catalog.has_schema_privilege(o.oid, 'CREATE')"                                        \
     " ORDER BY o.nspname OPERATOR(pg_catalog.<>) current_user, o.nspname LIMIT 1"
 
+/* The names of gavel's tables in the schema n. */
+#define PRESENT_TABLES                                                                             \
+    "SELECT pg_catalog.string_agg(t.relname, ' ') FROM pg_catalog.pg_class t"                      \
+    " WHERE t.relnamespace OPERATOR(pg_catalog.=) n.oid"                                           \
+    " AND t.relname OPERATOR(pg_catalog.=) ANY ('{gavel_election,gavel_job,gavel_lock}')"
+
 void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                   const struct pg_table *table) {
     pg_sql_add(sql, "SELECT c.relkind AS kind, c.relpersistence AS persistence,");
@@ -233,6 +239,7 @@ void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                " pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')"
                " ELSE pg_catalog.has_schema_privilege(n.oid, 'CREATE') END AS creates,"
                " CASE WHEN c.oid IS NULL THEN (" OWN_SCHEMA ") END AS own_schema,"
+               " CASE WHEN c.oid IS NULL THEN (" PRESENT_TABLES ") END AS present,"
                " (SELECT pg_catalog.string_agg(attname, ' ' ORDER BY attname)"
                " FROM pg_catalog.pg_attribute WHERE attrelid OPERATOR(pg_catalog.=) c.oid"
                " AND attnum OPERATOR(pg_catalog.>) 0 AND NOT attisdropped) AS columns"

@@ -87,8 +87,24 @@ bool pg_table_try(const struct pg_table *table, const struct pg_params *params, 
     return state == PG_TABLE_GOOD || state == PG_TABLE_MISSING;
 }
 
+/* Forgets all tables that have vanished, so that they share one wait. Returns whether any has. */
+static bool forget_vanished(struct pg_table_history *history, const struct pg_reply *reply) {
+    static const struct pg_table *const tables[PG_TABLE_COUNT] = {&pg_election_table, &pg_job_table,
+                                                                  &pg_lock_table};
+    const char *present = pg_value(pg_find_result(reply, "kind"), 0, "present");
+    bool any = false;
+    for (size_t i = 0; i < PG_TABLE_COUNT; i++) {
+        if (history->existed[tables[i]->id] && strstr(present, tables[i]->name) == NULL) {
+            history->existed[tables[i]->id] = false;
+            any = true;
+        }
+    }
+    return any;
+}
+
 bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *params,
-                        enum pg_table_state state, char text[PG_TEXT_MAX]) {
+                        const struct pg_reply *reply, enum pg_table_state state,
+                        char text[PG_TEXT_MAX]) {
     struct pg_table_history *history = params->history;
     if (state == PG_TABLE_GOOD) {
         history->existed[table->id] = true;
@@ -98,10 +114,10 @@ bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *pa
     }
     int64_t now_ns = clock_now().boot_ns;
     int64_t wait_ns = RESTORE_TTLS * params->setup->ttl_ns;
-    if (history->existed[table->id] && now_ns >= history->create_after_ns) {
+    bool vanished = forget_vanished(history, reply);
+    if (vanished && now_ns >= history->create_after_ns) {
         history->create_after_ns = now_ns + wait_ns;
     }
-    history->existed[table->id] = false;
     if (now_ns >= history->create_after_ns) {
         return false;
     }

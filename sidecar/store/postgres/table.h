@@ -23,7 +23,8 @@ bool pg_table_try(const struct pg_table *table, const struct pg_params *params, 
  * must not be created yet. A table that vanishes is probably being restored, and pg_restore fails
  * if it finds one of its tables. */
 bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *params,
-                        enum pg_table_state state, char text[PG_TEXT_MAX]);
+                        const struct pg_reply *reply, enum pg_table_state state,
+                        char text[PG_TEXT_MAX]);
 /* What pg_sql_create() needs to know, according to the same reply. */
 struct pg_creation pg_table_creation(const struct pg_reply *reply);
 /* Logs a warning and returns true if the reply to pg_sql_exposed() names tables. */
