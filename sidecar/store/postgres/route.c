@@ -9,6 +9,7 @@
 #include "store/url_text.h"
 
 #include <assert.h>
+#include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -185,6 +186,38 @@ static const char *const harmless[] = {
     "tcp_user_timeout", "requirepeer", "connect_timeout",
 };
 
+/* Copies item `index` of a comma-separated list. False if there is none. */
+static bool list_item(const char *list, size_t index, char *out, size_t size) {
+    for (; index > 0; index--) {
+        list = strchr(list, ',');
+        if (list == NULL) {
+            return false;
+        }
+        list++;
+    }
+    (void)snprintf(out, size, "%.*s", (int)strcspn(list, ","), list);
+    return true;
+}
+
+/* libpq keeps the hosts and their ports in two lists. A single port applies to all hosts. */
+static void show_hosts(struct url_text *text, const char *hosts, const char *ports) {
+    char host[NI_MAXHOST];
+    char port[NI_MAXSERV];
+    for (size_t i = 0; i < PG_HOSTS_MAX && list_item(hosts, i, host, sizeof host); i++) {
+        if (i > 0) {
+            url_text_add(text, ",");
+        }
+        bool ipv6 = host[0] != '/' && strchr(host, ':') != NULL;
+        url_text_add(text, ipv6 ? "[%s]" : "%s", host);
+        if (!list_item(ports, i, port, sizeof port)) {
+            (void)list_item(ports, 0, port, sizeof port);
+        }
+        if (port[0] != '\0') {
+            url_text_add(text, ":%s", port);
+        }
+    }
+}
+
 /* Puts the URL together again from what libpq has read. */
 static void show_url(const PQconninfoOption *options, struct store_url *parsed) {
     struct url_text text = {.out = parsed->shown, .size = sizeof parsed->shown};
@@ -193,8 +226,7 @@ static void show_url(const PQconninfoOption *options, struct store_url *parsed) 
     const char *separator = "?";
     url_text_add(&text, "postgres://");
     url_text_add_login(&text, value_of(options, "user"), parsed->password);
-    url_text_add(&text, "%s%s%s", hosts[0] != '\0' ? hosts : value_of(options, "hostaddr"),
-                 ports[0] != '\0' ? ":" : "", ports);
+    show_hosts(&text, hosts[0] != '\0' ? hosts : value_of(options, "hostaddr"), ports);
     url_text_add(&text, "/");
     url_text_add_encoded(&text, value_of(options, "dbname"));
     for (size_t i = 0; i < sizeof harmless / sizeof harmless[0]; i++) {
@@ -313,19 +345,6 @@ void pg_url_environment(char *names, size_t size) {
         }
     }
     PQconninfoFree(options);
-}
-
-/* Copies item `index` of a comma-separated list. False if there is none. */
-static bool list_item(const char *list, size_t index, char *out, size_t size) {
-    for (; index > 0; index--) {
-        list = strchr(list, ',');
-        if (list == NULL) {
-            return false;
-        }
-        list++;
-    }
-    (void)snprintf(out, size, "%.*s", (int)strcspn(list, ","), list);
-    return true;
 }
 
 static bool fill_target(struct pg_target *target, const PQconninfoOption *options,

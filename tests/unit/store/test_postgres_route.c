@@ -97,11 +97,13 @@ static void urls_of_other_drivers_are_accepted(void **state) {
         {"postgres://u:p@h/db?sslmode=verify-full&ssl=1&pool=5",
          "postgres://u:***@h/db?sslmode=verify-full"},
         {"postgres://u:@h/db", "postgres://u@h/db"},
-        {"postgresql://u:p@[::1]:5432/db?connection_limit=1&", "postgres://u:***@::1:5432/db"},
+        {"postgresql://u:p@[::1]:5432/db?connection_limit=1&", "postgres://u:***@[::1]:5432/db"},
+        {"postgres://u@h:1,[::1],i:3/db", "postgres://u@h:1,[::1],i:3/db"},
+        {"postgres:///db?host=h,i&port=1", "postgres://h:1,i:1/db"},
         {"postgres://h/db?pool=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1&ssl=1",
          "postgres://h/db?sslmode=require"},
         {"psql://u:p%40@h,i/db?max=3&application_name=a",
-         "postgres://u:***@h,i:,/db?application_name=a"},
+         "postgres://u:***@h,i/db?application_name=a"},
     };
     struct error error;
     struct store_url parsed;
