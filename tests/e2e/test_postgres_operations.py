@@ -8,7 +8,7 @@ import pytest
 
 from e2e.replicas import Closing
 from e2e.takeovers import wait_log, wait_settled, wait_status
-from kit import readme
+from kit import http_jobs, readme
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.postgres_server import Postgres, postgres_bin
 from kit.sidecar import GAVEL, Sidecar, run
@@ -130,6 +130,23 @@ def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postg
     assert postgres.sql("SELECT count(*) FROM gavel_fence") == "1"
     assert postgres.sql(table_ids) == before
     assert pod.wait_leader(30).token == token
+
+
+def test_a_backup_is_restored_on_another_server(pods: Pods, postgres: Postgres, folder: str, closing: Closing) -> None:
+    """The job runs after the dump, and a late caller must not run it again."""
+    postgres.sql("GRANT CREATE ON DATABASE app TO app")
+    new, dump = closing(Postgres(folder + "/new", cluster=1)), folder + "/dump"
+    url = f"postgres://app@127.0.0.1:{postgres.port},127.0.0.1:{new.port}/app"
+    replicas = wait_settled(pods("ab", "--pg-schema", "gavel", "--http-jobs", ttl="5s", store=url))
+    wait_until(lambda: postgres.sql("SELECT to_regclass('gavel.gavel_job')"), 30)
+    assert run(postgres_bin() + "/pg_dump", "-Fc", "-f", dump, postgres.url_of("super")).returncode == 0
+    assert run(postgres_bin() + "/pg_restore", "-d", new.url_of("super"), dump).returncode == 0
+    assert http_jobs.delete(replicas[0], http_jobs.post(replicas[0]), status=0) == 204
+
+    token = wait_until(lambda: max(pod.check().token for pod in replicas), 30)
+    postgres.stop()
+    assert http_jobs.verdict(http_jobs.post(replicas[1])) == "409 done"
+    wait_until(lambda: any(has_risen(pod.check().token, token) for pod in replicas), 30)
 
 
 @pytest.mark.parametrize("table", ["gavel_election", "gavel_job"])
