@@ -179,15 +179,24 @@ def test_tables_that_vanish_together_share_one_wait(pods: Pods, postgres: Postgr
     run_a_job_and_a_lock()  # a second wait would take 9 s
 
 
+def test_a_table_need_not_be_in_use_to_get_its_wait(pods: Pods, postgres: Postgres) -> None:
+    postgres.sql(readme.text_of("deploy/sql/gavel_lock.sql"), role="app")
+    pod, = pods("a", "--mode", "efficiency", ttl="10s")
+    pod.wait_leader(30)
+    postgres.sql("DROP TABLE gavel_lock")
+    assert "gavel_lock is missing" in run(GAVEL, "lock", "--socket", pod.socket_path, "-n", "x", "--", "true").stderr
+
+
 def test_role_is_pointed_to_its_own_schema(pods: Pods, postgres: Postgres) -> None:
     postgres.sql("REVOKE CREATE ON SCHEMA public FROM app; CREATE SCHEMA shop AUTHORIZATION app")
     wait_status(pods("a")[0], detail="give all replicas --pg-schema shop")
     pods("b", "--pg-schema", "shop")[0].wait_leader(30)
 
 
-@pytest.mark.parametrize("schema", ["public", "created"])
+@pytest.mark.parametrize("schema", ["public", "created", "leader_election"])
 def test_login_for_each_pod(pods: Pods, postgres: Postgres, schema: str) -> None:
     """The logins have names as long as Vault's, which must not cut off the cure."""
+    postgres.sql("CREATE SCHEMA leader_election AUTHORIZATION app")
     postgres.sql("GRANT CREATE ON DATABASE app TO app")
 
     def join(name: str, query: str = "") -> Sidecar:

@@ -24,7 +24,7 @@ static inline enum election_reason pg_failure_reason(enum pg_failure failure) {
 }
 
 #define PG_SQLSTATE_MAX 6 /* with its NUL */
-#define PG_TEXT_MAX 200   /* of an error message; longer ones are truncated */
+#define PG_TEXT_MAX 256   /* of an error message; longer ones are truncated */
 
 /* The cure for a feature that the static gavel's libpq lacks. */
 #define PG_NEEDS_DYNAMIC "needs gavel's Debian package, or the image's target dynamic"

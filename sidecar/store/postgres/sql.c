@@ -239,7 +239,7 @@ void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                " pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')"
                " ELSE pg_catalog.has_schema_privilege(n.oid, 'CREATE') END AS creates,"
                " CASE WHEN c.oid IS NULL THEN (" OWN_SCHEMA ") END AS own_schema,"
-               " CASE WHEN c.oid IS NULL THEN (" PRESENT_TABLES ") END AS present,"
+               " (" PRESENT_TABLES ") AS present,"
                " (SELECT pg_catalog.string_agg(attname, ' ' ORDER BY attname)"
                " FROM pg_catalog.pg_attribute WHERE attrelid OPERATOR(pg_catalog.=) c.oid"
                " AND attnum OPERATOR(pg_catalog.>) 0 AND NOT attisdropped) AS columns"

@@ -60,7 +60,8 @@ extern const char pg_election_sql[], pg_job_sql[], pg_lock_sql[];
 
 /* What this process has seen of its tables, see pg_table_must_wait(). */
 struct pg_table_history {
-    bool existed[PG_TABLE_COUNT]; /* at its last check */
+    bool existed[PG_TABLE_COUNT]; /* cleared when the wait for its restore begins */
+    bool elects;                  /* it has been able to use gavel_election */
     int64_t create_after_ns;      /* BOOTTIME */
 };
 

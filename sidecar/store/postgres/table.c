@@ -21,7 +21,7 @@ static void explain_missing(const struct pg_table *table, const struct pg_params
     char own[64];
     pg_copy_line(own, sizeof own, pg_value(found, 0, "own_schema"));
     /* Another schema would split an election that is already running. */
-    bool may_move = table->id == PG_ELECTION_TABLE || !params->history->existed[PG_ELECTION_TABLE];
+    bool may_move = table->id == PG_ELECTION_TABLE || !params->history->elects;
     if (own[0] != '\0' && may_move) {
         (void)snprintf(text, PG_TEXT_MAX,
                        "table %.24s.%s is missing: run deploy/sql/%s.sql "
@@ -87,34 +87,37 @@ bool pg_table_try(const struct pg_table *table, const struct pg_params *params, 
     return state == PG_TABLE_GOOD || state == PG_TABLE_MISSING;
 }
 
-/* Forgets all tables that have vanished, so that they share one wait. Returns whether any has. */
-static bool forget_vanished(struct pg_table_history *history, const struct pg_reply *reply) {
-    static const struct pg_table *const tables[PG_TABLE_COUNT] = {&pg_election_table, &pg_job_table,
-                                                                  &pg_lock_table};
-    const char *present = pg_value(pg_find_result(reply, "kind"), 0, "present");
-    bool any = false;
-    for (size_t i = 0; i < PG_TABLE_COUNT; i++) {
-        if (history->existed[tables[i]->id] && strstr(present, tables[i]->name) == NULL) {
-            history->existed[tables[i]->id] = false;
-            any = true;
-        }
-    }
-    return any;
+static bool is_present(const struct pg_reply *reply, enum pg_table_id id) {
+    static const struct pg_table *const tables[PG_TABLE_COUNT] = {
+        [PG_ELECTION_TABLE] = &pg_election_table,
+        [PG_JOB_TABLE] = &pg_job_table,
+        [PG_LOCK_TABLE] = &pg_lock_table,
+    };
+    return strstr(pg_value(pg_find_result(reply, "kind"), 0, "present"), tables[id]->name) != NULL;
 }
 
 bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *params,
                         const struct pg_reply *reply, enum pg_table_state state,
                         char text[PG_TEXT_MAX]) {
     struct pg_table_history *history = params->history;
-    if (state == PG_TABLE_GOOD) {
-        history->existed[table->id] = true;
+    if (state == PG_TABLE_GOOD && table->id == PG_ELECTION_TABLE) {
+        history->elects = true;
+    }
+    /* Each check looks at all tables, so that those that vanish together share one wait. */
+    bool vanished = false;
+    for (enum pg_table_id id = 0; id < PG_TABLE_COUNT; id++) {
+        if (is_present(reply, id)) {
+            history->existed[id] = true;
+        } else if (history->existed[id] && state == PG_TABLE_MISSING) {
+            history->existed[id] = false;
+            vanished = true;
+        }
     }
     if (state != PG_TABLE_MISSING) {
         return false;
     }
     int64_t now_ns = clock_now().boot_ns;
     int64_t wait_ns = RESTORE_TTLS * params->setup->ttl_ns;
-    bool vanished = forget_vanished(history, reply);
     if (vanished && now_ns >= history->create_after_ns) {
         history->create_after_ns = now_ns + wait_ns;
     }
