@@ -104,6 +104,11 @@ tests:
       # A handover between the scrapes of two replicas.
       - {series: 'gavel_leader{job="app",election="handover",instance="a"}', values: '1x5 0x20'}
       - {series: 'gavel_leader{job="app",election="handover",instance="b"}', values: '0x3 1x20'}
+      # A rollout passes leadership from pod to pod. Prometheus keeps each deleted pod's last sample for a while.
+      - {series: 'gavel_leader{job="app",election="rollout",instance="a"}', values: '1x2 _x2 stale'}
+      - {series: 'gavel_leader{job="app",election="rollout",instance="b"}', values: '0x2 1 1 _x2 stale'}
+      - {series: 'gavel_leader{job="app",election="rollout",instance="c"}', values: '0x4 1 1 _x2 stale'}
+      - {series: 'gavel_leader{job="app",election="rollout",instance="d"}', values: '0x6 1x20'}
       # The same name in another namespace is another election.
       - {series: 'gavel_leader{namespace="x",job="app",election="apart",instance="a"}', values: '1x20'}
       - {series: 'gavel_leader{namespace="y",job="app",election="apart",instance="b"}', values: '1x20'}
