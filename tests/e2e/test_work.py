@@ -69,6 +69,7 @@ def test_a_leaving_replica_keeps_only_the_election_with_work(store: str, folder:
     crew = Crew(store, folder, closing, ("idle", "a"))
     busy = at_work(crew)
     other = crew.add("other")
+    crew.wait_acquainted()  # a leaving replica leads again if nobody else is ready to
     assert "still held, because busy has announced work of up to 300 s in a" in ctl_ok(busy, "resign", "--leaving")
     assert not busy.leads("idle")
     other.wait_leader(PATIENCE_S, "idle")
