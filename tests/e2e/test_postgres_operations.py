@@ -1,5 +1,6 @@
 """What operators do to a PostgreSQL with running sidecars: cutovers, restores and a new --pg-key."""
 
+import os
 import re
 import subprocess
 from collections.abc import Callable
@@ -110,9 +111,18 @@ def test_dropped_tables_are_left_to_a_restore(pods: Pods, postgres: Postgres, fo
     assert pod.wait_leader(15).token > token
 
 
-@pytest.mark.parametrize("schema, option", [("gavel", "-N"), ("public", "-T")])
+def run_from_manual(start: str, server: Postgres, folder: str) -> None:
+    """Runs the manual's command that starts like that."""
+    command, = re.findall(f"(?m)^    ({start} .*)", readme.text_of("deploy/docs/stores/postgres.md"))
+    env = {"PATH": f"{postgres_bin()}:{os.defpath}", "PGHOST": "127.0.0.1", "PGPORT": str(server.port),
+           "PGUSER": "super"}
+    subprocess.run(command, shell=True, cwd=folder, env=env, check=True, timeout=60)
+
+
+@pytest.mark.parametrize("schema, guard_schema", [("gavel", "public"), ("gavel", "gavel"), ("public", "public")])
 def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postgres, folder: str, schema: str,
-                                                     option: str) -> None:
+                                                     guard_schema: str) -> None:
+    postgres.sql(f"ALTER ROLE super SET search_path = {guard_schema}")
     postgres.sql("GRANT CREATE ON DATABASE app TO app")
     pod, = pods("a", "--pg-schema", schema, "--mode", "efficiency", ttl="10s")
     token = pod.wait_leader(30).token
@@ -123,10 +133,10 @@ def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postg
     table_ids = "SELECT oid FROM pg_class WHERE relname ~ '^gavel_(election|job|lock)$' ORDER BY oid"
     before = postgres.sql(table_ids)
 
-    dump, = re.findall(f"pg_dump -Fc {option} .*", readme.text_of("deploy/docs/stores/postgres.md"))
-    env = {"PATH": postgres_bin(), "PGHOST": "127.0.0.1", "PGPORT": str(postgres.port), "PGUSER": "super"}
-    for command in (dump, "psql -d app -c 'DELETE FROM gavel_fence'", "pg_restore --clean -d app app.dump"):
-        subprocess.run(command, shell=True, cwd=folder, env=env, check=True, timeout=60)
+    run_from_manual("pg_dump", postgres, folder)
+    postgres.sql("DELETE FROM gavel_fence")
+    run_from_manual("pg_restore -l", postgres, folder)
+    run_from_manual("pg_restore --clean", postgres, folder)
     assert postgres.sql("SELECT count(*) FROM gavel_fence") == "1"
     assert postgres.sql(table_ids) == before
     assert pod.wait_leader(30).token == token
@@ -135,12 +145,13 @@ def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postg
 def test_a_backup_is_restored_on_another_server(pods: Pods, postgres: Postgres, folder: str, closing: Closing) -> None:
     """The job runs after the dump, and a late caller must not run it again."""
     postgres.sql("GRANT CREATE ON DATABASE app TO app")
-    new, dump = closing(Postgres(folder + "/new", cluster=1)), folder + "/dump"
+    new = closing(Postgres(folder + "/new", cluster=1))
+    new.sql("DROP DATABASE app", database="postgres")
     url = f"postgres://app@127.0.0.1:{postgres.port},127.0.0.1:{new.port}/app"
     replicas = wait_settled(pods("ab", "--pg-schema", "gavel", "--http-jobs", ttl="5s", store=url))
     wait_until(lambda: postgres.sql("SELECT to_regclass('gavel.gavel_job')"), 30)
-    assert run(postgres_bin() + "/pg_dump", "-Fc", "-f", dump, postgres.url_of("super")).returncode == 0
-    assert run(postgres_bin() + "/pg_restore", "-d", new.url_of("super"), dump).returncode == 0
+    run_from_manual("pg_dump", postgres, folder)
+    run_from_manual("pg_restore --create", new, folder)
     assert http_jobs.delete(replicas[0], http_jobs.post(replicas[0]), status=0) == 204
 
     token = wait_until(lambda: max(pod.check().token for pod in replicas), 30)
