@@ -2,8 +2,8 @@
 #
 # The rules expect all replicas of one election to have the same labels namespace and job (either may be
 # missing). The label election_namespace comes from gavel: its --namespace, missing for "default". The times fit
-# a ttl of 10 s and a scrape interval of 15 s. `for` must be at least three times the ttl in GavelNoLeader. In
-# GavelTwoLeaders, `for` must be at least one scrape interval, and `offset` two.
+# a ttl of 10 s, and scrapes and evaluations every 15 s. `for` must be at least three times the ttl in GavelNoLeader.
+# In GavelTwoLeaders, `for` must be at least one scrape interval, and `offset` at least two.
 #
 # A warning means that there is something to do. A rule without `for` counts events, or has the wait in its expression.
 # The annotation `command` is the first thing to run. For an election, it picks the leader's pod, or else another replica.
@@ -64,10 +64,12 @@ groups:
       - alert: GavelTwoLeaders
         # A sidecar that two PodMonitors find has two series, which differ in the label endpoint.
         # A deleted pod's last sample stays for two scrapes, and a rollout can delete one leader after another. So only
-        # replicas that also led two scrapes ago count.
+        # replicas that also led two scrapes ago count, until the overlap has lasted for 3 minutes.
         expr: |
           sum by (namespace, election_namespace, job, election) (
             max without (endpoint) (gavel_leader and gavel_leader offset 30s == 1)) > 1
+          or min_over_time(
+            (sum by (namespace, election_namespace, job, election) (max without (endpoint) (gavel_leader)))[3m:15s]) > 1
         for: 15s
         labels:
           severity: critical

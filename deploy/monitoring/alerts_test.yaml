@@ -127,6 +127,17 @@ tests:
                 same store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
               command: gavelctl status billing
 
+  - name: two lead, and one side keeps changing its leader
+    interval: 30s
+    input_series:
+      - {series: 'gavel_leader{job="app",election="billing",instance="a"}', values: '1x9'}
+      - {series: 'gavel_leader{job="app",election="billing",instance="b"}', values: '0 1 0 1 0 1 0 1 0 1'}
+      - {series: 'gavel_leader{job="app",election="billing",instance="c"}', values: '0 0 1 0 1 0 1 0 1 0'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="GavelTwoLeaders",alertstate="firing"})
+        eval_time: 4m
+        exp_samples: [{labels: '{}', value: 1}]
+
   - name: all applications stop asking, for longer than a restart takes
     interval: 1m
     input_series:
