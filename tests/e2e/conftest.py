@@ -1,3 +1,5 @@
+import contextlib
+import os
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -86,6 +88,15 @@ def redis(folder, closing):
 @pytest.fixture
 def postgres(folder, closing):
     return closing(Postgres(folder + "/pg"))
+
+
+@pytest.fixture
+def quick_store(closing):
+    """A store in memory for tests with time bounds, because a busy disk may take seconds to
+    sync. It is deleted after the sidecars have ended, or a second one would lead in efficiency mode."""
+    folder = tempfile.mkdtemp(prefix="gv-", dir="/dev/shm" if os.path.isdir("/dev/shm") else None)
+    closing(contextlib.ExitStack()).callback(shutil.rmtree, folder, ignore_errors=True)
+    return f"local:{folder}"
 
 
 @pytest.fixture

@@ -1,9 +1,6 @@
 """Elections with a local lock file."""
 
-import contextlib
 import os
-import shutil
-import tempfile
 from pathlib import Path
 
 import pytest
@@ -19,15 +16,6 @@ pytestmark = pytest.mark.quick
 def store(folder):
     os.mkdir(folder + "/locks")
     return f"local:{folder}/locks"
-
-
-@pytest.fixture
-def quick_store(closing):
-    """A store in memory for tests with time bounds, because a busy disk may take seconds to
-    sync. It is deleted after the sidecars have ended, or a second one would lead in efficiency mode."""
-    folder = tempfile.mkdtemp(prefix="gv-", dir="/dev/shm" if os.path.isdir("/dev/shm") else None)
-    closing(contextlib.ExitStack()).callback(shutil.rmtree, folder, ignore_errors=True)
-    return f"local:{folder}"
 
 
 def start_three(start, store, *options):
