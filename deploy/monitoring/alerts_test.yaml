@@ -138,6 +138,18 @@ tests:
         eval_time: 4m
         exp_samples: [{labels: '{}', value: 1}]
 
+  - name: missing samples don't count as time with two leaders
+    interval: 15s
+    input_series:
+      # The first scrapes see a handover.
+      - {series: 'gavel_leader{job="app",election="new",instance="a"}', values: '_x20 1 1 stale'}
+      - {series: 'gavel_leader{job="app",election="new",instance="b"}', values: '_x20 1x5'}
+      # Two have led, and both pods are gone.
+      - {series: 'gavel_leader{job="app",election="gone",instance="a"}', values: '1x20 stale'}
+      - {series: 'gavel_leader{job="app",election="gone",instance="b"}', values: '1x20 stale'}
+    alert_rule_test:
+      - {eval_time: 5m15s, alertname: GavelTwoLeaders}
+
   - name: all applications stop asking, for longer than a restart takes
     interval: 1m
     input_series:

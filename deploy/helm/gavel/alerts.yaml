@@ -64,12 +64,13 @@ groups:
       - alert: GavelTwoLeaders
         # A sidecar that two PodMonitors find has two series, which differ in the label endpoint.
         # A deleted pod's last sample stays for two scrapes, and a rollout can delete one leader after another. So only
-        # replicas that also led two scrapes ago count, until the overlap has lasted for 3 minutes.
+        # replicas that also led two scrapes ago count, until the overlap has lasted for 3 minutes without a break.
         expr: |
           sum by (namespace, election_namespace, job, election) (
             max without (endpoint) (gavel_leader and gavel_leader offset 30s == 1)) > 1
-          or min_over_time(
-            (sum by (namespace, election_namespace, job, election) (max without (endpoint) (gavel_leader)))[3m:15s]) > 1
+          or sum by (namespace, election_namespace, job, election) (max without (endpoint) (gavel_leader)) > 1
+          and count_over_time(
+            (sum by (namespace, election_namespace, job, election) (max without (endpoint) (gavel_leader)) > 1)[3m:15s]) >= 12
         for: 15s
         labels:
           severity: critical
