@@ -55,14 +55,20 @@ class Shell:
         self.folder = folder
         self.gavel = shutil.copy(GAVEL, folder)
         os.chmod(folder, 0o1777)
+        os.mkdir(f"{folder}/counters")
+        os.chmod(f"{folder}/counters", 0o777)
         for name in "pipe", "started", "orphaned":
             os.mkfifo(f"{folder}/{name}")
             os.chmod(f"{folder}/{name}", 0o666)
 
     @contextlib.contextmanager
     def start(self, program: str, script: str, run: str) -> Iterator["subprocess.Popen[str]"]:
+        env = clean_env({"RUN": run, "TMPDIR": self.folder})
+        if AS_USER in run:
+            # A coverage build that can't save its counters fills the pipe with error messages.
+            env["GCOV_PREFIX"] = f"{self.folder}/counters"
         with subprocess.Popen([*program.split(), "-c", FUNCTIONS + script], cwd=self.folder, start_new_session=True,
-                              env=clean_env({"RUN": run, "TMPDIR": self.folder}), text=True,
+                              env=env, text=True,
                               stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
             try:
                 yield process
@@ -76,11 +82,9 @@ class Shell:
 
 
 def result_of(process: "subprocess.Popen[str]") -> tuple[int, str, str]:
-    """Reaps the process first, because `later` waits for that. Leaves out the lines that a slow start causes,
-    and those of a coverage build that can't save its counters as another user."""
+    """Reaps the process first, because `later` waits for that. Leaves out the lines that a slow start causes."""
     status = process.wait(PATIENCE_S)
-    out, errors = ("".join(line for line in text.splitlines(keepends=True)
-                           if ": waiting: " not in line and not line.startswith("profiling:"))
+    out, errors = ("".join(line for line in text.splitlines(keepends=True) if ": waiting: " not in line)
                    for text in process.communicate(timeout=PATIENCE_S))
     return status, out, errors
 
