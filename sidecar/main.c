@@ -1,6 +1,6 @@
 #include "base/dump.h"
 #include "cli/cli.h"
-#include "cli/private.h"
+#include "cli/private_sidecar/private.h"
 
 #include <stddef.h>
 #include <string.h>

@@ -3,8 +3,8 @@
 #include "base/build.h"
 #include "base/text.h"
 #include "cli/arguments.h"
-#include "supervisor/signals.h"
-#include "supervisor/terminal.h"
+#include "cli/supervisor/signals.h"
+#include "cli/supervisor/terminal.h"
 
 #include <stdbool.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 #include "cli/supervise.h"
 
 #include "cli/request.h"
-#include "supervisor/environment.h"
+#include "cli/supervisor/environment.h"
 
 #include <stdio.h>
 

@@ -2,7 +2,7 @@
 #define GAVEL_CLI_SUPERVISE_H
 
 #include "cli/arguments.h"
-#include "supervisor/supervisor.h"
+#include "cli/supervisor/supervisor.h"
 
 /* The part of the command line that `exec`, `job` and `lock` share. */
 

@@ -5,9 +5,10 @@
 #include <uv.h>
 
 /*
- * A private sidecar's side of the link to the command that owns it; cli/private.h has the other.
- * The link is a pair of sockets. The sidecar sends one byte when it listens, and drains when it
- * reads a byte or the end. It ignores signals that would end it, because CMD may still run.
+ * A private sidecar's side of the link to the command that owns it; cli/private_sidecar/private.h
+ * has the other. The link is a pair of sockets. The sidecar sends one byte when it listens, and
+ * drains when it reads a byte or the end. It ignores signals that would end it, because CMD may
+ * still run.
  *
  * After the drain, the sidecar may linger for work that each command would otherwise start anew.
  * It then sends a second byte, and the command exits without it.

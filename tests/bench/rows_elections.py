@@ -5,7 +5,7 @@ import time
 
 from bench.figures import at_most, median, number, ratios, split, without_goal
 from bench.testbed import cpu_ns, output_lines
-from e2e.footprint import status_field
+from e2e.support.footprint import status_field
 from kit.clock import S, boottime_ns
 
 COUNTS = (1, 10, 100, 1000)

@@ -15,7 +15,7 @@ from shutil import which
 from bench import stores
 from bench.figures import Row, Skipped, at_most, median, number, ratios, skipped, without_goal
 from bench.testbed import Testbed, cpu_ns, stop
-from e2e.footprint import status_field, wake_ups
+from e2e.support.footprint import status_field, wake_ups
 from kit.clock import boottime_ns
 from kit.etcd import Etcd
 from kit.sidecar import Sidecar

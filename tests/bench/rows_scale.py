@@ -10,7 +10,7 @@ from bench import stores
 from bench.figures import Row, at_most, median, number, without_goal
 from bench.stores import Store
 from bench.testbed import Testbed, Watch, first_leader
-from e2e.footprint import status_field
+from e2e.support.footprint import status_field
 from kit.clock import MS, S, boottime_ns, wait_until
 from kit.schedule import RawCall
 from kit.sidecar import Sidecar

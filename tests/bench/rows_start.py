@@ -8,7 +8,7 @@ import subprocess
 
 from bench.figures import at_most, median, number, p99, ratios, spread
 from bench.testbed import DYNAMIC, RoundTrips, clean_env, stop
-from e2e.footprint import libraries_of
+from e2e.support.footprint import libraries_of
 from kit.clock import boottime_ns
 from kit.sidecar import GAVEL
 

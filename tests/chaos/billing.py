@@ -1,4 +1,4 @@
-"""Three pods that run billing_application.py, and their faults. e2e/test_whole_chain.py runs them."""
+"""Three pods that run billing_application.py, and their faults. e2e/election/test_whole_chain.py runs them."""
 
 import collections
 import os
@@ -16,7 +16,7 @@ from chaos.pods import Pod
 from chaos.schedule import Fault, Planned, Rounds
 from chaos.settings import PODS
 from chaos.testbeds import TESTBEDS
-from e2e.replicas import Closing
+from e2e.support.replicas import Closing
 from kit.clock import boottime_ns, wait_until
 from kit.postgres_server import Postgres
 from kit.sidecar import GAVEL

@@ -10,7 +10,7 @@ import pytest
 
 from clients.fake_sidecar import FakeSidecar
 from clients.languages import ATTACHES, LANGUAGES, MISSING, REQUESTED, build_go, build_java
-from e2e.faults import pause
+from e2e.support.faults import pause
 from kit.clock import MS, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.netns import can_mount_privately

@@ -12,8 +12,8 @@ import pytest
 from clients.fake_sidecar import FakeSidecar
 from clients.languages import ATTACHES, LANGUAGES, Program
 from clients.test_other_versions import build_for, commands_of
-from e2e.crew import PATIENCE_S
-from e2e.replicas import Closing
+from e2e.support.crew import PATIENCE_S
+from e2e.support.replicas import Closing
 from kit import page
 from kit.builds import NEW, V0_3, Build, require
 from kit.clock import MS, S, boottime_ns, wait_until

@@ -14,7 +14,7 @@ import pytest
 from clients.fences import read_guard
 from clients.languages import CLIENTS
 from clients.released_guards import COMMITS, released_guard
-from e2e.replicas import Closing
+from e2e.support.replicas import Closing
 from kit.clock import wait_until
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres

@@ -13,7 +13,7 @@ import pytest
 from clients.fences import (FileFence, ObjectFence, StaleFile, StaleObject, effect_key, read_guard,
                             row_update)
 from clients.resources import Objects, Register, Sink
-from e2e.replicas import Closing
+from e2e.support.replicas import Closing
 from kit.pg_wire import PgError, PgWire
 from kit.resp import RespError
 

@@ -13,9 +13,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from clients.languages import BUILT, JAVA, LANGUAGES, Program, build, build_go, build_java
-from e2e.crew import PATIENCE_S, Crew
-from e2e.mixed_members import wait_member
-from e2e.replicas import Closing
+from e2e.support.crew import PATIENCE_S, Crew
+from e2e.support.replicas import Closing
+from e2e.upgrades.mixed_members import wait_member
 from kit.builds import NEW, OLD, V0_2, V0_6, Build, require
 from kit.clock import S, boottime_ns, wait_until
 from kit.daemon import Daemon

@@ -94,7 +94,8 @@ def test_unit_and_contract_tests(tools: Path, build: Path) -> None:
 def test_end_to_end(build: Path) -> None:
     """These mostly wait, so several run at once."""
     def run_file(name: str) -> str:
-        return output(sys.executable, "-m", "pytest", "-q", "-c", "pytest.ini", f"e2e/test_{name}.py",
+        (path,) = Path(ROOT, "tests/e2e").rglob(f"test_{name}.py")
+        return output(sys.executable, "-m", "pytest", "-q", "-c", "pytest.ini", str(path),
                       cwd=Path(ROOT, "tests"), env=clean_env({"GAVEL_BIN": str(build)}))
     with ThreadPoolExecutor(3) as pool:
         for printed in pool.map(run_file, END_TO_END):
@@ -105,6 +106,6 @@ def test_the_oldest_pytest_loads_all_tests_and_runs_some(tools: Path) -> None:
     """Other modules, such as yaml, are Debian's."""
     modules = f"{tools}/python/lib/python3.10/site-packages:/usr/lib/python3/dist-packages"
     env = clean_env({"GAVEL_BIN": BIN, "PYTHONPATH": modules, "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"})
-    for arguments in (["--collect-only"], ["e2e/test_cli.py", "-k", "status"]):
+    for arguments in (["--collect-only"], ["e2e/commands/test_cli.py", "-k", "status"]):
         printed = output(tools / "python/bin/python", "-m", "pytest", *arguments, cwd=Path(ROOT, "tests"), env=env)
         assert "pytest-6.2." in printed

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from e2e.replicas import Closing, Replicas
+from e2e.support.replicas import Closing, Replicas
 from kit.clock import MS, boottime_ns, wait_until
 from kit.etcd import Etcd
 from kit.kubernetes import NO_REAL_SERVER, FakeKubernetes, Kubernetes, RealKubernetes, has_real_server, lease_path

@@ -13,8 +13,9 @@ foreach(file ${files})
     string(REGEX REPLACE "(^|/)test_([^/]*)\\.py$" "\\1\\2" name ${file})
     string(REPLACE "/" "." name ${name})
     if(file MATCHES "^(e2e|kit)/")
+        # The name leaves out the folders below e2e/.
+        string(REGEX REPLACE "^e2e\\.(.*\\.)?" "" name ${name})
         # With sanitizers, unless it has time bounds. Quick cases always run with sanitizers.
-        string(REGEX REPLACE "^e2e\\." "" name ${name})
         file(STRINGS ${file} bounds REGEX "TIMING|timely")
         file(STRINGS ${file} quick REGEX "mark\\.quick")
         set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${file})

@@ -8,6 +8,7 @@
  5. Outside a store's folder, no source file includes its headers, or contains its URL schemes or the
     names of its options. Only the list in store.c names the stores.
  6. Every C file in sidecar/ belongs to a folder, except main.c.
+ 7. In a store, connection/ and election/ include nothing of locks_records/, not even through other headers.
 """
 
 from __future__ import annotations
@@ -46,8 +47,9 @@ USES = {
     "sidecar/store/redlock/quorum": {"election", "store/redlock/quorum.h"},
     "sidecar/store/redlock/round": {"election", "store/redlock/quorum.h", "store/redlock/round.h"},
     **{f"sidecar/store/redlock/{name}": {*(f"store/redlock/{other}.h" for other in REDLOCK_RULES),
-                                         "store/redlock/list.h", "store/redis/node_work.h", "store/store.h",
-                                         "base/memory.h", "base/parse.h", "base/text.h"} for name in REDLOCK_RULES},
+                                         "store/redlock/list.h", "store/redis/locks_records/node_work.h",
+                                         "store/store.h", "base/memory.h", "base/parse.h", "base/text.h"}
+       for name in REDLOCK_RULES},
     "sidecar/jobs": {"jobs", "store/store.h", "store/records.h", "store/cache.h", "publish/board_job.h",
                      "base", "election"},
     "sidecar/jobs/dialogue": {"jobs", "publish/dialogue.h", "base"},
@@ -65,7 +67,7 @@ USES = {
     "sidecar/publish": {"publish", "net/httpd.h", "base", "election", "clients/c/gavel_page.h"},
     "sidecar/candidate": {"candidate", "members/members.h", "publish", "kubernetes/label.h", "store/store.h", "net",
                           "base", "election"},
-    "sidecar/supervisor": {"supervisor", "base", "clients/c/protocol.h"},
+    "sidecar/cli/supervisor": {"cli/supervisor", "base", "clients/c/protocol.h"},
     "sidecar/clients": set(),
     "health": {"health", "net/httpd.h", "base", "election", "publish/board.h", "publish/http_target.h",
                "store/store.h"},
@@ -83,13 +85,13 @@ LIBRARIES = {
                 "sidecar/base/sha256.h"),
     "curl": ("sidecar/net",),
     "microhttpd.h": ("sidecar/net/httpd",),
-    "jansson.h": ("sidecar/net", "sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli",
-                  "sidecar/supervisor"),
+    "jansson.h": ("sidecar/net", "sidecar/publish", "sidecar/store", "sidecar/base", "sidecar/cli"),
 }
 STORE_LIST = "sidecar/store/store.c"
 # Redlock is made of Redis servers, and two stores share a protocol.
 BUILT_ON = {"sidecar/store/redis": ("sidecar/store/redlock/",),
             "sidecar/store/kv": ("sidecar/store/etcd/", "sidecar/store/kubernetes/")}
+BELOW_LOCKS_RECORDS = re.compile(r"sidecar/store/\w+/(connection|election)/")
 INCLUDE = re.compile(r'^\s*#\s*include\s+(["<])([^">]+)[">]', re.MULTILINE)
 
 
@@ -127,7 +129,7 @@ def check_includes(path: str, text: str) -> Iterator[str]:
             name = f"election/{name}"
         if kind == '"' and prefix and "/" in name:
             allowed = USES[prefix] | PURE if USES[prefix] else set()
-            if name not in allowed and name.split("/")[0] not in allowed:
+            if name not in allowed and not longest_prefix(name, allowed):
                 yield f"{path}: {prefix} may not include {name}"
         for library, folders in LIBRARIES.items():
             if kind == "<" and name.startswith(library) and not path.startswith("tests/") \
@@ -162,7 +164,8 @@ def store_words(files: dict[str, str]) -> dict[str, set[str]]:
     words: dict[str, set[str]] = {}
     for path, text in files.items():
         if path.startswith("sidecar/store/") and path.count("/") > 2:
-            own = words.setdefault(os.path.dirname(path), {f'"{os.path.dirname(path)[8:]}/'})
+            store = path.split("/")[2]
+            own = words.setdefault(f"sidecar/store/{store}", {f'"store/{store}/'})
             for form in re.findall(r'\.url_form = ((?:"[^"]*"\s*)+)', text):
                 own.update(re.findall(r"[a-z][a-z+]*:", form))
             own.update(re.findall(r'\{\.name = "([a-z]+-)', text))
@@ -180,6 +183,28 @@ def check_stores(files: dict[str, str]) -> Iterator[str]:
                     yield f"{path}: only {folder} may contain {word.strip(chr(34))}"
 
 
+def included_by(path: str, files: dict[str, str]) -> set[str]:
+    """The sidecar's headers that a file includes, directly or through others."""
+    found: set[str] = set()
+    pending = [path]
+    while pending:
+        current = pending.pop()
+        for _, name in INCLUDE.findall(files[current]):
+            for folder in (os.path.dirname(current), "sidecar"):
+                header = os.path.normpath(f"{folder}/{name}")
+                if header in files and header not in found:
+                    found.add(header)
+                    pending.append(header)
+    return found
+
+
+def check_layers(files: dict[str, str]) -> Iterator[str]:
+    for path in filter(BELOW_LOCKS_RECORDS.match, files):
+        for header in sorted(included_by(path, files)):
+            if "/locks_records/" in header:
+                yield f"{path}: a store's connections and election may not use {header}"
+
+
 def check_tree(root: str) -> Iterator[str]:
     files = {}
     for path in sources(root):
@@ -187,6 +212,7 @@ def check_tree(root: str) -> Iterator[str]:
             files[path] = f.read()
         yield from check_file(path, files[path])
     yield from check_stores(files)
+    yield from check_layers(files)
 
 
 if __name__ == "__main__":

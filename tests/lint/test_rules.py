@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from lint.rules import check_file, check_stores
+from lint.rules import check_file, check_layers, check_stores
 
 GUARD = "#ifndef GAVEL_{0}\n#define GAVEL_{0}\n#endif\n"
 
@@ -23,6 +23,7 @@ GUARD = "#ifndef GAVEL_{0}\n#define GAVEL_{0}\n#endif\n"
     ("sidecar/election/notes.c", '#include "advice.h"\n', "may not"),
     ("sidecar/store/local/a.c", '#include "publish/board.h"\n', "may not"),
     ("sidecar/store/redlock/round.c", '#include "base/clock.h"\n', "may not"),
+    ("sidecar/cli/supervisor/a.c", '#include "cli/request.h"\n', "may not"),
     ("sidecar/a.c", "int x;\n", "loose"),
     ("health/a.c", '#include "publish/socket.h"\n', "may not"),
     ("health/health.h", GUARD.format("BASE_HEALTH_X"), "guard"),
@@ -58,3 +59,12 @@ def test_nobody_else_knows_a_store(text: str) -> None:
     assert list(check_stores(STORE)) == []
     violations = list(check_stores({**STORE, "sidecar/config/check.c": text}))
     assert len(violations) == 1 and "sidecar/store/demo" in violations[0], violations
+
+
+@pytest.mark.parametrize("folder,count", [("connection", 1), ("election", 1), ("locks_records", 0)])
+@pytest.mark.parametrize("header", ["store/demo/locks_records/b.h", "../locks_records/b.h", "store/demo/demo.h"])
+def test_an_election_needs_no_locks_or_records(folder: str, count: int, header: str) -> None:
+    files = {"sidecar/store/demo/locks_records/b.h": "",
+             "sidecar/store/demo/demo.h": '#include "store/demo/locks_records/b.h"\n',
+             f"sidecar/store/demo/{folder}/a.c": f'#include "{header}"\n'}
+    assert len(list(check_layers(files))) == count

@@ -1,5 +1,6 @@
-/* A sidecar's store in a cell. It connects, waits and gives up as store/redis/pipeline.c and
- * store/postgres/lease_connection.c do, but has one connection for everything, and no spare. */
+/* A sidecar's store in a cell. It connects, waits and gives up as store/redis/connection/pipeline.c
+ * and store/postgres/election/lease_connection.c do, but has one connection for everything, and no
+ * spare. */
 #include "map_world.h"
 
 #include "base/random.h"

@@ -5,7 +5,8 @@
 
 /*
  * The order in which the PostgreSQL store sends the statements of model_session.h, as in
- * store/postgres/request.c. That file can't be linked, because it reads libpq's results.
+ * store/postgres/election/acquire_and_probe.c. That file can't be linked, because it reads libpq's
+ * results.
  */
 
 /* What a process knows about its lock and connection. */

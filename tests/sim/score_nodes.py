@@ -24,7 +24,7 @@ PARTS = {
     'jobs': 'calls claim details exchange history job jobs key listing name names runs step table words',
     'locks': 'queues session watch',
     'store': 'cache lock_table lock_text records',
-    'store/redis': 'cell_script lock_script protocol requests',
+    'store/redis': 'connection/protocol locks_records/cell_script locks_records/lock_script requests',
     'store/redlock': 'cell claims fan merge registers voters votes',
 }
 SOURCES = {path.name: path for path in (

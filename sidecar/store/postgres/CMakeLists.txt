@@ -5,7 +5,7 @@ endif()
 
 # Embed the SQL for operators, so that the sidecar creates the same tables.
 set(tables_c ${CMAKE_CURRENT_BINARY_DIR}/postgres_tables.c)
-set(tables_text "#include \"store/postgres/sql.h\"\n")
+set(tables_text "#include \"store/postgres/sql/sql.h\"\n")
 foreach(table election job lock)
     set(table_sql ${CMAKE_SOURCE_DIR}/deploy/sql/gavel_${table}.sql)
     file(READ ${table_sql} table_hex HEX)
@@ -16,8 +16,13 @@ endforeach()
 file(CONFIGURE OUTPUT ${tables_c} CONTENT "${tables_text}" @ONLY)
 
 add_library(gavel_store_postgres STATIC
-    ${tables_c} batches.c cancel.c commit.c connection.c crowd.c failure.c key.c link.c lease_check.c
-    lease_connection.c named_locks.c named_reply.c options.c paste.c poll.c pool.c postgres.c request.c route.c
-    sighting.c sql.c sql_batch.c sql_keys.c sql_poll.c sql_steps.c sql_text.c table.c url.c)
+    ${tables_c} key.c options.c paste.c postgres.c url.c
+    connection/cancel.c connection/commit.c connection/connection.c connection/crowd.c connection/failure.c
+    connection/link.c connection/pool.c connection/route.c connection/table.c
+    election/acquire_and_probe.c election/lease_connection.c election/poll.c election/session_check.c
+    election/sighting.c
+    locks_records/batches.c locks_records/named_locks.c locks_records/named_reply.c locks_records/sql_batch.c
+    locks_records/sql_named_locks.c
+    sql/sql.c sql/sql_keys.c sql/sql_poll.c sql/sql_text.c)
 target_link_libraries(gavel_store_postgres PUBLIC
     gavel_flags gavel_election gavel_store_common PkgConfig::LIBUV PkgConfig::LIBPQ PkgConfig::LIBCRYPTO)

@@ -7,12 +7,12 @@
 #include "base/parse.h"
 #include "base/random.h"
 #include "store/call.h"
-#include "store/postgres/batches.h"
-#include "store/postgres/crowd.h"
-#include "store/postgres/lease_connection.h"
-#include "store/postgres/named_locks.h"
+#include "store/postgres/connection/crowd.h"
+#include "store/postgres/election/acquire_and_probe.h"
+#include "store/postgres/election/lease_connection.h"
+#include "store/postgres/locks_records/batches.h"
+#include "store/postgres/locks_records/named_locks.h"
 #include "store/postgres/paste.h"
-#include "store/postgres/request.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -516,7 +516,7 @@ static void handle_error(struct pg_session *session, const struct pg_reply *repl
         apply_decision(session->store, jobs[i].election,
                        pg_request_lock_failed(election, &jobs[i], returned, reply));
     }
-    /* Reconnecting lets lease_check.c find a way around a feature that is refused now. */
+    /* Reconnecting lets session_check.c find a way around a feature that is refused now. */
     bool refused = reply->failure != PG_FAILURE_TEMPORARY && !holds_any(session);
     if (session->connection.up && (refused || session->store->params.options->transaction)) {
         pg_lease_disconnect(&session->connection, reply->failure, reply->text);
@@ -772,7 +772,8 @@ static void postgres_start(struct store *base, struct store_call *call) {
         call->expire = expire_batch;
         store_call_enqueue(call, &store->batches.queue);
         send_soon(store);
-    } else { /* named locks, and so their trial, also work where lease_check.c refuses elections */
+    } else { /* named locks, and so their trial, also work where session_check.c refuses elections
+              */
         pg_named_locks_start(&store->named_locks, call);
     }
 }

@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_REDIS_REQUESTS_H
 #define GAVEL_STORE_REDIS_REQUESTS_H
 
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
 #include "store/store.h"
 
 #include <hiredis/hiredis.h>
@@ -51,7 +51,8 @@ struct redis_command redis_command_script(const struct store_setup *setup,
 /*
  * Parses a script's reply: a flat array of strings, first a status word, with a fixed number of
  * members that each have limits. Sets everything in `reply` but `sent`. Returns false and clears
- * `reply` if anything is unexpected. For OP_RECORDS it parses only the common members, see batch.h.
+ * `reply` if anything is unexpected. For OP_RECORDS it parses only the common members, see
+ * records.h.
  */
 bool redis_reply_parse(const redisReply *raw, enum store_op op, struct store_reply *reply);
 

@@ -3,7 +3,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/memory.h"
-#include "store/redis/batch.h"
+#include "store/redis/locks_records/records.h"
 #include "store/redlock/fan.h"
 #include "store/redlock/tally.h"
 

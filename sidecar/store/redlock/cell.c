@@ -2,7 +2,7 @@
 
 #include "base/memory.h"
 #include "base/parse.h"
-#include "store/redis/node_work.h"
+#include "store/redis/locks_records/node_work.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,7 +1,7 @@
 #ifndef GAVEL_STORE_REDLOCK_FAN_H
 #define GAVEL_STORE_REDLOCK_FAN_H
 
-#include "store/redis/node_work.h"
+#include "store/redis/locks_records/node_work.h"
 #include "store/redlock/list.h"
 #include "store/store.h"
 

@@ -2,7 +2,7 @@
 
 #include "base/clock.h"
 #include "base/random.h"
-#include "store/redis/cell_script.h"
+#include "store/redis/locks_records/cell_script.h"
 #include "store/redlock/merge.h"
 #include "store/redlock/registers.h"
 #include "store/redlock/votes.h"

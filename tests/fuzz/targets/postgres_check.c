@@ -1,7 +1,7 @@
 /* Input: a byte that selects the sidecar's options, then the cells of the server's replies to the
  * check, one per line. There is no server, so the check must fail exactly once per reply, with one
  * printable line. It may open the helper connection only with a complete identity. */
-#include "store/postgres/lease_check.h"
+#include "store/postgres/election/session_check.h"
 
 #include <stdint.h>
 #include <stdlib.h>
@@ -48,7 +48,7 @@ static PGresult *read_result(struct input *input, const char *const *columns, in
 #define NO_SERVER "No such file"
 
 struct observed {
-    const struct pg_lease_check *check;
+    const struct pg_session_check *check;
     unsigned failures;
     bool imitates; /* the input has NO_SERVER, and a message may quote it */
 };
@@ -76,7 +76,7 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     }
 }
 
-static void play(struct pg_lease_check *check, struct observed *observed, struct input *input,
+static void play(struct pg_session_check *check, struct observed *observed, struct input *input,
                  unsigned rows) {
     static const char *const facts[] = {"pid",      "backend",  "recovery", "read_only", "version",
                                         "identity", "database", "held",     "role",      NULL};
@@ -132,7 +132,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                                     memmem(data, size, NO_SERVER, strlen(NO_SERVER)) != NULL};
     struct pg_connection connection = {
         .params = &params, .failed = on_failed, .context = &observed};
-    struct pg_lease_check check = {
+    struct pg_session_check check = {
         .params = &params, .connection = &connection, .passed = on_passed};
     char error[PG_TEXT_MAX];
     char *text = malloc(size);
@@ -143,7 +143,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     require(uv_loop_init(&loop) == 0);
     pg_params_init(&params, &setup);
     pg_connection_init(&connection, &handles);
-    pg_lease_check_init(&check, &handles);
+    pg_session_check_init(&check, &handles);
     require(pg_route_begin(connection.new_route, error));
     require(pg_route_next(connection.new_route) == PG_ROUTE_READY);
     play(&check, &observed, &(struct input){.rest = text}, flags >> 3);

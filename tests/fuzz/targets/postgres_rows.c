@@ -2,7 +2,7 @@
  * one cell per line. The columns are known ones in any order, with any values. A request may only
  * succeed if the lock is ours and has a token. */
 #include "base/log.h"
-#include "store/postgres/request.h"
+#include "store/postgres/election/acquire_and_probe.h"
 
 #include <stdint.h>
 #include <stdlib.h>

@@ -1,6 +1,6 @@
 /* Input: the cells of a result about named locks, one per line, row after row. What is accepted
  * must be within the limits that the session relies on. */
-#include "store/postgres/named_reply.h"
+#include "store/postgres/locks_records/named_reply.h"
 
 #include <stdint.h>
 #include <stdlib.h>

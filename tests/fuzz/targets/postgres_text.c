@@ -1,7 +1,7 @@
 /* Input: a store URL, then the error message of a failed connection, from libpq or the server.
  * gavel's own message must be one printable line. */
-#include "store/postgres/failure.h"
-#include "store/postgres/route.h"
+#include "store/postgres/connection/failure.h"
+#include "store/postgres/connection/route.h"
 
 #include <stdint.h>
 #include <stdlib.h>

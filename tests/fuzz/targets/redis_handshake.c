@@ -1,7 +1,7 @@
 /* Replies of a Redis server or a Sentinel on a new connection; the first byte selects the requests.
  * The handshake may succeed only after the last reply, and a failure must have a message. */
-#include "store/redis/handshake.h"
-#include "store/redis/protocol.h"
+#include "store/redis/connection/handshake.h"
+#include "store/redis/connection/protocol.h"
 #include "store/redis/requests.h"
 
 #include <stdlib.h>

@@ -1,9 +1,9 @@
 /* Pub/sub messages of a Redis server or a Sentinel. The fields of a parsed release, turn or master
  * switch must be within the message and within their bounds. */
-#include "store/redis/lock_script.h"
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
+#include "store/redis/connection/sentinel.h"
+#include "store/redis/locks_records/lock_script.h"
 #include "store/redis/requests.h"
-#include "store/redis/sentinel.h"
 
 #include <stdint.h>
 #include <stdlib.h>

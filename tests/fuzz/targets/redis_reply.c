@@ -2,10 +2,10 @@
  * into packets. Only a reply of the exact format may be accepted, with values within the bounds
  * that the election relies on. */
 #include "base/text.h"
-#include "store/redis/batch.h"
-#include "store/redis/cell_script.h"
-#include "store/redis/lock_script.h"
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
+#include "store/redis/locks_records/cell_script.h"
+#include "store/redis/locks_records/lock_script.h"
+#include "store/redis/locks_records/records.h"
 #include "store/redis/requests.h"
 #include "store/redlock/cell.h"
 

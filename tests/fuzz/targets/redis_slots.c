@@ -1,7 +1,7 @@
 /* The map and the redirects of Redis Cluster. Each slot must lead to a known node or to none, and
  * each host must be plain text. */
-#include "store/redis/protocol.h"
-#include "store/redis/slots.h"
+#include "store/redis/cluster/slots.h"
+#include "store/redis/connection/protocol.h"
 
 #include <stdint.h>
 #include <stdlib.h>

@@ -1,8 +1,8 @@
 /* The JSON that `gavelctl status`, `jobs`, `members` and `history` print as tables. Nothing in it
  * may control the terminal. */
-#include "cli/status.c" /* the functions under test are static */
+#include "cli/commands/status.c" /* the functions under test are static */
 
-#include "cli/members_table.h"
+#include "cli/commands/members_table.h"
 
 #include <string.h>
 

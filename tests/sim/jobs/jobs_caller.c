@@ -1,5 +1,5 @@
-/* `gavelctl job`, as in sidecar/cli/job.c: it connects until the sidecar answers, runs the command
- * and reports its end, to another sidecar if need be. */
+/* `gavelctl job`, as in sidecar/cli/commands/job.c: it connects until the sidecar answers, runs the
+ * command and reports its end, to another sidecar if need be. */
 #include "jobs_world.h"
 
 #include <inttypes.h>

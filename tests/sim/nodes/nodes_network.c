@@ -2,8 +2,8 @@
 #include "nodes_world.h"
 
 #include "base/memory.h"
-#include "store/redis/cell_script.h"
-#include "store/redis/lock_script.h"
+#include "store/redis/locks_records/cell_script.h"
+#include "store/redis/locks_records/lock_script.h"
 
 #include <stdlib.h>
 #include <string.h>

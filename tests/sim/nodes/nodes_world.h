@@ -6,7 +6,7 @@
 #include "jobs/jobs.h"
 #include "locks/session.h"
 #include "rng.h"
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
 #include "store/redlock/voters.h"
 
 /* Sidecars on the nodes of Redlock, in virtual time. Times are true times unless they name a clock.

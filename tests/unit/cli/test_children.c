@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "supervisor/children.h"
+#include "cli/supervisor/children.h"
 
 #include <signal.h>
 #include <sys/socket.h>

@@ -1,8 +1,8 @@
 /* When exec, job and lock say what they are waiting for. */
 #include "cli_kit.h"
 
+#include "cli/supervisor/notice.h"
 #include "clients/c/protocol.h"
-#include "supervisor/notice.h"
 
 #define MS NS_PER_MS
 

@@ -1,4 +1,4 @@
-/* The rules of the verdict. e2e/test_verdict.py provokes what raises the alerts. */
+/* The rules of the verdict. e2e/monitoring/test_verdict.py provokes what raises the alerts. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>

@@ -11,7 +11,7 @@
 
 #include "base/clock.h"
 #include "redis_server.h"
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
 #include "store/redis/redis.h"
 
 #include <dirent.h>

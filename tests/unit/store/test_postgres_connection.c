@@ -8,7 +8,7 @@
 
 #include <cmocka.h>
 
-#include "store/postgres/connection.h"
+#include "store/postgres/connection/connection.h"
 
 #include <stdio.h>
 #include <string.h>

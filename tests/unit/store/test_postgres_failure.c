@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "store/postgres/failure.h"
+#include "store/postgres/connection/failure.h"
 
 #include <stdio.h>
 #include <string.h>

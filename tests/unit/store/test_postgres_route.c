@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "store/postgres/route.h"
+#include "store/postgres/connection/route.h"
 
 #include <stdio.h>
 #include <stdlib.h>

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "store/postgres/sql.h"
+#include "store/postgres/sql/sql.h"
 
 static void names_are_escaped(void **state) {
     (void)state;

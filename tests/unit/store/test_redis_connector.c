@@ -3,7 +3,7 @@
 
 #include "../net/names_kit.h"
 
-#include "store/redis/connector.h"
+#include "store/redis/connection/connector.h"
 
 struct fixture {
     struct rig rig;

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "base/text.h"
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
 
 #include <stdbool.h>
 #include <string.h>

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "store/redis/protocol.h"
+#include "store/redis/connection/protocol.h"
 #include "store/redis/requests.h"
 
 #include <stdio.h>

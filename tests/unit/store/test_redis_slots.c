@@ -1,6 +1,6 @@
 /* Slots of keys, the map of a cluster, and redirects. */
-#include "store/redis/protocol.h"
-#include "store/redis/slots.h"
+#include "store/redis/cluster/slots.h"
+#include "store/redis/connection/protocol.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

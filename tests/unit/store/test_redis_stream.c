@@ -1,7 +1,7 @@
 /* Several replies in one packet, and owners that close the stream between them. */
 #include "redis_store_kit.h"
 
-#include "store/redis/stream.h"
+#include "store/redis/connection/stream.h"
 
 struct client {
     struct rig rig;

@@ -1,6 +1,6 @@
 /* When a silent connection gets a spare, and how long that may take to connect. The ttl is 12 s. */
 #include "election/instant.h"
-#include "store/redis/timing.h"
+#include "store/redis/connection/timing.h"
 
 #include <setjmp.h>
 #include <stdarg.h>

@@ -1,7 +1,7 @@
 -- A shortcut for the usual step, in which a live session takes and releases locks that have one slot
 -- and that nobody else wants. Redis defines a script's functions anew in each call, so this comes
 -- before those of table.lua and locks.lua. It must reply and store exactly what they would, which
--- tests/e2e/test_redis_uncontended.py checks. Each `break` leaves the whole step to them.
+-- tests/e2e/store/redis/test_redis_uncontended.py checks. Each `break` leaves the whole step to them.
 -- Numbers stay text. They are compared by subtracting them, which costs half as much as tonumber().
 repeat
   local epoch, attempt, confirmed, lease, seen_token = ARGV[2], ARGV[4], ARGV[5], ARGV[6], ARGV[7]

@@ -1,4 +1,4 @@
--- One request to a node of Redlock, see store/redis/node_work.h. KEYS[2] is the table
+-- One request to a node of Redlock, see store/redis/locks_records/node_work.h. KEYS[2] is the table
 -- of sidecars that use this server alone. It is only read, and its name is the channel for turns.
 -- These fields differ from those in read.lua:
 --   s:ID      BEAT LEASE_MS STAMP_MS NODES IDENTITY, with our own time of the beat

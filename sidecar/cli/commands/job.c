@@ -1,0 +1,365 @@
+#include "base/hint.h"
+#include "base/minmax.h"
+#include "base/parse.h"
+#include "base/released.h"
+#include "cli/cli.h"
+#include "cli/commands/job_command.h"
+#include "cli/request.h"
+#include "cli/supervise.h"
+#include "cli/table.h"
+#include "jobs/claim.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <jansson.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
+
+/*
+ * Runs a command on one replica each time it is due. The sidecar decides, but this process runs the
+ * command. So it goes on when the sidecar or the store is gone, and the next sidecar learns of it.
+ *
+ * The command must not outlive the connection, or the next run could start beside it. Guard and
+ * supervisor each keep the connection, and are in different process groups. If both are killed, the
+ * kernel kills the command's process group.
+ */
+
+#define REPORT_NS (10 * NS_PER_S)        /* how long to try to report the end */
+#define HURRIED_REPORT_NS (2 * NS_PER_S) /* the same after a signal */
+#define OUTCOME_NS (5 * NS_PER_S)        /* how long to wait for the outcome of the last run */
+#define FAILURE_TEXT_SIZE 64
+
+enum stage { ASKING, RUNNING, REPORTING };
+
+struct runner {
+    struct supervisor supervisor; /* the first member */
+    enum stage stage;
+    char id[JOB_ID_DIGITS + 1];
+    int64_t at_ms;
+    int64_t report_by_ns;         /* REPORTING */
+    bool known;                   /* this connection has received `run` */
+    bool old_sidecar;             /* this connection sends no options */
+    bool superseded;              /* the sidecar no longer wants to know about this run */
+    char why[GAVEL_TEXT_MAX + 1]; /* this connection's last `wait`; "": none */
+};
+
+/* --- The connection --------------------------------------------------------------------------- */
+
+/* The line is the same each time, so it is the same call. */
+static void on_connected(struct supervisor *supervisor) {
+    const struct runner *runner = (struct runner *)supervisor;
+    const struct arguments *arguments = supervisor->arguments;
+    char overdue[32] = "";
+    char options[80] = "";
+    if (arguments->overdue_ns > 0) {
+        (void)snprintf(overdue, sizeof overdue, ",overdue=%" PRId64,
+                       arguments->overdue_ns / NS_PER_MS);
+    }
+    if (!runner->old_sidecar) {
+        (void)snprintf(options, sizeof options, "%s%s,command=%" PRIu64,
+                       arguments->overlap ? ",overlap" : "", overdue,
+                       job_command_digest(arguments->child_argv));
+    }
+    gavel_send(supervisor->connection.fd, "job %s %s %" PRId64 " %" PRId64 " %d%s %s",
+               arguments->job, runner->id, runner->at_ms, arguments->once_per_ns / NS_PER_MS,
+               arguments->now, options, arguments->name);
+    if (runner->stage == ASKING) {
+        supervisor_start_probing(supervisor);
+    }
+}
+
+static void on_disconnected(struct supervisor *supervisor) {
+    struct runner *runner = (struct runner *)supervisor;
+    runner->known = false;
+    runner->old_sidecar = false; /* the next one may be newer */
+    runner->why[0] = '\0';
+    if (runner->superseded) {
+        supervisor->reconnect_ns = NEVER_NS;
+    }
+}
+
+static void send_end(const struct runner *runner) {
+    const struct command *command = &runner->supervisor.command;
+    gavel_send(runner->supervisor.connection.fd, "ended %d %s", command->children.status,
+               command->run.timed_out && !runner->old_sidecar ? "timed-out" : "");
+}
+
+/* --- Replies ---------------------------------------------------------------------------------- */
+
+/* The sidecar knows the end of all but the last wait, so --timeout does not apply to them. Cron
+ * must not get a line at each due time. That would happen if the store hides its identity, and a
+ * sidecar of 0.3.0 does not say whether it does. */
+static void explain_wait(struct runner *runner) {
+    struct supervisor *supervisor = &runner->supervisor;
+    if (strncmp(runner->why, RELEASED_JOB_WAIT_NEWER, strlen(RELEASED_JOB_WAIT_NEWER)) == 0) {
+        const char *rest = runner->why + strlen(RELEASED_JOB_WAIT_NEWER);
+        enum wait_cause cause = strcmp(rest, EFFICIENCY_HINT) == 0 ? WAIT_NEW_STORE : WAIT_HOLDER;
+        supervisor_wait(supervisor, cause, JOB_WAIT_NEWER_TEXT "%s", rest);
+    } else if (strcmp(runner->why, JOB_WATCH_TEXT) == 0 ||
+               strcmp(runner->why, JOB_LEAVING_TEXT) == 0) {
+        supervisor_wait(supervisor, WAIT_HOLDER, "%s", runner->why);
+    } else {
+        supervisor_wait_for_store(
+            supervisor, runner->why[0] != '\0' ? runner->why : "the store does not answer yet");
+    }
+}
+
+static void on_probed(struct supervisor *supervisor, const struct json_t *overview) {
+    (void)overview; /* it only shows that the sidecar answers */
+    explain_wait((struct runner *)supervisor);
+}
+
+/* Leaves `text` alone if the job's last run has succeeded or is running. */
+static void describe_failure(const json_t *job, char text[FAILURE_TEXT_SIZE]) {
+    const char *state = text_of(job, "state");
+    if (strcmp(state, "failed") == 0) {
+        (void)snprintf(text, FAILURE_TEXT_SIZE, "failed with status %d",
+                       (int)json_integer_value(json_object_get(job, "exit_status")));
+    } else if (strcmp(state, "timed-out") == 0) {
+        (void)snprintf(text, FAILURE_TEXT_SIZE, "timed out");
+    } else if (strcmp(state, "interrupted") == 0) {
+        (void)snprintf(text, FAILURE_TEXT_SIZE, "was interrupted");
+    } else if (strcmp(state, "unknown") == 0) {
+        (void)snprintf(text, FAILURE_TEXT_SIZE, "shows no sign of life");
+    }
+}
+
+/* Released clients accept no further word in `done`, so this takes a request of its own. The
+ * sidecar has just read the job's record, and answers from memory. */
+static bool last_run_has_failed(const struct arguments *arguments, char text[FAILURE_TEXT_SIZE]) {
+    json_t *reply = request_json(arguments, "jobs", OUTCOME_NS);
+    const json_t *jobs = json_object_get(reply, "jobs");
+    text[0] = '\0';
+    for (size_t i = 0; i < json_array_size(jobs); i++) {
+        const json_t *job = json_array_get(jobs, i);
+        if (strcmp(text_of(job, "name"), arguments->job) == 0) {
+            describe_failure(job, text);
+        }
+    }
+    json_decref(reply);
+    return text[0] != '\0';
+}
+
+/* Cron sends a mail for each line, so a scheduled call is silent unless the work is left undone. */
+static void skip(struct supervisor *supervisor, const struct gavel_line *line) {
+    char failure[FAILURE_TEXT_SIZE];
+    if (line->kind == GAVEL_LINE_DONE && last_run_has_failed(supervisor->arguments, failure)) {
+        command_print(&supervisor->command,
+                      "not run: %s started it %" PRId64
+                      " s ago, and that run %s; --now runs it again",
+                      line->word, line->time_ns / NS_PER_S, failure);
+    } else if (supervisor->arguments->now || supervisor->notice.terminal) {
+        command_print(&supervisor->command, "not run: %s started it %" PRId64 " s ago%s",
+                      line->word, line->time_ns / NS_PER_S,
+                      line->kind == GAVEL_LINE_BUSY ? ", and it is still running"
+                                                    : " (once it has ended, --now runs it again)");
+    }
+    supervisor_wait(supervisor, WAIT_HOLDER, "%s", "");
+    supervisor_exit(supervisor, 0);
+}
+
+/* Version 0.2 takes no options in a call, and only some names. */
+static bool is_from_old_sidecar(const struct gavel_line *line) {
+    return strstr(line->text, RELEASED_BAD_JOB_OPTIONS) != NULL ||
+           strstr(line->text, RELEASED_BAD_JOB_NAME) != NULL;
+}
+
+/* What such a sidecar lacks for this call. NULL: try it without the options. */
+static const char *missing_feature(const struct runner *runner) {
+    if (runner->old_sidecar) {
+        return "this name (it takes 1 to 59 of A-Z a-z 0-9 . _ -)";
+    }
+    if (runner->stage != ASKING) {
+        return NULL; /* a downgrade during the run */
+    }
+    if (runner->supervisor.arguments->overlap) {
+        return "--overlap";
+    }
+    return runner->supervisor.arguments->overdue_ns > 0 ? "--overdue-after" : NULL;
+}
+
+static void handle_error(struct runner *runner, const struct gavel_line *line) {
+    struct supervisor *supervisor = &runner->supervisor;
+    bool old = is_from_old_sidecar(line);
+    const char *missing = missing_feature(runner);
+    bool retry = strcmp(line->word, "shutting-down") == 0 || strcmp(line->word, "too-many") == 0;
+    if (old && missing == NULL) {
+        supervisor_disconnect(supervisor, line->text);
+        runner->old_sidecar = true;
+        supervisor->reconnect_ns = 0;
+    } else if (retry || runner->stage != ASKING) {
+        supervisor_disconnect(supervisor, line->text);
+    } else if (old) {
+        supervisor_fail(supervisor, "this sidecar is too old for %s; upgrade it", missing);
+    } else if (name_is_refused(line) && strstr(line->text, RELEASED_NO_ELECTION) != NULL) {
+        supervisor_fail(supervisor,
+                        "this sidecar has no elections, only named locks (as under `gavel lock "
+                        "--store`); use `gavel job --store URL --election NAME`");
+    } else {
+        supervisor_fail(supervisor, "%s%s", name_is_refused(line) ? "--election: " : "",
+                        verb_is_refused(line) ? "this sidecar is too old to run jobs; upgrade it"
+                                              : line->text);
+    }
+}
+
+static void on_line(struct supervisor *supervisor, const struct gavel_line *line) {
+    struct runner *runner = (struct runner *)supervisor;
+    bool is_decided = line->kind == GAVEL_LINE_DONE || line->kind == GAVEL_LINE_BUSY;
+    if (line->kind == GAVEL_LINE_RUN) {
+        runner->known = true;
+        if (runner->stage == REPORTING) {
+            send_end(runner);
+        } else if (runner->stage == ASKING) {
+            runner->stage = RUNNING;
+            supervisor_start_command(supervisor, line->token);
+        }
+    } else if (is_decided && runner->stage == ASKING) {
+        skip(supervisor, line);
+    } else if (is_decided) {
+        runner->superseded = true; /* another run has started since, or the end is known */
+        supervisor_disconnect(supervisor, "");
+    } else if (line->kind == GAVEL_LINE_OK) {
+        runner->superseded = true;
+    } else if (line->kind == GAVEL_LINE_WAIT) {
+        (void)snprintf(runner->why, sizeof runner->why, "%s", line->text);
+        explain_wait(runner);
+    } else if (line->kind == GAVEL_LINE_ERROR) {
+        handle_error(runner, line);
+    } else {
+        supervisor_disconnect(supervisor, result_text(GAVEL_INVALID));
+    }
+}
+
+/* --- The end of the run ----------------------------------------------------------------------- */
+
+/* A shared sidecar keeps trying to store the result after we have gone, but a private one stops
+ * with us. Without the result, the next run would first have to wait for a lease. */
+static int64_t report_limit_ns(const struct supervisor *supervisor) {
+    if (!supervisor->arguments->is_private || supervisor->command.run.stop_requested) {
+        return REPORT_NS;
+    }
+    return max_i64(REPORT_NS, min_i64(supervisor->timeout_ns, JOB_LEASE_MIN_MS * NS_PER_MS));
+}
+
+static void on_ended(struct supervisor *supervisor) {
+    struct runner *runner = (struct runner *)supervisor;
+    runner->stage = REPORTING;
+    runner->report_by_ns = gavel_deadline_ns(report_limit_ns(supervisor));
+    if (runner->known) {
+        send_end(runner);
+    }
+}
+
+/* The same signal may have ended the command, so a working store still gets time for the result. */
+static bool ignores(struct supervisor *supervisor, int number) {
+    struct runner *runner = (struct runner *)supervisor;
+    (void)number;
+    if (runner->stage == REPORTING && supervisor->arguments->is_private) {
+        runner->report_by_ns = min_i64(runner->report_by_ns, gavel_deadline_ns(HURRIED_REPORT_NS));
+    }
+    return runner->stage == REPORTING;
+}
+
+static int64_t step(struct supervisor *supervisor) {
+    const struct runner *runner = (struct runner *)supervisor;
+    const struct arguments *arguments = supervisor->arguments;
+    struct command *command = &supervisor->command;
+    if (runner->stage == RUNNING && arguments_sidecar_has_died(arguments)) {
+        /* No other sidecar will say that the run is alive, and soon it counts as dead. */
+        command_time_out(command, arguments->private_ttl_ns / 3);
+    }
+    if (runner->stage != REPORTING) {
+        return NEVER_NS;
+    }
+    bool late = gavel_now_ns() >= runner->report_by_ns;
+    if (late && !runner->superseded && arguments->is_private) {
+        command_print(command, "the command has ended, but its result was not recorded: the store "
+                               "does not reply");
+        guard_report_store_failure(&command->guard);
+    }
+    if (late || runner->superseded) {
+        supervisor_exit(supervisor, command->children.status);
+    }
+    return runner->report_by_ns;
+}
+
+/* --- Start ------------------------------------------------------------------------------------ */
+
+static bool identify_call(struct runner *runner) {
+    unsigned char random[JOB_ID_DIGITS / 2];
+    if (getrandom(random, sizeof random, 0) != (ssize_t)sizeof random) {
+        return false;
+    }
+    format_hex(random, sizeof random, runner->id);
+    runner->at_ms = gavel_now().real_ns / NS_PER_MS;
+    return true;
+}
+
+/* clang-format off */
+static const char help[] =
+    "For the same schedule on every replica: each calls this when the job is due, and one of\n"
+    "them runs CMD. The others end at once with status 0. It doesn't matter who leads. By\n"
+    "default, CMD never starts while its last run is still going on, and gavel never stops it.\n"
+    "A failed run is not repeated. Later calls for its due time report it on stderr.\n"
+    "\n"
+    "In `job ... -- A && B > FILE`, the shell runs B and empties FILE on every replica. Write\n"
+    "-c 'A && B > FILE' instead, also for a line with a pipe, cd or VAR=x.\n"
+    "\n"
+    "  -c LINE         run LINE with sh -c, instead of CMD\n"
+    "  --once-per TIME required: the shortest time between two due times, such as 5m or 1d.\n"
+    "                  Calls within half of it count as one due time\n"
+    MAX_TIME_HELP "\n"
+    "  --overlap       run each due time once, even while earlier runs are still going on\n"
+    "  --overdue-after TIME\n"
+    "                  for the alert: the longest time without a success (default: 2 periods)\n"
+    "  --now           run it whatever the last run was, unless that is still going on\n"
+    "  --election NAME whose job it is; needed with --store, or for several elections\n"
+    SINGLE_CHILD_HELP "\n"
+    "\n"
+    "CMD gets a fencing token in GAVEL_TOKEN, greater with each run. Signals are forwarded.\n"
+    "If a private sidecar dies, CMD is stopped, and the exit status is 125.\n"
+    "\n"
+    "Exit status: that of CMD, 0 if it isn't due here, 124 after --max-time, 125 if the sidecar\n"
+    "or the store has not answered for --timeout, 126 if CMD cannot be run, 127 if it is not\n"
+    "found, 64 for a usage error, 78 for a wrong setting of a private sidecar.";
+/* clang-format on */
+
+int cli_job(int argc, char **argv) {
+    static const struct supervisor_ops ops = {
+        .probe_verb = "overview",
+        .probe_every_ns = 10 * NS_PER_S,
+        .give_up_prefix = "not run, because nobody can tell whether it is due: ",
+        .connected = on_connected,
+        .line = on_line,
+        .disconnected = on_disconnected,
+        .probed = on_probed,
+        .ignores = ignores,
+        .ended = on_ended,
+        .step = step};
+    struct arguments arguments = {
+        .command = "job",
+        .synopsis = "NAME --once-per TIME (-- CMD... | -c 'LINE')",
+        .help = help,
+        .timeout_ns = 120 * NS_PER_S,
+        .private_use = PRIVATE_OBSERVES,
+        .takes_job = true,
+        .takes_command = true,
+        .supervises = true,
+    };
+    int status;
+    if (!arguments_parse(&arguments, argc, argv, &status)) {
+        return status;
+    }
+    struct runner runner = {.supervisor = {.ops = &ops, .arguments = &arguments}};
+    status = job_command_check(arguments.child_argv[0]);
+    if (status != 0) {
+        return status;
+    }
+    if (!identify_call(&runner)) {
+        (void)fprintf(stderr, "%s job: cannot get random bytes: %s\n", cli_program,
+                      strerror(errno));
+        return EXIT_GAVEL;
+    }
+    return supervise(&runner.supervisor);
+}

@@ -1,0 +1,97 @@
+#include "cli/private_sidecar/private_identity.h"
+
+#include "base/memory.h"
+#include "cli/commands/job_command.h"
+#include "config/options.h"
+
+#include <errno.h>
+#include <inttypes.h>
+#include <poll.h>
+#include <pthread.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#define NUMBER_MAX 1000
+#define DYING_MS 100 /* a process that was killed a moment ago may still hold its name */
+#define PREDECESSOR_MS 2000
+#define RETRY_MS 10
+
+/* Two names stand for an identity. The process that the user has started holds the first, so that
+ * is free as soon as it is killed. Its sidecar holds the second while it cleans up. */
+#define OWNER_PREFIX "gavel-identity"
+#define SIDECAR_PREFIX "gavel-sidecar"
+
+static int owner_fd = -1;
+static uint64_t digest; /* of the chosen identity; 0: none */
+
+/* An abstract socket leaves no file, and containers that share a host name also share these.
+ * Returns 0, or an errno value. */
+static int bind_name(int fd, const char *prefix) {
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+    (void)snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "%s-%" PRIx64, prefix,
+                   digest);
+    return bind(fd, (const struct sockaddr *)&address, sizeof address) == 0 ? 0 : errno;
+}
+
+static int reserve(const struct config *config, char *identity) {
+    char *home = config->members != NULL ? config->members : config->elections[0];
+    char *const words[] = {config->namespace_, home, identity, NULL};
+    digest = job_command_digest(words);
+    return bind_name(owner_fd, OWNER_PREFIX);
+}
+
+static void close_in_fork(void) {
+    if (owner_fd >= 0) {
+        (void)close(owner_fd);
+        owner_fd = -1;
+    }
+}
+
+/* If the predecessor hangs, the two share the identity for a while. Each has its own nonce, so that
+ * is safe. */
+int private_identity_take_over(void) {
+    int fd = digest != 0 ? socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0) : -1;
+    for (int ms = 0; fd >= 0 && bind_name(fd, SIDECAR_PREFIX) == EADDRINUSE && ms < PREDECESSOR_MS;
+         ms += RETRY_MS) {
+        (void)poll(NULL, 0, RETRY_MS);
+    }
+    return fd;
+}
+
+void private_identity_choose(struct config *config) {
+    if (config->settings[OPTION_IDENTITY].key != NULL || config->follow_pod ||
+        config->leader_label != NULL) {
+        return; /* these two find the pod by its name */
+    }
+    char identity[128];
+    owner_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    (void)pthread_atfork(NULL, NULL, close_in_fork);
+    (void)snprintf(identity, sizeof identity, "%.100s-exec", config->identity);
+    int problem = reserve(config, identity);
+    if (problem == EADDRINUSE) {
+        (void)poll(NULL, 0, DYING_MS);
+        problem = reserve(config, identity);
+    }
+    for (int number = 2; problem == EADDRINUSE && number <= NUMBER_MAX; number++) {
+        (void)snprintf(identity, sizeof identity, "%.100s-exec%d", config->identity, number);
+        problem = reserve(config, identity);
+    }
+    if (problem != 0) {
+        digest = 0;
+        (void)snprintf(identity, sizeof identity, "%.100s-exec-%d", config->identity,
+                       (int)getpid());
+    }
+    free(config->identity);
+    config->identity = memory_text(identity);
+}
+
+void private_identity_add_process(struct config *config) {
+    if (config->settings[OPTION_IDENTITY].key == NULL) {
+        char identity[128];
+        (void)snprintf(identity, sizeof identity, "%.100s-%d", config->identity, (int)getpid());
+        free(config->identity);
+        config->identity = memory_text(identity);
+    }
+}

@@ -1,0 +1,91 @@
+#include "cli/private_sidecar/private_secrets.h"
+
+#include "base/memory.h"
+#include "cli/supervisor/environment.h"
+#include "cli/supervisor/streams.h"
+
+#include <fcntl.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define DESCRIPTORS_MAX 1024
+
+/* A text that is no valid URL may contain anything. */
+static bool may_have_secret(const char *text, struct store_url *parsed) {
+    struct error ignored;
+    char *url = store_url_from_text(text, &ignored);
+    bool valid = url != NULL && store_show_url(url, parsed) == parsed->shown;
+    memory_free_secret(url);
+    return !valid || parsed->password || parsed->other_secret || environment_names_secret(text);
+}
+
+bool private_secrets_in_url(const char *url) {
+    struct store_url parsed;
+    return may_have_secret(url, &parsed);
+}
+
+static void wipe_url(char *text) {
+    struct store_url parsed = {.shown = ""};
+    size_t length = strlen(text);
+    if (may_have_secret(text, &parsed)) {
+        explicit_bzero(text, length);
+        memcpy(text, parsed.shown, strnlen(parsed.shown, length));
+        if (strlen(parsed.shown) > length && length >= strlen("...")) {
+            (void)stpcpy(text + length - strlen("..."), "..."); /* or it looks like another port */
+        }
+    }
+}
+
+/* Returns NULL if the URL has no query, or no secret in it. */
+static char *secret_query(char *url) {
+    char *query = url != NULL ? strchr(url, '?') : NULL;
+    return query != NULL && environment_names_secret(query) ? query : NULL;
+}
+
+/* The value of "NAME=VALUE" or "NAME VALUE" at `flags`, or NULL. */
+static char *value_of(char *const *flags, const char *name) {
+    size_t length = strlen(name);
+    if (strncmp(flags[0], name, length) != 0) {
+        return NULL;
+    }
+    char *rest = flags[0] + length;
+    return *rest == '=' ? rest + 1 : *rest == '\0' ? flags[1] : NULL;
+}
+
+void private_secrets_hide_flags(char *const *flags) {
+    for (; *flags != NULL; flags++) {
+        char *store = value_of(flags, "--store");
+        char *query = secret_query(value_of(flags, "--app-check"));
+        if (store != NULL) {
+            wipe_url(store);
+        } else if (query != NULL) {
+            explicit_bzero(query, strlen(query));
+        }
+    }
+}
+
+/* For a path such as /dev/fd/3 or /dev/stdin. */
+static void close_descriptors_of(const char *path) {
+    struct stat secret;
+    if (path == NULL || stat(path, &secret) != 0 || S_ISCHR(secret.st_mode)) {
+        return;
+    }
+    for (int fd = 0; fd < DESCRIPTORS_MAX; fd++) {
+        struct stat file;
+        if (fstat(fd, &file) == 0 && file.st_dev == secret.st_dev && file.st_ino == secret.st_ino) {
+            (void)close(fd);
+        }
+    }
+}
+
+void private_secrets_withhold(const struct config *config) {
+    (void)unsetenv("GAVEL_STORE_FILE");
+    (void)unsetenv("GAVEL_STORE_PASSWORD_FILE");
+    (void)unsetenv("GAVEL_SENTINEL_PASSWORD_FILE");
+    close_descriptors_of(config->store_file);
+    close_descriptors_of(config->store_password_file);
+    close_descriptors_of(config->sentinel_password_file);
+    streams_open_missing();
+}

@@ -1,0 +1,19 @@
+#ifndef GAVEL_CLI_PRIVATE_SIDECAR_PRIVATE_SECRETS_H
+#define GAVEL_CLI_PRIVATE_SIDECAR_PRIVATE_SECRETS_H
+
+#include "config/config.h"
+
+/* Keeps the store's password from CMD. One that runs as the same user can still open a file with
+ * the password if it knows the path. */
+
+/* Wipes secrets from the command line, which `ps` shows to all users. Call this once the
+ * configuration is loaded. `flags` ends with NULL. */
+void private_secrets_hide_flags(char *const *flags);
+
+bool private_secrets_in_url(const char *url);
+
+/* In the command, once the sidecar is forked: gives up the variables and descriptors that lead to
+ * files with secrets. */
+void private_secrets_withhold(const struct config *config);
+
+#endif

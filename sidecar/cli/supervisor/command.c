@@ -1,0 +1,402 @@
+#include "cli/supervisor/command.h"
+
+#include "base/minmax.h"
+#include "cli/supervisor/terminal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <string.h>
+#include <sys/signalfd.h>
+#include <unistd.h>
+
+#define KILL_BEFORE_NS (50 * NS_PER_MS) /* the command is killed this long before the deadline */
+#define BACKGROUND_NS NS_PER_S          /* for descendants of a command that has ended by itself */
+#define SHUTDOWN_NS (30 * NS_PER_S)     /* at least, for those of one that was asked to end */
+#define LIMIT_GRACE_MAX_NS (10 * NS_PER_S) /* from SIGTERM to SIGKILL at the time limit */
+#define QUIT_WINDOW_NS                                                                             \
+    (2 * NS_PER_S) /* a command that outlives SIGQUIT for longer was not stopping */
+#define QUIT_GRACE_NS (5 * NS_PER_S) /* for descendants, before SIGTERM follows SIGQUIT */
+#define KILL_RETRY_NS (5 * NS_PER_MS)
+#define DENIED_RETRY_NS (200 * NS_PER_MS)
+
+static const struct gavel_instant never = {NEVER_NS, NEVER_NS};
+
+void command_print(const struct command *command, const char *format, ...) {
+    char text[1024];
+    va_list list;
+    va_start(list, format);
+    (void)vsnprintf(text, sizeof text, format, list);
+    va_end(list);
+    (void)fprintf(stderr, "%s: %s\n", command->rules.name, text);
+}
+
+/* --- Deadlines -------------------------------------------------------------------------------- */
+
+static int64_t lease_left_ns(const struct command *command) {
+    return command->rules.leased ? gavel_lease_left_ns(&command->lease) : NEVER_NS;
+}
+
+static bool lease_is_over(const struct command *command) {
+    return lease_left_ns(command) <= KILL_BEFORE_NS;
+}
+
+/* When SIGKILL is due for another reason than the lease. */
+static int64_t kill_ns(const struct command *command) {
+    const struct command_run *run = &command->run;
+    if (run->ended_ns == 0 || !command->rules.leased || run->draining) {
+        return run->limit_kill_ns;
+    }
+    int64_t shutdown_ns = max_i64(SHUTDOWN_NS, command->rules.drain_ns);
+    return min_i64(run->limit_kill_ns,
+                   run->ended_ns + (run->shutting_down ? shutdown_ns : BACKGROUND_NS));
+}
+
+static struct gavel_instant kill_at(const struct command *command) {
+    if (!command->rules.leased) {
+        return (struct gavel_instant){kill_ns(command), NEVER_NS};
+    }
+    const struct gavel_instant *deadline = &command->lease.deadline;
+    assert(command->lease.token != 0);
+    return (struct gavel_instant){min_i64(deadline->boot_ns - KILL_BEFORE_NS, kill_ns(command)),
+                                  deadline->real_ns - KILL_BEFORE_NS};
+}
+
+/* Once the command should stop, a lease no longer counts. Otherwise a command that ignores SIGTERM
+ * would run for as long as this replica leads. */
+void command_extend(struct command *command, const struct gavel_line *line) {
+    bool ending = command->run.final_deadline || lease_is_over(command);
+    if (command_runs(command) && (ending || line->token != command->lease.token)) {
+        return;
+    }
+    command->other_clock = gavel_clock_differs(&command->clock, line);
+    if (!command->other_clock) {
+        (void)gavel_lease_update(&command->lease, line);
+    }
+}
+
+/* The sidecar ends these lines at --drain. One that arrives after the deadline revives nothing. */
+void command_extend_shutdown(struct command *command, const struct gavel_line *line) {
+    struct command_run *run = &command->run;
+    bool finishing = run->running && run->final_deadline && run->shutting_down && !run->killing;
+    if (finishing && line->token == command->lease.token && !lease_is_over(command)) {
+        run->draining |= gavel_lease_update(&command->lease, line);
+    }
+}
+
+int64_t command_arm(struct command *command) {
+    const struct command_run *run = &command->run;
+    if (!run->running) {
+        return guard_is_sweeping(&command->guard) ? gavel_deadline_ns(KILL_RETRY_NS) : NEVER_NS;
+    }
+    guard_kill_at(&command->guard, kill_at(command));
+    int64_t due_ns = min_i64(kill_ns(command), min_i64(run->limit_ns, run->terminate_ns));
+    if (run->killing) {
+        due_ns = gavel_deadline_ns(run->denial_printed ? DENIED_RETRY_NS : KILL_RETRY_NS);
+    } else if (command->rules.leased) {
+        bool warns = (!run->final_deadline && run->ended_ns == 0) || run->terminate_ns != NEVER_NS;
+        int64_t before_ns = warns ? command->lease.grace_ns : KILL_BEFORE_NS;
+        due_ns = min_i64(due_ns, gavel_now_ns() + lease_left_ns(command) - before_ns);
+    }
+    return due_ns;
+}
+
+/* --- Start ------------------------------------------------------------------------------------ */
+
+bool command_prepare(struct command *command) {
+    sigset_t sigchld;
+    (void)sigemptyset(&sigchld);
+    (void)sigaddset(&sigchld, SIGCHLD);
+    bool ready = guard_start(&command->guard, command->rules.name);
+    if (ready && !command->rules.leased) {
+        guard_spare(&command->guard);
+        /* Wrappers such as `timeout -s KILL` kill the guard's whole group. */
+        ready = setpgid(0, 0) == 0;
+    }
+    command->sigchld = ready ? signalfd(-1, &sigchld, SFD_CLOEXEC | SFD_NONBLOCK) : -1;
+    if (command->sigchld < 0) {
+        command_print(command, "cannot set up the supervision of the command: %s", strerror(errno));
+    }
+    return command->sigchld >= 0;
+}
+
+bool command_can_start(const struct command *command) {
+    assert(command->rules.leased);
+    return !command_runs(command) && !guard_is_sweeping(&command->guard) &&
+           lease_left_ns(command) > command->lease.grace_ns + KILL_BEFORE_NS;
+}
+
+static bool is_late(void *guard) {
+    return guard_claim_kill(guard);
+}
+
+bool command_start(struct command *command, uint64_t token) {
+    const struct command_rules *rules = &command->rules;
+    struct command_run *run = &command->run;
+    assert(!run->running);
+    *run = (struct command_run){
+        .terminate_ns = NEVER_NS, .limit_ns = NEVER_NS, .limit_kill_ns = NEVER_NS};
+    if (rules->max_time_ns > 0) {
+        run->limit_ns = gavel_deadline_ns(rules->max_time_ns);
+        run->limit_kill_ns = run->limit_ns + min_i64(rules->max_time_ns, LIMIT_GRACE_MAX_NS);
+    }
+    (void)guard_has_killed(&command->guard); /* that was the last run */
+    guard_kill_at(&command->guard, kill_at(command));
+    struct children_setup setup = {.name = rules->name,
+                                   .argv = rules->argv,
+                                   .token = token,
+                                   .is_late = rules->leased ? is_late : NULL,
+                                   .context = &command->guard,
+                                   .allow_setuid = rules->allow_setuid,
+                                   .fuse = command->guard.fuse};
+    run->running = children_start(&command->children, &setup);
+    if (!run->running) {
+        command_print(command, "cannot start a process: %s", strerror(errno));
+    }
+    return run->running;
+}
+
+/* --- Signals ---------------------------------------------------------------------------------- */
+
+/* Otherwise only the command's process group belongs to the run. */
+static bool owns_all_descendants(const struct command *command) {
+    return command->rules.leased || command->run.timed_out;
+}
+
+static void send_signal(struct command *command, int number) {
+    const struct children *children = &command->children;
+    if (number == SIGTERM) {
+        command->run.sigterm_sent = true;
+        command->run.terminate_ns = NEVER_NS;
+    }
+    if (children->main != 0 && command->rules.single_child) {
+        (void)kill(children->main, number);
+        return;
+    }
+    command->run.group_terminated |= number == SIGTERM;
+    if (children->main == 0 && owns_all_descendants(command)) {
+        (void)children_signal_all(children, number, true);
+    } else {
+        children_signal_group(children, number);
+    }
+}
+
+/* The process group may have had its SIGTERM together with the command. A second one would cut many
+ * shutdowns short, and would hit the helpers that they have started. */
+static size_t terminate_descendants(struct command *command) {
+    const struct children *children = &command->children;
+    bool with_group = !command->run.group_terminated;
+    size_t count = 0;
+    command->run.sigterm_sent = command->run.group_terminated = true;
+    command->run.terminate_ns = NEVER_NS;
+    if (owns_all_descendants(command)) {
+        count = children_signal_all(children, SIGTERM, with_group);
+    } else if (with_group) {
+        children_signal_group(children, SIGTERM);
+    }
+    send_signal(command, SIGCONT);
+    return count;
+}
+
+/* Many programs, such as RQ, abandon their work at a second SIGTERM. */
+static void request_shutdown(struct command *command) {
+    command->run.shutting_down = true;
+    if (command->children.main == 0) {
+        return;
+    }
+    if (!command->run.sigterm_sent) {
+        send_signal(command, SIGTERM);
+    }
+    send_signal(command, SIGCONT);
+}
+
+void command_forward(struct command *command, int number) {
+    struct command_run *run = &command->run;
+    assert(run->running);
+    if (number == SIGTTIN || number == SIGTTOU) {
+        children_pass_request(&command->children, number);
+        return;
+    }
+    if (number == SIGQUIT && run->ended_ns == 0) {
+        /* It stops php-fpm, but Java only prints its threads. reap() sees which it was. */
+        run->quit_until_ns = gavel_deadline_ns(QUIT_WINDOW_NS);
+    } else if (number == SIGTERM || number == SIGINT || number == SIGQUIT) {
+        run->stop_requested = run->shutting_down = true; /* not SIGHUP, which often means reload */
+    }
+    if (number == SIGTERM && !run->sigterm_received) {
+        run->sigterm_received = true;
+        /* When a pod is deleted, the handover and the kubelet's signal are the same shutdown. */
+        if (run->sigterm_sent) {
+            return;
+        }
+    }
+    send_signal(command, number);
+}
+
+/* --- The end ---------------------------------------------------------------------------------- */
+
+static bool is_spared(const struct command *command) {
+    return command->rules.spares_background && command->children.main == 0 &&
+           !command->run.shutting_down;
+}
+
+/* Reaps what has ended. At the end of the command itself, it is the turn of its descendants. */
+static void reap(struct command *command) {
+    struct command_run *run = &command->run;
+    struct children *children = &command->children;
+    bool gone = children_reap(children);
+    if (children->main != 0 || run->ended_ns != 0) {
+        return;
+    }
+    run->ended_ns = gavel_now_ns();
+    run->killing |= guard_has_killed(&command->guard);
+    if (children->signal == SIGKILL && (run->killing || lease_is_over(command))) {
+        bool late = run->ended_ns >= run->limit_kill_ns;
+        run->overran = run->shutting_down;
+        run->timed_out |= late;
+        run->lost |= !late && command->rules.leased;
+        run->shutting_down = true;
+    }
+    run->shutting_down |= children->status != 0 && terminal_has_interrupted_command();
+    bool has_quit = run->ended_ns < run->quit_until_ns;
+    if (has_quit) {
+        run->stop_requested = run->shutting_down = true;
+    }
+    if (gone || is_spared(command)) {
+        return;
+    }
+    if (has_quit && !command->rules.single_child && !run->sigterm_sent) {
+        /* Its group has had SIGQUIT too. php-fpm and nginx then finish their requests, which
+         * SIGTERM would abort. Other programs still need SIGTERM. */
+        run->terminate_ns = run->ended_ns + QUIT_GRACE_NS;
+    } else {
+        run->left_behind = terminate_descendants(command);
+    }
+}
+
+static void send_delayed_sigterm(struct command *command) {
+    const struct command_run *run = &command->run;
+    if (run->terminate_ns == NEVER_NS) {
+        return;
+    }
+    if (gavel_now_ns() >= run->terminate_ns || run->timed_out ||
+        lease_left_ns(command) <= command->lease.grace_ns) {
+        (void)terminate_descendants(command);
+    }
+}
+
+void command_lose_lease(struct command *command) {
+    struct command_run *run = &command->run;
+    if (!run->running || run->final_deadline) {
+        return;
+    }
+    run->final_deadline = true;
+    reap(command); /* a command that has ended in time keeps its result */
+    if (command->children.main != 0) {
+        run->lost = true;
+        request_shutdown(command);
+    }
+}
+
+void command_time_out(struct command *command, int64_t grace_ns) {
+    struct command_run *run = &command->run;
+    int64_t due_ns = gavel_deadline_ns(min_i64(grace_ns, LIMIT_GRACE_MAX_NS));
+    if (due_ns < run->limit_kill_ns) {
+        run->limit_ns = run->timed_out ? NEVER_NS : gavel_now_ns();
+        run->limit_kill_ns = due_ns;
+    }
+}
+
+static void enforce_limit(struct command *command) {
+    struct command_run *run = &command->run;
+    if (gavel_now_ns() < run->limit_ns) {
+        return;
+    }
+    run->limit_ns = NEVER_NS;
+    if (run->ended_ns == 0 || run->shutting_down) {
+        run->timed_out = true;
+        request_shutdown(command);
+    }
+}
+
+/* With --allow-setuid, SIGKILL may be denied. The run then goes on for as long as it has a lease,
+ * unless only background processes are left. */
+static void kill_all(struct command *command) {
+    struct command_run *run = &command->run;
+    struct children_count count = children_kill(&command->children);
+    bool is_background = run->ended_ns != 0 && !run->shutting_down;
+    run->killing = true;
+    run->lost |= command->children.main != 0 && lease_is_over(command);
+    if (!children_are_out_of_reach(count)) {
+        return;
+    }
+    if (!run->denial_printed) {
+        children_print_denial(command->rules.name, count);
+        run->denial_printed = true;
+        run->left_behind -= run->left_behind < count.denied ? run->left_behind : count.denied;
+    }
+    run->abandoned = command->rules.allow_setuid && (is_background || lease_is_over(command));
+}
+
+static bool has_ended(const struct command *command) {
+    const struct children *children = &command->children;
+    if (children->group == 0 || is_spared(command) || command->run.abandoned) {
+        return true;
+    }
+    return children->main == 0 && !owns_all_descendants(command) &&
+           kill(-children->group, 0) != 0 && errno != EPERM;
+}
+
+static void print_outcome(const struct command *command) {
+    const struct command_run *run = &command->run;
+    size_t killed = command->children.killed + run->overran;
+    if (!run->shutting_down && run->left_behind > 0) {
+        command_print(command, "ended %zu process%s that the command had left running%s",
+                      run->left_behind, run->left_behind > 1 ? "es" : "",
+                      command->rules.background_hint);
+    } else if ((run->killing || run->overran) && killed > 0 && !run->timed_out) {
+        command_print(command, "killed %zu process%s that did not end in time after SIGTERM",
+                      killed, killed > 1 ? "es" : "");
+    }
+}
+
+static void finish(struct command *command) {
+    struct children *children = &command->children;
+    children_aim_fuse(command->guard.fuse, 0);
+    guard_kill_at(&command->guard, never);
+    if (children->group != 0) { /* these go on */
+        guard_spare(&command->guard);
+        children_forget(children);
+    }
+    command->run.running = false;
+    command->run.killing |= guard_has_killed(&command->guard);
+    children->status = command->run.timed_out ? EXIT_STOPPED : children->status;
+    print_outcome(command);
+}
+
+bool command_watch(struct command *command) {
+    struct signalfd_siginfo info; /* only drained: children are always checked */
+    while (read(command->sigchld, &info, sizeof info) == (ssize_t)sizeof info) {
+    }
+    if (!command_runs(command)) {
+        return false;
+    }
+    reap(command);
+    if (!has_ended(command)) {
+        enforce_limit(command);
+        send_delayed_sigterm(command);
+        if (lease_is_over(command) || gavel_now_ns() >= kill_ns(command)) {
+            kill_all(command);
+            reap(command);
+        } else if (command->run.ended_ns == 0 &&
+                   lease_left_ns(command) <= command->lease.grace_ns) {
+            command_lose_lease(command);
+        }
+    }
+    if (!has_ended(command)) {
+        return false;
+    }
+    finish(command);
+    return true;
+}

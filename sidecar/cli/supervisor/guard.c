@@ -1,0 +1,383 @@
+#include "cli/supervisor/guard.h"
+
+#include "cli/supervisor/children.h"
+#include "cli/supervisor/descriptor.h"
+#include "cli/supervisor/streams.h"
+#include "cli/supervisor/terminal.h"
+
+#include <assert.h>
+#include <errno.h>
+#include <poll.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/signalfd.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#define KILL_RETRY_MS 2        /* between SIGKILLs until all processes are gone */
+#define KILL_RETRY_MAX_MS 1000 /* upper limit while a stopped supervisor does not react */
+#define SLEEP_MAX_MS 1000      /* the wall clock may be set at any time */
+#define EXIT_GUARD 125
+
+struct guard_shared {
+    _Atomic int64_t boot_ns;
+    _Atomic int64_t real_ns;
+    _Atomic pid_t supervisor; /* 0: it has not started, or the reaper has seen it end */
+    atomic_bool killed;
+    atomic_bool sweeping; /* the guard may be killing all descendants of the supervisor */
+    atomic_bool spares;
+    atomic_bool store_failed;
+    atomic_bool beat;
+};
+
+/* State of the guard, and of the reaper. */
+struct watch {
+    struct children tree; /* `main` is the child that we have forked */
+    bool has_reaper;
+    const char *name;
+    void (*on_end)(bool store_failed);
+    void (*on_beat)(void);
+    struct guard_shared *shared;
+    int signals; /* signalfd */
+    int channel; /* -1: the supervisor has closed it */
+    const int *fuse;
+    int attachment;    /* copy of its descriptor; -1: none */
+    int kill_retry_ms; /* until the next SIGKILL; 0: none was sent */
+};
+
+/* Records a kill if the deadline has passed, so the caller must kill then. */
+static bool claim_kill(struct guard_shared *shared) {
+    struct gavel_instant when = {atomic_load(&shared->boot_ns), atomic_load(&shared->real_ns)};
+    bool due = when.boot_ns != NEVER_NS && gavel_left_ns(when) <= 0;
+    if (due) {
+        atomic_store(&shared->killed, true);
+    }
+    return due;
+}
+
+/* --- called by the supervisor --------------------------------------------------------------- */
+
+bool guard_hold(struct guard *guard, int fd) {
+    assert(fd >= 0);
+    return descriptor_send(guard->channel, fd);
+}
+
+void guard_kill_at(struct guard *guard, struct gavel_instant when) {
+    struct guard_shared *shared = guard->shared;
+    bool sooner = when.real_ns < atomic_exchange(&shared->real_ns, when.real_ns);
+    sooner = when.boot_ns < atomic_exchange(&shared->boot_ns, when.boot_ns) || sooner;
+    if (sooner) {
+        (void)descriptor_send(guard->channel, -1); /* it sleeps until the old deadline */
+    }
+}
+
+void guard_spare(struct guard *guard) {
+    atomic_store(&guard->shared->spares, true);
+}
+
+void guard_report_store_failure(struct guard *guard) {
+    atomic_store(&guard->shared->store_failed, true);
+}
+
+void guard_beat(struct guard *guard) {
+    assert(guard->on_beat != NULL);
+    if (!atomic_exchange(&guard->shared->beat, true)) {
+        (void)descriptor_send(guard->channel, -1);
+    }
+}
+
+bool guard_has_killed(struct guard *guard) {
+    return atomic_exchange(&guard->shared->killed, false);
+}
+
+bool guard_is_sweeping(const struct guard *guard) {
+    return atomic_load(&guard->shared->sweeping);
+}
+
+bool guard_claim_kill(struct guard *guard) {
+    return claim_kill(guard->shared);
+}
+
+int guard_signal(struct guard *guard) {
+    unsigned char number;
+    ssize_t got = recv(guard->channel, &number, 1, MSG_DONTWAIT);
+    if (got == 1) {
+        return number;
+    }
+    return got < 0 && (errno == EAGAIN || errno == EINTR) ? 0 : GUARD_GONE;
+}
+
+/* --- the guard ------------------------------------------------------------------------------ */
+
+static void forward_signals(const struct watch *watch) {
+    struct signalfd_siginfo info;
+    while (read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
+        unsigned char number = (unsigned char)info.ssi_signo;
+        if (number != SIGCHLD && !terminal_takes_signal(number, info.ssi_code == SI_KERNEL)) {
+            (void)send(watch->channel, &number, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+        }
+    }
+}
+
+static void receive_descriptors(struct watch *watch) {
+    union {
+        char bytes[CMSG_SPACE(sizeof(int))];
+        struct cmsghdr aligned;
+    } control;
+    char byte;
+    for (;;) {
+        struct iovec part = {.iov_base = &byte, .iov_len = 1};
+        struct msghdr message = {.msg_iov = &part,
+                                 .msg_iovlen = 1,
+                                 .msg_control = control.bytes,
+                                 .msg_controllen = sizeof control.bytes};
+        ssize_t got = recvmsg(watch->channel, &message, MSG_DONTWAIT | MSG_CMSG_CLOEXEC);
+        if (got == 0) { /* the reaper may wait long for a job, and poll() would never sleep */
+            (void)close(watch->channel);
+            watch->channel = -1;
+        }
+        if (got <= 0) {
+            return;
+        }
+        struct cmsghdr *header = CMSG_FIRSTHDR(&message);
+        if (header != NULL && header->cmsg_type == SCM_RIGHTS) {
+            if (watch->attachment >= 0) {
+                (void)close(watch->attachment);
+            }
+            memcpy(&watch->attachment, CMSG_DATA(header), sizeof watch->attachment);
+        }
+    }
+}
+
+/* Kills the command if the supervisor has missed the deadline. Returns the timeout for poll(2). */
+static int enforce_deadline(struct watch *watch) {
+    struct guard_shared *shared = watch->shared;
+    int64_t boot_ns = atomic_load(&shared->boot_ns);
+    pid_t supervisor = atomic_load(&shared->supervisor);
+    if (boot_ns == NEVER_NS || supervisor == 0) {
+        watch->kill_retry_ms = 0;
+        return -1;
+    }
+    int64_t left_ns = gavel_left_ns((struct gavel_instant){boot_ns, atomic_load(&shared->real_ns)});
+    if (left_ns > 0) {
+        watch->kill_retry_ms = 0;
+        int64_t left_ms = (left_ns + NS_PER_MS - 1) / NS_PER_MS;
+        return left_ms < SLEEP_MAX_MS ? (int)left_ms : SLEEP_MAX_MS;
+    }
+    /* The supervisor clears the deadline and then reads this flag, and we do the reverse. So either
+     * we see that the run is over, or it waits for us before it starts the next one. */
+    atomic_store(&shared->sweeping, true);
+    if (claim_kill(shared)) {
+        children_kill_below(supervisor);
+    }
+    atomic_store(&shared->sweeping, false);
+    watch->kill_retry_ms = watch->kill_retry_ms == 0 ? KILL_RETRY_MS : watch->kill_retry_ms * 2;
+    watch->kill_retry_ms =
+        watch->kill_retry_ms < KILL_RETRY_MAX_MS ? watch->kill_retry_ms : KILL_RETRY_MAX_MS;
+    return watch->kill_retry_ms;
+}
+
+/* exit() waits for a private sidecar, and that waits for the end of the attachment. The fuse goes
+ * first: without /proc we can't tell that sidecar from what is left of the command. */
+static _Noreturn void leave(const struct watch *watch, int status) {
+    (void)close(watch->fuse[0]);
+    (void)close(watch->fuse[1]);
+    if (watch->on_end != NULL) {
+        watch->on_end(atomic_load(&watch->shared->store_failed));
+    }
+    if (watch->attachment >= 0) {
+        (void)close(watch->attachment);
+    }
+    terminal_leave(status);
+    exit(status);
+}
+
+static void kill_orphans(struct watch *watch) {
+    /* There is no deadline between runs. Any orphans are then those that process 1 gets from all
+     * over its container. */
+    if (atomic_load(&watch->shared->boot_ns) != NEVER_NS) {
+        children_kill_and_wait(&watch->tree, watch->name);
+    }
+    if (watch->tree.signal != 0) {
+        (void)fprintf(stderr,
+                      "%s: the command was killed because its supervisor process was killed "
+                      "by signal %d\n",
+                      watch->name, watch->tree.signal);
+    }
+}
+
+static void wait_for_orphans(struct watch *watch) {
+    bool ended = children_reap(&watch->tree);
+    (void)fprintf(stderr, "%s: killed by signal %d%s\n", watch->name, watch->tree.signal,
+                  ended ? "" : "; the command goes on");
+    while (!children_reap(&watch->tree)) {
+        struct signalfd_siginfo info;
+        struct pollfd wanted = {.fd = watch->signals, .events = POLLIN};
+        if (gavel_now_ns() >= atomic_load(&watch->shared->boot_ns)) {
+            children_kill_below(getpid());
+        }
+        (void)poll(&wanted, 1, SLEEP_MAX_MS);
+        while (read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
+            (void)terminal_takes_signal((int)info.ssi_signo, info.ssi_code == SI_KERNEL);
+        }
+    }
+}
+
+/* The supervisor has ended and we have adopted its children. Deals with them before the attachment
+ * ends, and returns the exit status. If the supervisor was killed, nobody knows the command's. */
+static int finish(struct watch *watch) {
+    assert(watch->tree.main == 0);
+    bool killed = watch->tree.signal != 0;
+    if (!atomic_load(&watch->shared->spares)) {
+        kill_orphans(watch);
+    } else if (killed) {
+        wait_for_orphans(watch);
+    }
+    return killed ? EXIT_GUARD : watch->tree.status;
+}
+
+static _Noreturn void run_reaper(struct watch *watch) {
+    siginfo_t info;
+    (void)prctl(PR_SET_NAME, "gavel-reaper", 0, 0, 0);
+    (void)close(watch->fuse[0]);
+    (void)close(watch->fuse[1]);
+    while (waitid(P_PID, (id_t)watch->tree.main, &info, WEXITED | WNOWAIT) != 0 && errno == EINTR) {
+    }
+    atomic_store(&watch->shared->supervisor, 0); /* before its id can be used again */
+    (void)children_reap(&watch->tree);
+    _exit(finish(watch));
+}
+
+/* The command may still be running if the reaper was killed. The guard then goes without releasing
+ * anything, as if it had been killed itself, and the supervisor takes over. */
+static _Noreturn void follow_reaper(const struct watch *watch) {
+    if (watch->tree.signal != 0) {
+        pid_t supervisor = atomic_load(&watch->shared->supervisor);
+        if (supervisor != 0 && watch->channel >= 0) {
+            (void)kill(supervisor, SIGCONT); /* nobody else is left to enforce the deadline */
+        }
+        (void)fprintf(stderr, "%s: killed by signal %d\n", watch->name, watch->tree.signal);
+        _exit(EXIT_GUARD);
+    }
+    leave(watch, watch->tree.status);
+}
+
+static _Noreturn void run_guard(struct watch *watch) {
+    for (;;) {
+        forward_signals(watch);
+        receive_descriptors(watch);
+        if (atomic_exchange(&watch->shared->beat, false)) {
+            watch->on_beat();
+        }
+        (void)children_reap(&watch->tree);
+        if (watch->tree.main == 0 && watch->has_reaper) {
+            follow_reaper(watch);
+        } else if (watch->tree.main == 0) {
+            leave(watch, finish(watch));
+        } else if (watch->has_reaper && watch->channel < 0) {
+            /* The supervisor has ended, and a stopped reaper would leave its orphans running. */
+            (void)kill(watch->tree.main, SIGCONT);
+        }
+        int wait_ms = enforce_deadline(watch);
+        struct pollfd wanted[] = {{.fd = watch->signals, .events = POLLIN},
+                                  {.fd = watch->channel, .events = POLLIN}};
+        (void)poll(wanted, 2, wait_ms);
+    }
+}
+
+/* --- start ---------------------------------------------------------------------------------- */
+
+/* Job control must stop neither process. Returns a signalfd, or -1 with errno set. */
+static int block_signals(void) {
+    static const int numbers[] = {SIGCHLD, SIGTERM, SIGINT,  SIGHUP,  SIGQUIT, SIGUSR1,
+                                  SIGUSR2, SIGCONT, SIGTSTP, SIGTTIN, SIGTTOU, SIGWINCH};
+    sigset_t blocked;
+    (void)sigemptyset(&blocked);
+    for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
+        (void)sigaddset(&blocked, numbers[i]);
+    }
+    (void)signal(SIGPIPE, SIG_IGN);
+    return sigprocmask(SIG_BLOCK, &blocked, NULL) == 0
+               ? signalfd(-1, &blocked, SFD_CLOEXEC | SFD_NONBLOCK)
+               : -1;
+}
+
+/* Returns as fork(2). If the parent `adopts`, it gets the child's orphans. */
+static pid_t fork_watched(struct watch *watch, bool adopts) {
+    if (adopts && !children_adopt()) {
+        return -1;
+    }
+    pid_t child = fork();
+    watch->tree = (struct children){.main = child, .group = child};
+    return child;
+}
+
+/* Turns the guard's child into the reaper, and returns in the supervisor. */
+static void insert_reaper(struct watch *watch, int supervisors_channel) {
+    pid_t child = fork_watched(watch, true);
+    if (child < 0) {
+        (void)fprintf(stderr, "%s: cannot start a process: %s\n", watch->name, strerror(errno));
+        _exit(EXIT_GUARD);
+    }
+    if (child > 0) {
+        (void)close(supervisors_channel);
+        run_reaper(watch);
+    }
+}
+
+bool guard_start(struct guard *guard, const char *name) {
+    int ends[2];
+    streams_open_missing(); /* a message written to the fuse would kill the command */
+    int signals = block_signals();
+    if (signals < 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, guard->fuse) != 0 ||
+        socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+        return false;
+    }
+    struct guard_shared *shared =
+        mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    if (shared == MAP_FAILED) {
+        return false;
+    }
+    atomic_init(&shared->boot_ns, NEVER_NS);
+    atomic_init(&shared->real_ns, NEVER_NS);
+    atomic_init(&shared->supervisor, 0);
+    atomic_init(&shared->killed, false);
+    atomic_init(&shared->sweeping, false);
+    atomic_init(&shared->spares, false);
+    atomic_init(&shared->store_failed, false);
+    atomic_init(&shared->beat, false);
+    terminal_open(name);
+    (void)fflush(NULL);
+    guard->process = getpid();
+    struct watch watch = {.has_reaper = children_exist(),
+                          .name = name,
+                          .on_end = guard->on_end,
+                          .on_beat = guard->on_beat,
+                          .shared = shared,
+                          .signals = signals,
+                          .channel = ends[1],
+                          .fuse = guard->fuse,
+                          .attachment = -1};
+    pid_t child = fork_watched(&watch, !watch.has_reaper);
+    if (child < 0) {
+        return false;
+    }
+    if (child > 0) {
+        (void)close(ends[0]);
+        run_guard(&watch);
+    }
+    (void)close(ends[1]);
+    if (watch.has_reaper) {
+        insert_reaper(&watch, ends[0]);
+    }
+    atomic_store(&shared->supervisor, getpid());
+    (void)close(signals);
+    guard->channel = ends[0];
+    guard->shared = shared;
+    return children_adopt(); /* a child does not inherit this */
+}

@@ -1,0 +1,20 @@
+#include "cli/supervisor/signals.h"
+
+#include <signal.h>
+#include <stddef.h>
+
+void signals_reset(void) {
+    sigset_t none;
+    (void)signal(SIGCHLD, SIG_DFL); /* if ignored, the end of a command would be lost */
+    (void)signal(SIGTERM, SIG_DFL); /* if ignored, a script could not even trap it */
+    (void)sigemptyset(&none);
+    (void)sigprocmask(SIG_SETMASK, &none, NULL);
+}
+
+bool signal_is_fatal(int number) {
+    struct sigaction action;
+    if (number == SIGHUP) { /* a signalfd receives it even under nohup */
+        return sigaction(number, NULL, &action) != 0 || action.sa_handler != SIG_IGN;
+    }
+    return number == SIGTERM || number == SIGINT || number == SIGQUIT;
+}

@@ -1,0 +1,255 @@
+#include "cli/supervisor/terminal.h"
+
+#include "clients/c/protocol.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdatomic.h>
+#include <stdio.h>
+#include <sys/mman.h>
+#include <sys/prctl.h>
+#include <sys/stat.h>
+#include <sys/wait.h>
+#include <time.h>
+#include <unistd.h>
+
+#define TICK_NS (200 * NS_PER_MS)  /* no signal tells of `fg` */
+#define CONTINUE_AGAIN_NS NS_PER_S /* a pager first restores the screen, and then stops itself */
+#define SIGNAL_END SIGRTMIN        /* for the listener; delivered after all standard signals */
+
+/* Shared by guard, supervisor and listener. */
+struct sharing {
+    _Atomic pid_t group;                                 /* of the command; 0: none */
+    _Atomic int64_t continue_ns;                         /* send SIGCONT once more; 0: no */
+    atomic_bool lent;                                    /* the command has got the terminal */
+    atomic_bool command_interrupted, caller_interrupted; /* whose group got Ctrl-C */
+};
+
+static struct sharing *shared; /* NULL: no terminal */
+static int tty = -1;
+static const char *own_name;
+static pid_t callers_group;
+static bool in_script;  /* our parent is in that group too */
+static pid_t listener;  /* in the supervisor; 0: none */
+static bool has_failed; /* in the guard, at its end */
+
+void terminal_open(const char *name) {
+    own_name = name;
+    tty = open("/dev/tty", O_WRONLY | O_NONBLOCK | O_CLOEXEC);
+    if (tty < 0) {
+        return;
+    }
+    void *memory =
+        mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    shared = memory == MAP_FAILED ? NULL : memory;
+    callers_group = getpgrp();
+    in_script = getppid() != 0 && getpgid(getppid()) == callers_group;
+}
+
+bool terminal_is_open(void) {
+    return shared != NULL;
+}
+
+bool terminal_has_hung_up(void) {
+    return shared != NULL && tcgetpgrp(tty) < 0;
+}
+
+/* --- The foreground group --------------------------------------------------------------------- */
+
+static void continue_group(pid_t group) {
+    if (group > 1) { /* kill(-1) would mean all processes */
+        (void)kill(-group, SIGCONT);
+    }
+}
+
+static bool command_has_terminal(void) {
+    pid_t group = atomic_load(&shared->group);
+    return group != 0 && tcgetpgrp(tty) == group;
+}
+
+/* Returns false while the caller is in the background. */
+static bool lend(void) {
+    if (tcgetpgrp(tty) == callers_group && tcsetpgrp(tty, atomic_load(&shared->group)) == 0) {
+        atomic_store(&shared->lent, true);
+    }
+    return command_has_terminal();
+}
+
+/* The command may have passed the terminal on to a group that has ended. */
+static bool give_back(void) {
+    if (!atomic_load(&shared->lent)) {
+        return false;
+    }
+    pid_t owner = tcgetpgrp(tty);
+    bool ours = command_has_terminal() || (owner > 1 && kill(-owner, 0) != 0);
+    return ours && tcsetpgrp(tty, callers_group) == 0;
+}
+
+static bool is_pipe(int fd) {
+    struct stat status;
+    return fstat(fd, &status) == 0 && (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode));
+}
+
+/* --- Ctrl-Z ----------------------------------------------------------------------------------- */
+
+/* A script may stay stopped, because then its shell shows a prompt. */
+static void continue_all(void) {
+    continue_group(atomic_load(&shared->group));
+    if (!in_script) {
+        continue_group(callers_group);
+    }
+}
+
+/* A suspended command would keep the lease from everybody else. */
+static void refuse_suspension(void) {
+    if (atomic_exchange(&shared->continue_ns, gavel_deadline_ns(CONTINUE_AGAIN_NS)) == 0) {
+        (void)dprintf(tty, "\n%s: the command cannot be suspended; Ctrl-C ends it\n", own_name);
+    }
+    continue_all();
+}
+
+static void continue_if_due(void) {
+    int64_t due_ns = atomic_load(&shared->continue_ns);
+    if (due_ns != 0 && gavel_now_ns() >= due_ns &&
+        atomic_compare_exchange_strong(&shared->continue_ns, &due_ns, 0)) {
+        continue_all();
+    }
+}
+
+void terminal_child_stopped(int number) {
+    if (shared != NULL && number != SIGTTIN && number != SIGTTOU && command_has_terminal()) {
+        refuse_suspension();
+    }
+}
+
+/* --- The listener ----------------------------------------------------------------------------- */
+
+/* All signals are blocked. */
+static _Noreturn void run_listener(const sigset_t *all, pid_t parent) {
+    const struct timespec tick = {.tv_nsec = TICK_NS};
+    bool wanted = false; /* the command is stopped until it gets the terminal */
+    (void)prctl(PR_SET_NAME, "gavel-terminal", 0, 0, 0);
+    (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* it holds the fuse and the connection too */
+    while (getppid() == parent) {
+        siginfo_t info;
+        int number = sigtimedwait(all, &info, &tick);
+        if (number == SIGNAL_END) {
+            break;
+        }
+        if (number == SIGTSTP) {
+            refuse_suspension();
+        } else if (number == SIGINT && info.si_code == SI_KERNEL) {
+            atomic_store(&shared->command_interrupted, true);
+            continue_group(getpgrp());
+        }
+        wanted = wanted || number == SIGTTIN || number == SIGTTOU;
+        if (wanted && lend()) {
+            wanted = false;
+            continue_group(getpgrp());
+        }
+        continue_if_due();
+    }
+    _exit(0);
+}
+
+void terminal_share(pid_t group) {
+    sigset_t all;
+    sigset_t before;
+    pid_t parent = getpid();
+    atomic_store(&shared->group, group);
+    atomic_store(&shared->continue_ns, 0);
+    atomic_store(&shared->command_interrupted, false);
+    (void)sigfillset(&all);
+    (void)sigprocmask(SIG_BLOCK, &all, &before);
+    pid_t child = fork();
+    if (child == 0) {
+        run_listener(&all, parent);
+    }
+    (void)sigprocmask(SIG_SETMASK, &before, NULL);
+    if (child > 0) {
+        listener = child;
+        (void)setpgid(child, group);
+    }
+    /* In a pipeline, a pager may need it. Then the command gets it only when it uses it. */
+    if (isatty(STDIN_FILENO) && !is_pipe(STDOUT_FILENO) && !is_pipe(STDERR_FILENO)) {
+        (void)lend();
+    }
+}
+
+static void take_back(void) {
+    (void)give_back();
+    if (listener != 0) { /* let it first note a Ctrl-C */
+        (void)kill(listener, SIGNAL_END);
+        (void)kill(listener, SIGCONT);
+        siginfo_t info;
+        (void)waitid(P_PID, (id_t)listener, &info, WEXITED | WSTOPPED | WNOWAIT);
+        (void)kill(listener, SIGKILL);
+        (void)waitpid(listener, NULL, 0);
+        listener = 0;
+        (void)give_back(); /* it may have taken the terminal meanwhile */
+    }
+}
+
+void terminal_child_ended(pid_t child) {
+    listener = child == listener ? 0 : listener;
+    if (shared != NULL && child == atomic_load(&shared->group)) {
+        take_back();
+    }
+}
+
+bool terminal_has_interrupted_command(void) {
+    return shared != NULL && atomic_load(&shared->command_interrupted);
+}
+
+void terminal_end_sharing(void) {
+    if (shared != NULL) {
+        take_back();
+        atomic_store(&shared->lent, false);
+        atomic_store(&shared->group, 0);
+    }
+}
+
+void terminal_abandon(void) {
+    if (shared != NULL) {
+        atomic_store(&shared->lent, false);
+    }
+}
+
+/* --- The guard -------------------------------------------------------------------------------- */
+
+bool terminal_takes_signal(int number, bool typed) {
+    bool wanted = number == SIGTTIN || number == SIGTTOU; /* by another process of our group */
+    if (shared == NULL) {
+        return wanted && typed;
+    }
+    if (wanted && (give_back() || tcgetpgrp(tty) == callers_group)) {
+        continue_group(callers_group);
+    } else if (number == SIGTSTP) {
+        refuse_suspension();
+    } else if (number == SIGINT && typed) {
+        atomic_store(&shared->caller_interrupted, true);
+    }
+    return wanted || number == SIGTSTP;
+}
+
+void terminal_leave(int status) {
+    terminal_end_sharing();
+    has_failed = status != 0;
+}
+
+void terminal_pass_interrupt(void) {
+    sigset_t interrupt;
+    if (shared == NULL || !has_failed) {
+        return;
+    }
+    if (atomic_load(&shared->caller_interrupted)) {
+        (void)raise(SIGINT);
+    } else if (atomic_load(&shared->command_interrupted)) {
+        (void)kill(0, SIGINT);
+    } else {
+        return;
+    }
+    (void)sigemptyset(&interrupt);
+    (void)sigaddset(&interrupt, SIGINT);
+    (void)sigprocmask(SIG_UNBLOCK, &interrupt, NULL);
+}

@@ -1,0 +1,15 @@
+#ifndef GAVEL_STORE_POSTGRES_CONNECTION_COMMIT_H
+#define GAVEL_STORE_POSTGRES_CONNECTION_COMMIT_H
+
+#include "store/postgres/connection/link.h"
+
+/* What the reply to a transaction that pg_sql_row() or pg_sql_batch() has formatted says about its
+ * commit. */
+bool pg_is_committed(const struct pg_reply *reply);
+const char *pg_why_not_committed(const struct pg_reply *reply);
+
+/* With --pg-synchronous: whether a standby confirms what this statement wrote. */
+bool pg_is_synchronous(const PGresult *written);
+extern const char pg_no_standby[]; /* the message if none does */
+
+#endif

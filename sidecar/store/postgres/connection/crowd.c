@@ -1,0 +1,96 @@
+#include "store/postgres/connection/crowd.h"
+
+#include "base/minmax.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#define SMALL_MAX 8
+#define QUICK_SESSIONS 4 /* the leader may be one of them */
+#define DELAY_PER_CANDIDATE_NS (10 * NS_PER_MS)
+#define ROOM_MIN 4 /* free connections */
+#define TAG_START "/* candidate "
+#define COUNT_MAX 1000000
+/* Connections that are kept for other roles. Only the first setting exists on every server. */
+#define RESERVED_SETTINGS                                                                          \
+    "'superuser_reserved_connections', 'reserved_connections',"                                    \
+    " 'rds.rds_reserved_connections', 'rds.rds_superuser_reserved_connections'"
+
+void pg_crowd_init(struct pg_crowd *crowd, const struct pg_params *params) {
+    const struct store_setup *setup = params->setup;
+    *crowd = (struct pg_crowd){0};
+    /* Behind a transaction pooler, a session does not stand for a sidecar. */
+    if (setup->guest || params->options->transaction) {
+        return;
+    }
+    uint64_t keys = 0;
+    for (size_t i = 0; i < setup->election_count; i++) {
+        struct pg_key key = pg_key_make(NULL, setup->namespace_, setup->elections[i]);
+        keys ^= (uint64_t)key.classid << 32 | key.objid;
+    }
+    (void)snprintf(crowd->tag, sizeof crowd->tag, TAG_START "%016" PRIx64 " */", keys);
+}
+
+void pg_crowd_add_count(const struct pg_crowd *crowd, struct pg_sql *sql,
+                        const struct pg_peer *peer, enum pg_depth depth) {
+    if (crowd->tag[0] == '\0' || (peer->refused & 1U << PG_FEATURE_ACTIVITY) != 0) {
+        return;
+    }
+    if (depth >= PG_DEPTH_SERVER) {
+        pg_sql_count_candidates(sql, peer, crowd->tag);
+    }
+}
+
+static int64_t parse_count(const PGresult *result, const char *column) {
+    return min_i64(strtoll(pg_value(result, 0, column), NULL, 10), COUNT_MAX);
+}
+
+void pg_crowd_read(struct pg_crowd *crowd, const struct pg_reply *reply) {
+    const PGresult *result = pg_find_result(reply, "candidates");
+    if (result != NULL) {
+        crowd->candidates = parse_count(result, "candidates");
+        crowd->older = parse_count(result, "older");
+    }
+}
+
+bool pg_crowd_is_small(const struct pg_crowd *crowd) {
+    return crowd->candidates > 0 && crowd->candidates <= SMALL_MAX;
+}
+
+static bool holds_back(const struct pg_crowd *crowd) {
+    return crowd->candidates > SMALL_MAX && crowd->older >= QUICK_SESSIONS;
+}
+
+int64_t pg_crowd_poll_ns(const struct pg_crowd *crowd) {
+    if (!holds_back(crowd)) {
+        return 0;
+    }
+    return PG_POLL_NS * crowd->candidates / SMALL_MAX;
+}
+
+int64_t pg_crowd_delay_max_ns(const struct pg_crowd *crowd, int64_t ttl_ns) {
+    if (!holds_back(crowd)) {
+        return 0;
+    }
+    /* The others leave the lock to a preferred member only for election_grace_ns(). */
+    return min_i64(DELAY_PER_CANDIDATE_NS * crowd->candidates, ttl_ns / 10);
+}
+
+void pg_crowd_ask_for_room(struct pg_sql *sql) {
+    pg_sql_add(sql,
+               "SET LOCAL search_path = pg_catalog;"
+               "WITH a AS (SELECT datid, usesysid, query FROM pg_stat_get_activity(NULL)"
+               " WHERE datid IS NOT NULL), limits (allowed, used) AS ("
+               "SELECT current_setting('max_connections')::int -"
+               " (SELECT sum(nullif(current_setting(name, true), '')::int)"
+               " FROM unnest(ARRAY[" RESERVED_SETTINGS "]) name), count(*) FROM a"
+               " UNION ALL SELECT rolconnlimit, (SELECT count(*) FROM a WHERE usesysid = r.oid)"
+               " FROM pg_roles r WHERE rolname = session_user"
+               " UNION ALL SELECT datconnlimit, (SELECT count(*) FROM a WHERE datid = d.oid)"
+               " FROM pg_database d WHERE datname = current_database())"
+               " SELECT min(allowed - used) >= %d AS room, min(allowed) >= 2 * (SELECT count(*) + 1"
+               " FROM a WHERE strpos(left(query, 100), '" TAG_START "') > 0) AS enough"
+               " FROM limits WHERE allowed >= 0",
+               ROOM_MIN);
+}

@@ -1,0 +1,42 @@
+#ifndef GAVEL_STORE_POSTGRES_CONNECTION_CROWD_H
+#define GAVEL_STORE_POSTGRES_CONNECTION_CROWD_H
+
+#include "store/postgres/connection/link.h"
+#include "store/postgres/sql/sql.h"
+
+/*
+ * Counts the candidates, so that many followers cost the server little more than a few. Only the
+ * load and the speed of a takeover depend on the count. This file does no I/O.
+ *
+ * Each message on a lease connection has a comment that stands for its set of elections, and
+ * pg_stat_get_activity() shows the last message of each session. That needs no write and no lock.
+ * It misses the sidecars of another role or with another set of elections.
+ *
+ * In a large crowd, the oldest few sessions keep the usual pace, so a takeover is no slower.
+ */
+struct pg_crowd {
+    char tag[40];       /* the comment; empty: this session neither counts nor is counted */
+    int64_t candidates; /* with this one; 0: unknown */
+    int64_t older;      /* those that connected before this one */
+};
+
+#define PG_POLL_NS (250 * NS_PER_MS) /* the usual time between a follower's polls */
+
+void pg_crowd_init(struct pg_crowd *crowd, const struct pg_params *params);
+/* Adds the count to a message that reads the server's facts anyway. */
+void pg_crowd_add_count(const struct pg_crowd *crowd, struct pg_sql *sql,
+                        const struct pg_peer *peer, enum pg_depth depth);
+/* Takes the count from a reply, if it has one. */
+void pg_crowd_read(struct pg_crowd *crowd, const struct pg_reply *reply);
+/* Whether the candidates are known to be so few that each may keep its second connection open. */
+bool pg_crowd_is_small(const struct pg_crowd *crowd);
+/* The time between this follower's polls. 0: the usual one. */
+int64_t pg_crowd_poll_ns(const struct pg_crowd *crowd);
+/* The longest time by which this follower delays its answer to a release. */
+int64_t pg_crowd_delay_max_ns(const struct pg_crowd *crowd, int64_t ttl_ns);
+
+/* For the second connection. Returns room(enough): whether the server has connections to spare now,
+ * and whether its limits allow two for each sidecar and for one that starts. */
+void pg_crowd_ask_for_room(struct pg_sql *sql);
+
+#endif

@@ -1,0 +1,543 @@
+#include "store/postgres/connection/pool.h"
+
+#include "base/clock.h"
+#include "base/minmax.h"
+#include "store/postgres/connection/cancel.h"
+#include "store/postgres/connection/crowd.h"
+
+#include <assert.h>
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define IDLE_MIN_NS NS_PER_S
+#define IDLE_PER_CONNECT 4 /* a connection that was slow to open is kept longer */
+#define HELD_TIMEOUT_TTLS 3
+#define NO_ROOM_PAUSE_TTLS 6
+#define SPARE_PAUSE_NS NS_PER_S
+#define QUICK_STEP_NS (2 * NS_PER_S) /* see step_timeout_ns() */
+
+/* The first connection in this state, or NULL. One with an unreported error is in no state. */
+static struct pg_pool_entry *find_entry(struct pg_pool *pool, enum pg_link_state state) {
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        if (pool->entries[i].link.state == state && !pool->entries[i].error.failed) {
+            return &pool->entries[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_empty(const struct pg_pool *pool) {
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        if (pool->entries[i].link.state != PG_LINK_DOWN || pool->entries[i].error.failed) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The connection on which the client waits for a reply, or NULL. */
+static struct pg_pool_entry *entry_of(struct pg_pool *pool, const struct pg_pool_client *client) {
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        if (pool->entries[i].client == client) {
+            return &pool->entries[i];
+        }
+    }
+    return NULL;
+}
+
+/* Whether the client must leave the first connection to the rows, see pg_pool_reserve(). */
+static bool needs_spare(const struct pg_pool *pool, enum pg_client id) {
+    return id == PG_CLIENT_RECORDS && pg_pool_is_reserved(pool) && pool->text[0] == '\0';
+}
+
+/* The connection on which the client can send now, or NULL. */
+static struct pg_pool_entry *usable_entry(struct pg_pool *pool, enum pg_client id) {
+    if (needs_spare(pool, id)) {
+        if (find_entry(pool, PG_LINK_DOWN) != NULL ||
+            find_entry(pool, PG_LINK_CONNECTING) != NULL) {
+            return NULL;
+        }
+        if (pool->entries[1].link.state == PG_LINK_READY) {
+            return &pool->entries[1]; /* using it also keeps it open */
+        }
+    }
+    return find_entry(pool, PG_LINK_READY);
+}
+
+/* When this client stops waiting for a busy connection, and opens or uses the other one. */
+static int64_t spare_due_ns(struct pg_pool *pool, const struct pg_pool_client *client) {
+    const struct pg_pool_entry *busy = find_entry(pool, PG_LINK_BUSY);
+    if (client->waiting_since_ns == 0 || client->advice || busy == NULL ||
+        busy->message == PG_POOL_HOUSEKEEPING) {
+        return NEVER_NS;
+    }
+    int64_t due_ns = busy->client == client ? busy->overdue_at_ns
+                                            : client->waiting_since_ns + client->patience_ns;
+    if (busy->advice && busy->client != client) {
+        /* Advice waits only briefly on the server, so it ends before the spare could open. */
+        int64_t usual_ns = 2 * (pool->round_trip_ns + PG_ADVICE_WAIT_MS * NS_PER_MS);
+        due_ns = max_i64(client->waiting_since_ns + client->patience_ns,
+                         busy->link.sent.boot_ns + usual_ns);
+    }
+    if (busy->message == PG_POOL_PING) {
+        due_ns += 2 * pool->round_trip_ns;
+    }
+    if (find_entry(pool, PG_LINK_READY) != NULL) {
+        return due_ns;
+    }
+    return find_entry(pool, PG_LINK_DOWN) != NULL ? max_i64(due_ns, pool->no_spare_until_ns)
+                                                  : NEVER_NS;
+}
+
+/* The timeout for one round trip of connecting. A grant may be waiting, so only a server that is
+ * known to be slow gets the full time. */
+static int64_t step_timeout_ns(const struct pg_pool *pool) {
+    bool slow = pool->slow_to_open || pool->round_trip_ns > QUICK_STEP_NS / 4;
+    return slow ? pool->params->connect_step_ns : QUICK_STEP_NS;
+}
+
+static int64_t idle_due_ns(const struct pg_pool_entry *entry) {
+    struct pg_pool *pool = entry->pool;
+    int64_t due_ns = entry->keep_until_ns;
+    if (entry->advice) {
+        due_ns = max_i64(due_ns, pool->advice_until_ns);
+    }
+    if (entry == find_entry(pool, PG_LINK_READY)) {
+        due_ns = max_i64(due_ns, pool->held_until_ns);
+    }
+    return due_ns;
+}
+
+/* When expire() has to deal with this connection. */
+static int64_t entry_due_ns(const struct pg_pool_entry *entry) {
+    const struct pg_params *params = entry->pool->params;
+    const struct pg_pool_client *rows = &entry->pool->clients[PG_CLIENT_ROWS];
+    if (entry->error.failed) {
+        return 0;
+    }
+    switch (entry->link.state) {
+    case PG_LINK_CONNECTING:
+        return entry->link.step_began_ns + step_timeout_ns(entry->pool);
+    case PG_LINK_READY:
+        return idle_due_ns(entry);
+    case PG_LINK_BUSY:
+        /* If records occupy both connections, the rows get the one whose reply nobody needs. */
+        if (entry->message == PG_POOL_SUPERSEDED && rows->waiting_since_ns != 0 &&
+            entry_of(entry->pool, rows) == NULL) {
+            return rows->waiting_since_ns + rows->patience_ns;
+        }
+        return entry->link.sent.boot_ns + params->silence_ns;
+    case PG_LINK_DOWN:
+        break;
+    }
+    return NEVER_NS;
+}
+
+static void arm(struct pg_pool *pool) {
+    int64_t due_ns = NEVER_NS;
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        due_ns = min_i64(due_ns, entry_due_ns(&pool->entries[i]));
+    }
+    for (size_t i = 0; i < PG_CLIENT_COUNT; i++) {
+        due_ns = min_i64(due_ns, spare_due_ns(pool, &pool->clients[i]));
+    }
+    timer_start(&pool->timer, due_ns);
+}
+
+static void keep_open(struct pg_pool_entry *entry, int64_t keep_ns) {
+    entry->keep_until_ns =
+        max_i64(entry->keep_until_ns, clock_now().boot_ns + max_i64(keep_ns, entry->idle_ns));
+}
+
+static void postpone_ping(struct pg_pool_entry *entry, int64_t time_ns) {
+    entry->ping_after_ns = max_i64(entry->ping_after_ns, clock_now().boot_ns + time_ns);
+}
+
+static void open_entry(struct pg_pool_entry *entry, const struct pg_route *route) {
+    entry->opened_ns = clock_now().boot_ns;
+    entry->logged_in = false;
+    entry->advice = false;
+    entry->route = route;
+    entry->error.failed =
+        !pg_route_open(route, &entry->link, &entry->error.failure, entry->error.text);
+}
+
+static void send_on(struct pg_pool_entry *entry, enum pg_pool_message message, const char *sql) {
+    entry->message = message;
+    if (!pg_link_send(&entry->link, sql)) {
+        entry->error = (struct pg_reply){.failed = true,
+                                         .failure = PG_FAILURE_LOST,
+                                         .text = "the second connection (for the table) was lost"};
+    }
+}
+
+static void drop_warm_up(struct pg_pool *pool) {
+    free(pool->warm_up.text);
+    pool->warm_up = (struct pg_sql){0};
+}
+
+static void on_opened(void *context) {
+    struct pg_pool_entry *entry = context;
+    struct pg_pool *pool = entry->pool;
+    entry->logged_in = true;
+    pool->text[0] = '\0';
+    int64_t took_ns = clock_now().boot_ns - entry->opened_ns;
+    pool->slow_to_open = took_ns > QUICK_STEP_NS / 2;
+    entry->idle_ns = max_i64(IDLE_MIN_NS, IDLE_PER_CONNECT * took_ns);
+    entry->keep_until_ns = clock_now().boot_ns + (entry->advice ? 0 : entry->idle_ns);
+    postpone_ping(entry, entry->idle_ns);
+    pool->changed(pool->context);
+    if (pool->warm_up.text != NULL && entry->link.state == PG_LINK_READY) {
+        entry->advice = false;
+        send_on(entry, PG_POOL_HOUSEKEEPING, pool->warm_up.text);
+    } else {
+        pool->refresh_at_ns = 0; /* pg_pool_hold() has not set up this session */
+    }
+    drop_warm_up(pool);
+    arm(pool);
+}
+
+static void connecting_failed(const struct pg_pool_entry *entry, const struct pg_reply *reply) {
+    struct pg_pool *pool = entry->pool;
+    if (!entry->advice) {
+        pg_copy_line(pool->text, sizeof pool->text, reply->text);
+    }
+    if (!is_empty(pool)) { /* the clients go on waiting for the other connection */
+        pool->no_spare_until_ns = clock_now().boot_ns + SPARE_PAUSE_NS;
+        return;
+    }
+    for (size_t i = 0; i < PG_CLIENT_COUNT; i++) {
+        struct pg_pool_client *client = &pool->clients[i];
+        if (client->waiting_since_ns != 0) {
+            client->waiting_since_ns = 0;
+            client->unreachable(client->context, reply);
+        }
+    }
+}
+
+static void on_down(void *context, enum pg_failure failure, const char *text) {
+    struct pg_pool_entry *entry = context;
+    struct pg_pool *pool = entry->pool;
+    const struct store_setup *setup = pool->params->setup;
+    struct pg_pool_client *client = entry->client;
+    struct pg_reply reply = {.failed = true, .failure = failure};
+    pg_copy_line(reply.text, sizeof reply.text, text);
+    pg_link_close(&entry->link);
+    entry->client = NULL;
+    entry->error.failed = false;
+    /* The lease connection may stay open for long after its password has changed. */
+    if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL) {
+        (void)setup->on_refused(setup->context);
+    }
+    if (client != NULL) {
+        client->waiting_since_ns = 0;
+        client->replied(client->context, &reply);
+    } else if (!entry->logged_in) {
+        connecting_failed(entry, &reply);
+    }
+    pool->changed(pool->context);
+    arm(pool);
+}
+
+/* A place is only taken while there is room. It is then kept while others fill the server. */
+static void decide_hold(struct pg_pool *pool, const struct pg_reply *reply) {
+    const PGresult *result = pg_find_result(reply, "room");
+    int64_t now_ns = clock_now().boot_ns;
+    if (reply->failed && strcmp(reply->sqlstate, "42501") == 0) {
+        pool->held_until_ns = 0;
+        pool->no_room_until_ns = NEVER_NS; /* the server hides its limits */
+    }
+    if (result == NULL) {
+        return;
+    }
+    bool has_place = now_ns < pool->held_until_ns || pg_is_true(pg_value(result, 0, "room"));
+    if (has_place && pg_is_true(pg_value(result, 0, "enough"))) {
+        pool->held_until_ns = now_ns + pool->params->silence_ns;
+    } else {
+        pool->held_until_ns = 0;
+        pool->no_room_until_ns = now_ns + NO_ROOM_PAUSE_TTLS * pool->params->silence_ns;
+    }
+}
+
+static void on_reply(void *context, const struct pg_reply *reply) {
+    struct pg_pool_entry *entry = context;
+    struct pg_pool *pool = entry->pool;
+    struct pg_pool_client *client = entry->client;
+    const PGresult *result = pg_find_result(reply, "row");
+    /* The reply comes from another server than that of the lease connection. */
+    bool elsewhere =
+        result != NULL && PQntuples(result) == 1 && !pg_is_true(pg_value(result, 0, "here"));
+    bool read_only = reply->failed && strcmp(reply->sqlstate, "25006") == 0;
+    bool usable = !elsewhere && !read_only;
+    PGTransactionStatusType status = PQtransactionStatus(entry->link.conn);
+    entry->client = NULL;
+    if (client == NULL) {
+        decide_hold(pool, reply);
+    }
+    if (!entry->advice) {
+        keep_open(entry, client != NULL ? client->keep_ns : 0);
+    }
+    postpone_ping(entry, max_i64(entry->idle_ns,
+                                 client == &pool->clients[PG_CLIENT_ROWS] ? client->keep_ns : 0));
+    if (status == PQTRANS_INERROR && usable) {
+        /* This is cheaper than reconnecting, because a new backend is slow at first. */
+        send_on(entry, PG_POOL_HOUSEKEEPING, "ROLLBACK");
+    } else if (!usable || status != PQTRANS_IDLE) {
+        pg_link_close(&entry->link);
+    }
+    if (client != NULL) {
+        client->waiting_since_ns = 0;
+        client->replied(client->context, reply);
+    }
+    if (read_only) {
+        pool->read_only(pool->context);
+    }
+    pool->changed(pool->context);
+    arm(pool);
+}
+
+/* Reports a pending error, or closes a connection that is idle or silent. */
+static void expire(struct pg_pool_entry *entry) {
+    const struct pg_params *params = entry->pool->params;
+    if (entry->error.failed) {
+        on_down(entry, entry->error.failure, entry->error.text);
+        return;
+    }
+    if (entry->link.state == PG_LINK_READY) {
+        pg_link_close(&entry->link);
+        return;
+    }
+    bool busy = entry->link.state == PG_LINK_BUSY;
+    char what[PG_TEXT_MAX];
+    char text[PG_TEXT_MAX];
+    (void)snprintf(what, sizeof what,
+                   "the second connection (for the table) timed out: no reply to %s within %" PRId64
+                   " ms",
+                   pg_link_awaited(&entry->link),
+                   (busy ? params->silence_ns : step_timeout_ns(entry->pool)) / NS_PER_MS);
+    pg_route_blame(entry->route, what, text);
+    if (busy) {
+        pg_link_cancel(&entry->link);
+    } else {
+        entry->pool->slow_to_open = true;
+    }
+    on_down(entry, PG_FAILURE_LOST, text);
+}
+
+static void on_timer(struct timer *timer) {
+    struct pg_pool *pool = timer->context;
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        if (entry_due_ns(&pool->entries[i]) <= clock_now().boot_ns) {
+            expire(&pool->entries[i]);
+        }
+    }
+    pool->changed(pool->context);
+    arm(pool);
+}
+
+void pg_pool_init(struct pg_pool *pool, struct open_handles *handles) {
+    static const struct pg_link_events events = {on_opened, on_down, on_reply, NULL};
+    uv_loop_t *loop = pool->params->setup->loop;
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        pool->entries[i].pool = pool;
+        pg_link_init(&pool->entries[i].link, loop, handles, &events, &pool->entries[i]);
+    }
+    timer_init(&pool->timer, loop, handles, on_timer, pool);
+    pool->timer.input_first = true;
+}
+
+static bool acquire_for_advice(struct pg_pool *pool, struct pg_pool_client *client,
+                               const struct pg_route *route) {
+    bool in_use = pool->clients[PG_CLIENT_ROWS].waiting_since_ns != 0 ||
+                  find_entry(pool, PG_LINK_BUSY) != NULL;
+    if (!in_use && usable_entry(pool, PG_CLIENT_RECORDS) != NULL) {
+        return true;
+    }
+    if (client->waiting_since_ns == 0) {
+        client->waiting_since_ns = clock_now().boot_ns;
+    }
+    if (is_empty(pool)) {
+        open_entry(&pool->entries[0], route);
+        pool->entries[0].advice = true;
+    }
+    arm(pool);
+    return false;
+}
+
+/* A connection that is being opened for advice is now needed for more, so it will stay open. */
+static void promote_opening(struct pg_pool *pool) {
+    struct pg_pool_entry *opening = find_entry(pool, PG_LINK_CONNECTING);
+    if (opening != NULL) {
+        opening->advice = false;
+    }
+}
+
+bool pg_pool_acquire(struct pg_pool *pool, enum pg_client id, const struct pg_route *route) {
+    struct pg_pool_client *client = &pool->clients[id];
+    if (route == NULL) {
+        client->waiting_since_ns = 0;
+        return false;
+    }
+    if (client->advice) {
+        return acquire_for_advice(pool, client, route);
+    }
+    promote_opening(pool);
+    const struct pg_pool_entry *own = entry_of(pool, client);
+    int64_t now_ns = clock_now().boot_ns;
+    struct pg_pool_entry *ready = usable_entry(pool, id);
+    if (ready != NULL && (own == NULL || own->overdue_at_ns <= now_ns)) {
+        if (id != PG_CLIENT_ROWS || now_ns < ready->ping_after_ns) {
+            return true;
+        }
+        /* The rows have not used this connection lately, and it may have gone silent. A batch
+         * could then be repeated on the spare, but a grant cannot: a late copy would change its
+         * token. */
+        ready->advice = false;
+        send_on(ready, PG_POOL_PING, "SELECT 1");
+    }
+    if (client->waiting_since_ns == 0) {
+        client->waiting_since_ns = now_ns;
+    }
+    struct pg_pool_entry *closed = find_entry(pool, PG_LINK_DOWN);
+    if (closed != NULL &&
+        (is_empty(pool) || needs_spare(pool, id) || spare_due_ns(pool, client) <= now_ns)) {
+        open_entry(closed, route);
+    }
+    arm(pool);
+    return false;
+}
+
+void pg_pool_send(struct pg_pool *pool, enum pg_client id, struct pg_sql *sql, int64_t overdue_ns) {
+    struct pg_pool_entry *entry = usable_entry(pool, id);
+    struct pg_pool_client *client = &pool->clients[id];
+    struct pg_pool_entry *overdue = entry_of(pool, client);
+    assert(entry != NULL);
+    if (overdue != NULL) {
+        overdue->client = NULL;
+        overdue->message = PG_POOL_SUPERSEDED;
+    }
+    entry->client = client;
+    entry->advice = client->advice;
+    send_on(entry, PG_POOL_REQUEST, sql->text);
+    entry->overdue_at_ns = overdue_ns > 0 ? entry->link.sent.boot_ns + overdue_ns : NEVER_NS;
+    client->waiting_since_ns = entry->link.sent.boot_ns;
+    free(sql->text);
+    arm(pool);
+}
+
+static bool ping_if_idle(struct pg_pool *pool, const char *sql) {
+    struct pg_pool_entry *ready = find_entry(pool, PG_LINK_READY);
+    if (ready == NULL || find_entry(pool, PG_LINK_BUSY) != NULL) {
+        return false;
+    }
+    ready->advice = false;
+    send_on(ready, PG_POOL_PING, sql);
+    arm(pool);
+    return true;
+}
+
+void pg_pool_warm_up(struct pg_pool *pool, const struct pg_route *route, struct pg_sql *warm_up) {
+    if (!is_empty(pool)) {
+        promote_opening(pool);
+        const struct pg_pool_entry *ready = find_entry(pool, PG_LINK_READY);
+        if (ready != NULL && clock_now().boot_ns >= ready->ping_after_ns) {
+            (void)ping_if_idle(pool, warm_up->text);
+        }
+        pg_pool_keep(pool, 0);
+        free(warm_up->text);
+        return;
+    }
+    drop_warm_up(pool);
+    pool->warm_up = *warm_up;
+    open_entry(&pool->entries[0], route);
+    arm(pool);
+}
+
+void pg_pool_hold(struct pg_pool *pool, const struct pg_route *route) {
+    int64_t now_ns = clock_now().boot_ns;
+    int64_t period_ns = pool->params->silence_ns;
+    /* A session pooler's limit cannot be seen. */
+    if (pool->params->options->session_pooler || now_ns < pool->no_room_until_ns) {
+        return;
+    }
+    if (now_ns < pool->held_until_ns) {
+        pool->held_until_ns = now_ns + period_ns;
+    }
+    /* A reserved connection is in use anyway, by renewals that have no time to wait. */
+    if (now_ns < pool->refresh_at_ns || pg_pool_is_reserved(pool)) {
+        return;
+    }
+    /* This replaces a shorter default, and frees the place if our host is lost. */
+    struct pg_sql sql = {0};
+    pg_sql_add(&sql, "SET idle_session_timeout = %" PRId64 ";",
+               HELD_TIMEOUT_TTLS * period_ns / NS_PER_MS);
+    pg_crowd_ask_for_room(&sql);
+    if (is_empty(pool)) {
+        pg_pool_warm_up(pool, route, &sql);
+        pool->entries[0].advice = true; /* nobody needs to hear of a failure */
+        pool->refresh_at_ns = now_ns + period_ns;
+        return;
+    }
+    if (ping_if_idle(pool, sql.text)) {
+        pool->refresh_at_ns = now_ns + period_ns;
+    }
+    free(sql.text);
+}
+
+void pg_pool_keep(struct pg_pool *pool, int64_t keep_ns) {
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        enum pg_link_state state = pool->entries[i].link.state;
+        if (state == PG_LINK_READY || state == PG_LINK_BUSY) {
+            keep_open(&pool->entries[i], keep_ns);
+            postpone_ping(&pool->entries[i], keep_ns);
+            return;
+        }
+    }
+}
+
+void pg_pool_keep_for_advice(struct pg_pool *pool, int64_t keep_ns) {
+    pool->advice_until_ns = clock_now().boot_ns + keep_ns;
+}
+
+bool pg_pool_is_reserved(const struct pg_pool *pool) {
+    return clock_now().boot_ns < pool->reserved_until_ns;
+}
+
+void pg_pool_reserve(struct pg_pool *pool, int64_t time_ns) {
+    pool->reserved_until_ns = clock_now().boot_ns + time_ns;
+}
+
+void pg_pool_close_unused(struct pg_pool *pool) {
+    pool->held_until_ns = 0;
+    pool->refresh_at_ns = 0;
+    pool->no_room_until_ns = 0;
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        if (pool->entries[i].client == NULL) {
+            pg_link_close(&pool->entries[i].link);
+        }
+    }
+}
+
+const char *pg_pool_why_waiting(const struct pg_pool *pool) {
+    if (pool->text[0] != '\0') {
+        return pool->text;
+    }
+    bool busy =
+        pool->entries[0].link.state == PG_LINK_BUSY || pool->entries[1].link.state == PG_LINK_BUSY;
+    return busy ? "the server did not reply in time to an earlier request"
+                : "the second connection (for the table) is still being opened";
+}
+
+void pg_pool_close(struct pg_pool *pool) {
+    for (size_t i = 0; i < PG_POOL_SIZE; i++) {
+        pg_link_close(&pool->entries[i].link);
+        pool->entries[i].error.failed = false;
+    }
+    for (size_t i = 0; i < PG_CLIENT_COUNT; i++) {
+        pool->clients[i].waiting_since_ns = 0;
+    }
+    drop_warm_up(pool);
+    timer_close(&pool->timer);
+}

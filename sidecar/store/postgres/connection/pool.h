@@ -1,0 +1,122 @@
+#ifndef GAVEL_STORE_POSTGRES_CONNECTION_POOL_H
+#define GAVEL_STORE_POSTGRES_CONNECTION_POOL_H
+
+#include "base/timer.h"
+#include "store/postgres/connection/route.h"
+#include "store/postgres/sql/sql.h"
+
+/*
+ * A pool of at most two connections, for all statements about elections and records that may have
+ * to wait. This keeps them off the lease connection, where they would delay renewals. A connection
+ * opens on demand, to the address of the lease connection, and closes when it is idle, unless it is
+ * held.
+ *
+ * The pool has two clients: the elections' rows, and the small records. They normally share one
+ * connection, which messages call "the second connection". If one client keeps the other waiting,
+ * or a reply is overdue, the pool opens the spare. It works on if the server refuses the spare, so
+ * two connections per sidecar are enough.
+ *
+ * A client that has only advice (the records of members) sends only while nothing else is waiting
+ * or in flight, never opens the spare, and does not keep a connection open by default. But
+ * batches.c sends the oldest batch first. So advice with a job's batch queued behind it goes ahead
+ * of that batch, and the pool treats it like a job's.
+ *
+ * Callbacks come only from the loop, and may call anything.
+ */
+enum pg_client { PG_CLIENT_ROWS, PG_CLIENT_RECORDS, PG_CLIENT_COUNT };
+#define PG_POOL_SIZE 2
+
+/* Each client waits for at most one reply. */
+struct pg_pool_client {
+    /* If the connection was lost, the reply has failed. */
+    void (*replied)(void *context, const struct pg_reply *reply);
+    /* The client was waiting for a connection, and none could be opened. */
+    void (*unreachable)(void *context, const struct pg_reply *reply);
+    void *context;
+    int64_t patience_ns; /* how long it waits for the other client before the spare opens */
+    int64_t keep_ns;     /* how long the connection stays open after its reply, at least */
+    bool advice;         /* it has nothing but advice to send */
+
+    int64_t waiting_since_ns; /* private. BOOTTIME; 0: not waiting */
+};
+
+/* What a busy connection is waiting for. */
+enum pg_pool_message {
+    PG_POOL_REQUEST,      /* the reply for a client */
+    PG_POOL_SUPERSEDED,   /* an overdue reply, whose request was repeated on the other connection */
+    PG_POOL_PING,         /* the proof that it still works, after it was idle */
+    PG_POOL_HOUSEKEEPING, /* a ROLLBACK or the warm-up; both are too short to open the spare for */
+};
+
+/* One connection of the pool. All points in time are on BOOTTIME. */
+struct pg_pool_entry {
+    struct pg_pool *pool;
+    struct pg_link link;
+    const struct pg_route *route; /* for messages: where it was last opened to */
+    bool logged_in;               /* the last attempt to connect has succeeded */
+    bool advice;                  /* it was last opened or used for advice */
+    struct pg_reply
+        error; /* if `failed`: opening or sending has failed, and the timer reports it */
+
+    enum pg_pool_message message;
+    struct pg_pool_client *client; /* waits for the reply; NULL: nobody does */
+    int64_t overdue_at_ns;         /* from then on, the client may repeat its request */
+
+    int64_t opened_ns;     /* when connecting began */
+    int64_t idle_ns;       /* how long it stays open after any use */
+    int64_t keep_until_ns; /* if it is idle then, it closes */
+    int64_t ping_after_ns; /* from then on, it is pinged before the rows use it */
+};
+
+struct pg_pool {
+    const struct pg_params *params;
+    struct pg_pool_client clients[PG_CLIENT_COUNT];
+    void (*changed)(void *context);   /* waiting clients should call pg_pool_acquire() again */
+    void (*read_only)(void *context); /* the server has refused a write for that reason */
+    void *context;
+    int64_t round_trip_ns; /* of the lease connection; the owner keeps it up to date */
+
+    struct pg_pool_entry entries[PG_POOL_SIZE];
+    struct timer timer;
+    int64_t no_spare_until_ns; /* the pause after the spare has failed to open */
+    int64_t reserved_until_ns; /* see pg_pool_reserve() */
+    int64_t advice_until_ns;   /* see pg_pool_keep_for_advice() */
+    int64_t held_until_ns;     /* see pg_pool_hold() */
+    int64_t refresh_at_ns;     /* when it next opens or uses that connection */
+    int64_t no_room_until_ns;  /* until then it does not try again */
+    bool slow_to_open;         /* the last attempt to connect took long, or timed out */
+    struct pg_sql warm_up;     /* see pg_pool_warm_up() */
+    char text[PG_TEXT_MAX];    /* why the last attempt to connect failed; empty if it succeeded */
+};
+
+/* Set the members above `entries` before the first use. */
+void pg_pool_init(struct pg_pool *pool, struct open_handles *handles);
+/* Returns whether the client can send now. If not, it counts as waiting, and the pool connects
+ * through `route` if that helps. A NULL route means that the client has nothing to send. */
+bool pg_pool_acquire(struct pg_pool *pool, enum pg_client id, const struct pg_route *route);
+/* Sends one transaction after pg_pool_acquire() has returned true, and frees its text. If the reply
+ * takes longer than `overdue_ns` (0: no limit), the client can acquire the other connection and
+ * send again. It then gets only the second reply. */
+void pg_pool_send(struct pg_pool *pool, enum pg_client id, struct pg_sql *sql, int64_t overdue_ns);
+/* Connects ahead of a likely request. A new backend is slow at first, so it runs `warm_up` if it
+ * has nothing else to do. Takes over the text. */
+void pg_pool_warm_up(struct pg_pool *pool, const struct pg_route *route, struct pg_sql *warm_up);
+/* If there is a connection, it stays open for at least this long. */
+void pg_pool_keep(struct pg_pool *pool, int64_t keep_ns);
+/* Holds a place on the server: opens one connection, and keeps it open and in use for as long as
+ * this is called at least twice per ttl. It sets a timeout for the whole session. It holds none if
+ * that could keep other sidecars from connecting. */
+void pg_pool_hold(struct pg_pool *pool, const struct pg_route *route);
+/* Keeps a connection that was last used for advice open for this long. */
+void pg_pool_keep_for_advice(struct pg_pool *pool, int64_t keep_ns);
+/* Reserves one connection for the rows for this long, because renewals have no time to wait for
+ * records. These use the spare, unless the server refuses it. */
+void pg_pool_reserve(struct pg_pool *pool, int64_t time_ns);
+bool pg_pool_is_reserved(const struct pg_pool *pool);
+/* Closes the connections on which no client is waiting for a reply. */
+void pg_pool_close_unused(struct pg_pool *pool);
+/* Why a client is still waiting for a connection. */
+const char *pg_pool_why_waiting(const struct pg_pool *pool);
+void pg_pool_close(struct pg_pool *pool);
+
+#endif

@@ -1,0 +1,121 @@
+#ifndef GAVEL_STORE_POSTGRES_ELECTION_ACQUIRE_AND_PROBE_H
+#define GAVEL_STORE_POSTGRES_ELECTION_ACQUIRE_AND_PROBE_H
+
+#include "store/postgres/connection/link.h"
+#include "store/postgres/election/poll.h"
+#include "store/postgres/sql/sql.h"
+
+/*
+ * One election's request and the grant it concerns. All decisions of the store are made here,
+ * without I/O.
+ *
+ * A request waits for the lease connection or the second connection, and is then sent with the next
+ * message. The reply ends the request or queues it again.
+ *
+ * A lease has room for only two slow round trips. So a renewal that needs the row sends its probe
+ * on the lease connection at the same time, and succeeds when both have. Nor can a renewal wait
+ * behind another election's message. So on a slow connection each message has an extra probe for
+ * every other lock that is held, which answers a renewal that is queued in the meantime.
+ */
+enum pg_stage {
+    PG_STAGE_IDLE,
+    PG_STAGE_LOCK_QUEUED, /* waits for the lease connection */
+    PG_STAGE_LOCK_SENT,   /* part of the message in flight */
+    PG_STAGE_ROW_QUEUED,  /* waits for the second connection */
+    PG_STAGE_ROW_SENT,
+    PG_STAGE_ROW_DONE, /* the row has confirmed the grant, but the probe has not yet */
+};
+
+struct pg_op {
+    enum pg_stage stage;
+    enum { PG_PROBE_NONE, PG_PROBE_QUEUED, PG_PROBE_SENT } probe; /* beside a message for the row */
+    struct store_call *call;      /* valid unless the stage is PG_STAGE_IDLE */
+    struct store_request request; /* a copy, because a reply may arrive after the call has ended */
+    struct instant called;
+    struct instant sent;      /* not after any message that its lease relies on was sent */
+    struct instant wrote;     /* not after its mint, raise or touch was sent */
+    struct lock_row replaced; /* by its mint */
+    int64_t deadline_ns;      /* of the call; pg_request_send_row() may move it */
+    enum pg_lock_action lock_action;
+    enum pg_row_action row_action;
+    bool failing; /* unlock first, then report `text` */
+    char text[PG_TEXT_MAX];
+};
+
+/* The lock held on the lease connection. */
+struct pg_grant {
+    bool held;
+    bool minted;      /* the token is committed */
+    bool synchronous; /* a standby confirmed the last write */
+    unsigned char nonce[NONCE_BYTES];
+    uint64_t token;
+    uint32_t revision; /* of the row, after our last confirmed write */
+    enum prior prior;
+    enum prior_doubt doubt;
+    int64_t longest_ttl_ns;
+    int64_t granted_ms;   /* on the server's clock */
+    uint64_t prior_token; /* of the grant before; 0: unknown */
+    char prior_holder[sizeof((struct store_reply *)NULL)->holder];
+};
+
+/* One election: its grant, and the request in flight. */
+struct pg_election {
+    const struct pg_params *params;
+    struct pg_name name;
+    struct pg_grant grant;
+    struct pg_op op;
+    struct pg_poll_cache cache;
+    int64_t checked_ns; /* BOOTTIME of its last message on the lease connection */
+    bool mark_failed;   /* writing the clean mark failed: release without one */
+    int foreign_pid;    /* backend that holds the lock without a row; 0: none */
+    int64_t foreign_since_ns;
+    bool released; /* a notification has not been reported yet, see crowd.h */
+    bool released_clean;
+};
+
+/* What the store must do next for a request. */
+struct pg_decision {
+    enum {
+        PG_NEXT_WAIT,       /* nothing: the request is queued, or has already ended */
+        PG_NEXT_REPLY,      /* report `event`, completed with facts about the connection */
+        PG_NEXT_UNSURE,     /* report UNSURE, with `reason` and `text` */
+        PG_NEXT_DISCONNECT, /* close the lease connection because of `text` */
+    } next;
+    struct store_event event;
+    enum election_reason reason;
+    char text[PG_TEXT_MAX];
+};
+
+static inline bool pg_renewals_need_row(const struct pg_params *params) {
+    return params->options->synchronous || params->options->transaction;
+}
+
+/* Queues a new request. `op` must be filled in. */
+void pg_request_begin(struct pg_election *election);
+bool pg_request_needs_lease_connection(const struct pg_op *op);
+/* These two are called just before the request's message is sent. */
+struct pg_lock_job pg_request_send_lock(struct pg_election *election, struct instant now);
+struct pg_row_job pg_request_send_row(struct pg_election *election, struct instant now,
+                                      int64_t round_trip_ns);
+/* Repeats the last answer, or queues the request for a full check. `i` is the index of its job. */
+struct pg_decision pg_request_polled(struct pg_election *election, enum pg_depth depth,
+                                     const struct pg_reply *reply, size_t i);
+/* `keys` describes this election's key in `row`. `returned` is the result of the lock function:
+ * "t", "f", "null", or "" if none was called. */
+struct pg_decision pg_request_lock_replied(struct pg_election *election,
+                                           const struct pg_lock_job *job, const char *returned,
+                                           const PGresult *keys, int row);
+/* The reply to an extra probe, which left at `sent`. It can only confirm a queued renewal. */
+struct pg_decision pg_request_extra_probe_replied(struct pg_election *election, struct instant sent,
+                                                  const PGresult *keys, int row);
+struct pg_decision pg_request_lock_failed(struct pg_election *election,
+                                          const struct pg_lock_job *job, const char *returned,
+                                          const struct pg_reply *reply);
+/* Also takes a reply whose request has ended. */
+struct pg_decision pg_request_row_replied(struct pg_election *election, enum pg_row_action action,
+                                          const struct pg_reply *reply);
+/* Writing the clean mark failed. It is not tried again while the lock is held: the lock is released
+ * without it. */
+void pg_request_mark_failed(struct pg_election *election, const char *why);
+
+#endif

@@ -1,0 +1,81 @@
+#include "store/postgres/election/poll.h"
+
+#include "store/postgres/election/sighting.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+/* A transaction pooler keeps no prepared statement, and planning the row's query at every poll
+ * would double the cost. */
+#define UNPREPARED_ROW_EVERY_NS (2 * NS_PER_S)
+#define SERVER_EVERY_NS (10 * NS_PER_S)
+/* Only pg_locks shows that the lock has passed from a live session to one that writes no row. */
+#define FULL_EVERY_NS (600 * NS_PER_S)
+#define FULL_IF_FOREIGN_EVERY_NS (10 * NS_PER_S)
+
+static void set_read(struct pg_poll_cache *cache, enum pg_depth depth, int64_t now_ns) {
+    if (depth >= PG_DEPTH_ROW) {
+        cache->row_due_ns = now_ns + UNPREPARED_ROW_EVERY_NS;
+    }
+    if (depth >= PG_DEPTH_SERVER) {
+        cache->server_due_ns = now_ns + SERVER_EVERY_NS;
+    }
+}
+
+void pg_poll_remember(struct pg_poll_cache *cache, const struct store_event *answer,
+                      const PGresult *keys, int row, int64_t now_ns) {
+    bool foreign = answer->reply.reason == REASON_FOREIGN_VALUE || answer->reply.other_program;
+    if (answer->reply.held && !answer->reply.holder_nonce_known && !foreign) {
+        return; /* the holder is about to write its row */
+    }
+    cache->answer = *answer;
+    cache->holder_pid = (int)strtol(pg_value(keys, row, "other"), NULL, 10);
+    pg_copy_line(cache->version, sizeof cache->version, pg_value(keys, row, "version"));
+    cache->valid_until_ns = now_ns + (foreign ? FULL_IF_FOREIGN_EVERY_NS : FULL_EVERY_NS);
+    set_read(cache, PG_DEPTH_FULL, now_ns);
+}
+
+enum pg_depth pg_poll_depth(const struct pg_poll_cache *cache, const struct pg_params *params,
+                            const struct store_request *request, int64_t now_ns) {
+    if (request->op != OP_ACQUIRE || now_ns >= cache->valid_until_ns ||
+        (request->take && !cache->answer.reply.held)) {
+        return PG_DEPTH_FULL;
+    }
+    if (now_ns >= cache->server_due_ns) {
+        return PG_DEPTH_SERVER;
+    }
+    if (params->options->transaction && now_ns < cache->row_due_ns && !request->watch) {
+        return PG_DEPTH_KEY;
+    }
+    return PG_DEPTH_ROW;
+}
+
+/* An answer never repeats the activity that an earlier message has read. Returns false if the row
+ * of a free lock was written, because only a full check may start a free note. */
+static bool update_stamp(struct store_reply *answer, struct pg_stamp stamp) {
+    answer->activity = stamp.activity;
+    if (stamp.revision == 0 || stamp.revision == answer->row.revision) {
+        return true;
+    }
+    answer->row.revision = stamp.revision;
+    return answer->held;
+}
+
+bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
+                      const struct pg_reply *reply, size_t i, int64_t now_ns) {
+    const PGresult *keys = pg_find_result(reply, "free");
+    char version[sizeof cache->version];
+    pg_copy_line(version, sizeof version, pg_value(keys, (int)i, "version"));
+    bool same = !reply->failed && now_ns < cache->valid_until_ns &&
+                strcmp(pg_value(keys, (int)i, "free"), cache->answer.reply.held ? "f" : "t") == 0 &&
+                (depth < PG_DEPTH_ROW || strcmp(version, cache->version) == 0) &&
+                (depth < PG_DEPTH_SERVER ||
+                 pg_is_true(pg_value(pg_find_result(reply, "alive"), 0, "alive")));
+    same = same && update_stamp(&cache->answer.reply, pg_sighting_stamp(keys, (int)i));
+    if (same) {
+        set_read(cache, depth, now_ns);
+    } else {
+        pg_poll_forget(cache);
+    }
+    return same;
+}

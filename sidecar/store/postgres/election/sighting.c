@@ -1,0 +1,24 @@
+#include "store/postgres/election/sighting.h"
+
+#include "base/parse.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+struct pg_stamp pg_sighting_stamp(const PGresult *result, int row) {
+    struct pg_stamp stamp;
+    char *rest = NULL;
+    stamp.revision = (uint32_t)strtoul(pg_value(result, row, "stamp"), &rest, 10);
+    stamp.activity = strtoll(rest, NULL, 10);
+    return stamp;
+}
+
+struct lock_row pg_sighting_row(const PGresult *result, int row) {
+    struct lock_row found = {.revision = pg_sighting_stamp(result, row).revision,
+                             .clean = pg_is_true(pg_value(result, row, "clean"))};
+    const char *nonce = pg_value(result, row, "nonce");
+    if (found.revision != 0 && parse_hex(nonce, strlen(nonce), found.nonce, NONCE_BYTES)) {
+        found.token = strtoull(pg_value(result, row, "token"), NULL, 10);
+    }
+    return found;
+}

@@ -1,0 +1,23 @@
+#ifndef GAVEL_STORE_REDIS_CONNECTION_PEER_H
+#define GAVEL_STORE_REDIS_CONNECTION_PEER_H
+
+#include "election/reply.h"
+
+/* Detects steps of the server's clock against CLOCK_BOOTTIME, from one reply to the next. Also
+ * detects a stopped clock, with which keys never expire. */
+struct redis_clock {
+    bool known;
+    char server[SERVER_ID_MAX];
+    int64_t low_ns, high_ns;  /* bounds of the server's clock minus BOOTTIME */
+    int64_t mark_us, mark_ns; /* an earlier reading, and its BOOTTIME */
+    bool stopped;             /* since then it ran at less than a quarter of real time */
+};
+
+/* What replies have shown of the server behind one pipeline. In a cluster each node has its own. */
+struct redis_peer {
+    struct redis_clock clock;
+    char server[SERVER_ID_MAX]; /* identity from the last reply */
+    bool is_process;            /* as in the handshake; a virtual node is not */
+};
+
+#endif

@@ -1,9 +1,0 @@
-#ifndef GAVEL_SUPERVISOR_DESCRIPTOR_H
-#define GAVEL_SUPERVISOR_DESCRIPTOR_H
-
-#include <stdbool.h>
-
-/* Sends one byte on a Unix socket, and with it a copy of `fd` unless that is -1. Doesn't wait. */
-bool descriptor_send(int channel, int fd);
-
-#endif

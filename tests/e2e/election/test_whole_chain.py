@@ -1,0 +1,52 @@
+"""From the store to the user's data: three replicas poll their sidecars, and charge invoices in PostgreSQL through
+the guard. Whatever is frozen, killed, cut off or emptied, each invoice must be charged exactly once.
+
+GAVEL_LONG=1 runs for a minute on each store, times GAVEL_SOAK. GAVEL_SEED repeats the faults of an earlier run.
+"""
+
+import os
+import random
+
+import pytest
+
+from chaos.billing import Billing
+from chaos.billing_application import BEFORE_GUARD, BEFORE_WRITE, POINTS
+from e2e.support.replicas import Closing
+from kit.clock import S, boottime_ns
+from kit.sidecar import LONG, SOAK
+from kit.violation import Violation
+
+pytestmark = pytest.mark.quick
+
+SEED = os.environ.get("GAVEL_SEED") or str(random.randrange(10**9))
+
+
+def run_round(billing: Billing) -> None:
+    billing.random_faults()
+    billing.freeze_anywhere()
+    # Once, only the application freezes, and --ask-timeout must move leadership. That takes longer.
+    alone = billing.random.choice(POINTS)
+    for point in billing.random.sample(POINTS, len(POINTS)):
+        outcome = billing.late_write(point, with_sidecar=point != alone)
+        assert outcome == ("refused" if point == BEFORE_GUARD else "evicted"), point
+
+
+@pytest.mark.parametrize("store", ["redis", pytest.param("postgres", marks=pytest.mark.full)])
+def test_each_invoice_is_charged_once(folder: str, closing: Closing, store: str) -> None:
+    print(f"GAVEL_SEED={SEED}")
+    billing = Billing(folder, closing, store, SEED, guarded=True)
+    end = boottime_ns() + 60 * SOAK * S
+    try:
+        run_round(billing)
+        while LONG and boottime_ns() < end:
+            run_round(billing)
+        billing.finish()
+    finally:
+        billing.check()  # also after a timeout, which alone would get a second try
+
+
+def test_without_the_guard_an_invoice_is_charged_twice(folder: str, closing: Closing) -> None:
+    billing = Billing(folder, closing, "redis", SEED, guarded=False)
+    assert billing.late_write(BEFORE_WRITE, with_sidecar=True) == "charged"
+    with pytest.raises(Violation, match="charged twice.*charged by a replaced leader"):
+        billing.check()

@@ -1,0 +1,311 @@
+"""Scheduled jobs over HTTP."""
+
+import http.client
+import json
+import re
+import resource
+import shutil
+import sys
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from e2e.support.replicas import Closing
+from kit.builds import OLD, require
+from kit.clock import S, boottime_ns, wait_until
+from kit.http_jobs import GUIDE, PATIENCE_S, begin_post, delete, fill_up, post, verdict
+from kit.many_jobs import LIMIT, run_all
+from kit.readme import block_with, text_of
+from kit.redis_server import Redis
+from kit.relay import Relay
+from kit.sidecar import GAVELCTL, Reply, Sidecar, run
+from kit.stores import STORES
+from kit.violation import in_time
+
+pytestmark = pytest.mark.quick
+
+Start = Callable[..., Sidecar]
+NO_FIRST_WAIT = ("--http-jobs", "--mode", "efficiency")
+AT_ONCE = (*NO_FIRST_WAIT, "--drain", "none")  # a shutdown would wait for the runs that a test leaves open
+ALWAYS_DUE = "1ms"
+
+
+@pytest.fixture
+def a(start: Start) -> Sidecar:
+    return start("pod-a", *AT_ONCE)
+
+
+def one_run(pods: Sequence[Sidecar], name: str = "mail", once_per: str = "1h") -> tuple[Sidecar, Reply]:
+    """Two workers of each pod call together. Returns the only one that got the run."""
+    with ThreadPoolExecutor(2 * len(pods)) as pool:
+        calls = sorted(pool.map(lambda pod: (pod, post(pod, name, once_per)), [*pods, *pods]),
+                       key=lambda call: call[1].status)
+    assert [verdict(reply) for _, reply in calls] == ["200"] + ["409 done"] * (len(calls) - 1)
+    return calls[0]
+
+
+def next_run(pod: Sidecar, ttl: str = "10m") -> Reply:
+    """Calls a job that is always due, until it gets a run."""
+    return wait_until(lambda: (reply := post(pod, "mail", ALWAYS_DUE, ttl)).status == 200 and reply, 30, poll=0.05)
+
+
+def states(pod: Sidecar, name: str = "mail") -> list[str]:
+    """Of the job's last runs, oldest first."""
+    return [entry["state"] for entry in reversed(json.loads(pod.ask(f"runs {name}"))["runs"])]
+
+
+@pytest.mark.parametrize("kind", ["redis", "postgres", "local", *(
+    pytest.param(kind, marks=pytest.mark.full) for kind in ("sentinel", "cluster", "redlock", "etcd", "kubernetes"))])
+def test_one_of_four_workers_gets_the_run(kind: str, start: Start, folder: str, closing: Closing) -> None:
+    url, env = f"local:{folder}/locks", {}
+    if kind != "local":
+        route = closing(STORES[kind](folder)).route(direct=True)
+        url, env = route.url, route.env
+    pods = [start(name, "--http-jobs", "--ttl", "2s", store=url, env=env) for name in ("pod-a", "pod-b")]
+    winner, reply = one_run(pods, "mail/ü")
+    (other,) = set(pods) - {winner}
+    assert reply.json() == {"name": "mail/ü", "token": int(reply.headers["fencing-token"])}
+    assert [delete(other, reply), delete(winner, reply), delete(winner, reply)] == [410, 204, 410]
+    wait_until(lambda: states(other, "mail/ü") == ["succeeded"], 30, poll=0.1)
+    assert verdict(post(other, "mail/ü")) == "409 done"
+
+
+def test_a_failure_shows_like_that_of_any_job(a: Sidecar) -> None:
+    assert delete(a, post(a, overdue_after="3d"), status=3) == 204
+    wait_until(lambda: "failed" in run(GAVELCTL, "jobs", "--socket", a.socket_path).stdout, 30, poll=0.1)
+    (job,) = a.request("/v1/elections/a/jobs").json()["jobs"]
+    assert (job["exit_status"], job["once_per_ms"], job["overdue_after_ms"]) == (3, 3_600_000, 3 * 86_400_000)
+    assert 'gavel_job_last_failure_timestamp_seconds{election="a",job_name="mail"}' in a.metrics()
+    assert b'"mail"' in a.request("/ui/status").body
+
+
+def test_a_run_without_a_delete_blocks_the_job_for_its_ttl(a: Sidecar) -> None:
+    began = boottime_ns()
+    hung = next_run(a, ttl="1s")
+    second = next_run(a)
+    assert boottime_ns() - began >= S and second.json()["token"] > hung.json()["token"]
+    assert delete(a, hung) == 410
+    (ended,) = wait_until(lambda: a.event("job-timed-out"))
+    in_time(ended["took_ms"] < 2000, ended)
+    assert states(a) == ["timed-out", "running"]
+    wait_until(lambda: verdict(post(a, once_per=ALWAYS_DUE)) == "409 busy")
+
+
+def test_each_election_has_its_own_jobs_and_none_needs_the_socket(start: Start) -> None:
+    pod = start("pod-a", *AT_ONCE, elections=("a", "b"))
+    pod.stop()
+    pod.socket_path = "off"
+    pod.start()
+    assert "add election=NAME" in post(pod).json()["detail"]
+    first = post(pod, election="a")
+    pod.request("/ui/status")  # its read of the jobs has no caller to reply to
+    assert delete(pod, first, election="b") == 410
+    assert delete(pod, post(pod, election="b"), election="b") == delete(pod, first, election="a") == 204
+
+
+# --- Callers that give up, and stores that are away -----------------------------------------------
+
+
+def hang_up_during_the_claim(pod: Sidecar, redis: Redis) -> None:
+    """The sidecar looks for closed connections once a second. If that comes first, there is no claim."""
+    def is_claimed() -> bool:
+        given_up = len(pod.event("job-undecided"))
+        redis.freeze()
+        with begin_post(pod):
+            pod.request("/")
+            pod.request("/")
+        redis.thaw()
+        wait_until(lambda: pod.event("job-started") or len(pod.event("job-undecided")) > given_up, 30)
+        return bool(pod.event("job-started"))
+    pod.wait_leader(PATIENCE_S)
+    wait_until(is_claimed, PATIENCE_S)
+
+
+def test_a_retry_gets_the_run_of_a_caller_that_has_hung_up(a: Sidecar, redis: Redis) -> None:
+    hang_up_during_the_claim(a, redis)
+    _, reply = one_run([a])
+    assert [event["token"] for event in a.event("job-started")] == [reply.json()["token"]]
+
+
+@pytest.mark.full
+def test_without_a_retry_that_run_is_interrupted(a: Sidecar, redis: Redis) -> None:
+    hang_up_during_the_claim(a, redis)
+    wait_until(lambda: states(a) == ["interrupted"], 30, poll=0.2)
+
+
+def test_undecided_calls_are_logged_and_claim_nothing_later(a: Sidecar, redis: Redis) -> None:
+    redis.freeze()
+    begin_post(a).close()
+    wait_until(lambda: a.event("job-undecided", job="mail", cause="client-hung-up"))
+    reply = post(a, wait="1s")
+    assert verdict(reply) == "503 undecided" and "the store" in reply.json()["detail"]
+    redis.thaw()
+    one_run([a])
+    assert states(a) == ["running"] and len(a.event("job-undecided")) == 1
+
+
+@pytest.mark.parametrize("kind", ["redis", "postgres"])
+@pytest.mark.parametrize("outage_s, options", [pytest.param(3, ("--ttl", "2s"), marks=pytest.mark.full, id="short"),
+                                               pytest.param(20, (), marks=pytest.mark.long, id="defaults")])
+def test_an_outage_only_delays_the_run(kind: str, outage_s: int, options: tuple[str, ...], start: Start,
+                                       request: pytest.FixtureRequest) -> None:
+    """The end of the last run falls into the outage too, and Redis comes back empty."""
+    server = request.getfixturevalue(kind)
+    pods = [start(name, "--http-jobs", *options, store=server.url) for name in ("pod-a", "pod-b")]
+    next_due = time.monotonic() + 6
+    winner, first = one_run(pods, once_per="6s")
+    time.sleep(max(0, next_due - time.monotonic()))
+    server.stop()
+    assert delete(winner, first) == 204
+    with ThreadPoolExecutor() as pool:
+        late = pool.submit(one_run, pods, once_per="6s")
+        time.sleep(outage_s)
+        assert not late.done()
+        server.start()
+    assert delete(*late.result()) == 204
+    wait_until(lambda: states(winner) == ["succeeded"] * 2, 30, poll=0.2)
+
+
+def test_a_shutdown_refuses_waiting_calls(a: Sidecar, redis: Redis) -> None:
+    redis.freeze()
+    with begin_post(a) as waiting:
+        assert verdict(post(a, wait="1s")) == "503 undecided"
+        a.terminate()
+        assert b'"shutting-down"' in waiting.makefile("rb").read()
+    redis.thaw()
+
+
+def test_a_shutdown_waits_for_the_delete_and_for_the_store(start: Start, a: Sidecar, relay: Relay) -> None:
+    a.wait_leader(PATIENCE_S)
+    follower = start("pod-b", *NO_FIRST_WAIT, store=relay.url)
+    reply = post(follower)
+    relay.refuse()
+    follower.terminate()
+    wait_until(lambda: follower.event("draining"))
+    assert verdict(post(follower, "other")) == "503 shutting-down"
+    assert delete(follower, reply) == 204
+    relay.accept_again()
+    follower.wait()
+    assert states(a) == ["succeeded"]
+
+
+@pytest.mark.parametrize("wait, expected", [("1s", "503 undecided"),
+                                            pytest.param("90s", "200", marks=pytest.mark.long)])
+def test_a_run_that_outlasts_its_sidecar_blocks_the_job_for_a_minute(a: Sidecar, wait: str, expected: str) -> None:
+    reply = next_run(a)
+    a.stop()
+    assert a.event("job-left-open", job="mail")
+    a.start()
+    assert delete(a, reply) == 410
+    assert verdict(post(a, once_per=ALWAYS_DUE, wait=wait)) == expected
+
+
+@pytest.mark.full
+@pytest.mark.parametrize("old_sidecar", [True, False])
+def test_it_shares_a_job_with_the_last_release(a: Sidecar, start: Start, old_sidecar: bool) -> None:
+    require(OLD)
+    pod = start("pod-b", "--mode", "efficiency", binary=OLD.gavel) if old_sidecar else a
+
+    def command_runs(name: str) -> bool:
+        done = run(OLD.gavelctl, "job", "--socket", pod.socket_path, name, "--once-per", "1h", "--", "echo", "ran")
+        assert done.returncode == 0, done.stderr
+        return bool(done.stdout)
+    assert post(a, "first").status == 200 and not command_runs("first")
+    assert command_runs("second") and verdict(post(a, "second")) == "409 done"
+    with ThreadPoolExecutor() as pool:
+        for delay_ms in range(10):
+            ran = pool.submit(command_runs, f"race-{delay_ms}")
+            time.sleep(delay_ms / 1000)
+            assert (verdict(post(a, f"race-{delay_ms}")), ran.result()) in {("200", False), ("409 done", True)}
+
+
+# --- Refusals -------------------------------------------------------------------------------------
+
+GOOD = "once_per=1m&ttl=1m"
+BAD_REQUESTS = {
+    f"POST ?{GOOD}": "name is missing", f"POST a/b?{GOOD}": "%2F", f"POST a%20b?{GOOD}": '"a%20b" is not valid',
+    f"POST {'x' * 201}?{GOOD}": "1 to 200 bytes",
+    "POST x": "once_per is missing", "POST x?once_per=1m": "ttl is missing",
+    "POST x?once_per=60&ttl=1m": "once_per=60 is not valid; set it to the job's period",
+    "POST x?once_per=0s&ttl=1m": "once_per=0s", "POST x?once_per=401d&ttl=1m": "once_per=401d",
+    "POST x?once_per=1m&ttl=0": "ttl=0", "POST x?once_per=1m&ttl=999ms": "ttl=999ms",
+    "POST x?once_per=1m&ttl=25h": "ttl=25h", f"POST x?{GOOD}&ttl=1m": "ttl is given 2 times",
+    f"POST x?{GOOD}&wait=2h": "wait=2h", f"POST x?{GOOD}&overdue_after=59s": "overdue_after=59s is shorter",
+    f"POST x?{GOOD}&election=a&election=b": "two different elections",
+    f"POST x?{GOOD}&overdue-after=4d": "overdue-after is unknown", "DELETE x?token=1&exit=1": "exit is unknown",
+    "DELETE x": "token is missing", "DELETE x?token=None": "token=None", "DELETE x?token=1&status=256": "status=256"}
+
+
+def test_a_wrong_request_is_explained_and_takes_no_run(a: Sidecar, start: Start) -> None:
+    for line, words in BAD_REQUESTS.items():
+        method, target = line.split()
+        reply = a.request(f"/v1/jobs/{target}", method)
+        assert verdict(reply) == "400 bad-request" and words in reply.json()["detail"], line
+    for method, status in {"GET": 405, "HEAD": 405, "PUT": 405, "OPTIONS": 204}.items():
+        reply = a.request(f"/v1/jobs/x?{GOOD}", method)
+        assert (reply.status, reply.headers["allow"]) == (status, "OPTIONS, POST, DELETE")
+    for header in "Origin", "Sec-Fetch-Site":
+        assert verdict(a.request(f"/v1/jobs/x?{GOOD}", "POST", headers={header: "null"})) == "403 web-page"
+    reply = post(start("pod-b", "--http-locks"), "x")
+    assert reply.status == 405 and "--http-jobs" in reply.json()["detail"]
+    assert post(a, "x").status == 200
+
+
+def test_a_failure_in_the_body_is_not_taken_for_a_success(a: Sidecar, closing: Closing) -> None:
+    connection = closing(http.client.HTTPConnection("127.0.0.1", a.http_port, timeout=30))
+    connection.request("DELETE", f"/v1/jobs/mail?token={post(a).json()['token']}", body="status=1")
+    assert b"put status into the URL" in connection.getresponse().read() and states(a) == ["running"]
+
+
+@pytest.mark.full
+def test_calls_beyond_the_limits_are_refused(start: Start, redis: Redis, closing: Closing) -> None:
+    files_max = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (files_max, files_max))
+    pod = start("pod-a", *AT_ONCE)
+    running = post(pod)
+    run_all(pod, [f"job-{i}" for i in range(LIMIT - 1)])
+    assert verdict(post(pod, "one-more")) == "503 too-many-jobs"
+    redis.freeze()
+    for connection in fill_up(pod):
+        closing(connection)
+    wait_until(lambda: verdict(post(pod, wait="1s")) == "503 too-many")
+    assert delete(pod, running) == 204
+    redis.thaw()
+    wait_until(lambda: verdict(post(pod)) == "409 done", 30)
+    wait_until(lambda: states(pod) == ["succeeded"], 30, poll=0.1)
+
+
+# --- The guide's examples -------------------------------------------------------------------------
+
+EXAMPLES = {  # the interpreter, words of the guide's block, and a call that divides the token by a number
+    "python": ([sys.executable, "-Sc"], "import json", 'run_once("%s", "%s", "1m", lambda token: print(token // %d))'),
+    "ruby": (["ruby", "-e"], "net/http", 'run_once("%s", once_per: "%s", ttl: "1m") { |token| puts token / %d }')}
+
+
+@pytest.mark.parametrize("language", ["python", pytest.param("ruby", marks=pytest.mark.long)])
+def test_the_guide_s_function_runs_skips_and_reports_errors(a: Sidecar, language: str) -> None:
+    interpreter, words, call = EXAMPLES[language]
+    if not shutil.which(interpreter[0]):
+        pytest.skip(f"{language} is not installed")
+    function = block_with(words, GUIDE).replace("4040", str(a.http_port))
+    first, second, failing, wrong = (run(*interpreter, function + call % arguments) for arguments in (
+        ("mail", "1h", 1), ("mail", "1h", 1), ("report", "1h", 0), ("mail", "hourly", 1)))
+    assert (first.returncode, first.stdout) == (0, f"{a.event('job-started')[0]['token']}\n")
+    assert (second.returncode, second.stdout) == (0, "")
+    assert "ZeroDivisionError" in failing.stderr and "once_per=hourly" in wrong.stderr and not wrong.stdout
+    wait_until(lambda: (states(a), states(a, "report")) == (["succeeded"], ["failed"]), 30, poll=0.1)
+
+
+@pytest.mark.full
+def test_the_guide_s_signal_handler_lets_a_run_finish(a: Sidecar) -> None:
+    pytest.importorskip("apscheduler")
+    (handler,) = re.findall(r"`(signal\.signal.*?)`", text_of(GUIDE))
+    done = run(sys.executable, "-c", "\n".join([
+        "import os, signal, sys, time", handler,
+        "def import_orders(token): os.kill(os.getpid(), signal.SIGTERM); time.sleep(0.5)",
+        block_with("import json", GUIDE).replace("4040", str(a.http_port)),
+        block_with("apscheduler", GUIDE).replace('minute="*/5"', 'second="*"'), "while True: time.sleep(0.1)"]))
+    assert done.returncode == 0, done.stderr
+    wait_until(lambda: states(a, "import") == ["succeeded"], 30, poll=0.1)

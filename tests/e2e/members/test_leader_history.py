@@ -1,0 +1,100 @@
+"""The history has every leader, and says how it has ended."""
+
+import json
+import re
+import signal
+import subprocess
+
+import pytest
+
+from e2e.support.crew import PATIENCE_S, Crew, ctl_ok, members_of, wait_change
+from e2e.support.replicas import Closing
+from kit.application import Application
+from kit.builds import NEW, OLD, V0_3, Build, require
+from kit.clock import wait_until
+from kit.json_http import Json
+from kit.private import Command
+from kit.redis_server import Redis
+from kit.sidecar import GAVEL, Sidecar, run
+
+ENDS = {"exit 3": "command-failed", "ulimit -c 0; kill -SEGV $$": "command-crashed", "exit 0": "command-ended",
+        "kill -TERM $$": "shutdown"}
+
+
+def changes(pod: Sidecar) -> list[Json]:
+    return list(json.loads(pod.ask("history", PATIENCE_S))["history"])
+
+
+def run_exec(build: Build, pod: Sidecar, script: str) -> "subprocess.CompletedProcess[str]":
+    done: subprocess.CompletedProcess[str] = run(build.gavelctl, "exec", "--socket", pod.socket_path, "--", "sh", "-c",
+                                                 f"echo $GAVEL_TOKEN; {script}")
+    return done
+
+
+@pytest.mark.quick
+def test_private_sidecars_record_leaders_that_end_at_once(redis: Redis, folder: str, closing: Closing) -> None:
+    where = ("--store", redis.url, "--ttl", "2s", "a")
+    tokens: list[int] = []
+    for script, number in [*((script, None) for script in ENDS), ("sleep 60", signal.SIGTERM),
+                           ("sleep 60", signal.SIGKILL), ("exit 1", None)]:
+        command = closing(Command(["exec", "--identity", f"host-{len(tokens)}", *where],
+                                  f"echo $GAVEL_TOKEN; {script}", folder))
+        tokens.append(int(command.line()))
+        if number:
+            command.process.send_signal(number)
+        command.end()
+    history = json.loads(run(GAVEL, "history", "--json", *where).stdout)["history"][::-1]
+    ends = [*ENDS.values(), "shutdown", "app-gone", "command-failed"]
+    assert [(change["token"], change["ended"]) for change in history] == list(zip(tokens, ends))
+    assert [change["why"] for change in history[1:4]] == ends[:3]
+    assert f"host-6 gave up a (token {tokens[-1]}): command-failed." in run(GAVEL, "history", *where).stdout
+
+
+@pytest.mark.quick
+def test_a_leader_is_recorded_long_before_its_first_renewal(folder: str, closing: Closing) -> None:
+    """So it is not lost if it is killed soon."""
+    pod = Crew("redis", folder, closing, ttl_s=600).add("a", "--mode", "efficiency")
+    token = pod.wait_leader(PATIENCE_S).token
+    wait_until(lambda: [change["token"] for change in pod.request("/v1/history").json()["history"]] == [token], 10)
+
+
+@pytest.mark.parametrize("build", [pytest.param(NEW, marks=pytest.mark.quick), OLD], ids=["new", "old"])
+def test_a_crash_differs_from_a_shutdown(build: Build, folder: str, closing: Closing) -> None:
+    """`low` competes only once the record of `high` has gone, as after the grace for a higher priority."""
+    require(build)
+    crew = Crew("redis", folder, closing)
+    high = crew.add("high", binary=build.gavel)
+    wait_change(high, high.wait_leader(PATIENCE_S).token)
+    low = crew.add("low", "--require-app")
+    wait_until(lambda: low.status()["holder"], PATIENCE_S)
+    assert high.stop() == 0
+    assert list(members_of(low)) == ["low"]
+    application = closing(Application(low))
+    assert wait_change(low, low.wait_leader(PATIENCE_S).token)["why"] == "shutdown"
+
+    high.start()
+    application.kill9()
+    assert wait_change(low, high.wait_leader(PATIENCE_S).token)["why"] == "app-gone"
+
+
+@pytest.mark.parametrize("first, second", [(NEW, V0_3), (V0_3, NEW)], ids=["new-then-old", "old-then-new"])
+def test_beside_a_version_that_records_no_ends(first: Build, second: Build, folder: str, closing: Closing) -> None:
+    """Each version's exec runs on the other's sidecar too, and each reads all changes."""
+    require(V0_3)
+    crew = Crew("redis", folder, closing)
+    a = crew.add("a", "--require-app", binary=first.gavel)
+    b = crew.add("b", "--require-app", binary=second.gavel)
+    new, old = (a, b) if first is NEW else (b, a)
+    expected = []
+    for build, pod in (NEW, a), (NEW, b), (V0_3, a), (V0_3, b), (NEW, new):
+        done = run_exec(build, pod, "sleep 0.6; exit 3")
+        assert done.returncode == 3 and all(": waiting: " in line for line in done.stderr.splitlines()), done
+        expected.append((int(done.stdout), None if pod is old else "command-failed" if build is NEW else "resigned"))
+    wait_until(lambda: [(change["token"], change["ended"]) for change in changes(new)] == expected[::-1], PATIENCE_S,
+               f"the history is {expected}", poll=0.1)
+    assert [change["token"] for change in changes(old)] == [change["token"] for change in changes(new)]
+    assert {change["previous_lease"] for change in changes(old)[:-1]} == {"released"}
+    assert "command-failed" in ctl_ok(new, "history")
+    # The old sidecar has refused the line `ended`, which must not look like trouble.
+    assert {event["level"] for event in old.event("application")} == {"info"}
+    assert not any(count for name, count in old.metrics().items() if re.search('transitions.*"app-gone"', name))

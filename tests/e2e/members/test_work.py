@@ -1,0 +1,213 @@
+"""Announced work, beside real sidecars. `sim --work` tests the rules, and test_work_times.py what they cost."""
+
+import subprocess
+import sys
+
+import pytest
+
+from e2e.members.test_asking import (BROWSERS, STEP_DOWN_S, TIMEOUT, assert_stays, finding, reserve_port, wait_leads,
+                                     wait_member)
+from e2e.members.test_members_stores import STORES
+from e2e.support.crew import PATIENCE_S, Crew, ctl, ctl_ok
+from e2e.support.replicas import Closing
+from kit.builds import OLD, require
+from kit.clock import MS, wait_until
+from kit.page import PageReader
+from kit.readme import block_with
+from kit.sidecar import Sidecar, run
+
+
+def announce(pod: Sidecar, length: str = "5m", election: str = "a") -> bool:
+    return bool(pod.request(f"/v1/elections/{election}/leader?work={length}").status == 200)
+
+
+def at_work(crew: Crew, *options: str) -> Sidecar:
+    """Starts a leader whose application has announced five minutes of work in the election a."""
+    pod = crew.add("busy", *options)
+    for election in crew.elections:
+        pod.wait_leader(PATIENCE_S, election)
+    assert announce(pod)
+    return pod
+
+
+@pytest.fixture
+def crew(folder: str, closing: Closing) -> Crew:
+    return Crew("local", folder, closing)
+
+
+@pytest.mark.quick
+def test_each_path_for_one_election_takes_work(crew: Crew) -> None:
+    pod = at_work(crew)
+    assert "for announced work" in ctl_ok(pod, "status")
+    for path in "/v1/leader", "/v1/elections/a", "/v1/elections/a/leader", "/":
+        assert pod.request(path + "?work=0s").json()["work_ms"] == 0
+        assert 86_000_000 < pod.request(path + "?work=24h").json()["work_ms"] <= 86_400_000
+        plain = pod.request("/v1/leader").json()
+        assert plain["work_ms"] > 86_000_000 and plain["valid_for_ms"] <= 100
+    assert pod.request("/v1/leader?work=0").json()["work_ms"] == 0
+    reply = crew.add("follower").request("/v1/leader?work=5m")
+    assert (reply.status, reply.json()["work_ms"]) == (503, 0)
+
+
+@pytest.mark.quick
+def test_a_refused_request_leaves_the_work_alone(crew: Crew) -> None:
+    pod = at_work(crew)
+    for target in ("/v1/leader?work=25h", "/v1/elections/a?index=0&work=0s", "/v1/elections?work=0s",
+                   "/v1/elections/a/jobs?work=0s", "/v1/members?work=0s"):
+        reply = pod.request(target)
+        assert reply.status == 400 and "work" in reply.json()["detail"], target
+    assert pod.probe("/leader?work=0s").status == 400
+    for headers in BROWSERS:
+        for method in "GET", "HEAD", "OPTIONS":
+            assert pod.request("/v1/leader?work=1h", method, headers=headers).status == 403
+        assert pod.request("/v1/leader", headers=headers).status == 200
+    assert pod.ask("leave soon").startswith("error bad-request")
+    assert 0 < pod.status()["work_ms"] <= 300_000
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_a_leaving_replica_keeps_only_the_election_with_work(store: str, folder: str, closing: Closing) -> None:
+    crew = Crew(store, folder, closing, ("idle", "a"))
+    busy = at_work(crew)
+    other = crew.add("other")
+    crew.wait_acquainted()  # a leaving replica leads again if nobody else is ready to
+    assert "still held, because busy has announced work of up to 300 s in a" in ctl_ok(busy, "resign", "--leaving")
+    assert not busy.leads("idle")
+    other.wait_leader(PATIENCE_S, "idle")
+    assert busy.request("/v1/elections/a/leader").status == 200
+    assert not announce(busy)
+    other.wait_leader(PATIENCE_S, "a")
+
+
+@pytest.mark.quick
+def test_a_hook_with_a_timeout_waits_even_without_members(crew: Crew) -> None:
+    pod = at_work(crew, "--members", "off")
+    done = ctl(pod, "resign", "--leaving", "--timeout", "1s")
+    assert done.returncode == 2 and "announced work of up to 300 s" in done.stderr, done
+    assert_stays(pod, 0)
+    assert not announce(pod, "0s")
+    pod.wait_leader(PATIENCE_S)
+    assert not pod.event("work-overrun") and announce(pod, "1s")
+    assert ctl_ok(pod, "resign", "--leaving", "--timeout", "30s") == "ok\n"
+    wait_until(lambda: pod.event("work-overrun", level="warn", election="a", announced_ms=1000))
+
+
+@pytest.mark.parametrize("order", ["transfer other", "pause busy 0 0"])
+def test_an_order_names_the_work_and_waits_for_it(order: str, crew: Crew) -> None:
+    busy = at_work(crew)
+    other = crew.add("other")
+    crew.wait_acquainted()
+    with busy.connection(PATIENCE_S) as connection, connection.makefile() as lines:
+        connection.sendall(order.encode() + b"\n")
+        assert "busy has announced work of up to 300 s in a" in lines.readline()
+        assert_stays(busy, crew.ttl_s)
+        assert busy.leads()
+        wait_until(lambda: not announce(busy), PATIENCE_S, "a no", poll=0.1)
+        assert next(line for line in lines if not line.startswith("wait ")) == "ok\n"
+    wait_leads(other)
+
+
+def test_an_order_that_expires_names_the_work_and_has_no_later_effect(crew: Crew) -> None:
+    busy = at_work(crew)
+    other = crew.add("other")
+    crew.wait_acquainted()
+    for command in ("pause", "--for", "1s"), ("transfer", "other"):
+        done = ctl(busy, *command)
+        assert done.returncode == 1 and "because busy has announced work" in done.stderr.splitlines()[-1], done
+        assert announce(busy)
+    wait_until(lambda: busy.request("/v1/members").json()["transfer"] is None, PATIENCE_S, "it is over", poll=0.1)
+    other.kill9()
+    assert "may be down" in ctl(busy, "transfer", "other").stderr, "the work is blamed for a dead target"
+
+
+@pytest.mark.quick
+def test_resign_and_shutdown_do_not_wait(crew: Crew) -> None:
+    pod = at_work(crew)
+    ctl_ok(pod, "resign")
+    pod.wait_leader(PATIENCE_S)
+    assert pod.status()["work_ms"] == 0
+    assert announce(pod)
+    assert pod.stop() == 0 and pod.event("drained")
+
+
+def test_a_failed_check_does_not_wait(crew: Crew, folder: str, closing: Closing) -> None:
+    """Another sidecar's health port stands in for the application."""
+    app = Crew("local", folder, closing, ["other"]).add("app")
+    pod = at_work(crew, "--app-check", f"http://127.0.0.1:{app.health_port}/livez")
+    app.stop()
+    wait_until(lambda: pod.event("state", reason="app-unhealthy"), PATIENCE_S, "the step down", poll=0.1)
+
+
+def test_work_goes_on_behind_a_closed_port(crew: Crew, closing: Closing) -> None:
+    server, follow = reserve_port(closing)
+    server.listen()
+    busy = at_work(crew, *follow)
+    other = crew.add("other")
+    wait_member(busy, "other", condition="ready")
+    server.close()
+    wait_member(busy, "busy", reason="port-closed")
+    assert_stays(busy, STEP_DOWN_S + 1)
+    assert 0 < busy.status()["work_ms"] < 30_000
+    assert not announce(busy, "0s")
+    wait_leads(other)
+
+
+def test_pieces_that_are_never_ended_get_a_notice(crew: Crew) -> None:
+    pod = at_work(crew, *TIMEOUT)
+    for _ in range(3):
+        assert not finding(pod, "work-not-ended")
+        assert_stays(pod, 2.1)
+        assert announce(pod)
+    found = finding(pod, "work-not-ended")
+    assert found and found["level"] == "notice" and "work=0s" in found["text"]
+    wait_until(lambda: pod.event("work-not-ended", election="a"))
+    assert announce(pod, "0s") and not finding(pod, "work-not-ended")
+
+
+def test_a_crash_shortens_the_page_before_the_work_ends(crew: Crew, closing: Closing) -> None:
+    server, follow = reserve_port(closing)
+    server.listen()
+    busy = at_work(crew, *follow)
+    other = crew.add("other")
+    wait_member(busy, "other", condition="ready")
+    page = closing(PageReader(busy.page_path()))
+    assert page.wait_leader().valid_ns > 5 * MS
+    assert announce(busy, "4s")
+    server.close()
+    wait_until(lambda: 0 < page.check().valid_ns <= 5 * MS, PATIENCE_S, "a short reading", poll=0.05)
+    wait_leads(other)
+
+
+def test_the_loop_of_the_manual_finishes_its_piece(crew: Crew) -> None:
+    pod = crew.add("a")
+    token = wait_leads(pod)
+    other = crew.add("other")
+    code = block_with("?work=", "deploy/docs/guides/long-work.md")
+    code = code.replace("4040", str(pod.http_port)).replace("sleep(20)", "input()")
+    with subprocess.Popen([sys.executable, "-c", code], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          text=True) as app:
+        try:
+            wait_until(lambda: pod.status()["work_ms"], PATIENCE_S, "the work begins", poll=0.05)
+            app.terminate()
+            ctl_ok(pod, "resign", "--leaving")
+            assert_stays(pod, 1)
+            assert app.communicate("\n", PATIENCE_S)[0] == f"write with {token}\n" and app.returncode == 0
+        finally:
+            app.kill()
+    wait_leads(other)
+
+
+def test_beside_the_last_release(folder: str, closing: Closing) -> None:
+    """Each hook runs against the sidecar of the other version."""
+    require(OLD)
+    crew = Crew("redis", folder, closing)
+    busy = at_work(crew, "--ask-timeout", "1h")
+    old = crew.add("old", binary=OLD.gavel)
+    wait_member(old, "busy", condition="ready", asked=True)
+    done = run(f"{OLD.folder}/gavelctl", "resign", "--leaving", "--timeout", "1s", "--socket", busy.socket_path)
+    assert done.returncode == 2 and busy.leads(), done
+    assert not announce(busy, "0s")
+    wait_leads(old)
+    assert announce(old, "0s")
+    assert ctl_ok(old, "resign", "--leaving") == "ok\n"
+    wait_until(lambda: old.event("stepping-down", reason="leaving"))

@@ -1,0 +1,398 @@
+"""The status page at /ui. The cases that need Chromium run only with --long."""
+
+import base64
+import datetime
+import hashlib
+import http.server
+import json
+import re
+import shutil
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+
+from e2e.support.crew import wait_change
+from e2e.support.replicas import Closing
+from kit.application import Application
+from kit.browser import Browser
+from kit.clock import wait_until
+from kit.json_http import Json
+from kit.locker import Locker
+from kit.redis_server import Redis
+from kit.sidecar import GAVELCTL, Sidecar, run
+
+Start = Callable[..., Sidecar]
+FAST = ("--ttl", "3s", "--mode", "efficiency")
+MARKUP = "<img/src=x/onerror=alert(1)><script>alert(2)</script>&amp;"
+
+
+class Proxy:
+    """Serves a sidecar under a path prefix. `edit` may change each JSON reply."""
+
+    PREFIX = "/some/prefix"
+
+    def __init__(self, sidecar: Sidecar) -> None:
+        self.paths: list[str] = []
+        self.edit: Callable[[Json], None] = lambda reply: None
+        proxy = self
+
+        class Handler(http.server.BaseHTTPRequestHandler):
+            def do_GET(self) -> None:
+                proxy.paths.append(self.path)
+                reply = sidecar.request(self.path.removeprefix(proxy.PREFIX))
+                body = reply.body
+                if reply.headers["content-type"] == "application/json":
+                    content = reply.json()
+                    proxy.edit(content)
+                    body = json.dumps(content).encode()
+                self.send_response(reply.status)
+                for name, value in {**reply.headers, "content-length": str(len(body))}.items():
+                    self.send_header(name, value)
+                self.end_headers()
+                self.wfile.write(body)
+
+            def log_message(self, *arguments: Any) -> None:
+                pass
+
+        self._server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self._server.server_port}{self.PREFIX}"
+        threading.Thread(target=self._server.serve_forever, daemon=True).start()
+
+    def close(self) -> None:
+        self._server.shutdown()
+        self._server.server_close()
+
+
+@pytest.fixture(scope="module")
+def chromium() -> Iterator[Browser]:
+    folder = tempfile.mkdtemp(prefix="gv-")
+    started = Browser(folder)
+    yield started
+    started.close()
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+@pytest.fixture
+def browser(chromium: Browser) -> Browser:
+    chromium.open("about:blank")
+    chromium.screen(1200)
+    chromium.errors()
+    return chromium
+
+
+def page_of(sidecar: Sidecar) -> str:
+    return f"http://127.0.0.1:{sidecar.http_port}/ui"
+
+
+def gavelctl(sidecar: Sidecar, command: str, *arguments: str, status: int = 0) -> None:
+    done = run(GAVELCTL, command, "--socket", sidecar.socket_path, *arguments, timeout=60)
+    assert done.returncode == status, done.stderr
+
+
+def rows(browser: Browser, section: str) -> list[dict[str, str]]:
+    """Each row of a table, by heading."""
+    return list(browser.evaluate(
+        "[...document.querySelectorAll(arguments[0])].map(row => Object.fromEntries("
+        "[...row.cells].map(cell => [cell.dataset.label, cell.innerText.trim()])))", f"{section} tbody tr"))
+
+
+def bars(browser: Browser, kind: str) -> list[dict[str, float]]:
+    return list(browser.evaluate(
+        "[...document.querySelectorAll(arguments[0])].map(bar => bar.getBoundingClientRect())", f".lane i{kind}"))
+
+
+def assert_harmless(browser: Browser) -> None:
+    assert browser.evaluate("document.querySelectorAll('main img, main script, a:not([href^=\"?\"])').length") == 0
+    browser.screen(360)
+    assert browser.evaluate("document.documentElement.scrollWidth <= innerWidth")
+    assert browser.errors() == []
+
+
+def test_the_policy_allows_exactly_the_page_s_script_and_style(start: Start) -> None:
+    reply = start().request("/ui")
+    policy = dict(part.split(" ", 1) for part in reply.headers["content-security-policy"].split("; "))
+    for tag in ("script", "style"):
+        (text,) = re.findall(f"<{tag}>(.*?)</{tag}>".encode(), reply.body, re.S)
+        assert policy[f"{tag}-src"] == f"'sha256-{base64.b64encode(hashlib.sha256(text).digest()).decode()}'"
+    assert b"://" not in reply.body
+
+
+def test_the_page_s_requests_do_not_delay_a_handover(start: Start) -> None:
+    a = start("pod-a", "--ttl", "60s", "--valid-for", "20s", "--mode", "efficiency", "--page-dir", "off")
+    wait_until(lambda: a.request("/ui/status").json()["elections"][0]["holder"] == "pod-a")
+    assert a.request("/v1/members").json()["members"][0]["role"] == "leader"
+    assert a.request("/v1/history").status == 200
+    assert a.ask("resign", timeout=10) == "ok"
+
+
+@pytest.mark.long
+def test_it_shows_locks_only_where_they_are_used(browser: Browser, start: Start, closing: Closing) -> None:
+    a = start("pod-a", *FAST)
+    b = start("pod-b", "--no-election", *FAST, elections=())
+    proxy = closing(Proxy(a))
+    browser.open(proxy.url + "/ui")
+    wait_until(lambda: len(proxy.paths) > 6, 30)
+    assert not any("locks" in path for path in proxy.paths)
+    assert browser.evaluate("document.getElementById('locking').hidden")
+    closing(Locker(a.socket_path)).lock(MARKUP)
+    closing(Locker(b.socket_path)).ask(MARKUP)
+    wait_until(lambda: [row.get("Waiting, in order") for row in rows(browser, "#locks")] == ["pod-b"], 30)
+    browser.open(page_of(b))
+    browser.wait_text("h1", "This sidecar serves only locks, and all is well.")
+    (row,) = wait_until(lambda: rows(browser, "#locks"), 30)
+    assert row["Lock"] == MARKUP and row["Held by"].startswith("pod-a, ")
+    assert_harmless(browser)
+
+
+@pytest.mark.long
+def test_it_follows_a_transfer_a_pause_and_jobs(browser: Browser, start: Start) -> None:
+    a = start("pod-a", *FAST, "--address", "http://10.0.0.1:8080")
+    a.wait_leader()
+    b = start("pod-b", *FAST, "--priority", "7")
+    browser.open(page_of(b))
+    browser.wait_text("h1", "pod-a leads a with 1 standby, and all is well.")
+    members = rows(browser, "#members")
+    assert [(m["Member"], m["Role"], m["Condition"], m["Priority"], m["Address"]) for m in members] == [
+        ("pod-a", "leader", "ready", "0", "http://10.0.0.1:8080"),
+        ("pod-b\nthis replica", "follower", "ready", "7", "")]
+
+    gavelctl(a, "transfer", "pod-b")
+    browser.wait_text("#history", "transferred by an operator")
+    assert rows(browser, "#history")[0]["Before"] == "pod-a"
+    old, new = bars(browser, ":not(.vacant, .unseen)")
+    assert old["top"] < new["top"] and old["left"] < new["left"] and abs(old["right"] - new["left"]) <= 3
+
+    gavelctl(b, "job", "export", "--once-per", "1h", "--", "sh", "-c", "exit 3", status=3)
+    browser.wait_text("h1", "pod-b leads a, but the job export has failed.")
+    assert rows(browser, "#jobs")[0]["Last run"] == "failed\nexit status 3"
+
+    gavelctl(a, "pause")
+    gavelctl(b, "pause", "--force", "--for", "1h")
+    browser.wait_text("h1", "Nobody leads a: every member is paused.")
+    browser.wait_text("#notes", "pod-a is paused.")
+    browser.wait_text("#members", "pod-a is paused until it is resumed.")
+    wait_until(lambda: re.search(r"pod-b is paused until .*\d:\d\d", browser.text("#members")))
+    assert browser.errors() == []
+
+
+@pytest.mark.long
+def test_it_says_when_the_sidecar_or_the_store_is_silent(browser: Browser, start: Start, redis: Redis) -> None:
+    a = start("pod-a", *FAST, "--members", "off")
+    browser.open(page_of(a))
+    browser.wait_text("h1", "pod-a leads a, and no problem is known here.")
+    assert "--members off" in browser.text("#members")
+    a.freeze()
+    browser.wait_text("h1", "The sidecar does not answer.")
+    assert browser.text("#pulse") == "not live" and "last answer" in browser.text("#notes")
+    a.thaw()
+    browser.wait_text("h1", "pod-a leads a")
+    redis.kill()
+    browser.wait_text("h1", "This sidecar can't tell who leads a: ")
+    a.kill9()
+    browser.wait_text("h1", "The sidecar does not answer.")
+
+
+@pytest.mark.long
+def test_it_shows_which_members_are_asked(browser: Browser, start: Start, closing: Closing) -> None:
+    a, b = (start(name, *FAST, "--ask-timeout", "2s") for name in ("pod-a", "pod-b"))
+    closing(Application(a))
+    browser.open(page_of(b))
+    wait_until(lambda: [row.get("Asked") for row in rows(browser, "#members")] == ["yes", "not lately"], 30, poll=0.2)
+    assert rows(browser, "#members")[1]["Condition"] == "unready\nits application does not ask"
+
+
+def test_the_sidecar_remembers_a_vacancy(start: Start) -> None:
+    a = start("pod-a", "--ttl", "2s", "--mode", "efficiency")
+    a.wait_leader()
+    began = datetime.datetime.now(datetime.UTC)
+    gavelctl(a, "resign")  # it rests for a ttl
+    a.wait_leader(30)
+    (vacancies,) = a.request("/ui/status").json()["vacancies"]
+    since, until = (datetime.datetime.fromisoformat(vacancies[-1][name]) for name in ("from", "until"))
+    assert began - datetime.timedelta(milliseconds=2) <= since < until <= datetime.datetime.now(datetime.UTC)
+
+
+@pytest.mark.long
+def test_a_past_outage_is_not_drawn_as_leadership(browser: Browser, start: Start, redis: Redis) -> None:
+    a = start("pod-a", *FAST)
+    a.wait_leader()
+    b = start("pod-b", *FAST)
+    wait_change(b, a.wait_leader().token)
+    redis.freeze()
+    browser.open(page_of(b))
+    wait_until(lambda: re.search(r"[3-9] s so far", browser.text("#vacancies")), 30, poll=0.2)
+    assert rows(browser, "#history")[0]["Led for"] == "unknown"  # it may have missed a later change
+    redis.thaw()
+    for pod in (a, b):
+        browser.open(page_of(pod))
+        wait_until(lambda: len(rows(browser, "#history")) > 1, 60, poll=0.2)
+        browser.evaluate("accept = () => {}")  # the chart stands still
+        outage = max(bars(browser, ".unseen"), key=lambda bar: bar["width"])
+        middle = outage["left"] + outage["width"] / 2
+        led = bars(browser, ":not(.vacant, .unseen)")
+        assert led[0]["right"] < middle and not any(bar["left"] < middle < bar["right"] for bar in led)
+        assert rows(browser, "#history")[-1]["Led for"].startswith("about ")
+        assert any(row["Leader"].startswith("unknown") for row in rows(browser, "#vacancies"))
+    assert_harmless(browser)
+
+
+@pytest.mark.parametrize("path", ["/ui", "/ui/"])
+@pytest.mark.long
+def test_behind_a_prefix_it_asks_only_for_what_has_no_validity(browser: Browser, start: Start, closing: Closing,
+                                                               path: str) -> None:
+    proxy = closing(Proxy(start("pod-a", *FAST)))
+    browser.open(proxy.url + path)
+    browser.wait_text("h1", "pod-a leads a")
+    assert set(proxy.paths) == {Proxy.PREFIX + p for p in (path, "/ui/status", "/v1/members", "/v1/history")}
+
+
+@pytest.mark.long
+def test_a_hidden_tab_does_not_poll(browser: Browser, start: Start, closing: Closing) -> None:
+    proxy = closing(Proxy(start("pod-a", *FAST)))
+    browser.open(proxy.url + "/ui")
+    browser.wait_text("h1", "pod-a leads a")
+    tab = browser.call("GET", "/window")
+    browser.call("POST", "/window", {"handle": browser.call("POST", "/window/new", {"type": "tab"})["handle"]})
+
+    def is_quiet() -> bool:
+        proxy.paths.clear()
+        time.sleep(4)
+        return not proxy.paths
+    try:
+        wait_until(is_quiet, 20, "the page stops polling")
+    finally:
+        browser.call("DELETE", "/window")
+        browser.call("POST", "/window", {"handle": tab})
+    wait_until(lambda: proxy.paths, 20, "the page polls again")
+
+
+@pytest.mark.long
+def test_a_thousand_elections(browser: Browser, start: Start) -> None:
+    a = start("pod-a", "--ttl", "30s", "--mode", "efficiency", "--page-dir", "off",
+              elections=[f"e{i}" for i in range(1000)])
+    browser.open(page_of(a))
+    browser.wait_text("h1", "pod-a leads all 1000 elections", 60)
+    assert len(rows(browser, "#elections")) == 15
+    gavelctl(a, "resign", "e777")
+    browser.wait_text("h1", "Nobody leads e777")
+    assert rows(browser, "#elections")[0]["Election"] == "e777"
+    browser.click("#show-more")
+    assert len(rows(browser, "#elections")) == 60
+    browser.type("#filter", "e999")
+    assert [row["Election"] for row in rows(browser, "#elections")] == ["e999"]
+    browser.click("#elections a")
+    browser.wait_text("h1", "pod-a leads e999")
+    browser.click("#all")
+    browser.wait_text("#shown", "15 of 1,000 elections")
+    browser.open(page_of(a) + "?election=other")
+    browser.wait_text("h1", "no such election")
+
+
+def member(identity: str, condition: str = "ready", **more: Any) -> Json:
+    return {"identity": identity, "self": False, "role": "follower", "leads": [], "condition": condition,
+            "reason": None, "priority": 0, "address": None, "version": "0.2.0", "last_beat": None, **more}
+
+
+def replace(election: Json, **members: Any) -> Callable[[Json], None]:
+    """An edit for Proxy that overwrites these members of each election, and those of the replies."""
+    def edit(reply: Json) -> None:
+        reply.update({name: value for name, value in members.items() if name in reply})
+        for each in reply.get("elections", []):
+            each.update(election)
+    return edit
+
+
+@pytest.mark.long
+def test_it_shows_the_verdict_of_the_sidecar(browser: Browser, start: Start, closing: Closing) -> None:
+    proxy = closing(Proxy(start("pod-a", *FAST)))
+    browser.open(proxy.url + "/ui")
+    for level, tone in ("ok", "good"), ("notice", "busy"), ("warning", "warn"), ("critical", "bad"):
+        findings = [{"level": level, "subject": "pod-c", "text": text} for text in ("first", "pod-c is", "the third")]
+        proxy.edit = replace({}, verdict={"level": level, "text": f"It is {level}.", "findings": findings,
+                                          "elections": [{"election": "a", "level": "warning", "text": "so"}]})
+        browser.wait_text("h1", f"It is {level}.")
+        assert browser.evaluate("document.getElementById('summary').className") == tone
+        assert browser.text("#notes").splitlines() == ["pod-c is.", "The third."]
+        assert rows(browser, "#elections")[0]["Status"] == "so"
+
+
+@pytest.mark.long
+def test_markup_in_options_and_forged_records(browser: Browser, start: Start, redis: Redis) -> None:
+    short, now = "<img/src=x>", int(time.time() * 1000)
+    for name, words in {
+        "member.1": f"{1:016x} 1 {now} 60000 member{MARKUP} version{short} 0 ready - {0:016x} {0:016x} "
+                    "javascript:alert(3) pn",
+        "pause.0": f"paused{MARKUP} - 0",
+        "pause.1": f"other election{MARKUP} 253402300799999",
+        "leader.0": f"1 {now - 60000} a holder{MARKUP} 1 previous{MARKUP} lease{short} why{short}",
+        "leader.1": f"2 253402300799999 changed{MARKUP} __proto__ 2 - constructor -",
+    }.items():
+        redis.cli("HSET", "gavel:{default/a}:jobs", name, "gavel1 " + words)
+    a = start("<b>self<img>", *FAST)
+    a.wait_leader()
+    gavelctl(a, "job", f"job{short}", "--once-per", "1h", "--", "true")
+    browser.open(page_of(a))
+    for section, texts in {
+        "h1": ["<b>self<img> leads a"],
+        "#members": [f"member{MARKUP}", f"version{short}", "javascript:alert(3)", f"paused{MARKUP}",
+                     f"election{MARKUP}"],
+        "#history": [f"holder{MARKUP}", f"previous{MARKUP}", f"lease{short}", f"why{short}", "__proto__"],
+        "#jobs": [f"job{short}", "<b>self<img>"],
+    }.items():
+        for text in texts:
+            browser.wait_text(section, text)
+    assert_harmless(browser)
+
+
+@pytest.mark.long
+def test_markup_in_every_text_of_the_replies(browser: Browser, start: Start, closing: Closing) -> None:
+    """More than a sidecar lets through, so that the page does not depend on its checks."""
+    now = datetime.datetime.now(datetime.UTC).isoformat()
+    used: list[str] = []
+
+    def texts(kind: str, *names: str) -> Json:
+        used.extend(f"{kind}.{name}{MARKUP}" for name in names)
+        return dict(zip(names, used[-len(names):]))
+    election = texts("election", "election", "namespace", "identity", "state", "holder", "holder_address",
+                     "sits_out", "mode")
+    change = {**texts("change", "holder", "token", "previous_holder", "previous_lease", "why"),
+              "election": "a", "at": now}
+    job = {**texts("job", "name", "state", "holder"), "once_per_ms": 1000, "duration_ms": 1, "started": MARKUP,
+           "problems": [MARKUP]}
+    proxy = closing(Proxy(start("pod-a", *FAST)))
+    proxy.edit = replace(
+        {**election, "warnings": [MARKUP]}, **texts("reply", "store_url", "version", "problem"),
+        members=[{**member(""), **texts("member", "identity", "role", "condition", "reason", "priority", "version"),
+                  "address": "javascript:alert(3)", "last_beat": MARKUP},
+                 member("__proto__", "constructor", reason="toString")],
+        pauses=[{**texts("pause", "identity", "election"), "until": MARKUP}],
+        verdict={**texts("verdict", "text"), "level": MARKUP, "elections": [],
+                 "findings": [{}, {**texts("finding", "text"), "subject": "finding"}]},
+        history=[change, {**change, "at": MARKUP}, {**change, "at": "9999-12-31T23:59:59.000Z"}],
+        schedules=[{"jobs": [job]}])
+    browser.open(proxy.url + "/ui")
+    browser.wait_text("#members", "javascript:alert(3)")
+    shown = browser.text("body")
+    assert [text for text in [*used, "constructor\ntoString"] if text not in shown] == []
+    assert_harmless(browser)
+
+
+@pytest.mark.long
+def test_light_and_dark(browser: Browser, start: Start) -> None:
+    browser.open(page_of(start()))
+    for scheme in ("light", "dark"):
+        browser.screen(1200, scheme)
+        text, ground = (sum(map(int, re.findall(r"\d+", browser.evaluate(f"getComputedStyle(document.body).{name}"))))
+                        for name in ("color", "backgroundColor"))
+        assert (ground - text if scheme == "light" else text - ground) > 500
+
+
+def test_it_learns_of_jobs_on_other_replicas(start: Start) -> None:
+    watched, other = (start(identity, "--ttl", "1s") for identity in ("pod-a", "pod-b"))
+    wait_until(lambda: watched.request("/v1/elections/a/jobs").json()["age_ms"] is not None, 30, "it has found no jobs")
+    gavelctl(other, "job", "export", "--once-per", "1h", "--", "true")
+    wait_until(lambda: watched.request("/ui/status").json()["schedules"][0]["jobs"], 30, "the page has the job")

@@ -1,0 +1,158 @@
+"""What sidecars cost a PostgreSQL server: the polls of followers, and connections."""
+
+from collections.abc import Callable
+from typing import Any
+
+import pytest
+
+from e2e.support.takeovers import wait_log, wait_settled, wait_status
+from kit.clock import wait_until
+from kit.postgres_server import Postgres
+from kit.relay import REQUEST, Relay
+from kit.schedule import end_of, job
+from kit.sidecar import GAVEL, Sidecar, run
+from kit.violation import in_time
+
+Pods = Callable[..., list[Sidecar]]
+Closing = Callable[[Any], Any]
+LOCKS = ("session", "transaction")
+
+
+def record_requests(relay: Relay) -> list[bytes]:
+    requests: list[bytes] = []
+    relay.tap = lambda direction, data, _: requests.append(data) if direction == REQUEST else None
+    return requests
+
+
+def test_polls_do_not_read_pg_locks(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """Yet they see a new holder without a notification."""
+    cases = [((), (), ["a", "b", "c"]), ((), ("--require-app",), ["d"]),
+             ((), ("--pg-lock", "transaction"), ["e"]), (("--pg-key=-1,-2",), (), ["f"]), (("--pg-key=-5",), (), ["g"])]
+    followers = []
+    for i, (key, options, elections) in enumerate(cases):
+        leader, = pods([f"leader{i}"], *key, "--mode", "efficiency", ttl="5s", elections=elections)
+        for election in elections:
+            leader.wait_leader(30, election)
+        relay = closing(Relay(postgres.port))
+        follower, = pods([f"follower{i}"], *key, *options, ttl="5s", elections=elections,
+                         store=f"postgres://app@127.0.0.1:{relay.port}/app")
+        for election in elections:
+            wait_status(follower, election, holder=leader.identity)
+        followers.append((follower, elections[-1], record_requests(relay)))
+    wait_until(lambda: all(len(requests) >= 12 for _, _, requests in followers), 30, "all have polled")
+    assert [pod.identity for pod, _, requests in followers if b"pg_locks" in b"".join(requests)] == []
+    postgres.sql("UPDATE gavel_election SET holder = 'next'")
+    for follower, election, _ in followers:
+        wait_status(follower, election, holder="next", timeout=5)
+
+
+def test_follower_notices_a_foreign_successor(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """A session that waits for the lock gets it without a gap, and writes no row."""
+    leader, follower = wait_settled(pods("ab", "--pg-key", "42", "--mode", "efficiency", ttl="3s"))
+    waiter = closing(postgres.session())
+    print("SELECT pg_advisory_lock(42);", file=waiter.process.stdin, flush=True)
+    wait_until(lambda: postgres.sql("SELECT count(*) FROM pg_locks WHERE NOT granted") == "1")
+    pid = postgres.sql("SELECT pid FROM pg_locks WHERE NOT granted")
+    leader.kill9()
+    wait_status(follower, holder=f"session-{pid}", timeout=30)
+
+
+def test_followers_take_over_if_the_cheap_poll_is_refused(pods: Pods, postgres: Postgres) -> None:
+    postgres.sql("REVOKE EXECUTE ON FUNCTION pg_try_advisory_xact_lock_shared(bigint) FROM PUBLIC")
+    leader, follower = wait_settled(pods("ab", "--mode", "efficiency", ttl="3s"))
+    wait_log(follower, "store-limited", "42501")
+    leader.kill9()
+    follower.wait_leader()
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+def test_two_connections_per_replica_are_enough(pods: Pods, postgres: Postgres, lock: str) -> None:
+    postgres.sql("ALTER ROLE app CONNECTION LIMIT 6")
+    replicas = pods("abc", "--pg-lock", lock, "--valid-for", "1ms", ttl="2s")
+    for turn in range(3):
+        leader = wait_settled(replicas)[0]
+        calls = [job(pod, f"job{turn}", "1h", "--", "echo", "ran") for pod in replicas]
+        assert sorted(end_of(call) for call in calls) == [(0, ""), (0, ""), (0, "ran\n")]
+        assert leader.ask("resign") == "ok"
+        assert wait_settled(replicas)[0] is not leader
+        assert postgres.row()["prior"] == "clean"
+
+
+def backends(postgres: Postgres, age_s: int = 0) -> int:
+    return int(postgres.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'gavel/%' AND"
+                            f" backend_start < now() - interval '{age_s} s'"))
+
+
+def test_handover_works_on_a_full_server(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """The second connections must outlast both the role's idle timeout and their own, which is three ttls."""
+    postgres.sql("ALTER ROLE app SET idle_session_timeout = '1500ms'")
+    leader, follower = wait_settled(pods("ab", "--members", "off", "--valid-for", "1ms", ttl="2s"))
+    wait_until(lambda: backends(postgres, age_s=2) == 4, 30, poll=0.2)
+    for _ in range(8):
+        closing(postgres.session("app")).ask("SET idle_session_timeout = 0")
+    postgres.sql("ALTER ROLE app CONNECTION LIMIT 8")
+    wait_until(lambda: backends(postgres, age_s=7) == 4, 30, poll=0.2)
+    assert leader.stop() == 0
+    follower.wait_leader()
+    assert postgres.row()["prior"] == "clean"
+
+
+@pytest.mark.parametrize("limited", ["ROLE", "DATABASE"])
+def test_second_connections_leave_room_for_more_replicas(pods: Pods, postgres: Postgres, limited: str) -> None:
+    postgres.sql(f"ALTER {limited} app CONNECTION LIMIT 6")
+    pods("a", "--members", "off")
+    wait_until(lambda: backends(postgres, age_s=2) == 2, 30, poll=0.2)
+    for name in "bcde":
+        pods(name, "--members", "off")[0].wait_state("follower", 30)
+
+
+@pytest.mark.parametrize("setting", ["x.served_connections", "rds.rds_reserved_connections",
+                                     "rds.rds_superuser_reserved_connections"])
+def test_reserved_connections_are_no_room(pods: Pods, postgres: Postgres, closing: Closing, setting: str) -> None:
+    """PostgreSQL 15 has no reserved_connections, so the relay puts a custom setting in its place."""
+    postgres.sql(f"ALTER DATABASE app SET {setting} = {int(postgres.sql('SHOW max_connections')) - 6}")
+    relay = closing(Relay(postgres.port))
+    relay.edit = lambda _, data: data.replace(b"'reserved_connections'", b"'x.served_connections'")
+    requests = record_requests(relay)
+    pods("a", "--members", "off", store=f"postgres://app@127.0.0.1:{relay.port}/app")[0].wait_leader(30)
+    wait_until(lambda: any(b" AS room" in data for data in requests), 30)
+    wait_until(lambda: backends(postgres) == 1, 10, poll=0.2)
+
+
+def test_commands_do_not_fill_pg_stat_statements(folder: str, closing: Closing) -> None:
+    """The ttl sets the timeouts, which otherwise differ only by chance."""
+    server = closing(Postgres(folder + "/counted", ["shared_preload_libraries=pg_stat_statements"]))
+    server.sql("CREATE EXTENSION pg_stat_statements")
+
+    def entries_after_lock(ttl: str) -> set[str]:
+        done = run(GAVEL, "lock", "--store", server.url, "--mode", "efficiency", "--ttl", ttl, "x", "--", "true")
+        assert done.returncode == 0, done.stderr
+        return set(server.sql("SELECT queryid, left(query, 60) FROM pg_stat_statements"
+                              " WHERE userid = 'app'::regrole").splitlines())
+
+    entries_after_lock("10s")  # creates the table
+    before = entries_after_lock("9s")
+    assert entries_after_lock("8s") == before
+
+
+def test_only_the_oldest_of_a_crowd_poll_often(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """Only the leader and the newest replica compete, so the latter has to answer the release."""
+    options = ("--members", "off", "--mode", "efficiency", "--drain", "none")
+
+    def join(name: str, *more: str, election: str = "a") -> tuple[Sidecar, Relay]:
+        relay = closing(Relay(postgres.port))
+        pod, = pods([name], *options, *more, ttl="6s", elections=[election],
+                    store=f"postgres://app@127.0.0.1:{relay.port}/app")
+        wait_until(lambda: pod.state() in ("leader", "follower"), 30)
+        return pod, relay
+
+    leader, _ = join("leader")
+    relays = [join(str(i), "--require-app")[1] for i in range(22)]
+    newest, newest_relay = join("newest")
+    _, apart_relay = join("apart", "--require-app", election="b")
+    wait_until(lambda: backends(postgres) == 24 + 2, 60, "only election b has a second connection", poll=0.2)
+    old, new, apart = (record_requests(relay) for relay in (relays[0], newest_relay, apart_relay))
+    wait_until(lambda: len(new) >= 5, 30)
+    in_time(len(old) >= 9 and len(apart) >= 9, f"{len(old)} and {len(apart)} polls beside 5")
+    leader.terminate()
+    newest.wait_leader()

@@ -1,0 +1,99 @@
+"""Scheduled jobs on replicas of different versions, for test_rolling_update.py."""
+
+import contextlib
+import itertools
+import json
+import secrets
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from e2e.support.crew import PATIENCE_S
+from e2e.upgrades.mixed_members import POLL_S, pick
+from kit.clock import wait_until
+from kit.many_jobs import HOUR_MS
+from kit.schedule import RawCall
+from kit.sidecar import Sidecar
+
+PERIOD_MS = 1000
+REPORT = "Prüfung::Daily"  # stored as a hash, with its spelling beside it
+RUN_KEYS = "state holder token started ended duration_ms exit_status"
+
+
+class MixedJobs:
+    """The due times are in the past, so nothing waits for the next one."""
+
+    def __init__(self, pods: list[Sidecar]) -> None:
+        self.pods = pods
+        self.due_ms = time.time_ns() // 1_000_000 - 60 * PERIOD_MS
+        self.token = 0
+
+    @contextlib.contextmanager
+    def _calls(self) -> Iterator[list[RawCall]]:
+        with contextlib.ExitStack() as stack:
+            yield [stack.enter_context(contextlib.closing(RawCall(pod))) for pod in self.pods]
+
+    def _ask(self, calls: list[RawCall]) -> list[RawCall]:
+        """Returns those that may run the job."""
+        for call in calls:
+            call.ask("import", PERIOD_MS, self.due_ms)
+        winners = []
+        for call in calls:
+            words = call.answer().split()
+            assert words[0] in ("run", "done"), words
+            if words[0] == "run":
+                token = int(words[1])
+                assert token > self.token
+                self.token = token
+                winners.append(call)
+        return winners
+
+    def check_once(self) -> None:
+        """Each replica runs one due time, which the others must respect. Then all race for one."""
+        with self._calls() as calls:
+            assert not (self.token and self._ask(calls)), "the last due time ran again"
+            for first in (*([call] for call in calls), calls):
+                self.due_ms += PERIOD_MS
+                (winner,) = self._ask(first)
+                winner.end()
+                assert not self._ask(calls), "it ran twice"
+
+    def check_no_overlap(self) -> None:
+        """A run on one version holds back the next due time on the other."""
+        with self._calls() as calls:
+            one_of_each = {pod.binary: call for pod, call in zip(self.pods, calls)}
+            for running, rival in itertools.permutations(one_of_each.values()):
+                self.due_ms += 2 * PERIOD_MS
+                assert self._ask([running])
+                rival.ask("import", PERIOD_MS, self.due_ms + PERIOD_MS)
+                line = rival.lines.readline()
+                assert line.startswith((b"wait ", b"busy ")), line
+                running.end()
+                if line.startswith(b"wait ") and rival.answer().startswith("run "):
+                    rival.end()
+                    self.due_ms += PERIOD_MS
+
+
+def run_report(pod: Sidecar, end: str) -> None:
+    """`end` is a status, perhaps with "timed-out"."""
+    now_ms = time.time_ns() // 1_000_000
+    with contextlib.closing(RawCall(pod)) as call:
+        call.send(f"job {REPORT} {secrets.token_hex(16)} {now_ms} {HOUR_MS} 1,overdue={3 * HOUR_MS}")
+        assert call.answer().startswith("run ")
+        call.send(f"ended {end}")
+        assert call.answer() == "ok"
+
+
+def details_of(pod: Sidecar) -> tuple[list[tuple[Any, ...]], list[tuple[Any, ...]]]:
+    jobs = [pick(job, "last_success once_per_ms overdue_after_ms")
+            for job in json.loads(pod.ask("read-jobs", PATIENCE_S))["jobs"] if job["name"] == REPORT]
+    runs = json.loads(pod.ask(f"runs {REPORT}", PATIENCE_S))["runs"] if jobs else []
+    return jobs, [pick(run, RUN_KEYS) for run in runs]
+
+
+def check_details(writer: Sidecar, reader: Sidecar, *states: str) -> None:
+    """The reader has started after these runs, so it knows all but the last one only from the stored details."""
+    jobs, runs = details_of(writer)
+    assert [job[1:] for job in jobs] == [(HOUR_MS, 3 * HOUR_MS)], jobs
+    assert tuple(run[0] for run in runs) == states, runs
+    wait_until(lambda: details_of(reader) == (jobs, runs), PATIENCE_S, f"{reader.identity} shows {jobs} {runs}", POLL_S)
