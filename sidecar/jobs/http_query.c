@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#define DEFAULT_WAIT_MS 55000 /* many HTTP clients give up after a minute */
+#define DEFAULT_WAIT_MS 90000 /* a dead run takes a minute to notice, and a failover adds a ttl */
 #define SHOWN_SIZE 64         /* of a bad value in an error */
 
 struct parameter {
