@@ -44,6 +44,7 @@
 #define JOB_ID_DIGITS 32
 #define JOB_PERIOD_MAX_MS INT64_C(34560000000) /* 400 days */
 #define JOB_CLOCK_ERROR_MS 600000              /* a recorded time further ahead is ignored */
+#define JOB_LATE_SKIP_MS 3600000 /* a call that is skipped longer after the run is reported */
 #define JOB_LEASE_MIN_MS 60000
 #define JOB_LEASE_MAX_MS 86400000
 #define JOB_BEATS_PER_LEASE 3

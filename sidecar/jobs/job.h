@@ -46,6 +46,7 @@ struct job {
     int64_t command_ms;      /* its at_ms */
     uint64_t command_before; /* the last one that differed */
     struct log_limit command_warning;
+    struct log_limit late_skip_warning;
 
     int64_t due_ns; /* when it needs an exchange, polls apart */
     bool asked;     /* it is part of the current exchange */

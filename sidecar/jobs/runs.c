@@ -11,6 +11,7 @@
 #include <string.h>
 
 #define HEAD_START_NS (2 * NS_PER_S) /* of the other replicas over one that is leaving */
+#define LATE_SKIP_WARNING_MS 3600000
 
 static void log_run(const struct job *job, const struct job_run *run) {
     bool bad = run->outcome == RUN_INTERRUPTED || run->outcome == RUN_TIMED_OUT || run->status != 0;
@@ -216,6 +217,24 @@ void runs_write(struct job *job) {
 
 /* --- Decisions -------------------------------------------------------------------------------- */
 
+/* Replicas call within minutes of each other, so a much later call was probably meant to run. For
+ * example, a daily job was started by hand at 15:00 without `now`, and is due again at 2:00. */
+static void warn_of_late_skip(struct job *job, const struct job_call *call) {
+    const struct job_record *record = &job->memory.newest;
+    char served[CLOCK_TEXT_SIZE];
+    uint64_t suppressed;
+    if (call->now || call->at_ms - record->due_ms <= JOB_LATE_SKIP_MS) {
+        return;
+    }
+    if (log_allow(&job->late_skip_warning, LATE_SKIP_WARNING_MS, &suppressed)) {
+        log_event(LOG_WARN, "job-skipped-late", LOG_TEXT("election", job->election),
+                  LOG_TEXT("job", job->name),
+                  LOG_TEXT("last_due", clock_format(record->due_ms, served)),
+                  LOG_TEXT("detail", "the job has run less than half a period ago; to run it "
+                                     "anyway, call it once with --now, or now=true over HTTP"));
+    }
+}
+
 static void skip(struct job *job, struct caller *caller, bool busy) {
     const struct job_record *record = &job->memory.newest;
     char line[JOBS_LINE_SIZE];
@@ -224,6 +243,8 @@ static void skip(struct job *job, struct caller *caller, bool busy) {
         log_event(LOG_WARN, "job-skipped", LOG_TEXT("election", job->election),
                   LOG_TEXT("job", job->name), LOG_TEXT("holder", record->holder),
                   LOG_TEXT("running_since", clock_format(record->started_ms, since)));
+    } else {
+        warn_of_late_skip(job, &caller->call);
     }
     int64_t age_ms = job_now_ms() - (job_has_run(job) ? record->started_ms : record->due_ms);
     (void)snprintf(line, sizeof line, "%s %s %" PRId64, busy ? "busy" : "done", record->holder,
