@@ -11,6 +11,7 @@
 #include <string.h>
 
 #define RELEASE_NS NS_PER_S /* how long DELETE waits for the store */
+#define LOG_EVERY_MS 60000
 
 /* The call of one id for one lock. It outlives requests. */
 struct claim {
@@ -133,7 +134,15 @@ static void release(struct claim *claim) {
 }
 
 static void on_expired(struct timer *timer) {
-    release(timer->context);
+    struct claim *claim = timer->context;
+    uint64_t suppressed;
+    if (!claim->deleted && log_allow(&claim->routes->expiry_limit, LOG_EVERY_MS, &suppressed)) {
+        log_event(LOG_WARN, "lock-expired", LOG_NUMBER("token", claim->call.token),
+                  LOG_TEXT("detail", "a lock's ttl ended before its DELETE; if its holder was "
+                                     "still working, renew the lock between steps"),
+                  LOG_NUMBER("suppressed", suppressed));
+    }
+    release(claim);
 }
 
 /* Frees the claim and returns false if its call has ended, which can happen before `told` runs. */

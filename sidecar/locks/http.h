@@ -1,6 +1,7 @@
 #ifndef GAVEL_LOCKS_HTTP_H
 #define GAVEL_LOCKS_HTTP_H
 
+#include "base/log.h"
 #include "locks/listing.h"
 #include "publish/http.h"
 
@@ -13,8 +14,9 @@ struct lock_routes {
     struct http_api *http;
     bool enabled; /* --http-locks */
 
-    void *claims;      /* by name and id; private, like `ready` */
+    void *claims;      /* by name and id; private, like the rest */
     struct list ready; /* held requests that have their answer */
+    struct log_limit expiry_limit;
 };
 
 /* For http_setup.locks; the context is the struct above. */

@@ -68,6 +68,17 @@ def test_a_lock_expires_but_never_before_an_answer(a: Sidecar, closing: Closing)
     assert post(a, "one", token=grant["token"]).status == 410
 
 
+def test_only_an_expiry_is_logged_and_not_each_time(a: Sidecar, redis: Redis) -> None:
+    assert (post(a, "in-time").status, delete(a, "in-time")) == (200, 204)
+    post(a, "unconfirmed")
+    redis.freeze()
+    assert delete(a, "unconfirmed") == 204
+    redis.thaw()
+    tokens = [post(a, caller, ttl="100ms", wait="20s").json()["token"] for caller in "abc"]
+    assert a.stop() == 0
+    assert [(event["level"], event["token"]) for event in a.event("lock-expired")] == [("warn", tokens[0])]
+
+
 def test_a_lost_lock_does_not_come_back_as_the_old_grant(a: Sidecar, redis: Redis) -> None:
     token = post(a, "one").json()["token"]
     redis.cli("FLUSHALL")
@@ -186,3 +197,12 @@ def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: b
         assert (b"not-held" in program.stderr.read()) == broken
     assert len(set(steps)) == 1 and (len(steps) < 12) == broken
     assert post(a, "other", "export").status == 200
+
+
+@pytest.mark.full
+def test_the_manuals_loop_fails_if_its_last_step_outlasts_the_lock(a: Sidecar) -> None:
+    loop = block_with("/v1/locks/export", "deploy/docs/guides/http-locks.md").replace("4040", str(a.http_port))
+    loop = loop.replace("range(12)", "range(1)").replace("ttl=10s", "ttl=3s").replace("sleep(1)", "input()")
+    with subprocess.Popen([sys.executable, "-c", loop], stdin=subprocess.PIPE, stderr=subprocess.PIPE) as program:
+        wait_until(lambda: a.event("lock-expired"), 20)
+        assert b"not-held" in program.communicate(b"\n")[1]
