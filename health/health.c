@@ -116,6 +116,15 @@ static bool has_parameter(const char *query, const char *name) {
     return false;
 }
 
+/* Any reply proves that the loop is running. */
+static void answer_live(const struct health_setup *setup, struct httpd_reply *reply) {
+    if (setup->socket_is_lost != NULL && setup->socket_is_lost(setup->context)) {
+        answer_text(reply, 503, "the socket's file was deleted; restart the sidecar\n");
+    } else {
+        answer_text(reply, 200, "ok\n");
+    }
+}
+
 static void answer_ready(const struct health *health, const char *query,
                          struct httpd_reply *reply) {
     enum readiness readiness = READY;
@@ -185,7 +194,7 @@ static bool is_leader_path(const char *path) {
 static void answer_path(const struct health *health, const char *path, const char *query,
                         struct httpd_reply *reply) {
     if (strcmp(path, "/livez") == 0) {
-        answer_text(reply, 200, "ok\n"); /* a reply proves that the loop is running */
+        answer_live(&health->setup, reply);
     } else if (strcmp(path, "/readyz") == 0) {
         answer_ready(health, query, reply);
     } else if (strcmp(path, "/metrics") == 0) {

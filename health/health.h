@@ -22,7 +22,8 @@ struct health_setup {
     const struct store_status *store;
     const char *host; /* as in net/listen.h */
     uint16_t port;
-    bool (*has_joined)(void *context); /* for /readyz?joined; called only while ready */
+    bool (*has_joined)(void *context);     /* for /readyz?joined; called only while ready */
+    bool (*socket_is_lost)(void *context); /* for /livez; may be NULL */
     void *context;
 };
 

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define LOG_EVERY_MS 60000
@@ -36,7 +37,7 @@ static void set_accepted(struct joined *joined) {
         return;
     }
     /* The application can write to this directory too. O_EXCL follows no symbolic link. */
-    int fd = open(joined->mark, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    int fd = open(joined->mark, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, S_ISVTX | 0600);
     if (fd >= 0) {
         close(fd);
         return;

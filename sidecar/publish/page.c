@@ -184,8 +184,8 @@ static bool dir_open(struct page_dir *dir, const char *path, struct error *error
     if (dir->fd < 0) {
         return fail(error, dir, "open the directory", "");
     }
-    dir->lock_fd =
-        openat(dir->fd, LOCK_NAME, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+    dir->lock_fd = openat(dir->fd, LOCK_NAME,
+                          O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, S_ISVTX | 0600);
     if (dir->lock_fd < 0) {
         fail(error, dir, "open its lock file ", LOCK_NAME);
         dir_close(dir);
@@ -270,7 +270,9 @@ static _Atomic uint64_t *create_page(const struct page_dir *dir, const char *ele
     if (words != NULL) {
         write_header(words, origin);
         write_content(words, content);
-        visible = fchmod(fd, 0644) == 0 && renameat(dir->fd, new_name, dir->fd, name) == 0;
+        /* Writes to the mapping leave the file looking old. The sticky bit keeps cleaners away. */
+        visible =
+            fchmod(fd, S_ISVTX | 0644) == 0 && renameat(dir->fd, new_name, dir->fd, name) == 0;
     }
     if (!visible) {
         fail(error, dir, "create the page of ", election);

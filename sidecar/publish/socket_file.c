@@ -23,7 +23,8 @@ static bool fail(struct error *error, const char *path, const char *action) {
 static bool acquire_lock(struct socket_file *file, struct error *error) {
     char path[SOCKET_PATH_SIZE + sizeof ".lock" - 1];
     snprintf(path, sizeof path, "%s.lock", file->path);
-    file->lock_fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, 0600);
+    file->lock_fd =
+        open(path, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK, S_ISVTX | 0600);
     if (file->lock_fd < 0) {
         return fail(error, file->path, "open its lock file, which has the suffix .lock");
     }
@@ -119,8 +120,10 @@ static bool bind_and_rename(struct socket_file *file, const char *name, unsigned
     if (bound != 0) {
         return fail(error, file->path, "create a socket in its directory");
     }
+    /* systemd-tmpfiles knows a live socket by the name that it was bound to, so it would delete
+     * this one. It spares files with the sticky bit. */
     struct stat made;
-    bool visible = chmod(name, (mode_t)mode) == 0 && lstat(name, &made) == 0 &&
+    bool visible = chmod(name, S_ISVTX | (mode_t)mode) == 0 && lstat(name, &made) == 0 &&
                    listen(file->listen_fd, BACKLOG) == 0 && rename(name, file->path) == 0;
     if (!visible) {
         fail(error, file->path, "create it");

@@ -242,7 +242,7 @@ def _explain_denial(path: str) -> str:
     except OSError:
         return advice
     if not info.st_mode & needed or info.st_uid == user_id or info.st_gid in (os.getegid(), *os.getgroups()):
-        return f"{what} has mode {stat.S_IMODE(info.st_mode):04o}; {advice}"
+        return f"{what} has mode {info.st_mode & 0o777:04o}; {advice}"
     group, user = str(info.st_gid), "USER"
     with contextlib.suppress(KeyError):
         group = grp.getgrgid(info.st_gid).gr_name

@@ -78,7 +78,7 @@ def test_validity_is_limited_by_valid_for_and_the_lease(leader, read):
 
 def test_page_file(leader):
     found = os.lstat(leader.page_path())
-    assert stat.S_ISREG(found.st_mode) and stat.S_IMODE(found.st_mode) == 0o644
+    assert stat.S_ISREG(found.st_mode) and stat.S_IMODE(found.st_mode) == 0o1644
     assert found.st_size == 4096
     leader.stop()
     assert not os.path.exists(leader.page_path())

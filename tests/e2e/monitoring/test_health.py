@@ -4,11 +4,14 @@ import os
 import re
 import shutil
 import subprocess
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
 from kit.clock import wait_stopped, wait_until
 from kit.ports import has_ipv6
+from kit.sidecar import Sidecar
 
 BUILT_TOOLS = os.path.abspath(os.path.join(os.path.dirname(__file__), "../../../build/tools"))
 
@@ -27,6 +30,30 @@ def test_probes(leader):
     assert verbose.status == 200 and verbose.body.strip()
     assert leader.probe("/livez", method="HEAD").status == 200
     assert leader.probe("/nope").status == 404
+
+
+def test_a_deleted_socket_is_logged_and_fails_liveness(start: Callable[..., Sidecar]) -> None:
+    a = start("pod-a", "--ttl", "1s")
+    os.unlink(a.socket_path)
+    wait_until(lambda: a.event("socket-lost"), 20, "it is logged without a probe")
+    assert a.probe("/livez").status == 503
+    os.symlink(a.socket_path, a.socket_path)
+    assert a.probe("/livez").status == 200, "only ENOENT counts"
+    assert a.stop() == 0 and len(a.event("socket-lost", path=a.socket_path)) == 1
+
+
+@pytest.mark.skipif(not shutil.which("systemd-tmpfiles"), reason="no systemd-tmpfiles")
+def test_a_cleaner_spares_all_runtime_files(leader: Sidecar, folder: str) -> None:
+    wait_until(lambda: leader.probe("/readyz?joined").status == 200, 20)
+    files = [*Path(folder).glob("pod-a.*"), *Path(leader.page_dir).iterdir()]
+    litter = Path(folder, "litter")
+    litter.touch()
+
+    def clean() -> bool:
+        subprocess.run(["systemd-tmpfiles", "--clean", "-"], input=f"e {folder} - - - 1ms\n", text=True, check=True)
+        return not litter.exists()
+    wait_until(clean, 20)
+    assert [file for file in files if not file.exists()] == []
 
 
 def test_loopback_listener_accepts_only_local_host_names(start):

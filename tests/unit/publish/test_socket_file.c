@@ -70,7 +70,7 @@ static void test_mode_ignores_umask(void **state) {
         rig->mode = modes[i];
         rig_listen(rig);
         assert_int_equal(umask(before), umasks[i]); /* restored */
-        assert_int_equal(mode_of(rig->path), modes[i]);
+        assert_int_equal(mode_of(rig->path), S_ISVTX | modes[i]);
         expect_answers(rig);
         rig_close_server(rig);
     }
@@ -225,7 +225,7 @@ static void test_long_directory(void **state) {
     if (!socket_file_open(&file, path, 0640, &error)) {
         fail_msg("%s", error.text);
     }
-    assert_int_equal(mode_of(path), 0640);
+    assert_int_equal(mode_of(path), 01640);
     socket_file_close(&file);
     snprintf(path, sizeof path, "%s/s.lock", directory);
     unlink(path);
