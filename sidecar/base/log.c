@@ -4,18 +4,14 @@
 #include "base/conceal.h"
 #include "base/json.h"
 #include "base/memory.h"
+#include "base/stderr.h"
 
 #include <assert.h>
-#include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <limits.h>
-#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -49,17 +45,6 @@ uint64_t log_lost(void) {
     return logger.lost_total;
 }
 
-/* Setting O_NONBLOCK on stderr would affect every process that shares it. Pipes and terminals can
- * be reopened instead. Sockets have MSG_DONTWAIT, and files do not block. */
-static int reopen_stderr(void) {
-    struct stat status;
-    if (fstat(STDERR_FILENO, &status) != 0 ||
-        !(S_ISFIFO(status.st_mode) || isatty(STDERR_FILENO))) {
-        return -1;
-    }
-    return open("/proc/self/fd/2", O_WRONLY | O_APPEND | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
-}
-
 void log_setup(bool json, enum log_level min_level) {
     logger.json = json;
     logger.terse = !json && isatty(STDERR_FILENO) == 1;
@@ -70,7 +55,7 @@ void log_setup(bool json, enum log_level min_level) {
     if (logger.fd >= 0) {
         (void)close(logger.fd);
     }
-    logger.fd = reopen_stderr();
+    logger.fd = stderr_reopen();
 }
 
 void log_silence(void) {
@@ -186,22 +171,6 @@ static void put_head(struct json_writer *line, enum log_level level, const char 
     json_append_escaped(line, event);
 }
 
-static ssize_t write_line(const char *bytes, size_t count) {
-    if (logger.fd >= 0) {
-        return write(logger.fd, bytes, count);
-    }
-    ssize_t sent = send(STDERR_FILENO, bytes, count, MSG_DONTWAIT | MSG_NOSIGNAL);
-    if (sent >= 0 || errno != ENOTSOCK) {
-        return sent;
-    }
-    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
-    if (poll(&ready, 1, 0) != 1 || (ready.revents & POLLOUT) == 0) {
-        errno = EAGAIN;
-        return -1;
-    }
-    return write(STDERR_FILENO, bytes, count);
-}
-
 void log_write(enum log_level level, const char *event, const struct log_field *fields,
                size_t count) {
     assert(level <= LOG_ERROR && count >= 1);
@@ -238,7 +207,7 @@ void log_write(enum log_level level, const char *event, const struct log_field *
     }
     json_append(&line, logger.json ? "}\n" : "\n");
 
-    ssize_t written = write_line(text, line.length);
+    ssize_t written = stderr_write(logger.fd, text, line.length);
     if (written == (ssize_t)line.length) {
         logger.lost = 0;
         logger.partial = false;

@@ -1,10 +1,9 @@
 #include "process/owner.h"
 
+#include "base/stderr.h"
+
 #include <errno.h>
-#include <poll.h>
-#include <stdio.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 static void on_readable(uv_poll_t *handle, int status, int events) {
     struct owner *owner = handle->data;
@@ -34,9 +33,8 @@ void owner_ready(const struct owner *owner) {
 }
 
 void owner_tell(const struct owner *owner, const char *text) {
-    struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT}; /* a full pipe would block */
-    if (!owner->has_log && poll(&ready, 1, 0) == 1) {
-        (void)fprintf(stderr, "%s: %s\n", owner->name, text);
+    if (!owner->has_log) {
+        stderr_print("%s: %s\n", owner->name, text);
     }
 }
 

@@ -1,3 +1,4 @@
+#include "base/stderr.h"
 #include "base/text.h"
 #include "cli/cli.h"
 #include "cli/request.h"
@@ -61,7 +62,7 @@ static void stop(struct watcher *watcher, int status) {
 }
 
 static void print_error(const char *what, const char *why) {
-    (void)fprintf(stderr, "%s watch: %s: %s\n", cli_program, what, why);
+    stderr_print("%s watch: %s: %s\n", cli_program, what, why);
 }
 
 /* --- the command ------------------------------------------------------------------------------ */

@@ -3,6 +3,7 @@
 #include "base/dump.h"
 #include "base/log.h"
 #include "base/memory.h"
+#include "base/stderr.h"
 #include "cli/private_sidecar/private_config.h"
 #include "cli/private_sidecar/private_identity.h"
 #include "cli/private_sidecar/private_secrets.h"
@@ -47,7 +48,7 @@ static struct {
 } sidecar;
 
 static void complain(const char *what, const char *why) {
-    (void)fprintf(stderr, "%s: %s: %s\n", sidecar.name, what, why);
+    stderr_print("%s: %s: %s\n", sidecar.name, what, why);
 }
 
 /* --- The folder of the socket ----------------------------------------------------------------- */

@@ -1,6 +1,7 @@
 #include "cli/supervisor/children.h"
 
 #include "base/dump.h"
+#include "base/stderr.h"
 #include "cli/supervisor/descriptor.h"
 #include "cli/supervisor/terminal.h"
 
@@ -88,7 +89,7 @@ static void run_child(const struct children_setup *setup, pid_t parent) {
     }
     (void)execvp(setup->argv[0], setup->argv);
     int exec_errno = errno;
-    (void)fprintf(stderr, "%s: %s: %s\n", setup->name, setup->argv[0], strerror(exec_errno));
+    stderr_print("%s: %s: %s\n", setup->name, setup->argv[0], strerror(exec_errno));
     _exit(exec_errno == ENOENT ? 127 : 126);
 }
 
@@ -323,8 +324,8 @@ struct children_count children_kill(const struct children *children) {
 }
 
 void children_print_denial(const char *name, struct children_count count) {
-    (void)fprintf(stderr, "%s: cannot stop %zu process%s of another user; end pid %d by hand\n",
-                  name, count.denied, count.denied > 1 ? "es" : "", (int)count.example);
+    stderr_print("%s: cannot stop %zu process%s of another user; end pid %d by hand\n", name,
+                 count.denied, count.denied > 1 ? "es" : "", (int)count.example);
 }
 
 void children_kill_and_wait(struct children *children, const char *name) {

@@ -1,6 +1,7 @@
 #include "cli/supervisor/command.h"
 
 #include "base/minmax.h"
+#include "base/stderr.h"
 #include "cli/supervisor/terminal.h"
 
 #include <assert.h>
@@ -29,7 +30,7 @@ void command_print(const struct command *command, const char *format, ...) {
     va_start(list, format);
     (void)vsnprintf(text, sizeof text, format, list);
     va_end(list);
-    (void)fprintf(stderr, "%s: %s\n", command->rules.name, text);
+    stderr_print("%s: %s\n", command->rules.name, text);
 }
 
 /* --- Deadlines -------------------------------------------------------------------------------- */

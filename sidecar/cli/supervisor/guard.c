@@ -1,5 +1,6 @@
 #include "cli/supervisor/guard.h"
 
+#include "base/stderr.h"
 #include "cli/supervisor/children.h"
 #include "cli/supervisor/descriptor.h"
 #include "cli/supervisor/streams.h"
@@ -204,17 +205,16 @@ static void kill_orphans(struct watch *watch) {
         children_kill_and_wait(&watch->tree, watch->name);
     }
     if (watch->tree.signal != 0) {
-        (void)fprintf(stderr,
-                      "%s: the command was killed because its supervisor process was killed "
-                      "by signal %d\n",
-                      watch->name, watch->tree.signal);
+        stderr_print("%s: the command was killed because its supervisor process was killed "
+                     "by signal %d\n",
+                     watch->name, watch->tree.signal);
     }
 }
 
 static void wait_for_orphans(struct watch *watch) {
     bool ended = children_reap(&watch->tree);
-    (void)fprintf(stderr, "%s: killed by signal %d%s\n", watch->name, watch->tree.signal,
-                  ended ? "" : "; the command goes on");
+    stderr_print("%s: killed by signal %d%s\n", watch->name, watch->tree.signal,
+                 ended ? "" : "; the command goes on");
     while (!children_reap(&watch->tree)) {
         struct signalfd_siginfo info;
         struct pollfd wanted = {.fd = watch->signals, .events = POLLIN};
@@ -261,7 +261,7 @@ static _Noreturn void follow_reaper(const struct watch *watch) {
         if (supervisor != 0 && watch->channel >= 0) {
             (void)kill(supervisor, SIGCONT); /* nobody else is left to enforce the deadline */
         }
-        (void)fprintf(stderr, "%s: killed by signal %d\n", watch->name, watch->tree.signal);
+        stderr_print("%s: killed by signal %d\n", watch->name, watch->tree.signal);
         _exit(EXIT_GUARD);
     }
     leave(watch, watch->tree.status);
@@ -321,7 +321,7 @@ static pid_t fork_watched(struct watch *watch, bool adopts) {
 static void insert_reaper(struct watch *watch, int supervisors_channel) {
     pid_t child = fork_watched(watch, true);
     if (child < 0) {
-        (void)fprintf(stderr, "%s: cannot start a process: %s\n", watch->name, strerror(errno));
+        stderr_print("%s: cannot start a process: %s\n", watch->name, strerror(errno));
         _exit(EXIT_GUARD);
     }
     if (child > 0) {

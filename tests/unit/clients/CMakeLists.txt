@@ -18,6 +18,7 @@ set(tsan_sources
     ${CMAKE_SOURCE_DIR}/sidecar/base/error.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/json.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/log.c
+    ${CMAKE_SOURCE_DIR}/sidecar/base/stderr.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/memory.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/parse.c
     ${CMAKE_SOURCE_DIR}/sidecar/base/text.c
