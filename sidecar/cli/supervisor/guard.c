@@ -23,6 +23,7 @@
 #define KILL_RETRY_MS 2        /* between SIGKILLs until all processes are gone */
 #define KILL_RETRY_MAX_MS 1000 /* upper limit while a stopped supervisor does not react */
 #define SLEEP_MAX_MS 1000      /* the wall clock may be set at any time */
+#define SEND_RETRY_MS 100
 #define EXIT_GUARD 125
 
 struct guard_shared {
@@ -47,8 +48,9 @@ struct watch {
     int signals; /* signalfd */
     int channel; /* -1: the supervisor has closed it */
     const int *fuse;
-    int attachment;    /* copy of its descriptor; -1: none */
-    int kill_retry_ms; /* until the next SIGKILL; 0: none was sent */
+    int attachment;              /* copy of its descriptor; -1: none */
+    int kill_retry_ms;           /* until the next SIGKILL; 0: none was sent */
+    unsigned char unsent_signal; /* 0: none */
 };
 
 /* Records a kill if the deadline has passed, so the caller must kill then. */
@@ -72,8 +74,8 @@ void guard_kill_at(struct guard *guard, struct gavel_instant when) {
     struct guard_shared *shared = guard->shared;
     bool sooner = when.real_ns < atomic_exchange(&shared->real_ns, when.real_ns);
     sooner = when.boot_ns < atomic_exchange(&shared->boot_ns, when.boot_ns) || sooner;
-    if (sooner) {
-        (void)descriptor_send(guard->channel, -1); /* it sleeps until the old deadline */
+    if (sooner || guard->wake_failed) { /* it sleeps until the old deadline */
+        guard->wake_failed = !descriptor_send(guard->channel, -1);
     }
 }
 
@@ -87,8 +89,8 @@ void guard_report_store_failure(struct guard *guard) {
 
 void guard_beat(struct guard *guard) {
     assert(guard->on_beat != NULL);
-    if (!atomic_exchange(&guard->shared->beat, true)) {
-        (void)descriptor_send(guard->channel, -1);
+    if (!atomic_exchange(&guard->shared->beat, true) || guard->wake_failed) {
+        guard->wake_failed = !descriptor_send(guard->channel, -1);
     }
 }
 
@@ -115,12 +117,22 @@ int guard_signal(struct guard *guard) {
 
 /* --- the guard ------------------------------------------------------------------------------ */
 
-static void forward_signals(const struct watch *watch) {
+/* A signal that can't be sent is kept for another try, and later ones wait behind it. */
+static void send_signal(struct watch *watch, unsigned char number) {
+    bool failed = send(watch->channel, &number, 1, MSG_NOSIGNAL | MSG_DONTWAIT) < 0;
+    watch->unsent_signal = failed && watch->channel >= 0 ? number : 0;
+}
+
+static void forward_signals(struct watch *watch) {
     struct signalfd_siginfo info;
-    while (read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
+    if (watch->unsent_signal != 0) {
+        send_signal(watch, watch->unsent_signal);
+    }
+    while (watch->unsent_signal == 0 &&
+           read(watch->signals, &info, sizeof info) == (ssize_t)sizeof info) {
         unsigned char number = (unsigned char)info.ssi_signo;
         if (number != SIGCHLD && !terminal_takes_signal(number, info.ssi_code == SI_KERNEL)) {
-            (void)send(watch->channel, &number, 1, MSG_NOSIGNAL | MSG_DONTWAIT);
+            send_signal(watch, number);
         }
     }
 }
@@ -286,6 +298,10 @@ static _Noreturn void run_guard(struct watch *watch) {
         int wait_ms = enforce_deadline(watch);
         struct pollfd wanted[] = {{.fd = watch->signals, .events = POLLIN},
                                   {.fd = watch->channel, .events = POLLIN}};
+        if (watch->unsent_signal != 0) {
+            wanted[0].fd = -1;
+            wait_ms = wait_ms < 0 || wait_ms > SEND_RETRY_MS ? SEND_RETRY_MS : wait_ms;
+        }
         (void)poll(wanted, 2, wait_ms);
     }
 }

@@ -33,7 +33,8 @@ struct guard {
     /* The same. The guard calls it soon after guard_beat(). */
     void (*on_beat)(void);
     pid_t process;
-    int channel; /* messages; closed when the guard ends */
+    int channel;      /* messages; closed when the guard ends */
+    bool wake_failed; /* the last message to the guard must be repeated */
     struct guard_shared *shared;
     int fuse[2]; /* both processes hold it; see children_aim_fuse() */
 };

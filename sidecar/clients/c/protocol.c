@@ -440,7 +440,11 @@ void gavel_send(int fd, const char *format, ...) {
     length -= line[length - 1] == ' ' ? 1 : 0;
     line[length] = '\n';
     /* A Unix socket takes such a short line as a whole or not at all. */
-    (void)send(fd, line, (size_t)length + 1, MSG_NOSIGNAL);
+    if (send(fd, line, (size_t)length + 1, MSG_NOSIGNAL) < 0 && errno != EAGAIN) {
+        /* The sidecar then closes the connection. A full shutdown would tell it that our work has
+         * stopped. */
+        (void)shutdown(fd, SHUT_WR);
+    }
 }
 
 /* --- lines ---------------------------------------------------------------------------------- */

@@ -133,8 +133,8 @@ enum gavel_result gavel_connect(struct gavel_connection *connection, const char 
                                 int64_t deadline_ns);
 
 /* Sends one line, as printf(3). A space at its end is dropped, so that an empty name can come last.
- * Never blocks. If the sidecar has closed the connection, the next read reports it. If it has
- * hundreds of unread lines, this one is dropped. */
+ * Never blocks. If the sidecar has hundreds of unread lines, this one is dropped. After any other
+ * failure, a later read reports a closed connection. */
 void gavel_send(int fd, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
 /* Reads the next line. With a deadline that has passed, returns only what has arrived already. */

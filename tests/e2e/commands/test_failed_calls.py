@@ -2,12 +2,18 @@
 
 import contextlib
 import os
+import shutil
+import signal
 import socket
 import subprocess
 from collections.abc import Callable, Iterator
+from pathlib import Path
 
 import pytest
 
+from e2e.support.replicas import Closing
+from kit.clock import wait_stopped, wait_until
+from kit.private import Command
 from kit.sidecar import GAVEL, Sidecar, clean_env
 
 CALLS = {"exec": ["exec"], "lock": ["lock", "x"], "job": ["job", "x", "--once-per", "1d"]}
@@ -42,3 +48,41 @@ def full_stream(request: pytest.FixtureRequest) -> Iterator[int]:
 def test_a_full_stderr_blocks_no_process(words: list[str], status: int, pod: Sidecar, full_stream: int) -> None:
     env = clean_env({"GAVEL_SOCKET": pod.socket_path})
     assert subprocess.run([GAVEL, *words], env=env, stderr=full_stream, timeout=20).returncode == status
+
+
+def failing(folder: str, call: str, how: str, forks: bool = True) -> list[str]:
+    """A wrapper that makes this system call fail. strace counts the calls of each process separately."""
+    if not shutil.which("strace") or subprocess.run(["strace", "-o", os.devnull, "true"]).returncode != 0:
+        pytest.skip("strace is not permitted")
+    return ["strace", "-Df" if forks else "-D", "-o", folder + "/trace", "-E", "ASAN_OPTIONS=detect_leaks=0",
+            f"--trace={call}", f"--inject={call}:{how}"]
+
+
+@pytest.mark.parametrize("name, nth", [("exec", 1), ("exec", 2), ("job", 1), ("job", 2), ("lock", 1)])
+def test_a_command_runs_after_a_failed_send(name: str, nth: int, pod: Sidecar, folder: str, closing: Closing) -> None:
+    command = closing(Command([*CALLS[name], "--socket", pod.socket_path], "echo ran", folder,
+                              failing(folder, "sendto", f"error=ENOBUFS:when={nth}")))
+    assert (command.line(), command.line(), command.end()[0]) == ("ran", "", 0)
+    assert "INJECTED" in Path(folder, "trace").read_text()
+
+
+def test_a_signal_arrives_after_failed_sends(pod: Sidecar, folder: str, closing: Closing) -> None:
+    command = closing(Command(["exec", "--socket", pod.socket_path], "echo ran; exec sleep 20", folder,
+                              failing(folder, "sendto", "error=ENOBUFS:when=1..3", forks=False)))
+    assert command.line() == "ran"
+    command.process.terminate()
+    assert command.end()[0] == 128 + signal.SIGTERM
+
+
+def test_the_guard_learns_the_deadline_after_a_failed_send(pod: Sidecar, folder: str, closing: Closing) -> None:
+    """The first message has the connection, and the second announces the deadline."""
+    command = closing(Command(["exec", "--socket", pod.socket_path], "echo $$ $PPID; exec sleep 60", folder,
+                              failing(folder, "sendmsg", "error=ENOBUFS:when=2")))
+    child, supervisor = map(int, command.line().split())
+    deadline = pod.check().deadline
+    wait_until(lambda: pod.check().deadline > deadline + 10**9, 20, "the supervisor has had time to repeat it")
+    os.kill(supervisor, signal.SIGSTOP)
+    try:
+        wait_stopped(lambda: ") Z " in Path(f"/proc/{child}/stat").read_text(), 10, "the guard kills the command")
+    finally:
+        os.kill(supervisor, signal.SIGCONT)
