@@ -1,3 +1,4 @@
+#include "base/abort_report.h"
 #include "base/dump.h"
 #include "cli/cli.h"
 #include "cli/private_sidecar/private.h"
@@ -13,6 +14,7 @@ static const struct cli_command own_commands[] = {
 };
 
 int main(int argc, char **argv) {
+    abort_report_install();
     /* `exec` has no passwords, unless it starts a private sidecar. */
     if (argc < 2 || strcmp(argv[1], "exec") != 0) {
         dump_exclude_memory();

@@ -27,6 +27,6 @@ set_source_files_properties(build.c PROPERTIES COMPILE_DEFINITIONS
 add_library(gavel_plain STATIC authority.c build.c clock.c dump.c duration.c notify.c parse.c stderr.c text.c)
 target_link_libraries(gavel_plain PUBLIC gavel_flags)
 
-add_library(gavel_base STATIC clock_watch.c conceal.c counters.c error.c file.c file_watch.c
+add_library(gavel_base STATIC abort_report.c clock_watch.c conceal.c counters.c error.c file.c file_watch.c
     json.c log.c memory.c option.c random.c timer.c)
 target_link_libraries(gavel_base PUBLIC gavel_flags gavel_plain gavel_election PkgConfig::LIBUV PkgConfig::JANSSON)

@@ -24,6 +24,7 @@
 static struct {
     bool json;
     bool terse; /* text on a terminal, which no program parses */
+    bool set_up;
     bool silent;
     enum log_level min_level;
     int fd;        /* stderr reopened as non-blocking; negative: use stderr itself */
@@ -46,6 +47,7 @@ uint64_t log_lost(void) {
 }
 
 void log_setup(bool json, enum log_level min_level) {
+    logger.set_up = true;
     logger.json = json;
     logger.terse = !json && isatty(STDERR_FILENO) == 1;
     if (logger.terse) {
@@ -64,6 +66,10 @@ void log_silence(void) {
         (void)close(logger.fd);
         logger.fd = -1;
     }
+}
+
+bool log_is_active(void) {
+    return logger.set_up && !logger.silent;
 }
 
 void log_add_secret(const char *secret) {

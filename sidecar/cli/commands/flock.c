@@ -176,6 +176,7 @@ bool flock_translate(int *argc, char ***argv) {
     const char *name = NULL;
     words = calloc((size_t)*argc * (LETTERS_MAX + 1) + 2, sizeof *words);
     if (words == NULL) {
+        perror(cli_program);
         abort();
     }
     struct translation translation = {.in = *argv, .out = words};

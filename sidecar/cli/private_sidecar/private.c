@@ -171,12 +171,15 @@ static bool link_is_readable(int64_t timeout_ns) {
     return gavel_wait(sidecar.link, -1, gavel_deadline_ns(timeout_ns)) == GAVEL_OK;
 }
 
-static void reap(void) {
+/* Returns the status as waitpid(), or 0 if it is not known. */
+static int reap(void) {
+    int status = 0;
     if (children_aside_is_alive()) { /* otherwise the id may be somebody else's by now */
         (void)kill(sidecar.process, SIGKILL);
-        (void)waitpid(sidecar.process, NULL, 0);
+        (void)waitpid(sidecar.process, &status, 0);
     }
     remove_folder();
+    return status;
 }
 
 /* SIGTERM and SIGINT cut the wait short. One that is pending already was meant for CMD. */
@@ -224,20 +227,22 @@ static void stop(void) {
     } else if (recv(sidecar.link, &byte, 1, MSG_DONTWAIT) == 1) {
         return; /* it lingers */
     }
-    reap();
+    (void)reap();
 }
 
-/* A sidecar that cannot start says why by itself. */
+/* A sidecar that cannot start says why by itself, unless a signal has killed it. */
 static bool await_start(void) {
     char byte;
     bool replied = link_is_readable(START_NS);
     if (replied && recv(sidecar.link, &byte, 1, 0) == 1) {
         return true;
     }
+    int status = reap();
     if (!replied) {
         complain("cannot start the private sidecar", "it does not get ready");
+    } else if (WIFSIGNALED(status)) {
+        complain("the private sidecar has died at its start", strsignal(WTERMSIG(status)));
     }
-    reap();
     return false;
 }
 

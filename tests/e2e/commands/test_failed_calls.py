@@ -1,6 +1,8 @@
 """A command goes on, or says why not, if a system call blocks or fails."""
 
 import contextlib
+import errno
+import json
 import os
 import shutil
 import signal
@@ -86,3 +88,21 @@ def test_the_guard_learns_the_deadline_after_a_failed_send(pod: Sidecar, folder:
         wait_stopped(lambda: ") Z " in Path(f"/proc/{child}/stat").read_text(), 10, "the guard kills the command")
     finally:
         os.kill(supervisor, signal.SIGCONT)
+
+
+@pytest.mark.parametrize("call, error", [("getrandom", "ENOSYS"), ("clone,clone3", "EAGAIN")])
+def test_an_abort_is_logged(call: str, error: str, folder: str) -> None:
+    done = subprocess.run([*failing(folder, call, f"error={error}"), GAVEL, "run", "--store", f"local:{folder}/store",
+                           "--election", "a", "--http", "off", "--health", "off"], cwd=folder,
+                          env=clean_env({"RUNTIME_DIRECTORY": folder}), capture_output=True, timeout=30)
+    last = json.loads(done.stderr.splitlines()[-1])
+    assert (done.returncode, last["event"]) == (-signal.SIGABRT, "aborted")
+    assert last["last_error"] == os.strerror(getattr(errno, error))
+
+
+@pytest.mark.parametrize("call, how, text", [("getrandom", "error=ENOSYS", "gavel: aborted"),
+                                             ("listen", "signal=KILL", "has died at its start: Killed")])
+def test_a_private_sidecar_that_dies_at_its_start(call: str, how: str, text: str, folder: str) -> None:
+    status, errors = Command(["exec", "a", "--store", f"local:{folder}/store"], "true", folder,
+                             failing(folder, call, how)).end()
+    assert status == 125 and text in errors
