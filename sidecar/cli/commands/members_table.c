@@ -185,5 +185,7 @@ void history_print(const struct json_t *reply) {
     } else {
         table_print(history, columns, sizeof columns / sizeof columns[0]);
         print_ends(history);
+        print_line("Times without a leader are not shown. Prometheus has them: max by (namespace, "
+                   "job, election) (gavel_leader) == 0");
     }
 }
