@@ -17,10 +17,11 @@
 struct news {
     struct leader_record record; /* its token is 0 until the grant leads */
     const struct candidacy *candidacy;
-    bool from_member;   /* the previous holder had a record */
-    int64_t explain_ns; /* a read that begins after this settles `why`; NEVER_NS: it is settled */
-    bool stored;        /* at some time, so if it is missing now, newer ones have replaced it */
-    bool failure;       /* `ended` is worth storing even then */
+    bool from_member;     /* the previous holder had a record */
+    uint64_t previous_id; /* in that record; 0: not known */
+    int64_t explain_ns;   /* a read that begins after this settles `why`; NEVER_NS: it is settled */
+    bool stored;          /* at some time, so if it is missing now, newer ones have replaced it */
+    bool failure;         /* `ended` is worth storing even then */
     unsigned attempts;
 };
 
@@ -168,6 +169,13 @@ static struct news *add_news(struct group *group, const struct candidacy *candid
     return news;
 }
 
+void history_see_holder(const struct group *group, struct candidacy *candidacy) {
+    const struct member *holder = roster_find(&group->roster, candidacy->holder);
+    if (holder != NULL) {
+        candidacy->holder_id = holder->record.id;
+    }
+}
+
 void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
                      const char *previous_lease) {
     if (!group_has_records(group)) {
@@ -263,6 +271,9 @@ void history_leads(struct group *group, struct candidacy *candidacy) {
     plan_write(group);
     news->record.token = candidacy->token;
     news->record.at_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
+    if (candidacy->predecessor == record_hash(news->record.previous_holder)) {
+        news->previous_id = candidacy->holder_id;
+    }
     if (candidacy->pinned) {
         history->write_ns = group->now.boot_ns; /* with the report that ends the command */
         copy_word(news->record.why, sizeof news->record.why,
@@ -353,6 +364,9 @@ static const char *explain(const struct group *group, const struct news *news) {
         return was_member ? "shutdown" : "";
     }
     const struct member_record *record = &member->record;
+    if (news->previous_id != 0 && record->id != news->previous_id) {
+        return "shutdown"; /* the record is from a new process with the same identity */
+    }
     if (record->cause != CAUSE_NONE) {
         return member_cause_name(record->cause);
     }
@@ -440,7 +454,11 @@ static void report_changes(const struct group *group, struct candidacy *candidac
 void history_exchanged(struct group *group) {
     struct history *history = &group->history;
     for (size_t i = 0; i < group->config.election_count; i++) {
-        report_changes(group, &group->candidacies[i]);
+        struct candidacy *candidacy = &group->candidacies[i];
+        if (candidacy->held && !candidacy->holds) {
+            history_see_holder(group, candidacy);
+        }
+        report_changes(group, candidacy);
     }
     for (size_t i = history->count; i-- > 0;) {
         struct news *news = &history->news[i];

@@ -9,6 +9,8 @@
 /* The leader kept losing its lease, so it let the others go first. */
 #define WHY_UNRELIABLE "unreliable"
 
+/* Another sidecar holds the lock. Remembers which process that is. */
+void history_see_holder(const struct group *group, struct candidacy *candidacy);
 /* We have taken the lock. Empty texts: not known. */
 void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
                      const char *previous_lease);

@@ -67,7 +67,8 @@ struct candidacy {
     uint64_t holder; /* 0: none so far */
     uint64_t token;
     int64_t seen_ns;
-    bool held; /* as far as we know, it still is */
+    bool held;          /* as far as we know, it still is */
+    uint64_t holder_id; /* in the record of the last other holder, while it held; 0: not seen */
 
     /* Our own grant. */
     bool holds, leads;

@@ -98,3 +98,20 @@ def test_beside_a_version_that_records_no_ends(first: Build, second: Build, fold
     # The old sidecar has refused the line `ended`, which must not look like trouble.
     assert {event["level"] for event in old.event("application")} == {"info"}
     assert not any(count for name, count in old.metrics().items() if re.search('transitions.*"app-gone"', name))
+
+
+@pytest.mark.parametrize("options", [(), ("--ask-timeout", "1m")], ids=["no-application", "not-asked"])
+def test_a_new_process_does_not_explain_why_the_old_one_left(options: tuple[str, ...], folder: str,
+                                                             closing: Closing) -> None:
+    """`b` takes over only when `a` is back under the same identity."""
+    crew = Crew("redis", folder, closing)
+    a = crew.add("a")
+    wait_change(a, a.wait_leader(PATIENCE_S).token)
+    b = crew.add("b", "--require-app")
+    wait_until(lambda: b.status()["holder"] and "a" in members_of(b), PATIENCE_S)
+    ctl_ok(a, "resign", "--leaving")
+    assert a.stop() == 0
+    crew.add("a", "--require-app", *options)
+    wait_until(lambda: "a" in members_of(b), PATIENCE_S)
+    closing(Application(b))
+    assert wait_change(b, b.wait_leader(PATIENCE_S).token)["why"] == "shutdown"
