@@ -13,7 +13,7 @@ import yaml
 
 from deploy import own_chart, strict
 from deploy.helm_release import CHART
-from deploy.injection import PAGES, patch_of_the_page
+from deploy.injection import PAGES, sidecar_patch
 from kit.json_http import Json
 from kit.readme import block_with
 
@@ -42,6 +42,18 @@ def secret(folder: Path, store: str, url: str) -> dict[str, str]:
     return {key: base64.b64decode(value).decode() for key, value in created["data"].items()}
 
 
+def mounted_url(pod: Json) -> dict[str, str]:
+    """The name and key of the Secret behind the sidecar's GAVEL_STORE_FILE."""
+    (sidecar,) = pod["initContainers"]
+    variables = {variable["name"]: variable for variable in sidecar["env"]}
+    assert "GAVEL_STORE" not in variables, "the kubelet never updates a variable"
+    folder, key = os.path.split(variables["GAVEL_STORE_FILE"]["value"])
+    (mount,) = [mount for mount in sidecar["volumeMounts"] if mount["mountPath"] == folder]
+    assert "subPath" not in mount, "the kubelet never updates a subPath"
+    (volume,) = [volume for volume in pod["volumes"] if volume["name"] == mount["name"]]
+    return {"name": volume["secret"]["secretName"], "key": key}
+
+
 def _deployment(addition: Json) -> list[Json]:
     labels = {"app": "billing"}
     containers = [{"name": "billing", "image": IMAGE, **APPLICATION}]
@@ -56,7 +68,7 @@ def _readme(folder: Path, store: str) -> list[Json]:
 
 
 def _patch(folder: Path, store: str) -> list[Json]:
-    return _deployment(patch_of_the_page("startupProbe"))
+    return _deployment(sidecar_patch())
 
 
 def _annotations(folder: Path, store: str) -> list[Json]:

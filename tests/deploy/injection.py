@@ -20,6 +20,11 @@ def patch_of_the_page(words: str) -> Json:
     return dict(yaml.safe_load(block_with(words, *PAGES).split("'")[1])["spec"]["template"])
 
 
+def sidecar_patch() -> Json:
+    """The pod template that the guide and the tutorial add to a Deployment."""
+    return dict(yaml.safe_load(text_of("deploy/kubernetes/sidecar-patch.yaml"))["spec"]["template"])
+
+
 def pod(annotations: dict[str, str] | None, **spec: object) -> Json:
     return {"metadata": {"name": "billing", "annotations": annotations},
             "spec": {"containers": [{"name": "app", "image": "app:1"}], **spec}}

@@ -156,7 +156,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         reader = Reader(cluster, kind, store, tmp_path)
         stack.callback(cluster.call, "DELETE", f"/api/v1/namespaces/{kind}")
         reader.follow(SECRET_COMMANDS[kind])
-        reader.follow("startupProbe")
+        reader.follow("sidecar-patch")
         reader.follow("rollout status")
         if isinstance(store.server, Postgres):
             store.server.sql("CREATE TABLE charge (id serial, number int, token bigint)", role="app")

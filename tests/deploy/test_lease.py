@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from deploy import strict
-from deploy.examples import SECRET_COMMANDS
+from deploy.examples import SECRET_COMMANDS, mounted_url
 from deploy.injection import PAGES
 from kit.clock import wait_until
 from kit.daemon import Daemon
@@ -55,6 +55,9 @@ class Pod:
             if not container["image"].startswith("gavel:"):
                 continue
             env = {e["name"]: e.get("value") or value_from(e["valueFrom"]) for e in container.get("env", [])}
+            if "GAVEL_STORE_FILE" in env:
+                Path(folder, "url").write_text(value_from({"secretKeyRef": mounted_url(spec)}))
+                env["GAVEL_STORE_FILE"] = f"{folder}/url"
             program, *arguments = container.get("command", ["/usr/bin/gavel"]) + container.get("args", [])
             command = ["env", "-i", *(f"{k}={v}" for k, v in {**self.env, **env}.items() if v),
                        program.replace("/usr/bin", BIN), *arguments]
@@ -116,7 +119,7 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config",
            "STORE": "kubernetes"}
     page = [block_with(words, *PAGES, *guides("use-a-lease", "leader-service")) for words in (
-        "overlays/lease", "RoleBinding", SECRET_COMMANDS["redis"], "startupProbe", "FOLLOW_POD", "fsGroup",
+        "overlays/lease", "RoleBinding", SECRET_COMMANDS["redis"], "sidecar-patch", "FOLLOW_POD", "fsGroup",
         "LEADER_LABEL")]
     for text in ("kubectl create deployment billing --image billing:1", *page):
         subprocess.run(["sh", "-eu", "-c", text], cwd=ROOT, env=env, check=True, timeout=120)
@@ -126,7 +129,9 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     spec = billing["spec"]["template"]["spec"]
     (app,), (sidecar,) = spec["containers"], spec["initContainers"]
     assert app["image"] == "billing:1"
-    assert app["volumeMounts"] == sidecar["volumeMounts"] and "fsGroup" in spec["securityContext"]
+    (shared,) = app["volumeMounts"]
+    assert shared["mountPath"] == "/run/gavel" and shared in sidecar["volumeMounts"]
+    assert "fsGroup" in spec["securityContext"]
     pod = Pod(stack, cluster, "billing-a", billing)
     pod.wait_for("gavel", "label-set")
     pod.check_rights()

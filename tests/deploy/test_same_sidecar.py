@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from deploy import own_chart, strict
-from deploy.injection import install_policy, patch_of_the_page, pod, try_pod
+from deploy.injection import install_policy, patch_of_the_page, pod, sidecar_patch, try_pod
 from kit.daemon import find_program
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
@@ -81,26 +81,16 @@ def test_the_overlays(tmp_path: Path) -> None:
     }
 
 
-def test_the_patch_of_the_kubernetes_page(tmp_path: Path) -> None:
-    (patch,) = patch_of_the_page("startupProbe")["spec"]["initContainers"]
+def test_the_patch(tmp_path: Path) -> None:
+    (patch,) = sidecar_patch()["spec"]["initContainers"]
     assert differences(own_chart.sidecar(tmp_path, PAGE_VALUES), patch) == {
-        # Variables are shorter than a volume. The optional key lets one block serve PostgreSQL and Redis.
+        # The optional key lets one block serve PostgreSQL and Redis.
         "env.GAVEL_PG_SCHEMA": {"secretKeyRef": {"name": "billing-gavel", "key": "pg-schema", "optional": True}},
-        "env.GAVEL_STORE": {"secretKeyRef": {"name": "billing-gavel", "key": "url"}},
-        "env.GAVEL_STORE_FILE": None,
-        "/etc/gavel/store.name": None,
-        "/etc/gavel/store.readOnly": None,
         # Prometheus finds the sidecar by its name.
         "ports.name": None,
         "ports.containerPort": None,
     }
 
 
-def test_the_readme_and_the_tutorial_show_the_same_block() -> None:
-    spec = patch_of_the_page("startupProbe")["spec"]
-    assert yaml.safe_load(block_with("initContainers", "README.md")) == spec
-
-    manifest = block_with("initContainers", "deploy/docs/start/kubernetes.md").split("END\n")[1]
-    (sidecar,) = spec["initContainers"]
-    sidecar["env"] = [entry for entry in sidecar["env"] if entry["name"] != "GAVEL_PG_SCHEMA"]  # it uses Redis
-    assert yaml.safe_load(manifest)["spec"]["template"]["spec"]["initContainers"] == [sidecar]
+def test_the_readme_shows_the_patch() -> None:
+    assert yaml.safe_load(block_with("initContainers", "README.md")) == sidecar_patch()["spec"]

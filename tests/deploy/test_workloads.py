@@ -13,7 +13,7 @@ import yaml
 from deploy import own_chart, strict
 from deploy.cluster_prometheus import ClusterPrometheus
 from deploy.helm_release import CHART, MIGRATOR, PATIENCE_S, Release, is_ready, load_images
-from deploy.injection import LEASE, install_policy, patch_of_the_page
+from deploy.injection import LEASE, install_policy, patch_of_the_page, sidecar_patch
 from deploy.node_store import PASSWORD, NodeStore
 from kit.clock import wait_until
 from kit.cluster import SANDBOX, Cluster, skip_reason
@@ -142,7 +142,7 @@ def deploy_in_every_way(cluster: Cluster, store: NodeStore, folder: Path) -> dic
     for release in ("east", "west"):
         install(release, library, {"image": dict(zip(("repository", "tag"), SANDBOX.split(":"))),
                                    "livenessProbe": None, "readinessProbe": None})
-    patch, readme = patch_of_the_page("startupProbe")["spec"], yaml.safe_load(block_with("initContainers", "README.md"))
+    patch, readme = sidecar_patch()["spec"], yaml.safe_load(block_with("initContainers", "README.md"))
     deploy("shop", "a", replicated(1, {"app": "patch"}, {}, {**patch, "containers": [IDLE]}))
     deploy("plain", "b", replicated(1, {"app": "readme"}, {}, {**readme, "containers": [IDLE]}))
     annotations = {**ANNOTATIONS, "gavel/election": "mail", "gavel/health": ":9041"}

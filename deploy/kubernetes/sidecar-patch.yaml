@@ -1,0 +1,29 @@
+# Adds the sidecar to a Deployment. Change the image, the election and the Secret's name (twice) to yours.
+# deploy/docs/guides/add-to-a-deployment.md shows how to create the Secret.
+#   kubectl patch deployment billing --patch-file sidecar-patch.yaml
+spec:
+  template:
+    spec:
+      initContainers:
+        - name: gavel
+          image: gavel:0.8.0
+          restartPolicy: Always    # keeps it running beside the application
+          args: [run, --election, billing, --ask-timeout, 10s]
+          env:
+            - {name: GAVEL_STORE_FILE, value: /etc/gavel/store/url}    # a new password needs no restart
+            - {name: GAVEL_PG_SCHEMA, valueFrom: {secretKeyRef: {name: billing-gavel, key: pg-schema, optional: true}}}
+            - {name: GAVEL_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: GAVEL_IDENTITY, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+          lifecycle: {preStop: {exec: {command: [/usr/bin/gavelctl, resign, --leaving]}}}
+          startupProbe: {exec: {command: [/usr/bin/gavel, wait, --for, ready, --timeout, 2s]},
+                         periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 30}
+          livenessProbe: {httpGet: {path: /livez, port: 4041}, timeoutSeconds: 2}
+          resources: {requests: {cpu: 10m, memory: 24Mi}, limits: {memory: 64Mi}}
+          securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, readOnlyRootFilesystem: true,
+                            allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}
+          volumeMounts:
+            - {name: gavel, mountPath: /run/gavel}
+            - {name: gavel-store, mountPath: /etc/gavel/store, readOnly: true}
+      volumes:
+        - {name: gavel, emptyDir: {medium: Memory, sizeLimit: 4Mi}}
+        - {name: gavel-store, secret: {secretName: billing-gavel}}
