@@ -38,6 +38,21 @@ class NodeStore:
         self.url = f"postgres://app@{NODE}:{self.server.port}/app"
         self.refusal = "password authentication failed"
 
+    def change_password(self, password: str) -> None:
+        """Open connections stay logged in."""
+        if isinstance(self.server, Postgres):
+            self.server.sql(f"ALTER ROLE app PASSWORD '{password}'")
+        else:
+            self.server.cli("ACL", "SETUSER", "app", "resetpass", f">{password}")
+
+    def disconnect_pods(self) -> None:
+        if isinstance(self.server, Postgres):
+            count = self.server.sql("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity "
+                                    "WHERE usename = 'app'")
+        else:
+            count = self.server.cli("CLIENT", "KILL", "USER", "app")
+        assert int(count) > 0
+
     def close(self) -> None:
         self.server.close()
         self._folder.cleanup()

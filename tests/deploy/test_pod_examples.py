@@ -2,6 +2,7 @@
 containers field by field."""
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -14,22 +15,26 @@ from pathlib import Path
 import pytest
 
 from deploy import own_chart, strict
-from deploy.examples import EXAMPLES, secret
+from deploy.examples import EXAMPLES, mounted_url, secret
 from deploy.fake_metrics import FakeMetrics
-from deploy.helm_release import CHART, PATIENCE_S, Release, load_images, status_of
+from deploy.helm_release import CHART, OLD_IMAGE, PATIENCE_S, Release, load_images, load_old_gavel, status_of
 from deploy.injection import install_policy
 from deploy.node_store import PASSWORD, NodeStore
+from kit.builds import OLD, require
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
 from kit.daemon import find_program
 from kit.json_http import Json
 from kit.postgres_server import Postgres
+from kit.readme import PAGES, block_with, guides, text_of
 from kit.sidecar import GAVEL, run
 
 ASK_TIMEOUT_S, TAKEOVER_S = 10, 15
 ON_POSTGRES = [(name, "postgres") for name in EXAMPLES]
 ON_REDIS = [(name, "redis") for name in EXAMPLES if name != "kustomize"]
 IN_A_CLUSTER = [*ON_POSTGRES, ("readme", "redis")]
+ROTATION_PAGES = (*guides("rotate-a-password"), "deploy/docs/reference/kubernetes.md")
+LOGIN_CHECK = "status --standalone"
 SKIP_REASON = strict.skip_reason() or (None if find_program("helm") else "helm is not in PATH")
 pytestmark = pytest.mark.skipif(SKIP_REASON is not None, reason=str(SKIP_REASON))
 
@@ -56,8 +61,10 @@ def options_of(template: Json, keys: dict[str, str]) -> tuple[list[str], dict[st
 
 
 @pytest.mark.parametrize("name, store", ON_POSTGRES + ON_REDIS)
-def test_it_has_the_ask_timeout_a_schema_and_requests(name: str, store: str, tmp_path: Path) -> None:
+def test_it_has_a_mounted_url_the_ask_timeout_a_schema_and_requests(name: str, store: str, tmp_path: Path) -> None:
     template = deployment_in(EXAMPLES[name](tmp_path, store))["spec"]["template"]
+    if name != "annotations":  # test_same_sidecar.py checks the container that they add
+        assert mounted_url(template["spec"])["key"] == "url"
     flags, env = options_of(template, secret(tmp_path, store, f"{store}://db/1"))
     done = run(GAVEL, "config", *flags, env={**env, "RUNTIME_DIRECTORY": str(tmp_path)})
     assert (done.returncode, done.stderr) == (0, "")
@@ -65,6 +72,11 @@ def test_it_has_the_ask_timeout_a_schema_and_requests(name: str, store: str, tmp
     assert store != "postgres" or re.search(r"(?m)^pg-schema\W+gavel\b", done.stdout), done.stdout
     for container in template["spec"].get("initContainers", []) + template["spec"]["containers"]:
         assert set(container["resources"]["requests"]) == {"cpu", "memory"}
+
+
+def test_only_a_cronjob_takes_the_url_from_a_variable() -> None:
+    pages = [page for page in PAGES if re.search(r"GAVEL_STORE(_PASSWORD)?,?\s+valueFrom", text_of(page))]
+    assert pages == list(guides("cronjob"))
 
 
 def test_the_defaults_have_neither_option(tmp_path: Path) -> None:
@@ -81,9 +93,13 @@ def test_the_defaults_have_neither_option(tmp_path: Path) -> None:
 class Example(Release):
     """Its namespace has the restricted level and a quota on requests. Only the images' names are changed."""
 
-    def __init__(self, cluster: Cluster, name: str, kind: str, store: NodeStore, worker: Path) -> None:
+    def __init__(self, cluster: Cluster, name: str, kind: str, store: NodeStore, worker: Path,
+                 namespace: str = "") -> None:
         self._name, self._kind, self._worker = name, kind, worker
-        super().__init__(cluster, f"{name}-{kind}", [], {}, {}, store, every_s=1)
+        super().__init__(cluster, namespace or f"{name}-{kind}", [], {}, {}, store, every_s=1)
+
+    def objects(self, folder: Path) -> list[Json]:
+        return EXAMPLES[self._name](folder, self._kind)
 
     def _load_application(self, app: Json, root: Path) -> str:
         """The examples give it no arguments, variables or volumes, so its image has them."""
@@ -109,7 +125,7 @@ class Example(Release):
         else:
             self.cluster.apply(self.path + "/secrets", "billing-gavel", {"stringData": keys})
 
-        objects = EXAMPLES[self._name](folder, self._kind)
+        objects = self.objects(folder)
         self.deployment = deployment_in(objects)["metadata"]["name"]
         (application,) = deployment_in(objects)["spec"]["template"]["spec"]["containers"]
         application["image"] = self._load_application(values["app"], folder / "image")
@@ -119,6 +135,20 @@ class Example(Release):
                               input="\n".join(map(json.dumps, objects)).replace("registry.example/gavel", "gavel"),
                               env={"HOME": str(folder), "KUBECONFIG": self.cluster.kubeconfig}, capture_output=True)
         assert done.returncode == 0, done.stderr
+
+    def sh(self, script: str, **variables: str) -> subprocess.CompletedProcess[str]:
+        env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": f"{self.cluster.folder}/{self.namespace}",
+               "KUBECONFIG": self.cluster.kubeconfig, **variables}
+        script = script.replace("kubectl ", f"kubectl --namespace {self.namespace} ")
+        return subprocess.run(["sh", "-euc", script], env=env, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+                              timeout=PATIENCE_S)
+
+    def follow(self, words: str, **variables: str) -> None:
+        done = self.sh(block_with(words, *ROTATION_PAGES), **variables)
+        assert done.returncode == 0, done.stderr
+
+    def check_login(self, pod: str) -> subprocess.CompletedProcess[str]:
+        return self.sh(block_with(LOGIN_CHECK, *ROTATION_PAGES), POD=pod)
 
     def fail(self, path: str) -> float:
         """The leader's application fails for good. Returns the time without work."""
@@ -138,7 +168,7 @@ class Example(Release):
 def try_example(cluster: Cluster, name: str, kind: str, worker: Path) -> dict[str, float]:
     with closing(NodeStore(kind)) as store:
         with closing(Example(cluster, name, kind, store, worker)) as example:
-            example.settle()
+            example.follow(LOGIN_CHECK, POD=example.settle())
             # A leader hands over only to a pod whose application has asked for one whole timeout.
             steady = time.time() + ASK_TIMEOUT_S
             wait_until(lambda: example.work[-1].at > steady, PATIENCE_S, "all have asked for a while", poll=0.5)
@@ -153,17 +183,27 @@ Gaps = dict[tuple[str, str], Future[dict[str, float]]]
 
 
 @pytest.fixture(scope="module")
-def gaps(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Gaps]:
-    """Starts all examples together, because each of them mostly waits."""
+def images(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return tmp_path_factory.mktemp("images")
+
+
+@pytest.fixture(scope="module")
+def cluster(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory,
+            images: Path) -> Iterator[Cluster]:
     if reason := skip_reason():
         pytest.skip(reason)
     request.getfixturevalue("own_network")
-    with closing(Cluster(str(tmp_path_factory.mktemp("cluster")))) as cluster, closing(FakeMetrics(cluster)):
-        images = tmp_path_factory.mktemp("images")
-        load_images(cluster, images)
-        install_policy(cluster)
-        with ThreadPoolExecutor(len(IN_A_CLUSTER)) as pool:
-            yield {case: pool.submit(try_example, cluster, *case, images / "worker/worker") for case in IN_A_CLUSTER}
+    with closing(Cluster(str(tmp_path_factory.mktemp("cluster")))) as started, closing(FakeMetrics(started)):
+        load_images(started, images)
+        install_policy(started)
+        yield started
+
+
+@pytest.fixture(scope="module")
+def gaps(cluster: Cluster, images: Path) -> Iterator[Gaps]:
+    """Starts all examples together, because each of them mostly waits."""
+    with ThreadPoolExecutor(len(IN_A_CLUSTER)) as pool:
+        yield {case: pool.submit(try_example, cluster, *case, images / "worker/worker") for case in IN_A_CLUSTER}
 
 
 @pytest.mark.long
@@ -172,3 +212,81 @@ def test_it_is_admitted_replaces_a_failed_application_and_scales(gaps: Gaps, nam
     found = gaps[name, store].result()
     print(f"\nexamples: {name} on {store}:", *(f"{failure} {gap:.1f} s" for failure, gap in found.items()), end=" ")
     assert max(found.values()) <= TAKEOVER_S
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["postgres", "redis"])
+def test_the_readmes_pod_follows_a_rotated_secret(cluster: Cluster, images: Path, kind: str) -> None:
+    with closing(NodeStore(kind)) as store, \
+            closing(Example(cluster, "readme", kind, store, images / "worker/worker", f"rotate-{kind}")) as example:
+        leader, pods = example.settle(), list(example.pods())
+        store.change_password("second")
+        outdated = example.check_login(leader)
+        assert outdated.returncode == 2 and store.refusal in outdated.stderr, outdated
+
+        example.follow("patch secret", STORE=store.url.replace("@", ":second@"))
+        rotated = time.time()
+        keys = cluster.call("GET", example.path + "/secrets/billing-gavel")["data"]
+        assert ("pg-schema" in keys) == (kind == "postgres")
+        for pod in pods:
+            wait_until(lambda: example.check_login(pod).returncode == 0, PATIENCE_S, f"{pod} has the new URL", poll=3)
+
+        store.disconnect_pods()
+        closed = time.time()
+        for pod in pods:
+            lock = f"kubectl exec {pod} -c gavel -- gavelctl lock report -- gavel --version"
+            wait_until(lambda: example.sh(lock).returncode == 0, 60, f"{pod} gets a lock", poll=1)
+        example.fail("/hang")
+        gap = example.longest_gap(closed)
+        print(f"\nrotation on {kind}: the files took {closed - rotated:.0f} s; longest gap {gap:.1f} s", end=" ")
+        restarts = {name: pod["status"]["initContainerStatuses"][0]["restartCount"]
+                    for name, pod in example.pods().items()}
+        assert restarts == dict.fromkeys(pods, 0)
+        assert gap < 30
+
+
+class WithVariable(Example):
+    """The previous version, with the URL in a variable as in the README of 0.8.0."""
+
+    def objects(self, folder: Path) -> list[Json]:
+        objects = super().objects(folder)
+        pod = deployment_in(objects)["spec"]["template"]["spec"]
+        (sidecar,) = pod["initContainers"]
+        self.new_image = sidecar["image"]
+        sidecar["image"] = "{repository}:{tag}".format(**OLD_IMAGE)
+        sidecar["env"].append({"name": "GAVEL_STORE", "valueFrom": {"secretKeyRef": mounted_url(pod)}})
+        for entries in sidecar["env"], sidecar["volumeMounts"], pod["volumes"]:
+            entries[:] = [entry for entry in entries if entry["name"] not in ("GAVEL_STORE_FILE", "gavel-store")]
+        return objects
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("source", ["own", "operator"])
+def test_old_pods_with_the_variable_share_an_election_with_new_ones(cluster: Cluster, images: Path,
+                                                                    source: str) -> None:
+    require(OLD)
+    load_old_gavel(cluster, images)
+    with closing(NodeStore("postgres")) as store, \
+            closing(WithVariable(cluster, "readme", "postgres", store, images / "worker/worker", source)) as example:
+        leader, old = example.settle(), set(example.pods())
+        deployment = f"/apis/apps/v1/namespaces/{example.namespace}/deployments/billing"
+        # minReadySeconds holds the rollout once the first new pod runs.
+        cluster.call("PATCH", deployment, {"spec": {"paused": True, "minReadySeconds": 500}})
+        example.sh(f"kubectl set image deployment/billing gavel={example.new_image}").check_returncode()
+        example.follow("$patch: delete")
+        if source == "operator":
+            uri = store.url.replace("postgres:", "postgresql:").replace("@", f":{PASSWORD}@")
+            cluster.apply(example.path + "/secrets", "db-app", {"stringData": {"uri": uri}})
+            example.follow("db-app")
+            cluster.call("DELETE", example.path + "/secrets/billing-gavel")
+        cluster.call("PATCH", deployment, {"spec": {"paused": False}})
+        assert example.settle(ready=4) == leader
+
+        (new,) = set(example.pods()) - old
+        for asked, row in (new, f"{leader} +leader"), (leader, f"{new} +follower"):
+            members = f"kubectl exec {asked} -c gavel -- gavelctl members"
+            wait_until(lambda: re.search(row, example.sh(members).stdout), 60, f"{asked} lists {row}", poll=1)
+        cluster.call("PATCH", deployment, {"spec": {"minReadySeconds": 0}})
+        example.settle(without=old)
+        assert isinstance(store.server, Postgres)
+        assert store.server.sql("SELECT DISTINCT schemaname FROM pg_stat_user_tables") == "gavel"
