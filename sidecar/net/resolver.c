@@ -1,7 +1,9 @@
 #include "net/resolver.h"
 
+#include "base/clock.h"
 #include "base/list.h"
 #include "base/memory.h"
+#include "base/minmax.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -16,11 +18,19 @@
  * never touched take no memory. */
 #define STACK_SIZE 524288
 
-/* A name that a thread is looking up. Freed by the thread. */
+#define SLOW_NS (500 * NS_PER_MS)
+/* A slow answer waits this long for a retry, which may try other hosts first. Once it is used, it
+ * stays only for the other connections of that attempt, because the name may move. */
+#define KEEP_UNUSED_NS (30 * NS_PER_S)
+#define KEEP_USED_NS NS_PER_S
+
+/* A name that a thread is looking up, and then its answer. A later lookup frees it. */
 struct query {
     struct list_link link;
     struct list lookups; /* empty: all were cancelled */
     char host[RESOLVER_HOST_MAX + 1];
+    int64_t expires_ns; /* BOOTTIME; NEVER_NS: the thread is still running */
+    struct addresses addresses;
 };
 
 struct lookup {
@@ -97,12 +107,17 @@ static void answer(struct lookup *lookup, const struct addresses *addresses, con
     (void)uv_async_send(&lookup->async);
 }
 
+static void mark_used(struct query *query) {
+    query->expires_ns = min_i64(query->expires_ns, clock_now().boot_ns + KEEP_USED_NS);
+}
+
 static void *run_query(void *argument) {
     struct query *query = argument;
     const struct addrinfo hints = {.ai_family = AF_UNSPEC, .ai_socktype = SOCK_STREAM};
     struct addrinfo *found = NULL;
     struct addresses addresses;
     const char *why = "the name has no addresses";
+    int64_t began_ns = clock_now().boot_ns;
     int status = getaddrinfo(query->host, NULL, &hints, &found);
     if (status == EAI_SYSTEM) {
         why = uv_strerror(uv_translate_sys_error(errno));
@@ -115,12 +130,16 @@ static void *run_query(void *argument) {
     }
 
     (void)pthread_mutex_lock(&mutex);
-    list_remove(&queries, &query->link);
+    int64_t now_ns = clock_now().boot_ns;
+    bool keep = addresses.count > 0 && now_ns - began_ns >= SLOW_NS;
+    query->addresses = addresses;
+    query->expires_ns = keep ? now_ns + KEEP_UNUSED_NS : 0;
     LIST_EACH (lookup, &query->lookups, lookup, link) {
+        list_remove(&query->lookups, &lookup->link);
         answer(lookup, &addresses, why);
+        mark_used(query);
     }
     (void)pthread_mutex_unlock(&mutex);
-    free(query);
     return NULL;
 }
 
@@ -149,12 +168,16 @@ static bool start_thread(struct query *query) {
  * mutex. */
 static struct query *query_for(const char *host) {
     LIST_EACH (query, &queries, query, link) {
-        if (strcmp(query->host, host) == 0) {
+        if (query->expires_ns <= clock_now().boot_ns) {
+            list_remove(&queries, &query->link);
+            free(query);
+        } else if (strcmp(query->host, host) == 0) {
             return query;
         }
     }
     struct query *query = memory_zeroed(1, sizeof *query);
     snprintf(query->host, sizeof query->host, "%s", host);
+    query->expires_ns = NEVER_NS;
     if (!start_thread(query)) {
         free(query);
         return NULL;
@@ -211,12 +234,16 @@ struct lookup *lookup_start(const struct resolver *resolver, lookup_done *done, 
     handles_add(lookup->handles);
 
     (void)pthread_mutex_lock(&mutex);
-    lookup->query = query_for(resolver->host);
-    if (lookup->query != NULL) {
-        list_prepend(&lookup->query->lookups, &lookup->link);
-    } else {
+    struct query *query = query_for(resolver->host);
+    if (query == NULL) {
         static const struct addresses none;
         answer(lookup, &none, "no thread could be started");
+    } else if (query->expires_ns == NEVER_NS) {
+        lookup->query = query;
+        list_prepend(&query->lookups, &lookup->link);
+    } else {
+        answer(lookup, &query->addresses, "");
+        mark_used(query);
     }
     (void)pthread_mutex_unlock(&mutex);
     return lookup;

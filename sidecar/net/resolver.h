@@ -11,6 +11,9 @@
  * its own, and everybody who waits for the name shares it. So a name whose server never replies
  * delays no other name, and there are at most as many threads as names. (libuv looks up only two
  * names at a time.)
+ *
+ * If the first name server is silent, each answer comes after 5 s, when the caller may have just
+ * given up. Its retry would time out in the same way, so a slow answer is kept for it.
  */
 #define RESOLVER_HOST_MAX 255
 #define ADDRESSES_MAX 16

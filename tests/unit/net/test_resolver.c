@@ -212,6 +212,32 @@ static void closing_does_not_wait(void **state) {
     client_end(&client);
 }
 
+static void give_up_on_slow_lookup(struct client *client, const char *host) {
+    names_kit_hang("");
+    lookup_cancel(look_up(client, host, 1));
+    assert_true(names_kit_wait_running(1));
+    uv_sleep(600);
+    names_kit_hang(NULL);
+    assert_true(names_kit_wait_running(0));
+}
+
+static void slow_answer_is_kept_only_for_the_retry(void **state) {
+    (void)state;
+    struct client client;
+    client_begin(&client);
+    give_up_on_slow_lookup(&client, "slow.example");
+    uv_sleep(1100);
+    names_kit_resolve_to("127.0.0.2");
+    (void)look_up(&client, "slow.example", 2);
+    run_until_done(&client, 1);
+    assert_string_equal(client.addresses, "127.0.0.1|2 ");
+    uv_sleep(1100);
+    (void)look_up(&client, "slow.example", 3);
+    run_until_done(&client, 2);
+    assert_string_equal(client.addresses, "127.0.0.2|3 ");
+    client_end(&client);
+}
+
 /* Cancels at all moments around the end of a lookup. */
 static void cancelling_races_with_the_answer(void **state) {
     (void)state;
@@ -246,6 +272,7 @@ int main(void) {
         cmocka_unit_test_setup(hanging_names_delay_no_others, reset),
         cmocka_unit_test_setup(waiters_share_one_lookup, reset),
         cmocka_unit_test_setup(closing_does_not_wait, reset),
+        cmocka_unit_test_setup(slow_answer_is_kept_only_for_the_retry, reset),
         cmocka_unit_test_setup(cancelling_races_with_the_answer, reset),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
