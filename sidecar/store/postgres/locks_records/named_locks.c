@@ -488,6 +488,10 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
 static void on_failed(void *context, enum pg_failure failure, const char *text) {
     struct pg_named_locks *named = context;
     const struct store_setup *setup = named->params->setup;
+    if (named->connection.timed_out && failure == PG_FAILURE_LOST) {
+        proceed(named); /* the answer of a slow name server may be there for the next round */
+        return;
+    }
     char copy[PG_TEXT_MAX];
     pg_copy_line(copy, sizeof copy, text);
     if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL &&
@@ -514,7 +518,11 @@ static void expire(struct store_call *call) {
     const struct pg_link *link = named->connection.link;
     char text[PG_TEXT_MAX];
     if (link->state == PG_LINK_DOWN) {
-        pg_route_blame(named->connection.new_route, "still connecting to the server", text);
+        char what[PG_TEXT_MAX];
+        (void)snprintf(what, sizeof what,
+                       "still connecting to the server: waiting for the reply to %s",
+                       pg_connection_awaited(&named->connection));
+        pg_route_blame(named->connection.new_route, what, text);
     } else {
         pg_route_blame(named->connection.route, "the server did not reply in time", text);
     }

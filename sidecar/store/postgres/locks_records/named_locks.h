@@ -14,7 +14,8 @@
  * The connection holds no lock, so any primary will do, even behind a pooler. If a reply is
  * overdue, connection.c opens a new one beside it, once for each step. If that is ready before the
  * reply arrives, it replaces the old one and the step is sent again. A failure to connect ends the
- * waiting requests, and it is up to their callers to back off.
+ * waiting requests, and it is up to their callers to back off. After a timeout, though, they wait
+ * until their own deadline.
  *
  * Every write locks the header, so a step that will probably change nothing begins with a look: it
  * reads its items, and runs lock_table.c on them. It is written only if that changes a lock.
