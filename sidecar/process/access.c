@@ -57,6 +57,15 @@ static bool uses_tls(const char *url) {
     return parsed.tls;
 }
 
+static const char *password_file(const struct config *config, const char *url) {
+    if (config->store_password_file != NULL || config->store_password != NULL) {
+        return config->store_password_file;
+    }
+    struct store_url parsed;
+    (void)store_show_url(url, &parsed);
+    return parsed.password ? config->store_file : NULL;
+}
+
 /* --- In the thread ---------------------------------------------------------------------------- */
 
 static bool differ(const char *a, const char *b) {
@@ -179,6 +188,7 @@ static bool pass_on(struct access *access, struct config_secrets *secrets, struc
     struct store_access fresh = {.url = secrets->url,
                                  .user = secrets->user,
                                  .password = secrets->password,
+                                 .password_file = password_file(access->config, secrets->url),
                                  .sentinel_user = secrets->sentinel_user,
                                  .sentinel_password = secrets->sentinel_password,
                                  .tls = access->tls};
@@ -372,6 +382,8 @@ struct store_access access_current(const struct access *access) {
     return (struct store_access){.url = access->config->store_url,
                                  .user = access->config->store_user,
                                  .password = access->config->store_password,
+                                 .password_file =
+                                     password_file(access->config, access->config->store_url),
                                  .sentinel_user = access->config->sentinel_user,
                                  .sentinel_password = access->config->sentinel_password,
                                  .tls = access->tls};

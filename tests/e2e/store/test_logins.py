@@ -58,7 +58,7 @@ def test_postgres_login_beside_the_url(folder, postgres, closing, start) -> None
     token = pod.check().token
     postgres.sql("ALTER ROLE app PASSWORD 'Jqxz'")
     postgres.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'app'")
-    wait_status(pod, detail='password authentication failed for user "app"', timeout=30)
+    wait_status(pod, detail=f'authentication failed for user "app": check the password in {secret}', timeout=30)
     secret.write_text("Jqxz\n")
     wait_until(lambda: has_risen(pod.check().token, token), 60, "it leads with the new password")
     closing(Locker(pod.socket_path)).lock("b")

@@ -49,6 +49,17 @@ static void sqlstates_are_classified(void **state) {
     assert_string_equal(pg_failure_hint("57P01"), "");
 }
 
+static void wrong_passwords_of_servers_and_poolers(void **state) {
+    (void)state;
+    assert_true(pg_failure_is_wrong_password("28P01", "in any language"));
+    assert_true(pg_failure_is_wrong_password("08P01", "password authentication failed"));
+    assert_true(pg_failure_is_wrong_password("08P01", "SASL authentication failed"));
+    assert_true(pg_failure_is_wrong_password("08P01", "no such user"));
+    assert_true(pg_failure_is_wrong_password("XX000", "md5 authentication failed"));
+    assert_false(pg_failure_is_wrong_password("08P01", "no more connections allowed"));
+    assert_false(pg_failure_is_wrong_password("28000", "Peer authentication failed"));
+}
+
 static void messages_without_sqlstate_are_classified(void **state) {
     (void)state;
     static const struct {
@@ -138,6 +149,7 @@ static void only_known_names_are_kept(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(wrong_passwords_of_servers_and_poolers),
         cmocka_unit_test(sqlstates_are_classified),
         cmocka_unit_test(messages_without_sqlstate_are_classified),
         cmocka_unit_test(sqlstates_are_parsed_in_any_language),

@@ -50,6 +50,14 @@ enum pg_failure pg_failure_from_sqlstate(const char *sqlstate) {
     return PG_FAILURE_OTHER;
 }
 
+bool pg_failure_is_wrong_password(const char *sqlstate, const char *message) {
+    if (pg_failure_from_sqlstate(sqlstate) != PG_FAILURE_OTHER) {
+        return strcmp(sqlstate, "28P01") == 0;
+    }
+    return strstr(message, "authentication failed") != NULL ||
+           strstr(message, "no such user") != NULL;
+}
+
 const char *pg_failure_hint(const char *sqlstate) {
     static const struct {
         const char *state;

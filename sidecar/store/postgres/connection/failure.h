@@ -34,6 +34,10 @@ static inline enum election_reason pg_failure_reason(enum pg_failure failure) {
 /* An empty SQLSTATE means that the connection itself failed. */
 enum pg_failure pg_failure_from_sqlstate(const char *sqlstate);
 
+/* Whether a login was refused for its user or password. Poolers have no SQLSTATE for that, but
+ * their messages are always in English. */
+bool pg_failure_is_wrong_password(const char *sqlstate, const char *message);
+
 /* How to fix the error. "" if the server's message is enough. */
 const char *pg_failure_hint(const char *sqlstate);
 

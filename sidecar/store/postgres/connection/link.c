@@ -142,11 +142,20 @@ static enum pg_failure explain(const struct pg_link *link, char text[PG_TEXT_MAX
     enum pg_failure failure = pg_failure_from_sqlstate(sqlstate);
     if (link->state == PG_LINK_CONNECTING && PQconnectionNeedsPassword(link->conn)) {
         memcpy(sqlstate, "28P01", sizeof sqlstate);
-        hint = pg_failure_hint(sqlstate);
-        failure = pg_failure_from_sqlstate(sqlstate);
         pg_copy_line(message, sizeof message, "the server requires a password, but none was found");
     } else if (link->state == PG_LINK_CONNECTING) {
         failure = connect_failure(link, sqlstate, message, sizeof message, &hint);
+    }
+    char file_hint[PG_TEXT_MAX];
+    if (link->state == PG_LINK_CONNECTING &&
+        pg_failure_is_wrong_password(sqlstate, PQerrorMessage(link->conn))) {
+        failure = PG_FAILURE_CONFIG;
+        hint = pg_failure_hint("28P01");
+        if (link->password_file != NULL) {
+            (void)snprintf(file_hint, sizeof file_hint, "check the password in %s",
+                           link->password_file);
+            hint = file_hint;
+        }
     }
     if (message[0] == '\0') {
         pg_copy_line(message, sizeof message, "the server closed the connection");

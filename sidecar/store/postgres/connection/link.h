@@ -50,7 +50,8 @@ struct pg_link {
     const struct pg_link_events *events;
     void *context;
 
-    bool ambiguous; /* see struct pg_target; set before pg_link_open() */
+    bool ambiguous;            /* see struct pg_target; set before pg_link_open() */
+    const char *password_file; /* see struct store_access; set before pg_link_open() */
     /* pg_route_open() starts the session with this value of PG_MARK. Empty: without it. */
     char mark[PG_MARK_MAX];
     enum pg_link_state state;

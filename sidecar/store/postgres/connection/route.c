@@ -460,6 +460,7 @@ void pg_route_set_access(struct pg_route *route, const struct store_access *acce
     route->url = access->url;
     route->user = access->user;
     route->password = access->password;
+    route->password_file = access->password_file;
 }
 
 bool pg_route_begin(struct pg_route *route, char text[PG_TEXT_MAX]) {
@@ -581,6 +582,7 @@ bool pg_route_open(const struct pg_route *route, struct pg_link *link, enum pg_f
     }
     names[count] = NULL;
     values[count] = NULL;
+    link->password_file = route->password_file;
     link->ambiguous = route->target.ambiguous;
     bool open = pg_link_open(link, names, values, failure, text);
     memory_free_secret(url);

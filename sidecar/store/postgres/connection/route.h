@@ -44,6 +44,7 @@ struct pg_route {
     struct resolver resolver;
     const char *url;
     const char *user, *password; /* NULL: libpq finds them */
+    const char *password_file;   /* see struct store_access */
     const char *identity;
     void (*resolved)(
         void *context); /* called after pg_route_next() has returned PG_ROUTE_RESOLVING */
