@@ -17,8 +17,8 @@ file(CONFIGURE OUTPUT ${tables_c} CONTENT "${tables_text}" @ONLY)
 
 add_library(gavel_store_postgres STATIC
     ${tables_c} key.c options.c paste.c postgres.c url.c
-    connection/cancel.c connection/commit.c connection/connection.c connection/crowd.c connection/failure.c
-    connection/link.c connection/pool.c connection/route.c connection/table.c
+    connection/address_search.c connection/cancel.c connection/commit.c connection/connection.c connection/crowd.c
+    connection/failure.c connection/link.c connection/pool.c connection/route.c connection/table.c
     election/acquire_and_probe.c election/lease_connection.c election/poll.c election/session_check.c
     election/sighting.c
     locks_records/batches.c locks_records/named_locks.c locks_records/named_reply.c locks_records/sql_batch.c

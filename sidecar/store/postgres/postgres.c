@@ -7,6 +7,7 @@
 #include "base/parse.h"
 #include "base/random.h"
 #include "store/call.h"
+#include "store/postgres/connection/address_search.h"
 #include "store/postgres/connection/crowd.h"
 #include "store/postgres/election/acquire_and_probe.h"
 #include "store/postgres/election/lease_connection.h"
@@ -53,6 +54,7 @@ struct pg_store {
     struct pg_session *sessions;
     size_t session_count;
     struct pg_pool pool;
+    struct pg_address_search address_search;
     size_t row_election; /* of the last message about a row */
     enum pg_row_action row_action;
     struct pg_batches batches;
@@ -71,6 +73,13 @@ static struct pg_store *postgres_store(struct store *store) {
 static struct pg_session *session_for(struct pg_store *store, size_t election) {
     assert(election < store->base.setup.election_count);
     return &store->sessions[store->session_count > 1 ? election : 0];
+}
+
+/* Where the pool connects to reach this session's server. */
+static const struct pg_route *pool_route(const struct pg_session *session) {
+    const struct pg_route *found =
+        pg_address_search_result(&session->store->address_search, &session->peer);
+    return found != NULL ? found : session->connection.base.route;
 }
 
 /* Replication counts as synchronous only if a standby confirmed our last write. */
@@ -167,8 +176,7 @@ static void send_batch(struct pg_store *store) {
         (void)pg_lease_acquire(&session->connection); /* connects */
     }
     bool ready = session != NULL && session->connection.up;
-    if (pg_pool_acquire(&store->pool, PG_CLIENT_RECORDS,
-                        ready ? session->connection.base.route : NULL)) {
+    if (pg_pool_acquire(&store->pool, PG_CLIENT_RECORDS, ready ? pool_route(session) : NULL)) {
         assert(ready);
         pg_batches_send(&store->batches, &session->peer, session->connection.round_trip_ns);
     }
@@ -214,6 +222,7 @@ static void fail_requests(struct pg_session *session, enum pg_failure failure, c
 /* The second connection may have shared the fate of the first, and the check of a new session needs
  * its place on the server. */
 static void close_pool(struct pg_store *store) {
+    pg_address_search_reset(&store->address_search);
     if (store->session_count == 1) {
         pg_pool_close_unused(&store->pool);
     }
@@ -358,8 +367,7 @@ static void send_row(struct pg_store *store) {
     size_t i = 0;
     bool queued = !store->base.handles.closing && next_row_request(store, &i);
     const struct pg_session *session = session_for(store, i);
-    if (!pg_pool_acquire(&store->pool, PG_CLIENT_ROWS,
-                         queued ? session->connection.base.route : NULL)) {
+    if (!pg_pool_acquire(&store->pool, PG_CLIENT_ROWS, queued ? pool_route(session) : NULL)) {
         return;
     }
     struct pg_election *election = &store->elections[i];
@@ -403,6 +411,17 @@ static void on_read_only(void *context) {
         struct pg_lease_connection *connection = &store->sessions[i].connection;
         if (connection->up) {
             pg_lease_disconnect(connection, PG_FAILURE_WRONG_SERVER, PG_READ_ONLY);
+        }
+    }
+}
+
+static void on_connect_failed(void *context, const struct pg_route *route) {
+    struct pg_store *store = context;
+    for (size_t i = 0; i < store->session_count; i++) {
+        const struct pg_session *session = &store->sessions[i];
+        if (session->connection.up && pool_route(session) == route) {
+            pg_address_search_start(&store->address_search, &session->peer, route);
+            return;
         }
     }
 }
@@ -603,7 +622,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     continue_work(store);
     /* A handover writes the row twice, and by then the server may have no connection left. */
     if (connection->up && !store->base.handles.closing && pg_crowd_is_small(&store->crowd)) {
-        pg_pool_hold(&store->pool, connection->base.route);
+        pg_pool_hold(&store->pool, pool_route(session));
     }
 }
 
@@ -653,7 +672,7 @@ static void on_notified(void *context, const char *payload) {
             struct pg_sql plan = {0};
             struct pg_row_job job = {.name = &store->elections[i].name, .peer = &session->peer};
             pg_sql_plan_mint(&plan, &store->params, &job);
-            pg_pool_warm_up(&store->pool, session->connection.base.route, &plan);
+            pg_pool_warm_up(&store->pool, pool_route(session), &plan);
         } else if (strcmp(what, " clean") == 0 || what[0] == '\0') {
             on_released(store, i, what[0] != '\0');
         }
@@ -826,6 +845,7 @@ static void postgres_close(struct store *base) {
         pg_lease_close(&store->sessions[i].connection);
     }
     pg_pool_close(&store->pool);
+    pg_connection_close(&store->address_search.connection);
     pg_named_locks_close(&store->named_locks);
     timer_close(&store->timer);
     timer_close(&store->wake_timer);
@@ -847,6 +867,7 @@ static void pool_init(struct pg_store *store) {
     store->pool = (struct pg_pool){.params = &store->params,
                                    .changed = on_changed,
                                    .read_only = on_read_only,
+                                   .connect_failed = on_connect_failed,
                                    .context = store};
     store->pool.clients[PG_CLIENT_ROWS] = (struct pg_pool_client){
         .replied = on_row_reply,
@@ -856,6 +877,7 @@ static void pool_init(struct pg_store *store) {
         .keep_ns = pg_renewals_need_row(&store->params) ? store->base.setup.ttl_ns : 0,
     };
     pg_pool_init(&store->pool, &store->base.handles);
+    pg_address_search_init(&store->address_search, &store->params, &store->base.handles);
     pg_batches_init(&store->batches, &store->pool);
 }
 
@@ -934,6 +956,7 @@ static bool postgres_reload(struct store *base, const struct store_access *acces
         return false;
     }
     store->base.setup.access = *access;
+    (void)pg_connection_reload(&store->address_search.connection);
     pg_named_locks_reload(&store->named_locks);
     for (size_t i = 0; i < store->session_count && store->base.setup.election_count > 0; i++) {
         pg_lease_reload(&store->sessions[i].connection);

@@ -6,6 +6,7 @@
 #include <assert.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #define SKIP_AFTER_NS (2 * NS_PER_S)
 
@@ -79,6 +80,11 @@ static void try_next_address(void *context) {
         if (next == PG_ROUTE_RESOLVING) {
             connection->opening = PG_OPENING_RESOLVE;
             return;
+        }
+        const struct pg_route *excluded = connection->excluded;
+        if (excluded != NULL && excluded->host == route->host &&
+            strcmp(excluded->address, route->address) == 0) {
+            continue;
         }
         connection->opening = PG_OPENING_ADDRESS;
         connection->timed_out = false;

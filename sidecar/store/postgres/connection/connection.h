@@ -6,9 +6,10 @@
 #include "store/postgres/sql/sql.h"
 
 /*
- * A connection to the primary, and the search for a new one. The elections (lease_connection.c) and
- * the named locks (named_locks.c) each have one. The owner decides when to open a new link. It may
- * do so while the old one is still open, because a silent link may be dead or only slow.
+ * A connection to the primary, and the search for a new one. The elections (lease_connection.c),
+ * the named locks (named_locks.c) and address_search.c each have one. The owner decides when to
+ * open a new link. It may do so while the old one is still open, because a silent link may be dead
+ * or only slow.
  *
  * Opening makes one round through the addresses of the URL, beginning with the host that worked
  * last. After each login, the owner's check examines the session, and then accepts or rejects it.
@@ -47,6 +48,7 @@ struct pg_connection {
     enum pg_opening opening;
     bool timed_out; /* the last address of the round did not reply in time */
     bool stay;      /* the check sets it to give this address the full time from now on */
+    const struct pg_route *excluded; /* rounds leave out its current address; may be NULL */
 
     struct pg_link links[2];
     struct pg_route routes[2];

@@ -201,6 +201,7 @@ static void on_opened(void *context) {
 
 static void connecting_failed(const struct pg_pool_entry *entry, const struct pg_reply *reply) {
     struct pg_pool *pool = entry->pool;
+    pool->connect_failed(pool->context, entry->route);
     if (!entry->advice) {
         pg_copy_line(pool->text, sizeof pool->text, reply->text);
     }

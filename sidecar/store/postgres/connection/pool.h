@@ -8,7 +8,7 @@
 /*
  * A pool of at most two connections, for all statements about elections and records that may have
  * to wait. This keeps them off the lease connection, where they would delay renewals. A connection
- * opens on demand, to the address of the lease connection, and closes when it is idle, unless it is
+ * opens on demand, to the server of the lease connection, and closes when it is idle, unless it is
  * held.
  *
  * The pool has two clients: the elections' rows, and the small records. They normally share one
@@ -52,7 +52,7 @@ enum pg_pool_message {
 struct pg_pool_entry {
     struct pg_pool *pool;
     struct pg_link link;
-    const struct pg_route *route; /* for messages: where it was last opened to */
+    const struct pg_route *route; /* where it was last opened to */
     bool logged_in;               /* the last attempt to connect has succeeded */
     bool advice;                  /* it was last opened or used for advice */
     struct pg_reply
@@ -73,6 +73,7 @@ struct pg_pool {
     struct pg_pool_client clients[PG_CLIENT_COUNT];
     void (*changed)(void *context);   /* waiting clients should call pg_pool_acquire() again */
     void (*read_only)(void *context); /* the server has refused a write for that reason */
+    void (*connect_failed)(void *context, const struct pg_route *route);
     void *context;
     int64_t round_trip_ns; /* of the lease connection; the owner keeps it up to date */
 
