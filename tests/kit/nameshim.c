@@ -4,7 +4,7 @@
  * NAMESHIM_FILE holds one line of addresses. An empty line means that the name is unknown, and
  * while it contains "hang", look-ups block. NAMESHIM_LOG gets a "+" when a look-up starts and a "-"
  * when it ends. With NAMESHIM_ALONE all other names are unknown and no name server is asked.
- * Numeric addresses always work. */
+ * Numeric addresses always work. If the line starts with "slow ", look-ups take just over 5 s. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>
@@ -76,7 +76,12 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
     }
     note("+");
     wait_for_answer(line, sizeof line);
-    int status = collect(real, line, service, hints, result);
+    char *addresses = line;
+    if (strncmp(line, "slow ", strlen("slow ")) == 0) {
+        addresses += strlen("slow ");
+        nanosleep(&(struct timespec){5, 10000000}, NULL);
+    }
+    int status = collect(real, addresses, service, hints, result);
     note("-");
     return status;
 }

@@ -39,6 +39,10 @@ class NameShim:
         """Blocks look-ups until the next resolve_to()."""
         self.resolve_to("hang")
 
+    def resolve_slowly_to(self, *addresses: str) -> None:
+        """Each look-up takes just over 5 s, as when the first name server is silent."""
+        self.resolve_to("slow", *addresses)
+
     def lookups(self):
         """Returns (started, in flight, the most ever in flight at once)."""
         with open(self.log, "rb") as f:

@@ -156,6 +156,10 @@ class Relay:
         self._close_listener()
         self.cut()
 
+    def drain(self) -> None:
+        """Refuses new connections, and keeps the existing ones."""
+        self._close_listener()
+
     def accept_again(self):
         """Undoes refuse()."""
         self._refusing = False
