@@ -69,7 +69,8 @@ struct httpd {
     unsigned open_handles;
     uint64_t accept_again_ms; /* 0: accepting */
     uint64_t sweep_ms;        /* when to look for disconnected peers again */
-    bool running;             /* inside the library */
+    bool input_since_sweep;
+    bool running;   /* inside the library */
     bool run_again; /* in the next loop iteration, whatever timeout the library asks for */
     bool in_timer;  /* inside on_timer() */
 
@@ -229,15 +230,18 @@ static void check_held(struct httpd *httpd) {
 }
 
 /* Closes connections whose peer has disconnected. The library misses an end of stream that arrives
- * with the last bytes it reads: its epoll is edge-triggered, and no further event follows. Returns
- * the time of the next check, or `next_ms` if that is earlier. */
+ * with the last bytes it reads: its epoll is edge-triggered, and no further event follows. It does
+ * notice a later end, so silent connections need no further checks. Returns the time of the next
+ * check, or `next_ms` if that is earlier. */
 static uint64_t close_disconnected(struct httpd *httpd, uint64_t next_ms) {
-    if (list_is_empty(&httpd->idle) && list_is_empty(&httpd->held)) {
+    bool may_have_missed_end = httpd->input_since_sweep && !list_is_empty(&httpd->idle);
+    if (!may_have_missed_end && list_is_empty(&httpd->held)) {
         return next_ms;
     }
     uint64_t now_ms = uv_now(httpd->setup.loop);
     if (now_ms >= httpd->sweep_ms) {
         httpd->sweep_ms = now_ms + SWEEP_EVERY_MS;
+        httpd->input_since_sweep = false;
         check_held(httpd);
         LIST_EACH (one, &httpd->idle, connection, link) {
             if (peer_has_closed(one)) {
@@ -452,6 +456,7 @@ static void on_request_end(void *cls, struct MHD_Connection *connection, void **
     connection_of(connection)->exchange = NULL;
     connection_of(connection)->answering = false;
     connection_move(httpd, connection_of(connection), &httpd->idle);
+    httpd->input_since_sweep = true;
 }
 
 /* ---- Accepting ---- */
@@ -618,9 +623,11 @@ static void on_timer(uv_timer_t *timer) {
 }
 
 static void on_poll(uv_poll_t *poll, int status, int events) {
+    struct httpd *httpd = poll->data;
     (void)status;
     (void)events;
-    run_library(poll->data);
+    httpd->input_since_sweep = true;
+    run_library(httpd);
 }
 
 /* ---- Starting and closing ---- */

@@ -108,6 +108,23 @@ static void test_end_of_stream_with_data(void **state) {
     close(fd);
 }
 
+static bool sleeps_for_long(void *context) {
+    return uv_backend_timeout(context) > 10000;
+}
+
+/* The checks for disconnected peers pause until there is input again. */
+static void test_idle_connection_causes_no_wakeups(void **state) {
+    struct httpd_fixture *fixture = *state;
+    httpd_start(fixture);
+    int fd = httpd_connect(fixture);
+    httpd_expect_reply_on(fixture, fd);
+    assert_true(client_run_until(&fixture->loop, sleeps_for_long, &fixture->loop));
+    assert_true(send(fd, "GET", strlen("GET"), MSG_NOSIGNAL) > 0);
+    assert_int_equal(shutdown(fd, SHUT_WR), 0);
+    assert_true(client_wait_closed(&fixture->loop, fd));
+    close(fd);
+}
+
 static void test_longest_idle_is_evicted(void **state) {
     struct httpd_fixture *fixture = *state;
     httpd_start(fixture);
@@ -319,6 +336,7 @@ int main(void) {
         TEST(test_stalled_reader_times_out),
         TEST(test_idle_connection_times_out),
         TEST(test_end_of_stream_with_data),
+        TEST(test_idle_connection_causes_no_wakeups),
         TEST(test_longest_idle_is_evicted),
         TEST(test_silent_clients_are_evicted),
         TEST(test_minimum_limit),
