@@ -142,7 +142,7 @@ paths:
       operationId: claimRun
       tags: [jobs]
       summary: Claim the run of a job that is due now
-      description: Every worker of every replica calls this at each due time, and one gets a 200. Give the request 60 s.
+      description: Every worker of every replica calls this at each due time, and one gets a 200. Give the request 100 s.
       parameters:
         - name: once_per
           in: query
@@ -156,12 +156,18 @@ paths:
           schema: {$ref: "#/components/schemas/Duration"}
         - name: wait
           in: query
-          description: How long to wait for a decision, from 1s to 1h. The default is 55s.
+          description: How long to wait for a decision, from 1s to 1h. The default is 90s.
           schema: {$ref: "#/components/schemas/Duration"}
         - name: overdue_after
           in: query
           description: The job is overdue after this time without a success, from `once_per` to 400d. The default is two periods.
           schema: {$ref: "#/components/schemas/Duration"}
+        - name: now
+          in: query
+          description: >-
+            Claim an extra run, unless one is still going on. It counts for no due time. Send it once, from one process,
+            because each such request can get a run.
+          schema: {type: boolean}
         - $ref: "#/components/parameters/OneElection"
       responses:
         "200":

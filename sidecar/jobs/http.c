@@ -40,6 +40,7 @@ struct run {
     size_t election;
     char name[JOB_NAME_MAX + 1];
     uint64_t caller, token;
+    bool now; /* it is for no due time */
     bool picked_up;
     int64_t deadline_ns; /* BOOTTIME: for the pickup, and then for the DELETE */
 };
@@ -115,6 +116,7 @@ static void add_run(const struct pending *pending, struct span token) {
     run->election = pending->election;
     memcpy(run->name, pending->query.name, sizeof run->name);
     run->caller = pending->caller;
+    run->now = pending->query.now != 0;
     (void)parse_whole(token.text, token.length, UINT64_MAX, &run->token);
     assert(run->token != 0);
     run->deadline_ns = clock_now().boot_ns + PICKUP_NS;
@@ -211,6 +213,10 @@ static struct run *pick_up_run(const struct pending *pending) {
         now_ns >= run->deadline_ns) {
         return NULL;
     }
+    if (run->now && pending->query.now == 0) {
+        /* A late worker's due time has had its run, and this extra one would repeat it. */
+        return NULL;
+    }
     run->picked_up = true;
     run->deadline_ns = now_ns + pending->query.ttl_ms * NS_PER_MS;
     wake_by(pending->routes, run->deadline_ns);
@@ -245,6 +251,7 @@ static void answer_post(struct job_routes *routes, size_t election, const struct
     }
     struct job_call call = {.at_ms = clock_now().real_ns / NS_PER_MS,
                             .period_ms = query->period_ms,
+                            .now = query->now != 0,
                             .overdue_ms = query->overdue_ms};
     unsigned char id[JOB_ID_DIGITS / 2];
     random_bytes(id, sizeof id);

@@ -32,6 +32,11 @@ static bool parse_number(const char *text, int64_t *value) {
     return valid;
 }
 
+static bool parse_flag(const char *text, int64_t *value) {
+    *value = strcmp(text, "true") == 0 || strcmp(text, "1") == 0;
+    return *value != 0 || strcmp(text, "false") == 0 || strcmp(text, "0") == 0;
+}
+
 static const struct parameter once_per = {
     .key = "once_per",
     .required = true,
@@ -62,6 +67,13 @@ static const struct parameter overdue_after = {
     .max = JOB_PERIOD_MAX_MS,
     .expected = "a duration from once_per to 400d, such as overdue_after=3d",
 };
+static const struct parameter now = {
+    .key = "now",
+    .parse = parse_flag,
+    .min = 0,
+    .max = 1,
+    .expected = "true for an extra run outside the schedule, or to false",
+};
 static const struct parameter token = {
     .key = "token",
     .required = true,
@@ -79,8 +91,8 @@ static const struct parameter status = {
 };
 
 static bool is_known(struct span key) {
-    static const struct parameter *const all[] = {&once_per, &ttl,    &wait_time, &overdue_after,
-                                                  &token,    &status, NULL};
+    static const struct parameter *const all[] = {&once_per, &ttl,   &wait_time, &overdue_after,
+                                                  &now,      &token, &status,    NULL};
     for (size_t i = 0; all[i] != NULL; i++) {
         if (span_is(key, all[i]->key)) {
             return true;
@@ -99,8 +111,8 @@ static bool check_keys(const char *query, struct error *error) {
             char shown[SHOWN_SIZE];
             text_copy_printable(shown, sizeof shown, key.text, key.length);
             error_set(error,
-                      "bad query: %s is unknown; POST takes once_per, ttl, wait and overdue_after, "
-                      "DELETE takes token and status, and both take election",
+                      "bad query: %s is unknown; POST takes once_per, ttl, wait, overdue_after and "
+                      "now, DELETE takes token and status, and both take election",
                       shown);
             return false;
         }
@@ -179,7 +191,7 @@ bool job_query_parse(struct job_query *parsed, bool post, const char *name, cons
                read_parameter(query, &ttl, &parsed->ttl_ms, error) &&
                read_parameter(query, &wait_time, &parsed->wait_ms, error) &&
                read_parameter(query, &overdue_after, &parsed->overdue_ms, error) &&
-               check_overdue(parsed, error);
+               check_overdue(parsed, error) && read_parameter(query, &now, &parsed->now, error);
     }
     return read_parameter(query, &token, &parsed->token, error) &&
            read_parameter(query, &status, &parsed->status, error);

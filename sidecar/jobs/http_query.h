@@ -14,6 +14,7 @@
 struct job_query {
     char name[JOB_NAME_MAX + 1];
     int64_t period_ms, ttl_ms, wait_ms, overdue_ms; /* of a POST; overdue_ms may be 0 */
+    int64_t now;                                    /* of a POST: 1 is like --now */
     int64_t token, status;                          /* of a DELETE */
 };
 

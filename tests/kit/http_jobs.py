@@ -26,10 +26,11 @@ def verdict(reply: Reply) -> str:
     return f"{reply.status} {reply.json().get('code', '')}".strip()
 
 
-def begin_post(pod: Sidecar) -> socket.socket:
+def begin_post(pod: Sidecar, **more: object) -> socket.socket:
     """Sends the default request of post(), and doesn't wait for the reply."""
     connection = socket.create_connection(("127.0.0.1", pod.http_port), PATIENCE_S)
-    connection.sendall(b"POST /v1/jobs/mail?once_per=1h&ttl=10m HTTP/1.0\r\n\r\n")
+    query = urlencode({"once_per": "1h", "ttl": "10m", **more})
+    connection.sendall(f"POST /v1/jobs/mail?{query} HTTP/1.0\r\n\r\n".encode())
     return connection
 
 

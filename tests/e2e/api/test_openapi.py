@@ -143,6 +143,8 @@ def check_jobs(checker: Checker, pod: Sidecar, without_jobs: Sidecar, without_st
     query: Json = {"once_per": "1d", "ttl": "1m"}
     query["token"] = checker.request(pod, path, "post", **query)["token"]
     checker.request(pod, path, "delete", **query)
+    query["token"] = checker.request(pod, path, "post", now="true", **query)["token"]
+    checker.request(pod, path, "delete", **query)
     checker.request(without_store, path, "post", wait="1s", **query)
     for method in "post", "delete":
         checker.request(pod, path, method, **query)

@@ -15,6 +15,7 @@ import pytest
 from e2e.support.replicas import Closing
 from kit.builds import OLD, require
 from kit.clock import S, boottime_ns, wait_until
+from kit.clockshim import ClockShim
 from kit.http_jobs import GUIDE, PATIENCE_S, begin_post, delete, fill_up, post, verdict
 from kit.many_jobs import LIMIT, run_all
 from kit.readme import block_with, text_of
@@ -30,6 +31,7 @@ Start = Callable[..., Sidecar]
 NO_FIRST_WAIT = ("--http-jobs", "--mode", "efficiency")
 AT_ONCE = (*NO_FIRST_WAIT, "--drain", "none")  # a shutdown would wait for the runs that a test leaves open
 ALWAYS_DUE = "1ms"
+HOUR_S = 3600
 
 
 @pytest.fixture
@@ -81,6 +83,39 @@ def test_a_failure_shows_like_that_of_any_job(a: Sidecar) -> None:
     assert b'"mail"' in a.request("/ui/status").body
 
 
+@pytest.mark.parametrize("yes, no", [("true", "false"), ("1", "0")])
+def test_now_repeats_a_run_and_changes_no_due_time(start: Start, folder: str, yes: str, no: str) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+    assert delete(pod, post(pod, once_per="1d", now=yes)) == 204  # before the first due time
+    assert delete(pod, post(pod, once_per="1d", overdue_after="25h"), status=1) == 204
+    extra = post(pod, once_per="1s", now=yes)
+    assert verdict(post(pod, now=yes)) == "409 busy"
+    assert delete(pod, extra) == 204
+    clock.step(11 * HOUR_S)
+    assert verdict(post(pod, once_per="1d", now=no)) == "409 done"
+    (job,) = pod.request("/v1/elections/a/jobs").json()["jobs"]
+    assert (job["problems"], job["once_per_ms"], job["overdue_after_ms"]) == ([], 86_400_000, 90_000_000)
+    clock.step(23 * HOUR_S)
+    assert delete(pod, post(pod, once_per="1d", now=yes)) == 204
+    clock.step(24 * HOUR_S)
+    one_run([pod], once_per="1d")
+
+
+def test_the_connection_lasts_for_the_longest_run(start: Start, folder: str, closing: Closing) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+    connection = closing(http.client.HTTPConnection("127.0.0.1", pod.http_port, timeout=PATIENCE_S))
+    connection.request("POST", "/v1/jobs/mail?once_per=7d&ttl=24h")
+    token = json.load(connection.getresponse())["token"]
+    pod.request("/")  # by now, the sidecar counts the first connection as idle
+    clock.step(*[23.9 * HOUR_S] * 3)
+    for _ in range(2):  # wakes the loop, which then runs its timers
+        pod.request("/")
+    connection.request("DELETE", f"/v1/jobs/mail?token={token}")
+    assert connection.getresponse().status == 204
+
+
 def test_a_run_without_a_delete_blocks_the_job_for_its_ttl(a: Sidecar) -> None:
     began = boottime_ns()
     hung = next_run(a, ttl="1s")
@@ -108,17 +143,19 @@ def test_each_election_has_its_own_jobs_and_none_needs_the_socket(start: Start) 
 # --- Callers that give up, and stores that are away -----------------------------------------------
 
 
-def hang_up_during_the_claim(pod: Sidecar, redis: Redis) -> None:
+def hang_up_during_the_claim(pod: Sidecar, redis: Redis, **more: object) -> None:
     """The sidecar looks for closed connections once a second. If that comes first, there is no claim."""
+    earlier = len(pod.event("job-started"))
+
     def is_claimed() -> bool:
         given_up = len(pod.event("job-undecided"))
         redis.freeze()
-        with begin_post(pod):
+        with begin_post(pod, **more):
             pod.request("/")
             pod.request("/")
         redis.thaw()
-        wait_until(lambda: pod.event("job-started") or len(pod.event("job-undecided")) > given_up, 30)
-        return bool(pod.event("job-started"))
+        wait_until(lambda: pod.event("job-started")[earlier:] or len(pod.event("job-undecided")) > given_up, 30)
+        return bool(pod.event("job-started")[earlier:])
     pod.wait_leader(PATIENCE_S)
     wait_until(is_claimed, PATIENCE_S)
 
@@ -127,6 +164,13 @@ def test_a_retry_gets_the_run_of_a_caller_that_has_hung_up(a: Sidecar, redis: Re
     hang_up_during_the_claim(a, redis)
     _, reply = one_run([a])
     assert [event["token"] for event in a.event("job-started")] == [reply.json()["token"]]
+
+
+def test_a_late_worker_does_not_get_an_extra_run_that_waits_for_its_caller(a: Sidecar, redis: Redis) -> None:
+    assert delete(a, post(a)) == 204
+    wait_until(lambda: a.event("job-ended"))
+    hang_up_during_the_claim(a, redis, now="true")
+    assert verdict(post(a)) == "409 done"
 
 
 @pytest.mark.full
@@ -191,15 +235,16 @@ def test_a_shutdown_waits_for_the_delete_and_for_the_store(start: Start, a: Side
     assert states(a) == ["succeeded"]
 
 
-@pytest.mark.parametrize("wait, expected", [("1s", "503 undecided"),
-                                            pytest.param("90s", "200", marks=pytest.mark.long)])
-def test_a_run_that_outlasts_its_sidecar_blocks_the_job_for_a_minute(a: Sidecar, wait: str, expected: str) -> None:
+@pytest.mark.parametrize("wait, expected", [({"wait": "1s"}, "503 undecided"),
+                                            pytest.param({}, "200", marks=pytest.mark.long)])
+def test_a_run_that_outlasts_its_sidecar_blocks_the_job_for_a_minute(a: Sidecar, wait: dict[str, str],
+                                                                     expected: str) -> None:
     reply = next_run(a)
     a.stop()
     assert a.event("job-left-open", job="mail")
     a.start()
     assert delete(a, reply) == 410
-    assert verdict(post(a, once_per=ALWAYS_DUE, wait=wait)) == expected
+    assert verdict(post(a, "mail", ALWAYS_DUE, **wait)) == expected
 
 
 @pytest.mark.full
@@ -233,6 +278,7 @@ BAD_REQUESTS = {
     "POST x?once_per=1m&ttl=0": "ttl=0", "POST x?once_per=1m&ttl=999ms": "ttl=999ms",
     "POST x?once_per=1m&ttl=25h": "ttl=25h", f"POST x?{GOOD}&ttl=1m": "ttl is given 2 times",
     f"POST x?{GOOD}&wait=2h": "wait=2h", f"POST x?{GOOD}&overdue_after=59s": "overdue_after=59s is shorter",
+    f"POST x?{GOOD}&now=yes": "now=yes is not valid; set it to true", f"POST x?{GOOD}&now": "now= is not valid",
     f"POST x?{GOOD}&election=a&election=b": "two different elections",
     f"POST x?{GOOD}&overdue-after=4d": "overdue-after is unknown", "DELETE x?token=1&exit=1": "exit is unknown",
     "DELETE x": "token is missing", "DELETE x?token=None": "token=None", "DELETE x?token=1&status=256": "status=256"}

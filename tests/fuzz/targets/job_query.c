@@ -30,6 +30,7 @@ static void check(bool post, const char *name, const char *query) {
         require(parsed.ttl_ms >= JOB_QUERY_TIME_MIN_MS && parsed.ttl_ms <= JOB_QUERY_TTL_MAX_MS);
         require(parsed.wait_ms >= JOB_QUERY_TIME_MIN_MS && parsed.wait_ms <= JOB_QUERY_WAIT_MAX_MS);
         require(parsed.overdue_ms >= 0 && parsed.overdue_ms <= JOB_OVERDUE_MAX_MS);
+        require(parsed.now == 0 || (parsed.now == 1 && strstr(query, "now=") != NULL));
     } else {
         require(parsed.token > 0 && parsed.status >= 0 && parsed.status <= 255);
     }
