@@ -468,8 +468,7 @@ static void add_settings(struct pg_sql *sql, const struct pg_params *params) {
     pg_sql_transaction_settings(sql, params);
     pg_sql_add(sql, ", pg_catalog.set_config('plan_cache_mode', 'force_generic_plan', true),"
                     " pg_catalog.set_config('enable_seqscan', 'off', true),"
-                    " pg_catalog.set_config('enable_bitmapscan', 'off', true),"
-                    " pg_catalog.set_config('jit', 'off', true);");
+                    " pg_catalog.set_config('enable_bitmapscan', 'off', true);");
 }
 
 /* The settings are prepared too, because parsing and planning them costs more than running them. */

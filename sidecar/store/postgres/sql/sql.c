@@ -320,6 +320,7 @@ void pg_sql_settings(struct pg_sql *sql, const struct pg_params *params, unsigne
     add_setting(sql, "idle_in_transaction_session_timeout", params->lease_ms, local);
     add_setting(sql, "statement_timeout", params->statement_ms, local);
     add_setting(sql, "lock_timeout", params->attempt_ms, local);
+    add_setting(sql, "jit", 0, local);
     if ((refused & 1U << PG_FEATURE_CLIENT_CHECK) == 0) {
         add_setting(sql, "client_connection_check_interval", params->attempt_ms, local);
     }
@@ -509,6 +510,7 @@ static const char *returned_standbys(const struct pg_params *params) {
  * - lock_timeout: waiting for the row ends before the request times out, which leaves time to
  *   release the lock.
  * - statement_timeout: leaves time for the slow first statement of a new backend.
+ * - jit: beside many rows, the server would spend a second compiling a statement that needs one.
  */
 void pg_sql_transaction_settings(struct pg_sql *sql, const struct pg_params *params) {
     pg_sql_add(sql,
@@ -521,6 +523,7 @@ void pg_sql_transaction_settings(struct pg_sql *sql, const struct pg_params *par
                " pg_catalog.current_setting('synchronous_commit') WHEN 'remote_apply' THEN"
                " 'remote_apply' ELSE 'on' END, true)",
                params->attempt_ms / 2, params->statement_ms + STATEMENT_EXTRA_MS, params->lease_ms);
+    add_setting(sql, "jit", 0, true);
     add_no_transaction_timeout(sql, true);
 }
 
