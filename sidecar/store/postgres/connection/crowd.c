@@ -58,19 +58,15 @@ bool pg_crowd_is_small(const struct pg_crowd *crowd) {
     return crowd->candidates > 0 && crowd->candidates <= SMALL_MAX;
 }
 
-static bool holds_back(const struct pg_crowd *crowd) {
-    return crowd->candidates > SMALL_MAX && crowd->older >= QUICK_SESSIONS;
-}
-
 int64_t pg_crowd_poll_ns(const struct pg_crowd *crowd) {
-    if (!holds_back(crowd)) {
+    if (crowd->candidates <= SMALL_MAX || crowd->older < QUICK_SESSIONS) {
         return 0;
     }
     return PG_POLL_NS * crowd->candidates / SMALL_MAX;
 }
 
 int64_t pg_crowd_delay_max_ns(const struct pg_crowd *crowd, int64_t ttl_ns) {
-    if (!holds_back(crowd)) {
+    if (crowd->candidates <= SMALL_MAX) {
         return 0;
     }
     /* The others leave the lock to a preferred member only for election_grace_ns(). */

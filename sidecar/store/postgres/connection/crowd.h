@@ -12,7 +12,9 @@
  * pg_stat_get_activity() shows the last message of each session. That needs no write and no lock.
  * It misses the sidecars of another role or with another set of elections.
  *
- * In a large crowd, the oldest few sessions keep the usual pace, so a takeover is no slower.
+ * In a large crowd, the oldest few sessions poll at the usual pace, so a crash is noticed no later.
+ * But all delay their answer to a release. If the oldest always won, a rollout that replaces them
+ * first would move leadership at each step.
  */
 struct pg_crowd {
     char tag[40];       /* the comment; empty: this session neither counts nor is counted */
