@@ -2,6 +2,8 @@
 
 #include "store/postgres/election/sighting.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -12,6 +14,12 @@
 /* Only pg_locks shows that the lock has passed from a live session to one that writes no row. */
 #define FULL_EVERY_NS (600 * NS_PER_S)
 #define FULL_IF_FOREIGN_EVERY_NS (10 * NS_PER_S)
+#define FULL_IF_UNNAMED_EVERY_NS (2 * NS_PER_S) /* the holder may turn out to be foreign */
+
+/* Whether the lock has a holder that is about to write its row. */
+static bool awaits_row(const struct pg_poll_cache *cache) {
+    return cache->answer.reply.held && cache->answer.reply.holder[0] == '\0';
+}
 
 static void set_read(struct pg_poll_cache *cache, enum pg_depth depth, int64_t now_ns) {
     if (depth >= PG_DEPTH_ROW) {
@@ -25,14 +33,31 @@ static void set_read(struct pg_poll_cache *cache, enum pg_depth depth, int64_t n
 void pg_poll_remember(struct pg_poll_cache *cache, const struct store_event *answer,
                       const PGresult *keys, int row, int64_t now_ns) {
     bool foreign = answer->reply.reason == REASON_FOREIGN_VALUE || answer->reply.other_program;
-    if (answer->reply.held && !answer->reply.holder_nonce_known && !foreign) {
-        return; /* the holder is about to write its row */
-    }
     cache->answer = *answer;
+    cache->released = false;
     cache->holder_pid = (int)strtol(pg_value(keys, row, "other"), NULL, 10);
     pg_copy_line(cache->version, sizeof cache->version, pg_value(keys, row, "version"));
     cache->valid_until_ns = now_ns + (foreign ? FULL_IF_FOREIGN_EVERY_NS : FULL_EVERY_NS);
+    if (awaits_row(cache)) {
+        cache->valid_until_ns = now_ns + FULL_IF_UNNAMED_EVERY_NS;
+    }
     set_read(cache, PG_DEPTH_FULL, now_ns);
+}
+
+void pg_poll_expect_successor(struct pg_poll_cache *cache, int64_t now_ns) {
+    struct store_reply *reply = &cache->answer.reply;
+    if (now_ns >= cache->valid_until_ns || !reply->holder_nonce_known) {
+        pg_poll_forget(cache);
+        return;
+    }
+    /* This is what a full check would find between the successor's lock and its token. */
+    reply->holder[0] = '\0';
+    reply->holder_nonce_known = false;
+    reply->held_since_ms = 0;
+    reply->row.clean = true;
+    cache->holder_pid = 0;
+    cache->released = true;
+    cache->valid_until_ns = now_ns + FULL_IF_FOREIGN_EVERY_NS;
 }
 
 enum pg_depth pg_poll_depth(const struct pg_poll_cache *cache, const struct pg_params *params,
@@ -44,7 +69,8 @@ enum pg_depth pg_poll_depth(const struct pg_poll_cache *cache, const struct pg_p
     if (now_ns >= cache->server_due_ns) {
         return PG_DEPTH_SERVER;
     }
-    if (params->options->transaction && now_ns < cache->row_due_ns && !request->watch) {
+    if (params->options->transaction && now_ns < cache->row_due_ns && !request->watch &&
+        !awaits_row(cache)) {
         return PG_DEPTH_KEY;
     }
     return PG_DEPTH_ROW;
@@ -61,6 +87,16 @@ static bool update_stamp(struct store_reply *answer, struct pg_stamp stamp) {
     return answer->held;
 }
 
+static bool is_expected_version(const struct pg_poll_cache *cache, const char *version) {
+    if (!cache->released) {
+        return strcmp(version, cache->version) == 0;
+    }
+    /* A notification may be late or forged, so the row must have the clean mark of that grant. */
+    char start[24]; /* of ROW_VERSION */
+    (void)snprintf(start, sizeof start, "%" PRIu64 "t", cache->answer.reply.token);
+    return strncmp(version, start, strlen(start)) == 0;
+}
+
 bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
                       const struct pg_reply *reply, size_t i, int64_t now_ns) {
     const PGresult *keys = pg_find_result(reply, "free");
@@ -68,7 +104,7 @@ bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
     pg_copy_line(version, sizeof version, pg_value(keys, (int)i, "version"));
     bool same = !reply->failed && now_ns < cache->valid_until_ns &&
                 strcmp(pg_value(keys, (int)i, "free"), cache->answer.reply.held ? "f" : "t") == 0 &&
-                (depth < PG_DEPTH_ROW || strcmp(version, cache->version) == 0) &&
+                (depth < PG_DEPTH_ROW || is_expected_version(cache, version)) &&
                 (depth < PG_DEPTH_SERVER ||
                  pg_is_true(pg_value(pg_find_result(reply, "alive"), 0, "alive")));
     same = same && update_stamp(&cache->answer.reply, pg_sighting_stamp(keys, (int)i));

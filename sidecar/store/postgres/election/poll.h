@@ -15,6 +15,7 @@ struct pg_poll_cache {
     struct store_event answer; /* of the last full check */
     int holder_pid;            /* 0: the lock was free */
     char version[PG_ROW_VERSION_MAX];
+    bool released;          /* see pg_poll_expect_successor() */
     int64_t valid_until_ns; /* BOOTTIME, like the next two */
     int64_t row_due_ns;
     int64_t server_due_ns;
@@ -26,6 +27,9 @@ void pg_poll_remember(struct pg_poll_cache *cache, const struct store_event *ans
 static inline void pg_poll_forget(struct pg_poll_cache *cache) {
     cache->valid_until_ns = 0;
 }
+/* For a clean release in a crowd, where another follower probably wins. Polls are then enough while
+ * the lock is held and the row has no new token, so the losers don't slow down the winner. */
+void pg_poll_expect_successor(struct pg_poll_cache *cache, int64_t now_ns);
 /* How much this request has to read. */
 enum pg_depth pg_poll_depth(const struct pg_poll_cache *cache, const struct pg_params *params,
                             const struct store_request *request, int64_t now_ns);
