@@ -138,7 +138,9 @@ struct pg_creation pg_table_creation(const struct pg_reply *reply) {
         roles |= pg_is_true(pg_value(found, 0, pg_web_roles[i])) ? 1U << i : 0;
     }
     return (struct pg_creation){.schema = pg_is_true(pg_value(found, 0, "no_schema")),
-                                .web_roles = roles};
+                                .web_roles = roles,
+                                .sees_publications =
+                                    pg_is_true(pg_value(found, 0, "sees_publications"))};
 }
 
 bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit) {
@@ -159,6 +161,22 @@ bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *lim
                   LOG_TEXT("fix", fix));
     }
     return true;
+}
+
+void pg_table_report_published(const struct pg_reply *reply) {
+    const PGresult *found = pg_find_result(reply, "published");
+    char table[PG_TEXT_MAX];
+    char publications[PG_TEXT_MAX];
+    if (reply->failed || PQntuples(found) != 1) {
+        return;
+    }
+    pg_copy_line(table, sizeof table, pg_value(found, 0, "published"));
+    pg_copy_line(publications, sizeof publications, pg_value(found, 0, "publications"));
+    log_event(
+        LOG_WARN, "table-published", LOG_TEXT("table", table),
+        LOG_TEXT("publications", publications),
+        LOG_TEXT("effect", "a subscriber that lacks this new table stops replicating"),
+        LOG_TEXT("fix", "create the tables of deploy/sql on each subscriber, in the same schema"));
 }
 
 bool pg_table_was_created(const struct pg_reply *reply) {

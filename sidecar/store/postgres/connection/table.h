@@ -29,6 +29,9 @@ bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *pa
 struct pg_creation pg_table_creation(const struct pg_reply *reply);
 /* Logs a warning and returns true if the reply to pg_sql_exposed() names tables. */
 bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit);
+/* Logs a warning if the reply to pg_sql_create() names publications. That is no reason to refuse,
+ * because change capture has such publications too, and accepts new tables. */
+void pg_table_report_published(const struct pg_reply *reply);
 /* Whether the reply to pg_sql_create() shows that we or another sidecar have created the table or
  * its schema. The other one may have wanted another table, so it can take two attempts. */
 #define PG_CREATIONS_MAX 2

@@ -436,6 +436,8 @@ static bool check_reply(struct pg_session_check *check, const struct pg_reply *r
     case PG_CHECK_FINISH:
         return check_test_lock(check, reply, "t", "the test lock could not be released");
     case PG_CHECK_CREATE:
+        pg_table_report_published(reply);
+        break;
     case PG_CHECK_FEATURES:
     case PG_CHECK_IDLE:
     case PG_CHECK_CONNECT_MARKED:

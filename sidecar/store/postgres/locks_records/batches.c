@@ -189,6 +189,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     if (step == PG_BATCH_CREATE || (reply->failed && reply->failure != PG_FAILURE_TEMPORARY)) {
         batches->step = PG_BATCH_CHECK;
     }
+    pg_table_report_published(reply);
     if (call == NULL) {
         return;
     }

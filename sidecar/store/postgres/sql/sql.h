@@ -127,10 +127,12 @@ void pg_sql_sequence(struct pg_sql *sql, const struct pg_params *params);
 extern const char *const pg_web_roles[PG_WEB_ROLES];
 /* From pg_table_creation(). */
 struct pg_creation {
-    bool schema;        /* it is missing too */
-    unsigned web_roles; /* those that exist */
+    bool schema;            /* it is missing too */
+    unsigned web_roles;     /* those that exist */
+    bool sees_publications; /* the role may list them */
 };
-/* Creates the table, and revokes the web roles' rights on it in the same transaction. */
+/* Creates the table, and revokes the web roles' rights on it in the same transaction. The result
+ * published(publications) has a row if logical replication includes the new table. */
 void pg_sql_create(struct pg_sql *sql, const struct pg_params *params, const struct pg_table *table,
                    struct pg_creation creation);
 /* Returns exposed, roles: those of gavel's tables that a web role may change, and these roles.
