@@ -394,11 +394,10 @@ void pg_sql_stamp(struct pg_sql *sql, const struct pg_peer *peer, bool watch) {
 
 /* Finds the holders of each key in `k`. It sorts keys and locks together, because the server has no
  * statistics of pg_locks, and in a join would compare every key with every lock. */
-static void add_key_query(struct pg_sql *sql, const struct pg_params *params,
-                          const struct pg_peer *peer, bool rows, bool watch) {
+static void add_holders(struct pg_sql *sql, const struct pg_peer *peer) {
     bool names = (peer->refused & 1U << PG_FEATURE_ACTIVITY) == 0;
     pg_sql_add(sql,
-               "), h AS (SELECT i, c, o, s, count(*) FILTER (WHERE pid = pg_backend_pid() AND"
+               "h AS (SELECT i, c, o, s, count(*) FILTER (WHERE pid = pg_backend_pid() AND"
                " mode = 'ExclusiveLock') OVER w AS own,"
                " min(pid) FILTER (WHERE pid <> pg_backend_pid()) OVER w AS other"
                " FROM (SELECT i, c, o, s, NULL::int4 AS pid, NULL::text AS mode FROM k UNION ALL"
@@ -410,6 +409,20 @@ static void add_key_query(struct pg_sql *sql, const struct pg_params *params,
                names ? "(SELECT application_name FROM pg_stat_get_activity(h.other)"
                        " WHERE h.other IS NOT NULL)"
                      : "NULL");
+}
+
+static void add_key_query(struct pg_sql *sql, const struct pg_params *params,
+                          const struct pg_peer *peer, const struct pg_lock_message *message, bool rows, bool watch) {
+    pg_sql_add(sql, "WITH k (i, c, o, s, a) AS (VALUES ");
+    for (size_t i = 0; i < message->count; i++) {
+        add_key_row(sql, message->jobs[i].name, i, i == 0);
+    }
+    pg_sql_add(sql, "), ");
+    if (pg_sql_is_cheap_probe(params, message)) {
+        pg_sql_cheap_probe(sql, peer);
+    } else {
+        add_holders(sql, peer);
+    }
     /* Others may have written long strings to the table, so limit the size of the reply. */
     if (rows) {
         pg_sql_add(sql, ", left(e.namespace, 300) AS namespace, left(e.name, 300) AS name, e.token,"
@@ -501,13 +514,9 @@ void pg_sql_locks(struct pg_sql *sql, const struct pg_params *params, const stru
         add_actions(sql, params, jobs, count, PG_TRY);
     }
     pg_sql_fact(sql, message->nonce, peer->refused);
-    pg_sql_add(sql, "WITH k (i, c, o, s) AS (VALUES ");
-    for (size_t i = 0; i < count; i++) {
-        add_key_row(sql, jobs[i].name, i, i == 0);
-    }
     /* A transaction keeps showing the activity as it was when it first read it. */
     bool watch = message->watch && !in_transaction;
-    add_key_query(sql, params, peer, rows && !peer->no_table, watch);
+    add_key_query(sql, params, peer, message, rows && !peer->no_table, watch);
     if (ends) {
         pg_sql_add(sql, "ROLLBACK");
     }

@@ -171,7 +171,7 @@ struct pg_lock_message {
 /* Formats one message for all jobs; with --pg-lock transaction there is only one job. The first
  * column identifies each result: unlocked(i, yes), tried(i, yes), fact(nonce, backend, recovery,
  * identity, standbys, read_only), and key(i, own, other, application). The last one also has the
- * row's columns, unless a transaction stays open. */
+ * row's columns, unless a transaction stays open. A cheap probe leaves out other and application. */
 void pg_sql_locks(struct pg_sql *sql, const struct pg_params *params, const struct pg_peer *peer,
                   const struct pg_lock_message *message, bool in_transaction);
 /* Returns free(version, stamp) with a row per job, in order. PG_DEPTH_SERVER adds fact and alive.

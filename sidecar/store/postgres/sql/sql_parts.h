@@ -23,6 +23,10 @@ void pg_sql_server_is(struct pg_sql *sql, const struct pg_peer *peer, const char
 void pg_sql_stamp(struct pg_sql *sql, const struct pg_peer *peer, bool watch);
 /* The statement for the result `fact`. */
 void pg_sql_fact(struct pg_sql *sql, const char *nonce, unsigned refused);
+/* Whether the message can do without pg_locks, see sql_probe.c. */
+bool pg_sql_is_cheap_probe(const struct pg_params *params, const struct pg_lock_message *message);
+/* The WITH query h, which probes the keys in k, and the first columns of the result `key`. */
+void pg_sql_cheap_probe(struct pg_sql *sql, const struct pg_peer *peer);
 /* The SELECT of pg_sql_begin(), to which the caller may add columns. */
 void pg_sql_transaction_settings(struct pg_sql *sql, const struct pg_params *params);
 /* Begins a transaction on the second connection. */
