@@ -81,13 +81,13 @@ def test_renewal_does_not_wait_behind_another_election(pods: Pods, postgres: Pos
     relay.delay(reply_ms=600)
     slow_ns = boottime_ns()
     wait_until(lambda: pod.check("stays").deadline > slow_ns + 4800 * MS, 20, "a slow renewal", poll=0.05)
-    relay.hold_request_when(lambda data: b"pg_advisory_unlock" in data)
+    relay.hold_request_when(lambda data: b" AS unlocked" in data)
     with pod.connection() as connection:
         connection.sendall(b"resign leaves\n")
         wait_until(lambda: relay.holding, 30, "the other election has a message in flight", poll=0.05)
     before = pod.check("stays").deadline
     wait_until(lambda: boottime_ns() > before - 2600 * MS, 20, "the renewal is due", poll=0.05)
-    relay.hold_request_when(lambda data: b"pg_locks" in data)
+    relay.hold_request_when(lambda data: b" AS key," in data)
     relay.thaw_connections()
     wait_until(lambda: pod.check("stays").deadline > before + 300 * MS, 10, "that message renews the lease",
                poll=0.05)
