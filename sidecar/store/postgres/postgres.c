@@ -647,7 +647,11 @@ static void on_wake_timer(struct timer *timer) {
 static void on_released(struct pg_store *store, size_t i, bool clean) {
     struct pg_election *election = &store->elections[i];
     int64_t delay_max_ns = pg_crowd_delay_max_ns(&store->crowd, store->base.setup.ttl_ns);
-    pg_poll_forget(&election->cache);
+    if (clean && delay_max_ns > 0) {
+        pg_poll_expect_successor(&election->cache, clock_now().boot_ns);
+    } else {
+        pg_poll_forget(&election->cache);
+    }
     election->released = true;
     election->released_clean = clean;
     if (delay_max_ns == 0) {

@@ -385,6 +385,7 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     if (PQtransactionStatus(link->conn) != PQTRANS_IDLE) { /* the error has freed the header */
         send_text(named, "ROLLBACK");
     }
+    pg_table_report_published(reply);
     if (request == NULL) {         /* to ROLLBACK, or for a request that has expired */
         named->peer.listening = 0; /* unknown */
     } else if (named->message == PG_NAMED_CREATE && pg_table_was_created(reply)) {
