@@ -11,6 +11,7 @@ struct scope scope = {.budget = {[FAULT_ATTEMPT] = UNLIMITED,
                                  [FAULT_YES] = UNLIMITED,
                                  [FAULT_TICK] = UNLIMITED},
                       .replicas = 2,
+                      .backups = 1,
                       .grid = 2,
                       .seconds = 60};
 
@@ -55,6 +56,7 @@ static const struct option {
     const char *help;
 } options[] = {
     {"replicas", &scope.replicas, 2, REPLICAS_MAX, "2 by default"},
+    {"backups", &scope.backups, 1, BACKUPS_MAX, "older copies of the data at once; 1 by default"},
     {"grid", &scope.grid, 2, 3, "ticks in one ttl; 2 by default"},
     {"seconds", &scope.seconds, 0, 86400, "of CPU, until the search is cut short; 60 by default"},
     {"walks", &scope.walks, 1, 100000000,
@@ -66,6 +68,7 @@ static const struct option {
     {"short-ttl", &scope.short_ttl, 0, 1, "B has half the ttl of the others"},
     {"efficiency", &scope.efficiency, 0, 1, "B runs with --mode efficiency"},
     {"replicated", &scope.replicated, 0, 1, "Redis or PostgreSQL is known to have a replica"},
+    {"hidden", &scope.hidden, 0, 1, "Redis hides its identity"},
     {"overtime", &scope.overtime, 0, 1, "the margin is a tick, so that time can stop within it"},
     {"split", &scope.split, 0, 1, "Redlock: Z refuses A's connections, and Y those of B"},
     {"silent", &scope.silent, 0, 1, "the same, but they never answer"},
@@ -197,6 +200,10 @@ bool scope_parse(int count, char **words) {
     bool of_redlock = scope.split || scope.silent || scope.one_node || scope.one_link;
     if (of_redlock && scope.store != &redlock_model) {
         fputs("search: split, silent, one-node and one-link are only for redlock\n", stderr);
+        return false;
+    }
+    if (scope.hidden && scope.store != &redis_model) {
+        fputs("search: hidden is only for redis\n", stderr);
         return false;
     }
     if (scope.walks > 0 && (scope.only_overlaps || scope.budget[FAULT_TICK] != UNLIMITED)) {

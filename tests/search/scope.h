@@ -48,10 +48,11 @@ struct scope {
     int budget[FAULT_COUNT];
     int shift[FAULT_COUNT]; /* of its bits in world.spent */
     int replicas;
-    int grid; /* ticks in one ttl */
+    int backups; /* that can exist at once */
+    int grid;    /* ticks in one ttl */
     int seconds;
     int walks;
-    int empty, counters, attached, samples, short_ttl, efficiency, replicated, overtime;
+    int empty, counters, attached, samples, short_ttl, efficiency, replicated, hidden, overtime;
     int split, silent, one_node, one_link, only_acquires, only_overlaps;
 };
 

@@ -11,7 +11,7 @@ static bool is_postgres(void) {
 
 /* On PostgreSQL, the lock ends with the sessions. */
 static void replace_server(struct world *world, int node) {
-    unsigned id = world_new_number(world);
+    unsigned id = scope.hidden ? 0 : world_new_number(world);
     world->nodes[node].server = (struct server_id){id, id};
     if (is_postgres()) {
         memset(world->sessions, 0, sizeof world->sessions);
@@ -78,34 +78,52 @@ static void restart(struct world *world, int who, int node) {
 /* The fault is paid for here, and `use` is which one it will be. */
 static void take_backup(struct world *world, int use, int node) {
     TELL("a copy of the data of %s is made", server_name(node));
-    world->backup = (struct backup){.use = (enum fault)use,
-                                    .node = node,
-                                    .record = world->nodes[node].record,
-                                    .cas = world->record};
+    struct backup *backup = &world->backups[world->backup_count++];
+    *backup = (struct backup){.use = (enum fault)use,
+                              .node = node,
+                              .record = world->nodes[node].record,
+                              .cas = world->record};
     if (!is_postgres()) {
-        world->backup.key = world->nodes[node].key;
+        backup->key = world->nodes[node].key;
     }
 }
 
-static void restore(struct world *world, int who, int node) {
+const char *servers_backup_name(const struct world *world, int at) {
+    static const char *const names[BACKUPS_MAX] = {"the first copy", "the second copy",
+                                                   "the third copy"};
+    return world->backup_count == 1 ? "the copy" : names[at];
+}
+
+struct backup servers_use_backup(struct world *world, int at) {
+    struct backup backup = world->backups[at];
+    world->backup_count--;
+    for (int i = at; i < world->backup_count; i++) {
+        world->backups[i] = world->backups[i + 1];
+    }
+    return backup;
+}
+
+static void restore(struct world *world, int who, int at) {
     (void)who;
+    const char *name = servers_backup_name(world, at);
+    struct backup backup = servers_use_backup(world, at);
+    int node = backup.node;
     struct model_store *server = &world->nodes[node];
-    server->record = world->backup.record;
+    server->record = backup.record;
     if (is_postgres()) {
         world->activity = world_new_number(world); /* the row may name another session */
     } else {
-        server->key = world->backup.key;
+        server->key = backup.key;
     }
-    if (world->backup.use == FAULT_FAILOVER) {
-        TELL("a new server with the copy replaces %s", server_name(node));
+    if (backup.use == FAULT_FAILOVER) {
+        TELL("a new server with %s replaces %s", name, server_name(node));
         replace_server(world, node);
     } else {
-        TELL("the copy is restored on %s, while it runs", server_name(node));
+        TELL("%s is restored on %s, while it runs", name, server_name(node));
         if (is_postgres()) {
             server->record.revision = world_new_number(world);
         }
     }
-    world->backup = (struct backup){.use = FREE};
 }
 
 static void step_clock(struct world *world, int node, int64_t step_ns) {
@@ -124,7 +142,7 @@ static void step_back(struct world *world, int who, int node) {
 }
 
 void servers_offer_backups(struct moves *moves, int node) {
-    if (moves->world->backup.use != FREE) {
+    if (moves->world->backup_count == scope.backups) {
         return;
     }
     offer(moves, FAULT_FAILOVER, take_backup, FAULT_FAILOVER, node);
@@ -143,7 +161,9 @@ void servers_offer_moves(struct moves *moves, int node) {
     offer(moves, FAULT_STEP, step_forward, 0, node);
     offer(moves, FAULT_BACK, step_back, 0, node);
     servers_offer_backups(moves, node);
-    if (world->backup.use != FREE && world->backup.node == node) {
-        offer(moves, FREE, restore, 0, node);
+    for (int at = 0; at < world->backup_count; at++) {
+        if (world->backups[at].node == node) {
+            offer(moves, FREE, restore, 0, at);
+        }
     }
 }

@@ -151,10 +151,8 @@ static void set_label(struct world *world, int who, int at) {
 
 static void restore(struct world *world, int who, int at) {
     (void)who;
-    (void)at;
-    TELL("the copy is restored, while the sidecars run");
-    world->record = world->backup.cas;
-    world->backup = (struct backup){.use = FREE};
+    TELL("%s is restored, while the sidecars run", servers_backup_name(world, at));
+    world->record = servers_use_backup(world, at).cas;
 }
 
 static void send_event(struct world *world, int who, int at) {
@@ -179,8 +177,8 @@ static void offer_moves(struct moves *moves) {
         offer(moves, FAULT_LABEL, set_label, 0, 0);
     }
     servers_offer_backups(moves, 0);
-    if (world->backup.use != FREE) {
-        offer(moves, FREE, restore, 0, 0);
+    for (int at = 0; at < world->backup_count; at++) {
+        offer(moves, FREE, restore, 0, at);
     }
     if (world->watcher >= 0) {
         offer(moves, FREE, receive_event, world->watcher, 0);

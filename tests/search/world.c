@@ -19,7 +19,6 @@ void world_start(struct world *world) {
     memset(world, 0, sizeof *world);
     world->now_ns = START_NS;
     world->last_token = FIRST_TOKEN;
-    world->backup.use = FREE;
     world->watcher = -1;
     world->leader.who = -1;
     scope.store->start_servers(world);

@@ -19,6 +19,7 @@
 #define NODES_MAX 3
 #define LINKS_MAX 3
 #define STUCK_MAX 3 /* for each replica */
+#define BACKUPS_MAX 3
 #define MOVES_MAX 128
 
 #define TTL_NS (10 * NS_PER_S) /* the defaults */
@@ -100,9 +101,9 @@ struct replica {
     } client;
 };
 
-/* An older copy of one server's data. */
+/* An older copy of one server's data, such as a replica that lags. */
 struct backup {
-    enum fault use; /* the fault that will bring it back; FREE: there is no backup */
+    enum fault use; /* the fault that will bring it back */
     int node;
     struct lock_key key;
     struct lock_record record;
@@ -132,7 +133,8 @@ struct world {
     int watcher;
     unsigned sessions[REPLICAS_MAX]; /* PostgreSQL: each replica's, while the server has it */
     int64_t activity;                /* ... and that of the session that wrote the row */
-    struct backup backup;
+    int backup_count;
+    struct backup backups[BACKUPS_MAX]; /* the oldest first */
 
     struct replica replicas[REPLICAS_MAX]; /* last, like their `client` */
 };
