@@ -54,7 +54,7 @@ struct grant {
     uint32_t revision;          /* ... and its store_reply.revision */
 
     enum grant_awaits awaits;
-    int64_t wait_from_ns;  /* arrival of the reply that confirmed the grant */
+    int64_t wait_from_ns;  /* arrival of the first YES of the server that it waits on */
     int64_t wait_until_ns; /* minimum set by the store */
     int64_t shortcut_ns;   /* the notes end the wait then; NEVER_NS: they do not */
 

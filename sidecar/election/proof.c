@@ -13,6 +13,11 @@ bool server_is_same(const char *a, const char *b) {
     return false;
 }
 
+bool server_has_changed(const char *a, const char *b) {
+    bool both_hidden = a[0] == '\0' && b[0] == '\0';
+    return !both_hidden && !server_is_same(a, b);
+}
+
 static void span_clear(struct vouch *vouch, int index) {
     vouch->spans[index].min_ns = INT64_MAX;
     vouch->spans[index].max_ns = INT64_MIN;

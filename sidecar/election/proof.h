@@ -32,6 +32,8 @@ struct vouch_sample {
 
 /* Whether both identities are the same server. An empty one never matches. */
 bool server_is_same(const char *a, const char *b);
+/* Whether the identities show a change of server. Two empty ones don't. */
+bool server_has_changed(const char *a, const char *b);
 
 /* True if the newest sample arrived exactly at arrived_ns and all conditions hold. The margin is
  * our own, so a step of the server's clock that only exceeds a leader's smaller margin is missed.

@@ -31,6 +31,11 @@ LATE_COPY_IS_OURS: list[Change] = [(CAS_LEASE, "!is_late_copy(lease);", "true;")
 
 PROOF_AFTER_LEASE: list[Change] = [(QUORUM, "!still_runs(quorum, quorum->reported_sent, arrived)", "false")]
 
+# These let a wait go on after the server has changed.
+WAIT_SPANS_SERVERS: list[Change] = [(GRANT, "restart_wait(grant, now.boot_ns);", "")]
+
+NODE_WAIT_SPANS_SERVERS: list[Change] = [(QUORUM, "!server_has_changed(node->server, reply->server)", "true")]
+
 # These weaken the rule that a passed deadline is only a doubt.
 RESUMES_BEFORE_DONE: list[Change] = [
     (GRANT, "return grant->phase == GRANT_DOUBTED && app->token != 0;", "return false;"),

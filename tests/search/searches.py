@@ -29,6 +29,9 @@ AT_X = "one-node one-link"
 THREE_FLUSHES_ON_REDLOCK = f"redlock flush=3 stick=2 only-acquires split {AT_X} tick=3 {DEEP}"
 ALIAS_AFTER_RESTART = f"redlock restart=1 alias=1 delay=1 split one-link tick=2 {DEEP}"
 PAUSE_ON_REDLOCK = f"redlock vm=1 lose=1 resign=1 split {AT_X} attempt=2 look=0 yes=0"
+# A master with replicas that lag differently.
+THREE_FAILOVERS = f"redis replicated failover=3 backups=3 delete=1 {DEEP}"
+TWO_FAILOVERS_ON_REDLOCK = f"redlock failover=2 backups=2 delete=1 split {AT_X} tick=2 {DEEP}"
 
 QUICK = safe(
     "redis flush=any stick=3",
@@ -40,6 +43,10 @@ QUICK = safe(
     "redis replicas=3 stick=1 flush=1",
     "redis overtime attached resign=1",
     "redis replicated failover=1 delete=1",
+    "redis hidden failover=1 delete=1",
+    THREE_FAILOVERS,
+    "redis replicated failover=3 backups=2 resign=1 attempt=3 look=0 yes=0 only-overlaps",
+    "postgres replicated failover=3 backups=2 attempt=3 yes=0 only-overlaps",
     "postgres delay=1 delete=1",
     "postgres failover=1 delete=1",
     "postgres stick=1 delete=1 resign=1",
@@ -53,15 +60,16 @@ QUICK = safe(
     "redlock flush=1",
     f"redlock restart=1 split {AT_X}",
     PAUSE_ON_REDLOCK,
+    TWO_FAILOVERS_ON_REDLOCK,
 )
 
 MANY = "delay=2 lose=2 stick=2 twice=1 resign=2 crash=1 vm=1 drift=1 flush=2 delete=2 walks=5000"
 WALKS = safe(
-    f"redis {MANY} restart=1 failover=1",
+    f"redis {MANY} restart=1 failover=3 backups=3",
     f"redis {MANY} step=1 back=1 app=2 grid=3",
     f"redis {MANY} back=2",
     f"redis {MANY} overtime app=2 failover=1",
-    f"postgres {MANY} restart=1 replicated",
+    f"postgres {MANY} restart=1 failover=2 backups=2 replicated",
     f"postgres {MANY} overtime app=2 dump=1",
     f"postgres {MANY} failover=1 dump=1 app=2 grid=3 replicas=3",
     f"etcd {MANY} hint=2 label=1",
@@ -80,6 +88,8 @@ CONDITIONS = [
     two_leaders("No clock shows a pause", "redis freeze=1"),
     two_leaders("Redis's clock is set back and forward again", "redis back=1 step=1 attempt=2"),
     two_leaders("Redis is rolled back", "redis rollback=1"),
+    two_leaders("A Redis that hides its identity fails over twice",
+                f"redis hidden failover=2 backups=2 delete=1 {DEEP}"),
     two_leaders("One server of Redlock is rolled back", f"redlock rollback=1 split {AT_X} {DEEP}"),
     two_leaders("PostgreSQL's row is restored", "postgres rollback=1 delete=1"),
     two_leaders("etcd is restored", "etcd rollback=1"),
@@ -97,6 +107,8 @@ PLANTED = [
     two_leaders("On etcd, a late copy counts as the grant", f"etcd flush=3 twice=2 empty {DEEP}",
                 planted.LATE_COPY_IS_OURS),
     two_leaders("On Kubernetes too", f"kubernetes flush=3 twice=2 empty {DEEP}", planted.LATE_COPY_IS_OURS),
+    two_leaders("A wait goes on after a failover", THREE_FAILOVERS, planted.WAIT_SPANS_SERVERS),
+    two_leaders("The same on a node of Redlock", TWO_FAILOVERS_ON_REDLOCK, planted.NODE_WAIT_SPANS_SERVERS),
     Search("redis overtime attached resign=1", APP_WORKS, "A grant in doubt leads again before its application is done",
            planted.RESUMES_BEFORE_DONE),
     two_leaders("On PostgreSQL, a probe clears the doubt", "postgres overtime drift=1 delete=1",

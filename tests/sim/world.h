@@ -54,10 +54,12 @@ struct grant_book {
     uint64_t token;
     int64_t boot_deadline_ns;
     int64_t real_deadline_ns;
-    int64_t doubted_ns;     /* BOOTTIME at which a deadline was found passed; 0: not */
-    int64_t sent_ns;        /* BOOTTIME at which the newest confirmed request was sent */
-    int64_t sent_at_ns;     /* the same in true time */
-    int64_t raised_real_ns; /* REALTIME at which it asked for a new token after the wait */
+    int64_t doubted_ns;         /* BOOTTIME at which a deadline was found passed; 0: not */
+    int64_t sent_ns;            /* BOOTTIME at which the newest confirmed request was sent */
+    int64_t sent_at_ns;         /* the same in true time */
+    int64_t raised_real_ns;     /* REALTIME at which it asked for a new token after the wait */
+    char server[SERVER_ID_MAX]; /* last to confirm it */
+    int64_t not_before_ns;      /* BOOTTIME: a ttl after that server changed during the wait */
 };
 
 /* The application of a host. */

@@ -22,8 +22,7 @@ size_t quorum_majority(const struct quorum *quorum) {
 /* Whether the same server has held the grant without a gap, so that its proof is still valid. */
 static bool continues_lease(const struct quorum *quorum, const struct quorum_node *node,
                             const struct store_reply *reply) {
-    bool same = server_is_same(node->server, reply->server) ||
-                (node->server[0] == '\0' && reply->server[0] == '\0');
+    bool same = !server_has_changed(node->server, reply->server);
     return node->held && same && reply->sent.boot_ns - node->sent.boot_ns < quorum->good_for_ns;
 }
 

@@ -35,6 +35,7 @@ CHANGES: list[tuple[str, ...]] = [
      'config->ttl_ns'),
     ('wait-from-send', 'grant.c', 'wait_until_ns;\n    grant->wait_from_ns = now_ns;',
      'wait_until_ns;\n    grant->wait_from_ns = reply->sent.boot_ns;'),
+    ('wait-spans-servers', 'grant.c', 'restart_wait(grant, now.boot_ns);', ''),
     # nonces and tokens
     ('nonce-reused', 'grant.c', 'if (!grant_was_ours(grant, grant->nonce)) {', 'if (false) {',
      'grant.c', 'memcpy(grant->nonce, random, NONCE_BYTES);',

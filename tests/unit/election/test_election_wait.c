@@ -43,6 +43,61 @@ static void retried_grant_waits_from_the_confirming_reply(void **state) {
     assert_int_equal(wait_it_out(&driver), arrival_ns + 10 * S);
 }
 
+/* Returns when the reply arrived. */
+static int64_t renew_on(struct driver *driver, const char *server) {
+    driver_sleep_to_op(driver);
+    driver->server = server;
+    driver_yes(driver);
+    return driver->now.boot_ns;
+}
+
+/* A new server can show in any renewal, up to the one that would have ended the wait. */
+static void wait_starts_again_on_another_server(void **state) {
+    (void)state;
+    static const char *const changes[][2] = {
+        {SERVER_A, SERVER_B}, {SERVER_A, "run-a:replid-a2"}, {SERVER_A, ""}, {"", SERVER_A}};
+    for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
+        bool was_last = false;
+        for (int earlier = 0; !was_last; earlier++) {
+            struct driver driver;
+            driver_config(&driver);
+            driver.server = changes[i][0];
+            driver_pend(&driver);
+            for (int renewal = 0; renewal < earlier; renewal++) {
+                renew_on(&driver, changes[i][0]);
+            }
+            int64_t arrival_ns = renew_on(&driver, changes[i][1]);
+            was_last = driver.request.raise_token;
+            assert_int_equal(wait_it_out(&driver), arrival_ns + 10 * S);
+        }
+    }
+}
+
+static void hidden_identity_is_not_another_server(void **state) {
+    (void)state;
+    struct driver driver;
+    driver_config(&driver);
+    driver.server = "";
+    driver_pend(&driver);
+    int64_t arrival_ns = driver.now.boot_ns;
+    renew_on(&driver, "");
+    assert_int_equal(driver.election.view.wait_until_ns, arrival_ns + 10 * S);
+}
+
+static void clean_mark_needs_the_whole_wait_on_one_server(void **state) {
+    (void)state;
+    struct driver driver;
+    driver_config(&driver);
+    driver_pend(&driver);
+    int64_t first_end_ns = driver.election.view.wait_until_ns;
+    while (driver.now.boot_ns < first_end_ns) {
+        renew_on(&driver, SERVER_B);
+    }
+    driver_event(&driver, EVENT_DRAIN);
+    assert_int_equal(driver.op, OP_RELEASE);
+    assert_false(driver.request.clean);
+}
+
 static void wait_option_is_the_minimum(void **state) {
     (void)state;
     struct driver driver;
@@ -217,6 +272,9 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(wait_starts_when_the_reply_arrives),
         cmocka_unit_test(retried_grant_waits_from_the_confirming_reply),
+        cmocka_unit_test(wait_starts_again_on_another_server),
+        cmocka_unit_test(hidden_identity_is_not_another_server),
+        cmocka_unit_test(clean_mark_needs_the_whole_wait_on_one_server),
         cmocka_unit_test(wait_option_is_the_minimum),
         cmocka_unit_test(recorded_ttl_lengthens_the_wait),
         cmocka_unit_test(ttl_seen_as_follower_lengthens_the_wait),
