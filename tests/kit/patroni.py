@@ -13,6 +13,7 @@ from kit.json_http import UNREACHABLE, Json, connect, request
 from kit.pg_wire import PgError, PgWire
 from kit.ports import free_port
 from kit.postgres_server import chown_to_nobody, postgres_bin, run_as_nobody
+from kit.readme import guides, text_of
 
 HAPROXY = "/usr/sbin/haproxy"
 PATIENCE_S = 120
@@ -109,20 +110,23 @@ class Patroni:
                 self.nodes[0].wait_ready(lambda: self.nodes[0].has_role("primary"), PATIENCE_S, poll=0.3)
             query(self.nodes[0].port, "CREATE ROLE app LOGIN")
             query(self.nodes[0].port, "CREATE DATABASE app OWNER app")
-            stack.callback(self.start_haproxy(self.port).close)
+            self.haproxy = self.start_haproxy(self.port)
+            stack.callback(self.haproxy.close)
             self.wait_whole()
             self._stack = stack.pop_all()
 
-    def start_haproxy(self, port: int, group: int | None = None) -> Daemon:
-        """As in deploy/docs/guides/replicated-stores.md."""
-        lines = ["global", "maxconn 400", "listen postgres", f"bind 127.0.0.1:{port}", "mode tcp",
-                 "timeout connect 4s", "timeout client 30m", "timeout server 30m",
-                 "option httpchk OPTIONS /primary",
-                 f"default-server inter 3s fall 3 rise {self._rise} on-marked-down shutdown-sessions",
-                 *(f"server {node.name} 127.0.0.1:{node.port} check port {node.api_port}" for node in self.nodes)]
+    def start_haproxy(self, port: int, group: int | None = None, replaces: Daemon | None = None) -> Daemon:
+        """With the guide's configuration and our addresses. `replaces` makes it a reload of that process."""
+        (config,) = [block for block in text_of(*guides("replicated-stores")).split("\n\n") if "httpchk" in block]
+        config = config.replace(":5000", f"127.0.0.1:{port}").replace("rise 2", f"rise {self._rise}")
+        lines = [line for line in config.splitlines() if line.split()[0] != "server"]
+        lines += [f"server {node.name} 127.0.0.1:{node.port} check port {node.api_port}" for node in self.nodes]
         path = f"{self._folder}/haproxy-{port}"
         Path(path + ".cfg").write_text("\n".join(lines) + "\n")
-        return Daemon([HAPROXY, "-db", "-f", path + ".cfg"], path + ".log", group=group)
+        command = [HAPROXY, "-db", "-n", "400", "-f", path + ".cfg"]
+        if replaces is not None:
+            command += ["-sf", str(replaces.process.pid)]
+        return Daemon(command, path + ".log", group=group)
 
     @property
     def url(self) -> str:

@@ -1,11 +1,13 @@
-"""A planned switchover of a real Patroni behind HAProxy, with gavel's default times."""
+"""Changes of the primary in a real Patroni behind HAProxy, with gavel's default times."""
 
 from collections.abc import Callable
+
+import pytest
 
 from e2e.support.replicas import Closing
 from kit.clock import wait_until
 from kit.history import History
-from kit.patroni import Patroni
+from kit.patroni import PATIENCE_S, Patroni, query
 from kit.sidecar import Sidecar
 from kit.violation import in_time
 from kit.workers import Asker
@@ -47,3 +49,20 @@ def test_leaders_in_announced_work_stay(folder: str, closing: Closing, start: Ca
     in_time(not moved, f"{len(moved)} of {ELECTIONS} leaders moved:\n" + "\n".join(moved))
     for pod, leader in zip(leader_pods, leaders):
         assert pod.wait_leader().token > leader.yeses[0].token
+
+
+@pytest.mark.long
+def test_a_reload_of_haproxy_leaves_no_leader_on_the_old_primary(folder: str, closing: Closing,
+                                                                 start: Callable[..., Sidecar]) -> None:
+    patroni = closing(Patroni(folder))
+    old, new = patroni.nodes
+    locks = "SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'"
+    pod = start("pod-a", store=patroni.url)
+    pod.wait_leader(60)
+    assert query(old.port, locks) != "0"
+
+    closing(patroni.start_haproxy(patroni.port, replaces=patroni.haproxy))
+    old.process.kill()  # its PostgreSQL runs on
+    wait_until(lambda: new.has_role("primary"), PATIENCE_S, "the standby is promoted", poll=0.3)
+    assert query(old.port, locks) == "0"
+    pod.wait_leader(60)

@@ -1,13 +1,18 @@
 """PostgreSQL with a streaming standby: failover and the warnings about it."""
 
+import re
 import subprocess
+from collections.abc import Callable
 
 import pytest
 
+from e2e.support.replicas import Closing
 from e2e.support.takeovers import wait_status
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.pgbouncer import PgBouncer
 from kit.postgres_server import Postgres, postgres_bin, standby_of
+from kit.readme import guides, text_of
+from kit.sidecar import Sidecar
 
 
 @pytest.fixture
@@ -201,6 +206,23 @@ def check_never_leads(pod, seconds):
     until = boottime_ns() + seconds * S
     while boottime_ns() < until:
         assert not pod.leads(), pod.log()[-3000:]
+
+
+def test_with_the_guides_setting_a_subscriber_confirms_nothing(start: Callable[..., Sidecar], folder: str,
+                                                               closing: Closing) -> None:
+    (setting,) = re.findall(r"`(ANY .*?)`", text_of(*guides("replicated-stores")))
+    primary = closing(Postgres(folder + "/pg", ["wal_level=logical"]))
+    standby = closing(standby_of(primary, folder + "/sb", "db2"))
+    subscriber = closing(Postgres(folder + "/sub"))
+    primary.sql("CREATE PUBLICATION changes")
+    subscriber.sql(f"CREATE SUBSCRIPTION changes CONNECTION '{primary.url_of('super')}' PUBLICATION changes")
+    wait_until(lambda: primary.sql("SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'") == "2", 30)
+    set_standbys(primary, setting)
+    pod = start("pod-a", "--ttl", "2s", "--pg-synchronous", store=primary.url)
+    pod.wait_leader(60)
+    standby.promote()
+    wait_stopped(lambda: not pod.leads(), 10)
+    check_never_leads(pod, 3)
 
 
 @pytest.mark.parametrize("mode", ["correctness", "efficiency"])
