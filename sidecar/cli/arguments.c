@@ -68,7 +68,7 @@ static void usage_error(struct parser *parser, const char *format, ...) {
     parser->failed = true;
 }
 
-static void print_private_help(const struct arguments *arguments) {
+static void print_private_help(void) {
     (void)printf(
         "  --store URL     work without a running sidecar: start a private one for this store,\n"
         "                  and stop it at the end. It takes the options and variables of\n"
@@ -82,10 +82,6 @@ static void print_private_help(const struct arguments *arguments) {
         "  --namespace NAME\n"
         "                  for a private sidecar: the namespace of the elections and locks\n"
         "  --ttl TIME      for a private sidecar: how long its leases last\n");
-    if (arguments->private_use != PRIVATE_LOCKS && !arguments->takes_election &&
-        !arguments->takes_job) {
-        (void)printf("  --election NAME for a private sidecar: the same as NAME\n");
-    }
 }
 
 static void print_help(const struct arguments *arguments) {
@@ -103,8 +99,11 @@ static void print_help(const struct arguments *arguments) {
         arguments->timeout_ns == NEVER_NS
             ? "wait as long as the sidecar works on it"
             : duration_format(arguments->timeout_ns, timeout, sizeof timeout));
+    if (!arguments->names_lock && strstr(arguments->help, "\n  --election ") == NULL) {
+        (void)printf("  --election NAME the same as NAME\n");
+    }
     if (cli_private != NULL && arguments->private_use != PRIVATE_NEVER) {
-        print_private_help(arguments);
+        print_private_help();
     }
 }
 
@@ -345,7 +344,6 @@ static bool parse_flag(struct arguments *arguments, const char *argument) {
 /* The same for options with a value. `value` is NULL if it is missing. */
 static bool parse_value(struct parser *parser, const char *name, size_t length, const char *value) {
     const struct arguments *arguments = parser->arguments;
-    bool needs_election = arguments->is_private && arguments->private_use != PRIVATE_LOCKS;
     const struct {
         const char *name;
         bool taken;
@@ -359,9 +357,7 @@ static bool parse_value(struct parser *parser, const char *name, size_t length, 
         [VALUE_MAX_TIME] = {"--max-time", arguments->takes_job || arguments->takes_lock,
                             parse_max_time},
         [VALUE_OVERDUE] = {"--overdue-after", arguments->takes_job, parse_overdue},
-        [VALUE_ELECTION] = {"--election",
-                            arguments->takes_job || arguments->takes_election || needs_election,
-                            parse_election},
+        [VALUE_ELECTION] = {"--election", !arguments->names_lock, parse_election},
         [VALUE_LINE] = {"-c", arguments->takes_job || arguments->takes_lock, parse_line},
         [VALUE_RUNS] = {"--runs", arguments->takes_action, parse_runs},
         [VALUE_FORGET] = {"--forget", arguments->takes_action, parse_forget},

@@ -53,7 +53,6 @@ struct arguments {
     bool supervises;     /* --single-child; without `takes_job` also --allow-setuid */
     bool takes_job;      /* the options of `job`; `name` comes from --election */
     bool takes_action;   /* --runs, --forget */
-    bool takes_election; /* --election */
     bool takes_identity; /* IDENTITY instead of NAME */
     bool needs_identity;
     bool takes_pause;   /* --for TIME, --force */

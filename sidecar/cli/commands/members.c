@@ -56,7 +56,6 @@ int cli_members(int argc, char **argv) {
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
         .private_use = PRIVATE_OBSERVES,
-        .takes_election = true,
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {
@@ -88,7 +87,6 @@ int cli_history(int argc, char **argv) {
         .timeout_ns = STORE_TIMEOUT_NS,
         .takes_json = true,
         .private_use = PRIVATE_OBSERVES,
-        .takes_election = true,
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {

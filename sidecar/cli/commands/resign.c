@@ -131,7 +131,6 @@ int cli_resign(int argc, char **argv) {
             "Exit status: 0 once nothing is held but for announced work, 2 if there was no reply\n"
             "or that work outlasts --timeout, 64 for a usage error.",
         .timeout_ns = NEVER_NS,
-        .takes_election = true,
         .takes_leaving = true,
     };
     int status;

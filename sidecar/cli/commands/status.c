@@ -465,7 +465,6 @@ int cli_status(int argc, char **argv) {
         .takes_json = true,
         .private_use = PRIVATE_OBSERVES,
         .tests_store = true,
-        .takes_election = true,
     };
     int status;
     if (!arguments_parse(&arguments, argc, argv, &status)) {

@@ -78,7 +78,6 @@ int cli_transfer(int argc, char **argv) {
                 "\n" STEER_EXIT_STATUS("leads"),
         .timeout_ns = NEVER_NS,
         .private_use = PRIVATE_OBSERVES,
-        .takes_election = true,
         .takes_identity = true,
         .needs_identity = true,
     };
@@ -110,7 +109,6 @@ int cli_pause(int argc, char **argv) {
             "\n" STEER_EXIT_STATUS("is paused"),
         .timeout_ns = NEVER_NS,
         .private_use = PRIVATE_OBSERVES,
-        .takes_election = true,
         .takes_identity = true,
         .takes_pause = true,
     };
@@ -143,7 +141,6 @@ int cli_resume(int argc, char **argv) {
                 "\n" STEER_EXIT_STATUS("is resumed"),
         .timeout_ns = NEVER_NS,
         .private_use = PRIVATE_OBSERVES,
-        .takes_election = true,
         .takes_identity = true,
     };
     int status;

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 
 from kit.clock import S, boottime_ns, wait_until
-from kit.sidecar import BIN, GAVEL, GAVELCTL, clean_env, run
+from kit.sidecar import BIN, GAVEL, GAVELCTL, Sidecar, clean_env, run
 from kit.violation import in_time
 
 
@@ -175,3 +175,15 @@ def test_gavelctl_is_a_static_program():
     if os.path.basename(BIN) == "release":
         assert "not a dynamic executable" in linked.stderr + linked.stdout
     assert "libuv" not in linked.stdout
+
+
+def test_all_commands_but_those_of_locks_take_an_election(leader: Sidecar) -> None:
+    more = {"exec": "-- true", "job": "x --once-per 1d -- true", "transfer": "pod-b"}
+    commands = set(re.findall(r"^  ([a-z]+) ", run(GAVELCTL, "--help").stdout, re.M)) - {"lock", "locks"}
+    assert len(commands) >= 13
+    for command in sorted(commands):
+        assert run(GAVELCTL, command, "--help").stdout.count("\n  --election NAME") == 1, command
+        done = run(GAVELCTL, command, "--socket", leader.socket_path, "--election", "other",
+                   *more.get(command, "").split())
+        assert re.search("unknown-election|no such election", done.stderr), done
+    assert run(GAVELCTL, "check", "--socket", leader.socket_path, "--election", "a").returncode == 0
