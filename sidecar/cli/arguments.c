@@ -47,7 +47,9 @@ struct parser {
     struct arguments *arguments;
     const char *socket;
     const char *socket_key;
-    const char *option; /* whose value is being parsed */
+    const char *option;     /* whose value is being parsed */
+    struct span typed;      /* the current option, without dashes and value */
+    struct nearest nearest; /* to that */
     bool seen[VALUE_OPTIONS];
     size_t private_words;
     bool seen_name;
@@ -311,8 +313,17 @@ static void parse_operand(struct parser *parser, const char *operand) {
     }
 }
 
+/* Considers an option that the command takes, in case the current one turns out to be unknown. */
+static void offer_option(struct parser *parser, const char *name) {
+    name += strspn(name, "-");
+    if (strlen(name) > 1) {
+        nearest_offer(&parser->nearest, name, spelling_distance(parser->typed, name));
+    }
+}
+
 /* Returns false if the command has no such option without a value. */
-static bool parse_flag(struct arguments *arguments, const char *argument) {
+static bool parse_flag(struct parser *parser, const char *argument) {
+    struct arguments *arguments = parser->arguments;
     const struct {
         const char *name;
         bool taken;
@@ -333,7 +344,11 @@ static bool parse_flag(struct arguments *arguments, const char *argument) {
         {"--leaving", arguments->takes_leaving, &arguments->leaving},
     };
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
-        if (flags[i].taken && strcmp(argument, flags[i].name) == 0) {
+        if (!flags[i].taken) {
+            continue;
+        }
+        offer_option(parser, flags[i].name);
+        if (strcmp(argument, flags[i].name) == 0) {
             *flags[i].value = true;
             return true;
         }
@@ -367,7 +382,11 @@ static bool parse_value(struct parser *parser, const char *name, size_t length, 
     };
     for (size_t i = 0; i < VALUE_OPTIONS; i++) {
         const char *option = options[i].name;
-        if (!options[i].taken || strlen(option) != length || strncmp(name, option, length) != 0) {
+        if (!options[i].taken) {
+            continue;
+        }
+        offer_option(parser, option);
+        if (strlen(option) != length || strncmp(name, option, length) != 0) {
             continue;
         }
         if (value == NULL) {
@@ -445,13 +464,26 @@ static int parse_unknown(struct parser *parser, int argc, char **argv, int at) {
     }
     if (cli_private != NULL && arguments->private_use != PRIVATE_NEVER) {
         count = cli_private->option_length(argv[at], at + 1 < argc ? argv[at + 1] : NULL);
+        offer_option(parser, "standalone");
+        offer_option(parser, "store-file");
+        for (size_t id = 0; cli_private->option_name(id) != NULL; id++) {
+            offer_option(parser, cli_private->option_name(id));
+        }
     }
     bool needs_store = count > 0;
     bool hides = needs_store || arguments->is_private; /* the value may be a password */
     (void)snprintf(name, sizeof name, "%.*s", (int)strcspn(argv[at], hides ? "=" : ""), argv[at]);
-    usage_error(parser, "unknown option %s%s", text_quote_argument(name, quoted, sizeof quoted),
-                needs_store ? "; it is for a private sidecar, so add --store URL or --standalone"
-                            : "");
+    (void)text_quote_argument(name, quoted, sizeof quoted);
+    if (needs_store) {
+        usage_error(
+            parser,
+            "unknown option %s; it is for a private sidecar, so add --store URL or --standalone",
+            quoted);
+    } else if (parser->nearest.name != NULL) {
+        usage_error(parser, "unknown option %s; did you mean --%s?", quoted, parser->nearest.name);
+    } else {
+        usage_error(parser, "unknown option %s", quoted);
+    }
     if (!needs_store && argv[at][1] == '-' && strchr(argv[at], '=') == NULL && at + 1 < argc &&
         argv[at + 1][0] != '-') {
         parser->skipped_word = true; /* probably the option's value */
@@ -464,7 +496,10 @@ static int parse_unknown(struct parser *parser, int argc, char **argv, int at) {
 static int parse_option(struct parser *parser, int argc, char **argv, int at) {
     const char *argument = argv[at];
     size_t length = strcspn(argument, "=");
-    if (parse_flag(parser->arguments, argument)) {
+    size_t dashes = strspn(argument, "-");
+    parser->typed = (struct span){argument + dashes, length - dashes};
+    parser->nearest.name = NULL;
+    if (parse_flag(parser, argument)) {
         return 1;
     }
     const char *value = argument[length] == '=' ? argument + length + 1 : NULL;

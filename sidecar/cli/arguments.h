@@ -29,6 +29,8 @@ struct arguments;
 struct private_ops {
     /* How many words this option of `gavel run` has: 1 or 2; 0: it is none. `next` may be NULL. */
     int (*option_length)(const char *option, const char *next);
+    /* The options of `gavel run`, without dashes; NULL after the last one. */
+    const char *(*option_name)(size_t id);
     /* Starts the sidecar, and sets the socket. Returns as arguments_parse(). */
     bool (*start)(struct arguments *arguments, int *status);
     /* guard.on_end */

@@ -5,6 +5,7 @@
 #include "cli/arguments.h"
 #include "cli/supervisor/signals.h"
 #include "cli/supervisor/terminal.h"
+#include "config/spelling.h"
 
 #include <stdbool.h>
 #include <stdio.h>
@@ -103,16 +104,29 @@ static const struct cli_command *find_command(const struct cli_command *own, con
     return found != NULL ? found : find_in_list(client_commands, name);
 }
 
+static void offer_commands(struct nearest *nearest, const struct cli_command *commands,
+                           const char *typed) {
+    for (; commands != NULL && commands->name != NULL; commands++) {
+        nearest_offer(nearest, commands->name, spelling_distance(span_of(typed), commands->name));
+    }
+}
+
 static int unknown_command(const char *name, const struct cli_command *own) {
     char quoted[80];
+    struct nearest nearest = {.name = NULL};
+    offer_commands(&nearest, own, name);
+    offer_commands(&nearest, client_commands, name);
     if (name[0] == '-') {
         (void)fprintf(stderr, "%s: the command comes before its options, as in: %s %s ...\n",
                       cli_program, cli_program, own != NULL ? own->name : "check");
+    } else if (nearest.name != NULL) {
+        (void)fprintf(stderr, "%s: unknown command %s; did you mean %s?\n", cli_program,
+                      text_quote_argument(name, quoted, sizeof quoted), nearest.name);
     } else {
         (void)fprintf(stderr, "%s: unknown command %s\n", cli_program,
                       text_quote_argument(name, quoted, sizeof quoted));
     }
-    print_help(stderr, own);
+    (void)fprintf(stderr, "Run `%s --help` for the commands\n", cli_program);
     return EXIT_USAGE;
 }
 

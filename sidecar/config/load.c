@@ -1,6 +1,5 @@
 #include "base/file.h"
 #include "base/memory.h"
-#include "base/minmax.h"
 #include "base/text.h"
 #include "config/check.h"
 #include "config/config.h"
@@ -16,7 +15,6 @@
 #define SHOWN_MAX 240 /* bytes of a value in an error message */
 #define KEY_MAX 80
 #define SECRET_MAX 4096 /* bytes */
-#define DISTANCE_MAX 3  /* names that differ by this many letters are not suggested */
 
 struct loader {
     struct config *config;
@@ -222,45 +220,18 @@ bool config_find_option(const char *name, size_t length, size_t *id, bool *file)
     return false;
 }
 
-/* Levenshtein distance, computed with one row of the table. */
-static size_t distance(const char *a, const char *b) {
-    size_t row[OPTION_VARIABLE_MAX + 1];
-    size_t length = strlen(b);
-    if (strlen(a) > OPTION_VARIABLE_MAX || length > OPTION_VARIABLE_MAX) {
-        return DISTANCE_MAX;
-    }
-    for (size_t j = 0; j <= length; j++) {
-        row[j] = j;
-    }
-    for (size_t i = 1; a[i - 1] != '\0'; i++) {
-        size_t corner = row[0];
-        row[0] = i;
-        for (size_t j = 1; j <= length; j++) {
-            size_t above = row[j];
-            size_t changed = corner + (a[i - 1] == b[j - 1] ? 0 : 1);
-            row[j] = min_size(changed, min_size(above, row[j - 1]) + 1);
-            corner = above;
-        }
-    }
-    return row[length];
-}
-
 /* Returns the option name nearest to a mistyped one, at most two letters off, or NULL. `text` is
  * "tll", or the variable "GAVEL_TLL"; the result has neither dashes nor prefix. */
 static const char *find_nearest(const char *text, bool variable) {
-    const char *nearest = NULL;
-    size_t nearest_edits = DISTANCE_MAX;
+    struct nearest nearest = {.name = NULL};
     for (size_t id = 0; option_at(id) != NULL; id++) {
         char upper[OPTION_VARIABLE_MAX];
         const char *name = option_at(id)->name;
-        size_t edits = distance(text, variable ? option_variable(name, upper) : name);
-        /* Two letters off is too much for a short name. */
-        if (edits < nearest_edits && edits * 2 < strlen(name)) {
-            nearest = name;
-            nearest_edits = edits;
-        }
+        nearest_offer(
+            &nearest, name,
+            spelling_distance(span_of(text), variable ? option_variable(name, upper) : name));
     }
-    return nearest;
+    return nearest.name;
 }
 
 static bool looks_like_flag(const char *argument) {

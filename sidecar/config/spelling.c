@@ -1,9 +1,13 @@
 #include "config/spelling.h"
 
+#include "base/minmax.h"
+
 #include <string.h>
 #include <strings.h>
 
 #define BLANKS " \t\r\n\v\f"
+#define LETTERS_MAX 64
+#define DISTANCE_MAX 2
 #define LINE_ENDS "\r\n"
 
 static struct span trim(struct span value, const char *around) {
@@ -45,4 +49,35 @@ struct span value_trim_lines(const char *text) {
 bool value_is_off(const char *text) {
     return strcasecmp(text, "off") == 0 || strcasecmp(text, "false") == 0 ||
            strcasecmp(text, "no") == 0;
+}
+
+size_t spelling_distance(struct span typed, const char *name) {
+    unsigned char table[LETTERS_MAX + 1][LETTERS_MAX + 1] = {{0}}; /* for each pair of prefixes */
+    size_t length = strlen(name);
+    if (typed.length > LETTERS_MAX || length > LETTERS_MAX) {
+        return LETTERS_MAX;
+    }
+    for (size_t i = 0; i <= typed.length; i++) {
+        for (size_t j = 0; j <= length; j++) {
+            size_t edits = i + j;
+            if (i > 0 && j > 0) {
+                size_t changed = table[i - 1][j - 1] + (typed.text[i - 1] == name[j - 1] ? 0U : 1U);
+                edits = min_size(changed, min_size(table[i - 1][j], table[i][j - 1]) + 1);
+            }
+            if (i > 1 && j > 1 && typed.text[i - 1] == name[j - 2] &&
+                typed.text[i - 2] == name[j - 1]) {
+                edits = min_size(edits, table[i - 2][j - 2] + 1U);
+            }
+            table[i][j] = (unsigned char)edits;
+        }
+    }
+    return table[typed.length][length];
+}
+
+void nearest_offer(struct nearest *nearest, const char *name, size_t distance) {
+    /* Two letters off is too much for a short name. */
+    bool is_close = distance <= DISTANCE_MAX && distance * 2 < strlen(name);
+    if (is_close && (nearest->name == NULL || distance < nearest->distance)) {
+        *nearest = (struct nearest){name, distance};
+    }
 }

@@ -18,4 +18,15 @@ struct span value_trim_lines(const char *text);
 /* Whether the text is "off" or what YAML makes of it: "false", "no", in any case. */
 bool value_is_off(const char *text);
 
+/* The number of letters to add, drop, change or swap with a neighbour. Large if a text is too long
+ * for a name. */
+size_t spelling_distance(struct span typed, const char *name);
+
+/* The best suggestion so far for a mistyped name. */
+struct nearest {
+    const char *name; /* NULL: none is close enough */
+    size_t distance;
+};
+void nearest_offer(struct nearest *nearest, const char *name, size_t distance);
+
 #endif

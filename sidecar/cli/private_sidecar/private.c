@@ -329,7 +329,12 @@ static bool start(struct arguments *arguments, int *status) {
     return *status == 0;
 }
 
+static const char *option_name(size_t id) {
+    return option_at(id) != NULL ? option_at(id)->name : NULL;
+}
+
 const struct private_ops private_ops = {.option_length = private_option_length,
+                                        .option_name = option_name,
                                         .start = start,
                                         .command_ended = command_ended,
                                         .url_has_secret = private_secrets_in_url};

@@ -187,3 +187,17 @@ def test_all_commands_but_those_of_locks_take_an_election(leader: Sidecar) -> No
                    *more.get(command, "").split())
         assert re.search("unknown-election|no such election", done.stderr), done
     assert run(GAVELCTL, "check", "--socket", leader.socket_path, "--election", "a").returncode == 0
+
+
+@pytest.mark.parametrize("line, meant", [
+    ("gavel rnu", "run"), ("gavelctl help stauts", "status"), ("gavelctl rnu", ""), ("gavel " + "x" * 100, ""),
+    ("gavel exec --stor redis://:secret@host a -- true", "--store"),
+    ("gavel lock --stor=redis://:secret@host x true", "--store"),
+    ("gavel status --standalon", "--standalone"), ("gavel status --standalone --namespce x", "--namespace"),
+    ("gavelctl status --jsno", "--json"), ("gavelctl wait -timeout=1s", "--timeout"),
+    ("gavelctl status --stor x", ""), ("gavel check --slot 2", ""), ("gavel check ---", ""),
+])
+def test_a_typo_gets_a_short_error_and_only_a_suggestion_that_works(line: str, meant: str) -> None:
+    done = run(os.path.join(BIN, line.split()[0]), *line.split()[1:])
+    assert done.returncode == 64 and len(done.stderr.splitlines()) == 2 and "secret" not in done.stderr
+    assert re.findall(r"did you mean (\S+)\?", done.stderr) == meant.split()
