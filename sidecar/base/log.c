@@ -123,7 +123,8 @@ static bool says_nothing(const struct log_field *field) {
         return field->text[0] == '\0';
     }
     return field->number == 0 &&
-           (strcmp(field->name, "suppressed") == 0 || strcmp(field->name, "token") == 0);
+           (strcmp(field->name, "suppressed") == 0 || strcmp(field->name, "token") == 0 ||
+            strcmp(field->name, "wait_ms") == 0);
 }
 
 static void put_field(struct json_writer *line, const struct log_field *field) {

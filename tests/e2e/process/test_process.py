@@ -213,3 +213,9 @@ def test_lease_expires_after_a_failed_assertion(folder, redis, start):
 
 def test_the_start_is_logged_with_version_and_namespace(start: Callable[..., Sidecar]) -> None:
     assert start("pod-a", "--namespace", "shop").event("started", version=NEW.version, namespace="shop")
+
+
+def test_the_log_says_how_long_the_first_wait_lasts(start: Callable[..., Sidecar]) -> None:
+    a = start("pod-a", "--ttl", "1m")
+    (pending,) = wait_until(lambda: a.event("state", to="pending"), 20)
+    assert 50_000 < pending["wait_ms"] <= 60_000
