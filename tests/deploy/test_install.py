@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -76,6 +77,12 @@ def test_a_plain_build_is_hardened_and_keeps_the_flags_of_packagers(tmp_path, fl
         command = [c["command"] for c in json.load(f) if c["file"].endswith("/sidecar/main.c")][0].split()
     assert [w for w in command if re.match("-O|-fstack|-D_FORTIFY", w)] == expected
     assert not [w for w in command if w == "-Werror"]
+
+
+def test_a_plain_build_says_how_to_get_the_tests(tmp_path: Path) -> None:
+    assert "-DGAVEL_TESTS=ON" in run("cmake", "-S", ROOT, "-B", str(tmp_path), timeout=120).stdout
+    for done in run("ctest", cwd=tmp_path), run("ctest", "--test-dir", str(tmp_path)):
+        assert done.returncode != 0 and "-DGAVEL_TESTS=ON" in done.stderr, done
 
 
 @pytest.mark.skipif(not shutil.which("man"), reason="no man")
