@@ -49,15 +49,5 @@ foreach(part sql monitoring kubernetes helm)
     install(DIRECTORY ${CMAKE_CURRENT_LIST_DIR}/${part}
         DESTINATION ${gavel_share} COMPONENT operations OPTIONAL)
 endforeach()
-# The manual keeps its folders, so that the links between its pages work.
-install(DIRECTORY ${CMAKE_CURRENT_LIST_DIR}/docs
-    DESTINATION ${CMAKE_INSTALL_DOCDIR}/deploy COMPONENT operations OPTIONAL)
-foreach(page README.md deploy/helm/README.md deploy/kubernetes/README.md deploy/status-page.png
-        sidecar/README.md sidecar/glossary.md sidecar/openapi.yaml sidecar/clients/README.md
-        sidecar/jobs/README.md sidecar/locks/README.md sidecar/members/README.md sidecar/store/README.md
-        sidecar/store/kv/README.md sidecar/store/postgres/README.md sidecar/store/redis/README.md
-        sidecar/store/redlock/README.md tests/README.md tests/bench/README.md tests/search/README.md)
-    get_filename_component(folder ${page} DIRECTORY)
-    install(FILES ${CMAKE_SOURCE_DIR}/${page}
-        DESTINATION ${CMAKE_INSTALL_DOCDIR}/${folder} COMPONENT operations OPTIONAL)
-endforeach()
+install(CODE "set(manual \"${CMAKE_INSTALL_DOCDIR}\")" COMPONENT operations)
+install(CODE "include(\"${CMAKE_CURRENT_LIST_DIR}/install_manual.cmake\" OPTIONAL)" COMPONENT operations)

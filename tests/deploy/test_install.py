@@ -137,13 +137,13 @@ def test_zsh_completes_commands_options_and_values(destination):
     assert "<gavel run --log-level warn >" in done.stdout, done
 
 
-def test_links_between_installed_pages_work(destination):
+def test_all_links_of_installed_pages_work(destination):
     manual = destination + "/share/doc/gavel"
     pages = [f for f in files_below(manual) if f.endswith(".md")]
     assert len(pages) >= 10
     for page in pages:
         with open(os.path.join(manual, page), encoding="utf-8") as f:
-            links = re.findall(r"\]\((?!https?:)([^)#\s]+\.(?:md|png))", f.read())
+            links = re.findall(r"\]\((?!https?:)([^)#\s]+)", f.read())
         missing = [x for x in links if not os.path.exists(os.path.join(manual, os.path.dirname(page), x))]
         assert not missing, (page, missing)
 

@@ -1,0 +1,32 @@
+# Run by cmake --install. Copies the manual to the folder `manual`, with every file that its links lead to.
+# The files keep their paths, so that the links work.
+cmake_policy(VERSION 3.20)
+get_filename_component(source "${CMAKE_CURRENT_LIST_DIR}" DIRECTORY)
+if(NOT IS_ABSOLUTE "${manual}")
+    set(manual "${CMAKE_INSTALL_PREFIX}/${manual}")
+endif()
+
+set(queue README.md deploy/docs deploy/helm/README.md deploy/kubernetes/README.md)
+set(seen LICENSE) # it belongs to the component gavel
+while(queue)
+    list(POP_FRONT queue path)
+    cmake_path(NORMAL_PATH path)
+    if(path IN_LIST seen OR NOT EXISTS "${source}/${path}")
+        continue()
+    endif()
+    list(APPEND seen "${path}")
+    if(IS_DIRECTORY "${source}/${path}")
+        file(GLOB children RELATIVE "${source}" "${source}/${path}/*")
+        list(APPEND queue ${children})
+        continue()
+    endif()
+    cmake_path(GET path PARENT_PATH folder)
+    file(INSTALL "${source}/${path}" DESTINATION "${manual}/${folder}")
+    if(path MATCHES "\\.md$")
+        file(READ "${source}/${path}" text)
+        string(REPLACE "](" "<link>" text "${text}") # a lone bracket would break CMake's lists
+        string(REGEX MATCHALL "<link>[A-Za-z0-9_.@/-]+" links "${text}")
+        list(TRANSFORM links REPLACE "<link>" "./${folder}/")
+        list(APPEND queue ${links})
+    endif()
+endwhile()
