@@ -6,6 +6,8 @@ on:
 permissions:
   contents: read
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
   release:
     runs-on: ubuntu-latest
     timeout-minutes: 60
@@ -26,7 +28,7 @@ jobs:
           path: build/dist
   publish:
     if: github.event_name == 'push' # a manual run only builds
-    needs: release
+    needs: [test, release]
     runs-on: ubuntu-latest
     permissions:
       contents: write

@@ -70,6 +70,12 @@ def test_the_workflows_are_valid() -> None:
     assert output(str(find_program("actionlint")), *Path(ROOT).glob(".github/workflows/*.yml")) == ""
 
 
+def test_the_workflow_publishes_only_after_the_tests() -> None:
+    jobs = yaml.safe_load(Path(ROOT, ".github/workflows/release.yml").read_text())["jobs"]
+    assert "test" in jobs["publish"]["needs"]
+    assert "run: sh .ci/run" in Path(ROOT, jobs["test"]["uses"]).read_text()
+
+
 def publishing_step(name: str) -> str:
     workflow = yaml.safe_load(Path(ROOT, ".github/workflows/release.yml").read_text())
     (step,) = (step for step in workflow["jobs"]["publish"]["steps"] if step.get("id") == name)
