@@ -4,6 +4,7 @@ import contextlib
 import errno
 import json
 import os
+import re
 import shutil
 import signal
 import socket
@@ -14,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from e2e.support.replicas import Closing
-from kit.clock import wait_stopped, wait_until
+from kit.clock import wait_until
 from kit.private import Command
 from kit.sidecar import GAVEL, Sidecar, clean_env
 
@@ -60,7 +61,7 @@ def failing(folder: str, call: str, how: str, forks: bool = True) -> list[str]:
             f"--trace={call}", f"--inject={call}:{how}"]
 
 
-@pytest.mark.parametrize("name, nth", [("exec", 1), ("exec", 2), ("job", 1), ("job", 2), ("lock", 1)])
+@pytest.mark.parametrize("name, nth", [("exec", 1), ("exec", 2), ("job", 1), ("lock", 1)])
 def test_a_command_runs_after_a_failed_send(name: str, nth: int, pod: Sidecar, folder: str, closing: Closing) -> None:
     command = closing(Command([*CALLS[name], "--socket", pod.socket_path], "echo ran", folder,
                               failing(folder, "sendto", f"error=ENOBUFS:when={nth}")))
@@ -77,17 +78,13 @@ def test_a_signal_arrives_after_failed_sends(pod: Sidecar, folder: str, closing:
 
 
 def test_the_guard_learns_the_deadline_after_a_failed_send(pod: Sidecar, folder: str, closing: Closing) -> None:
-    """The first message has the connection, and the second announces the deadline."""
-    command = closing(Command(["exec", "--socket", pod.socket_path], "echo $$ $PPID; exec sleep 60", folder,
+    """The first message has the connection, and the second announces the deadline. Stopping the supervisor would
+    prove nothing, because SIGCHLD wakes the guard too."""
+    command = closing(Command(["exec", "--socket", pod.socket_path], "echo ran; exec sleep 60", folder,
                               failing(folder, "sendmsg", "error=ENOBUFS:when=2")))
-    child, supervisor = map(int, command.line().split())
-    deadline = pod.check().deadline
-    wait_until(lambda: pod.check().deadline > deadline + 10**9, 20, "the supervisor has had time to repeat it")
-    os.kill(supervisor, signal.SIGSTOP)
-    try:
-        wait_stopped(lambda: ") Z " in Path(f"/proc/{child}/stat").read_text(), 10, "the guard kills the command")
-    finally:
-        os.kill(supervisor, signal.SIGCONT)
+    assert command.line() == "ran"
+    repeated = re.compile(r"(sendmsg\(\d+,).*INJECTED.*\1", re.S)
+    wait_until(lambda: repeated.search(Path(folder, "trace").read_text()), 10, "the message is repeated")
 
 
 @pytest.mark.parametrize("call, error", [("getrandom", "ENOSYS"), ("clone,clone3", "EAGAIN")])

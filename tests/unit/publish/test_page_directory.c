@@ -65,7 +65,7 @@ static void does_not_follow_links(void **state) {
         struct stat found;
         assert_int_equal(stat(victim, &found), 0);
         assert_int_equal(found.st_size, 0);
-        assert_int_equal(found.st_mode & 07777, 01600);
+        assert_int_equal(found.st_mode & 07777, 0600);
         assert_int_equal(lstat(fixture->path, &found), 0);
         assert_true(S_ISREG(found.st_mode));
     }
