@@ -441,6 +441,7 @@ static bool find_private(struct parser *parser, int argc, char **argv) {
 static int keep_private(struct parser *parser, int argc, char **argv, int at) {
     struct arguments *arguments = parser->arguments;
     if (strcmp(argv[at], "--standalone") == 0) {
+        arguments->standalone = true;
         return 1;
     }
     int count = cli_private->option_length(argv[at], at + 1 < argc ? argv[at + 1] : NULL);

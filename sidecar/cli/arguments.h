@@ -91,6 +91,7 @@ struct arguments {
     int busy_status;
     bool timeout_given;
     bool is_private;
+    bool standalone;
     const char *scope_option; /* of a private sidecar's store, see struct store_type */
     bool private_has_log;
     char *private_argv[PRIVATE_WORDS_MAX + 1]; /* the sidecar's options, NULL-terminated */
