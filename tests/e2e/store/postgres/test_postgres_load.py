@@ -1,14 +1,19 @@
-"""What sidecars cost a PostgreSQL server: the polls of followers, and connections."""
+"""What sidecars cost a PostgreSQL server: probes, the polls of followers, connections and new tables."""
 
+import re
+import signal
+import statistics
 from collections.abc import Callable
 from typing import Any
 
 import pytest
 
 from e2e.support.takeovers import wait_log, wait_settled, wait_status
-from kit.clock import wait_until
+from kit.clock import MS, wait_until
+from kit.locker import Locker
 from kit.postgres_server import Postgres
-from kit.relay import REQUEST, Relay
+from kit.readme import text_of
+from kit.relay import REPLY, REQUEST, Relay
 from kit.schedule import end_of, job
 from kit.sidecar import GAVEL, Sidecar, run
 from kit.violation import in_time
@@ -16,6 +21,7 @@ from kit.violation import in_time
 Pods = Callable[..., list[Sidecar]]
 Closing = Callable[[Any], Any]
 LOCKS = ("session", "transaction")
+TABLES = ("gavel_election", "gavel_job", "gavel_lock")
 
 
 def record_requests(relay: Relay) -> list[bytes]:
@@ -44,6 +50,50 @@ def test_polls_do_not_read_pg_locks(pods: Pods, postgres: Postgres, closing: Clo
     postgres.sql("UPDATE gavel_election SET holder = 'next'")
     for follower, election, _ in followers:
         wait_status(follower, election, holder="next", timeout=5)
+
+
+def test_probes_do_not_read_pg_locks(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    relay = closing(Relay(postgres.port))
+    leader, = pods("a", "--mode", "efficiency", ttl="3s", elections=["a", "b"],
+                   store=f"postgres://app@127.0.0.1:{relay.port}/app")
+    for election in leader.elections:
+        leader.wait_leader(30, election)
+    requests = record_requests(relay)
+    wait_until(lambda: sum(b" AS key," in data for data in requests) >= 3, 30, "it has probed")
+    assert b"pg_locks" not in b"".join(requests)
+
+
+def use_all_tables(pod: Sidecar, closing: Closing) -> None:
+    pod.wait_leader(30)
+    assert end_of(job(pod, "mail", "1h", "--", "true")) == (0, "")
+    closing(Locker(pod.socket_path)).lock("invoice")
+
+
+@pytest.mark.parametrize("lock", LOCKS)
+def test_statements_on_the_tables_run_without_jit(pods: Pods, postgres: Postgres, closing: Closing, lock: str) -> None:
+    """A large table makes a plan look dear enough to compile. Here a policy logs the setting at each use of a row."""
+    postgres.sql("CREATE FUNCTION log_jit(text) RETURNS bool LANGUAGE plpgsql AS"
+                 " $$ BEGIN RAISE LOG 'jit is % for %', current_setting('jit'), $1; RETURN true; END $$")
+    for table in TABLES:
+        postgres.sql(f"{text_of(f'deploy/sql/{table}.sql')}; GRANT ALL ON {table} TO app;"
+                     f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;"
+                     f"CREATE POLICY logs ON {table} USING (log_jit('{table}'))")
+    pod, = pods("a", "--pg-lock", lock, ttl="2s")
+    use_all_tables(pod, closing)
+    assert set(re.findall(r"jit is (\w+) for (\w+)", postgres.log())) == {("off", table) for table in TABLES}
+
+
+@pytest.mark.parametrize("scope, warns", [
+    ("ALL TABLES", True), ("TABLES IN SCHEMA public", True), ("TABLE other.gavel_job", False),
+    ("ALL TABLES; REVOKE SELECT ON pg_publication_tables FROM PUBLIC", False)])
+def test_new_table_in_a_publication_is_logged(pods: Pods, postgres: Postgres, closing: Closing, scope: str,
+                                              warns: bool) -> None:
+    postgres.sql(f"CREATE SCHEMA other; CREATE TABLE other.gavel_job (); CREATE PUBLICATION reports FOR {scope}")
+    pod, = pods("a", "--mode", "efficiency", ttl="2s")
+    use_all_tables(pod, closing)
+    assert pod.stop() == 0
+    logged = [(event["table"], event["publications"]) for event in pod.event("table-published")]
+    assert logged == [(f"public.{table}", "reports") for table in TABLES if warns]
 
 
 def test_follower_notices_a_foreign_successor(pods: Pods, postgres: Postgres, closing: Closing) -> None:
@@ -156,3 +206,63 @@ def test_only_the_oldest_of_a_crowd_poll_often(pods: Pods, postgres: Postgres, c
     in_time(len(old) >= 9 and len(apart) >= 9, f"{len(old)} and {len(apart)} polls beside 5")
     leader.terminate()
     newest.wait_leader()
+
+
+def start_crowd(pods: Pods, postgres: Postgres, closing: Closing, count: int) -> dict[Sidecar, Relay]:
+    """Oldest first. The first one leads, and all have counted the crowd."""
+    crowd = {}
+    for i in range(count):
+        relay = closing(Relay(postgres.port))
+        pod, = pods([i], "--members", "off", "--valid-for", "1ms", ttl="6s",
+                    store=f"postgres://app@127.0.0.1:{relay.port}/app")
+        pod.wait_state("follower" if i else "pending", 30)
+        crowd[pod] = relay
+    next(iter(crowd)).wait_leader(30)
+    postgres.sql("UPDATE gavel_election SET holder = 'counted'")  # causes a full check
+    for pod in list(crowd)[1:]:
+        wait_status(pod, holder="counted")
+    return crowd
+
+
+def test_oldest_of_a_crowd_delay_their_answer_to_a_release(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """Otherwise a rollout that replaces the oldest first would move leadership at each step."""
+    oldest, relay = list(start_crowd(pods, postgres, closing, 16).items())[1]
+    key = run(GAVEL, "key", "a").stdout.strip()
+    notified: list[int] = []
+    delays: list[int] = []
+    requests: list[bytes] = []
+
+    def tap(direction: str, data: bytes, arrived_ns: int) -> None:
+        if direction == REPLY and b"gavel_released" in data:
+            notified.append(arrived_ns)
+        elif direction == REQUEST:
+            requests.append(data)
+            if notified:
+                delays.append(arrived_ns - notified.pop())
+    relay.tap = tap
+    for _ in range(10):
+        requests.clear()
+        postgres.sql(f"NOTIFY gavel_released, '{key} clean'")
+        wait_until(lambda: len(requests) >= 4, 30, "it polls again")
+        assert oldest.status()["holder"] == "counted", "the notification was false"
+    assert sum(delay > 30 * MS for delay in delays) >= 3, delays
+
+
+@pytest.mark.parametrize("clean", [True, False], ids=["release", "crash"])
+def test_crowd_only_polls_until_the_winner_has_its_token(pods: Pods, postgres: Postgres, closing: Closing,
+                                                         clean: bool) -> None:
+    crowd = start_crowd(pods, postgres, closing, 12)
+    leader, *followers = crowd
+    relays = [crowd[pod] for pod in followers]
+    for relay in relays:
+        relay.hold_request_when(lambda data: b" AS minted" in data and b"EXPLAIN" not in data)
+    leader.signal(signal.SIGTERM if clean else signal.SIGKILL)
+    winner, = wait_until(lambda: [relay for relay in relays if relay.holding], 30, "one has the lock")
+    records = [record_requests(relay) for relay in relays if relay is not winner]
+    wait_until(lambda: all(len(requests) >= 5 for requests in records), 30, "the others have asked again")
+    readers = [sum(b"pg_locks" in data for data in requests[:5]) for requests in records]
+    # Only the clean mark spares a follower its one full check. A few may see it before they are notified.
+    in_time(statistics.median(readers) <= (0 if clean else 1), f"requests that read pg_locks: {readers}")
+    for relay in relays:
+        relay.thaw()
+    wait_settled(followers)

@@ -41,8 +41,8 @@ class Breakpoint:
 
     def stop(self, pid: int) -> None:
         self._postgres.sql(f"INSERT INTO stopped VALUES ({pid})")
-        wait_until(lambda: self._postgres.sql(f"SELECT wait_event FROM pg_stat_activity WHERE pid = {pid}") == "PgSleep",
-                   15, "the probe is halfway", poll=0.05)
+        query = f"SELECT wait_event FROM pg_stat_activity WHERE pid = {pid}"
+        wait_until(lambda: self._postgres.sql(query) == "PgSleep", 15, "the probe is halfway", poll=0.05)
 
     def resume(self) -> None:
         self._postgres.sql("DELETE FROM stopped")
@@ -127,7 +127,7 @@ def test_probe_does_not_bring_back_a_lost_lock(pods: Pods, postgres: Postgres, c
     assert postgres.locks() == holders
 
 
-def test_probe_in_another_session_touches_no_lock(pods: Pods, postgres: Postgres, closing: Closing, folder: str) -> None:
+def test_probe_in_another_session_runs_no_step(pods: Pods, postgres: Postgres, closing: Closing, folder: str) -> None:
     """PgBouncer begins to share sessions, and gives the leader's to another client."""
     pooler = closing(PgBouncer(folder + "/pooler", postgres, "session"))
     leader = start_leader(pods, pooler.port, "--pg-pooler", "session", "--members", "off", *AT_ONCE)
