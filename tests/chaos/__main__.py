@@ -20,7 +20,7 @@ from chaos.pods import Pod
 from chaos.schedule import Rounds
 from chaos.settings import PODS, draw
 from chaos.strain import Strain
-from chaos.testbeds import TESTBEDS, OnePostgres, ThreeZones
+from chaos.testbeds import POOL_MODES, TESTBEDS, OnePostgres, ThreeZones
 from chaos.history import History
 from clients.fences import read_guard
 from kit.builds import NEW, OLD
@@ -42,6 +42,7 @@ def parse_arguments(words):
     parser = argparse.ArgumentParser(prog="sh tests/chaos/run.sh")
     parser.add_argument("--store", choices=sorted(TESTBEDS), required=True)
     parser.add_argument("--no-standby", action="store_true", help="PostgreSQL is a single server")
+    parser.add_argument("--pgbouncer", choices=POOL_MODES, help="PostgreSQL is behind PgBouncer in this mode")
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--seconds", type=float, default=60.0)
     length.add_argument("--hours", type=float)
@@ -58,6 +59,8 @@ def parse_arguments(words):
         parser.error(f"--old needs {OLD.gavel}: see GAVEL_OLD_BIN and tests/setup/build_old.sh")
     if options.no_standby and (options.store != "postgres" or options.lasting):
         parser.error("--no-standby is only for --store postgres, without --lasting")
+    if options.pgbouncer and (options.store != "postgres" or options.lasting):
+        parser.error("--pgbouncer is only for --store postgres, without --lasting")
     if options.lasting and options.store not in LASTING:
         parser.error(f"--lasting has no faults for {options.store}; use one of {', '.join(LASTING)}")
     if options.hours:
@@ -134,6 +137,8 @@ class Chaos:
             testbed = ThreeZones
         self.testbed = self._add(testbed(self.folder, self.history, self.options.out))
         self.testbed.locks = self.options.locks
+        if self.options.pgbouncer:
+            self.testbed.pool_mode = self.options.pgbouncer
         setting = self._draw()
         for number in range(PODS):
             spec = {"election": "a", "seed": self.options.seed, "attach": setting.attached[number],
@@ -248,7 +253,7 @@ class Chaos:
             "mode": self.options.mode, "locks": self.locks and self.locks.numbers(),
             "lasted_s": (boottime_ns() - self.began) / S, "began_ns": self.began,
             "settings": [str(s) for s in self.settings], "skipped": self.skipped, "old": self.options.old,
-            "lasting": self.lasting and self.lasting.took_s})
+            "lasting": self.lasting and self.lasting.took_s, "pgbouncer": self.options.pgbouncer})
         text = report.as_text(found, self.history)
         report.write(self.options.out, found, text, self.history, [p.name for p in self.pods])
         print(text)
@@ -274,6 +279,8 @@ def main():
              "--out", options.out, "--mode", options.mode, "--renew", str(options.renew)]
     again += ["--locks"] * options.locks + ["--old"] * options.old + ["--lasting"] * options.lasting
     again += ["--no-standby"] * options.no_standby
+    if options.pgbouncer:
+        again += ["--pgbouncer", options.pgbouncer]
     reason = private.enter(again)
     skipped = [] if reason is None else [
         f"separate networks and disks ({reason}); relays make the partitions, and no disk is filled"]

@@ -17,9 +17,10 @@ HELD_SHARE_MIN = 0.1  # of the faults must begin while a lock is held
 INTERFACES = ("socket", *OF_ATTACHMENT, "http", "page")
 
 
-def command(store, seed, seconds, mode, locks=False, old=False, lasting=False):
+def command(store, seed, seconds, mode, locks=False, old=False, lasting=False, pgbouncer=None):
     return (f"sh tests/chaos/run.sh --store {store} --seed {seed} --seconds {seconds:g} --mode {mode}"
-            + " --locks" * locks + " --old" * old + " --lasting" * lasting)
+            + " --locks" * locks + " --old" * old + " --lasting" * lasting
+            + (f" --pgbouncer {pgbouncer}" if pgbouncer else ""))
 
 
 def collect(history, rounds, run):
@@ -148,7 +149,7 @@ def as_text(found, history):
         lines += ["", *(f"{v['kind']}: {v['text'].splitlines()[0]}" for v in found["violations"])]
         lines.append("To repeat: " + command(found["store"], found["seed"], found["asked_s"], found["mode"],
                                              bool(found.get("locks")), bool(found.get("old")),
-                                             found.get("lasting") is not None))
+                                             found.get("lasting") is not None, found.get("pgbouncer")))
     return "\n".join(lines)
 
 

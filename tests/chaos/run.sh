@@ -2,6 +2,7 @@
 # sh tests/chaos/run.sh --store redis|sentinel|cluster|redlock|postgres|local|etcd|kubernetes|kube-apiserver
 #                       [--seconds N | --hours H] [--seed S] [--out DIR]
 #                       [--mode correctness|efficiency] [--renew SECONDS] [--locks | --lasting] [--old] [--no-standby]
+#                       [--pgbouncer session|transaction]
 #
 # Runs three sidecars with their applications on a real store, and injects random faults: partitions,
 # packet loss, delays, half-open connections, frozen and throttled processes, kill -9, restarts,
@@ -31,16 +32,18 @@
 #
 # With --old, one sidecar is of the previous version, from GAVEL_OLD_BIN or build/old.
 # With --no-standby, PostgreSQL is a single server, which has other rules for an outage.
+# With --pgbouncer, each PostgreSQL server is behind a PgBouncer in that pool mode.
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
-case ${1-} in '' | -h | --help) sed -n '2,33s/^# \{0,1\}//p' "$0"; exit 64 ;; esac
+case ${1-} in '' | -h | --help) sed -n '2,35s/^# \{0,1\}//p' "$0"; exit 64 ;; esac
 
 [ -n "${GAVEL_BIN-}" ] || need_to_build_tests
 need_command cc gcc
 need_command python3 python3
 need_redis
 case " $* " in *postgres*) need_postgres ;; esac
+case " $* " in *pgbouncer*) need_command /usr/sbin/pgbouncer pgbouncer ;; esac
 case " $* " in *kube*) need_command openssl openssl ;; esac
 [ "$(id -u)" != 0 ] || need_command ip iproute2
 install_without_services

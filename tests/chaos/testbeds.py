@@ -14,12 +14,15 @@ from kit.clock import MS, S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.etcd import PASSWORD, USER, Etcd, encode
 from kit.kubernetes import FakeKubernetes, Kubernetes, RealKubernetes, lease_path, lease_rules
+from kit.pgbouncer import PgBouncer
 from kit.ports import free_port
 from kit.postgres_server import Postgres, standby_of
 from kit.redis_cluster import LOCKS, LOGIN, RedisCluster
 from kit.redis_server import Redis
 from kit.resp import Resp, RespError
 from kit.sentinel import SentinelSetup
+
+POOL_MODES = {"session": {"GAVEL_PG_POOLER": "session"}, "transaction": {"GAVEL_PG_LOCK": "transaction"}}
 
 
 class Testbed:
@@ -341,6 +344,7 @@ class Standby(Testbed):
     """PostgreSQL with a streaming standby. A replaced primary never returns."""
 
     has_standby = True
+    pool_mode = None  # of a PgBouncer in front of each server
 
     def __init__(self, folder, history, out):
         super().__init__(folder, history, out)
@@ -350,6 +354,24 @@ class Standby(Testbed):
             self.servers.append(self._new_standby())
         self.slots = list(self.servers)  # in the order of the URL
         self.pods = []
+        self._poolers = {}  # by server
+
+    def _port_for(self, server: Postgres) -> int:
+        if not self.pool_mode:
+            return server.port
+        if server not in self._poolers:
+            # By default, PgBouncer leaves a server alone for 15 s after a failed login.
+            self._poolers[server] = PgBouncer(server.folder + "-pooler", server, self.pool_mode, 40,
+                                              ["server_login_retry = 0.2"])
+        return self._poolers[server].port
+
+    def env(self, _: object) -> dict[str, str]:
+        return POOL_MODES.get(self.pool_mode, {})
+
+    def close(self) -> None:
+        for pooler in self._poolers.values():
+            pooler.close()
+        super().close()
 
     def _new_standby(self):
         self.made += 1
@@ -358,7 +380,7 @@ class Standby(Testbed):
     def join(self, pod):
         for i, server in enumerate(self.slots):
             first = self.pods[0].relays[f"postgres {i}"] if self.pods and self.networks else None
-            pod.relay(f"postgres {i}", server.port, first.port if first else 0)
+            pod.relay(f"postgres {i}", self._port_for(server), first.port if first else 0)
         self.pods.append(pod)
 
     def url(self, pod):
@@ -389,6 +411,11 @@ class Standby(Testbed):
         old, new = self.servers
         old.stop("immediate")
         new.promote()
+        if self.pool_mode:
+            # PgBouncer keeps telling new clients that its server is a standby, so it has to restart.
+            for server in old, new:
+                self._poolers.pop(server).close()
+            self._switch_relays(new)
         self.servers = [new, old]
 
     def rebuild(self):
@@ -398,8 +425,11 @@ class Standby(Testbed):
         slot = self.slots.index(old)
         self.servers[1] = self._new_standby()
         self.slots[slot] = self.servers[1]
+        self._switch_relays(self.servers[1])
+
+    def _switch_relays(self, server: Postgres) -> None:
         for pod in self.pods:
-            pod.relays[f"postgres {slot}"].switch(self.servers[1].port)
+            pod.relays[f"postgres {self.slots.index(server)}"].switch(self._port_for(server))
 
 
 class OnePostgres(Standby):
