@@ -77,6 +77,10 @@ class Relay:
     def url(self):
         return f"redis://127.0.0.1:{self.port}"
 
+    @property
+    def open_connections(self) -> int:
+        return len(self._pairs)
+
     def freeze(self, directions=(REQUEST, REPLY)):
         """Stops forwarding in these directions only. Connections stay open."""
         self._frozen = set(directions)
