@@ -82,6 +82,16 @@ static bool is_void_of(const struct job_record *record, uint64_t token) {
     return record->state == JOB_VOID && strcmp(record->id, job_void(record, token).id) == 0;
 }
 
+/* While a rollout changes the period, the shorter one counts. A daily job that becomes monthly may
+ * be due again two days after its last run, and the new period alone would skip that month. In the
+ * other direction, the old period alone would skip two weeks of daily runs. */
+bool job_is_due_after(const struct job_record *record, int64_t at_ms, int64_t period_ms) {
+    if (record->period_ms > 0) {
+        period_ms = min_i64(period_ms, record->period_ms);
+    }
+    return 2 * (at_ms - record->due_ms) >= period_ms;
+}
+
 /* A higher token is not enough, because it may come from a clock that is ahead. A record that is
  * still running may be a claim that has failed, so it replaces no run. One that has ended is what
  * any sidecar would write back if it had read it. */
@@ -94,7 +104,7 @@ static bool supersedes_text(const char *one, const char *other) {
     if (current.token == JOB_EMPTY_TOKEN) {
         return true;
     }
-    bool is_later = 2 * (found.due_ms - current.due_ms) >= found.period_ms;
+    bool is_later = job_is_due_after(&current, found.due_ms, found.period_ms);
     return is_later && found.state != JOB_RUNNING;
 }
 
@@ -222,7 +232,7 @@ bool job_matters(const struct job_memory *memory, int64_t now_ms) {
 static bool is_served(const struct job_record *record, const struct job_call *call,
                       int64_t now_ms) {
     bool plausible = record->due_ms != 0 && record->due_ms <= now_ms + JOB_CLOCK_ERROR_MS;
-    return plausible && 2 * (call->at_ms - record->due_ms) < call->period_ms;
+    return plausible && !job_is_due_after(record, call->at_ms, call->period_ms);
 }
 
 enum job_verdict job_decide(const struct job_memory *memory, const struct job_call *call,

@@ -101,6 +101,9 @@ bool job_is_sure(const struct job_record *stored, uint32_t server_mark);
  * it notices the loss, even if they have read the same record before. */
 uint32_t job_loss_mark(const char *identity, int64_t now_ns);
 
+/* Whether a call at `at_ms` is for a later due time than the one that the record has served. */
+bool job_is_due_after(const struct job_record *record, int64_t at_ms, int64_t period_ms);
+
 /* For store_batch.rules. They leave all other records alone. */
 extern const struct record_rules job_record_rules;
 

@@ -114,9 +114,12 @@ static void yield_to_same_token(struct job *job, const struct caller *caller) {
         return;
     }
     bool shares_token = other->token == ours->token && strcmp(other->id, ours->id) != 0;
-    bool is_earlier = 2 * (ours->due_ms - other->due_ms) >= ours->period_ms;
+    bool is_earlier = job_is_due_after(other, ours->due_ms, ours->period_ms);
     if (shares_token && other->state == JOB_RUNNING && !is_earlier) {
-        job->memory.former = *ours; /* the other may be a claim that is taken back */
+        /* The other claim may yet be taken back, as when its caller has gone. Its void record would
+         * bring back the state before our run, and a late call would repeat our due time. So
+         * job_remember() must be able to return to our run. */
+        job->memory.former = *ours;
         end_record(&job->memory.former, &caller->run);
         job->memory.newest = *other;
         job->memory.alive_at_ns = 0;

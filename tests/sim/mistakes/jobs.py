@@ -2,10 +2,10 @@
 
 CHANGES: list[tuple[str, ...]] = [
     # scheduled jobs: the rule
-    ('job-earlier-is-due', 'claim.c', '2 * (call->at_ms - record->due_ms) < call->period_ms;',
-     'llabs(2 * (call->at_ms - record->due_ms)) < call->period_ms;'),
-    ('job-due-too-long', 'claim.c', '2 * (call->at_ms - record->due_ms) < call->period_ms;',
-     '4 * (call->at_ms - record->due_ms) < call->period_ms;'),
+    ('job-earlier-is-due', 'claim.c', '2 * (at_ms - record->due_ms) >= period_ms;',
+     'llabs(2 * (at_ms - record->due_ms)) >= period_ms;'),
+    ('job-due-too-long', 'claim.c', '2 * (at_ms - record->due_ms) >= period_ms;',
+     '4 * (at_ms - record->due_ms) >= period_ms;'),
     ('job-now-is-due', 'claim.c', 'record.due_ms = memory->newest.due_ms;', ''),
     ('job-half-a-lease', 'claim.c', 'memory->still_since_ns + newest->lease_ms * NS_PER_MS;',
      'memory->still_since_ns + newest->lease_ms * NS_PER_MS / 2;'),
