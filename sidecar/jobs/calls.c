@@ -11,6 +11,29 @@
 #define LATE_CLAIM_MS 3600000 /* how long to watch for one beyond its period */
 #define LATE_CLAIMS_MAX 16    /* of one job's callers that have gone */
 
+/* Every change of phase. A call begins in CALL_WAITING or CALL_FORGETTING. It gets its last line
+ * there, or in CALL_SAVING. */
+static const bool may_change[CALL_PHASES][CALL_PHASES] = {
+    [CALL_WAITING][CALL_CLAIMING] = true,  /* the job is free, or an old claim has arrived */
+    [CALL_WAITING][CALL_RESUMING] = true,  /* the record already has this call's run */
+    [CALL_CLAIMING][CALL_CLAIMING] = true, /* the store shows one of its claims */
+    [CALL_CLAIMING][CALL_RUNNING] = true,  /* the store has confirmed the claim in time */
+    [CALL_CLAIMING][CALL_VOIDING] = true,  /* too late, another server, or the caller is gone */
+    [CALL_CLAIMING][CALL_WAITING] = true,  /* another call was faster, or the write was lost */
+    [CALL_VOIDING][CALL_WAITING] = true,   /* the claim has left the record */
+    [CALL_RESUMING][CALL_RUNNING] = true,  /* the store has confirmed the beat in time */
+    [CALL_RESUMING][CALL_ENDING] = true,   /* it has, but the caller is gone */
+    [CALL_RESUMING][CALL_WAITING] = true,  /* the beat has failed, or was late */
+    [CALL_RUNNING][CALL_ENDING] = true,    /* the command has ended, or the caller is gone */
+    [CALL_ENDING][CALL_SAVING] = true,     /* the record has the end, or another run */
+    [CALL_FORGETTING][CALL_SAVING] = true, /* the record shows the job as forgotten */
+};
+
+void calls_set_phase(struct caller *caller, enum phase phase) {
+    assert(may_change[caller->phase][phase]);
+    caller->phase = phase;
+}
+
 /* A command may change for good, or contain the date. Two jobs meet at a due time, or alternate. */
 static void check_command(struct job *job, const struct job_call *call) {
     uint64_t suppressed;

@@ -5,6 +5,7 @@
 
 /* The callers of one job on this sidecar, and the lines that they get. */
 
+/* calls.c has the table of their changes. */
 enum phase {
     CALL_WAITING,  /* for a decision */
     CALL_CLAIMING, /* the run is being written to the store */
@@ -15,6 +16,7 @@ enum phase {
     CALL_SAVING,     /* ... and to its history; or the history is being deleted */
     CALL_VOIDING,    /* the run was written, but must not start */
     CALL_FORGETTING, /* the caller wants the job to be forgotten */
+    CALL_PHASES,
 };
 
 struct caller {
@@ -38,6 +40,7 @@ void calls_add(struct job *job, uint64_t id, const struct job_call *call);
 /* NULL if there is none, or it has gone. */
 struct caller *calls_find(const struct job *job, uint64_t id);
 struct caller *calls_first(const struct job *job, enum phase phase);
+void calls_set_phase(struct caller *caller, enum phase phase);
 
 void calls_reply(const struct job *job, const struct caller *caller, const char *line);
 /* Sends the last line, and frees the caller. */

@@ -50,7 +50,7 @@ static void update_history(struct job *job, struct caller *caller) {
 
 static void start_run(struct job *job, struct caller *caller) {
     char line[JOBS_LINE_SIZE];
-    caller->phase = CALL_RUNNING;
+    calls_set_phase(caller, CALL_RUNNING);
     job->memory.started_token = caller->run.token;
     memcpy(job->memory.started_id, caller->call.id, sizeof job->memory.started_id);
     plan_beat(job, caller);
@@ -61,7 +61,7 @@ static void start_run(struct job *job, struct caller *caller) {
 }
 
 void runs_end(struct job *job, struct caller *caller, enum job_outcome outcome, unsigned status) {
-    caller->phase = CALL_ENDING;
+    calls_set_phase(caller, CALL_ENDING);
     caller->run.outcome = outcome;
     caller->run.status = status;
     update_history(job, caller);
@@ -86,7 +86,7 @@ static bool is_late(const struct job *job, const struct caller *caller) {
  * reached the server's replicas, so runs_write() confirms it first. */
 static void finish_claim(struct job *job, struct caller *caller, uint32_t server_mark) {
     if (caller->gone || is_late(job, caller) || job->memory.newest.mark != server_mark) {
-        caller->phase = CALL_VOIDING;
+        calls_set_phase(caller, CALL_VOIDING);
     } else if (job->record.written) {
         start_run(job, caller);
     }
@@ -143,7 +143,7 @@ void runs_answered(struct job *job, uint32_t server_mark) {
     LIST_EACH (caller, &job->callers, caller, link) {
         bool undecided = caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING;
         if (undecided && has_claim_arrived(job, caller)) {
-            caller->phase = CALL_CLAIMING;
+            calls_set_phase(caller, CALL_CLAIMING);
             caller->run = job_run_of(&job->memory.newest);
         }
         yield_to_other_run(job, caller);
@@ -160,9 +160,9 @@ void runs_answered(struct job *job, uint32_t server_mark) {
             plan_beat(job, caller);
         } else if (caller->phase == CALL_CLAIMING || caller->phase == CALL_RESUMING ||
                    (caller->phase == CALL_VOIDING && !ours)) {
-            caller->phase = CALL_WAITING;
+            calls_set_phase(caller, CALL_WAITING);
         } else if (caller->phase == CALL_ENDING && !ours) {
-            caller->phase = CALL_SAVING;
+            calls_set_phase(caller, CALL_SAVING);
         }
     }
 }
@@ -266,7 +266,7 @@ static void claim(struct job *job, struct caller *caller, uint32_t server_mark) 
     if (caller->lowest_token == 0 || record.token < caller->lowest_token) {
         caller->lowest_token = record.token;
     }
-    caller->phase = CALL_CLAIMING;
+    calls_set_phase(caller, CALL_CLAIMING);
     caller->run = job_run_of(&record);
     caller->claimed_ns = clock_now().boot_ns;
     caller->before = job->memory.newest;
@@ -274,7 +274,7 @@ static void claim(struct job *job, struct caller *caller, uint32_t server_mark) 
 }
 
 static void resume(struct job *job, struct caller *caller) {
-    caller->phase = CALL_RESUMING;
+    calls_set_phase(caller, CALL_RESUMING);
     caller->claimed_ns = clock_now().boot_ns;
     caller->run = job_run_of(&job->memory.newest);
     write_next(job, caller);

@@ -36,13 +36,21 @@ static const char *explain_flaw(const struct job *job, char text[JOBS_LINE_SIZE]
 }
 
 /* A master that is cut off shows claims that never start, and so never get into the history. Such
- * a claim must not be written over a run that the next master has granted, whatever its token. */
+ * a claim must not be written over a run that the next master has granted, whatever its token. The
+ * newest record that we know is taken for one if:
+ * 1. the stored record was written to this server, and ours to another,
+ * 2. ours is still running, and would replace the stored one, and
+ * 3. the history has neither. Otherwise ours has started, or the stored one is old. */
 static bool is_stray_claim(const struct job *job, const struct job_record *stored,
                            uint32_t server_mark) {
     const struct job_record *newest = &job->memory.newest;
-    return job_is_sure(stored, server_mark) && newest->mark != server_mark &&
-           newest->state == JOB_RUNNING && newest->token > stored->token &&
-           !job_history_has(&job->history, newest->token) &&
+    if (!job_is_sure(stored, server_mark) || newest->mark == server_mark) {
+        return false;
+    }
+    if (newest->state != JOB_RUNNING || newest->token <= stored->token) {
+        return false;
+    }
+    return !job_history_has(&job->history, newest->token) &&
            !job_history_has(&job->history, stored->token);
 }
 
@@ -118,7 +126,7 @@ static void forget(struct job *job, struct caller *caller) {
     } else if (job->flaw == NULL && job_is_forgotten(job)) {
         log_event(LOG_INFO, "job-forgotten", LOG_TEXT("election", job->election),
                   LOG_TEXT("job", job->name));
-        caller->phase = CALL_SAVING;
+        calls_set_phase(caller, CALL_SAVING);
     } else if (job->flaw == NULL && !job->memory.known) {
         calls_dismiss(job, caller,
                       "error unknown-job there is no job of this name; gavelctl jobs lists them");

@@ -27,7 +27,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-never-beats', 'runs.c', 'caller->beat_ns = job->memory.read_ns +', 'caller->beat_ns = NEVER_NS -'),
     ('job-beats-without-pause', 'runs.c', 'caller->beat_ns = job->memory.read_ns +', 'caller->beat_ns = 0 *'),
     ('job-resumes-unseen', 'runs.c', 'resume(job, caller);\n            return;',
-     'caller->run = job_run_of(&job->memory.newest); start_run(job, caller); continue;'),
+     'caller->phase = CALL_RESUMING; caller->run = job_run_of(&job->memory.newest); start_run(job, caller); continue;'),
     ('job-runs-late', 'runs.c', 'caller->gone || is_late(job, caller) ||', 'caller->gone ||'),
     ('job-end-not-stored', 'runs.c', 'bool over = caller->phase == CALL_ENDING ||', 'bool over ='),
     ('job-claim-unconfirmed', 'runs.c', '} else if (job->record.written) {', '} else {'),
