@@ -159,6 +159,31 @@ static void remember_doubt(struct job_memory *memory, const struct job_record *s
     }
 }
 
+/* The greatest token that has been claimed, as far as the record says. */
+static uint64_t claimed_token(const struct job_record *record) {
+    uint64_t token = 0;
+    if (record->state == JOB_VOID) {
+        (void)parse_whole(record->id, strlen(record->id), TOKEN_MAX, &token);
+    }
+    return token > record->token ? token : record->token;
+}
+
+/* Notices when a void record comes back that had been replaced. See leaves_void() in step.c. */
+static void remember_void(struct job_memory *memory, const struct job_record *stored,
+                          int64_t sent_ns) {
+    uint64_t token = stored != NULL ? claimed_token(stored) : 0;
+    bool voids_later_claim = token > memory->newest.token;
+    if (!voids_later_claim || token != memory->voided_token || memory->unanswered) {
+        memory->void_back_ns = 0;
+    } else if (!memory->void_is_stored) {
+        memory->void_back_ns = sent_ns;
+    }
+    if (voids_later_claim) {
+        memory->voided_token = token;
+    }
+    memory->void_is_stored = voids_later_claim;
+}
+
 void job_remember(struct job_memory *memory, const struct job_record *stored, uint32_t server_mark,
                   int64_t sent_ns) {
     const struct job_record *newest = memory->known ? &memory->newest : NULL;
@@ -193,6 +218,7 @@ void job_remember(struct job_memory *memory, const struct job_record *stored, ui
     } else if (memory->unanswered || job_is_newer(newest, stored)) {
         memory->still_since_ns = sent_ns; /* the run had no chance to beat */
     }
+    remember_void(memory, stored, sent_ns);
     memory->read_ns = sent_ns;
     memory->server_mark = server_mark;
     memory->unanswered = false;
@@ -264,15 +290,6 @@ enum job_verdict job_decide(const struct job_memory *memory, const struct job_ca
         }
     }
     return JOB_START;
-}
-
-/* The greatest token that has been claimed, as far as the record says. */
-static uint64_t claimed_token(const struct job_record *record) {
-    uint64_t token = 0;
-    if (record->state == JOB_VOID) {
-        (void)parse_whole(record->id, strlen(record->id), TOKEN_MAX, &token);
-    }
-    return token > record->token ? token : record->token;
 }
 
 const char *job_record_flaw(const struct job_record *record) {

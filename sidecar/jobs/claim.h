@@ -120,6 +120,11 @@ struct job_memory {
     uint32_t server_mark;     /* of the last reply */
     bool unanswered;          /* since the last reply */
 
+    /* The last void record that took back a claim later than `newest`. */
+    uint64_t voided_token;
+    bool void_is_stored;  /* as of the last reply */
+    int64_t void_back_ns; /* when it was found again after another record; 0: it wasn't */
+
     /* The last run that has started here. */
     uint64_t started_token;
     char started_id[JOB_ID_DIGITS + 1];

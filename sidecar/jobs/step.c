@@ -170,12 +170,39 @@ static void erase(struct job *job) {
     }
 }
 
+/*
+ * A void record names only one claim. After a zone was cut off, we may know claim 1, while B knows
+ * claim 2, which A has taken back. We write claim 1 over the void, B writes claim 2 over that, and
+ * A takes it back again. B never reads the void, and each write restarts the wait after a loss, so
+ * nothing runs any more.
+ *
+ * We must not forget claim 1: it may be a run that the store has lost, and its due time would run
+ * twice. So when the same void comes back, we leave it for one poll, in which B reads it, and write
+ * claim 1 back after that. We give the void a new loss mark first, so that the delay uses up
+ * nobody's wait.
+ */
+static bool leaves_void(struct job *job) {
+    const struct job_memory *memory = &job->memory;
+    int64_t until_ns = memory->void_back_ns + jobs_poll_ns(job->setup);
+    if (memory->void_back_ns == 0 || memory->read_ns >= until_ns) {
+        return false;
+    }
+    if (memory->read_ns == memory->void_back_ns) {
+        assert(job->stored != NULL);
+        struct job_record record = *job->stored;
+        record.mark = loss_mark(job);
+        job_write(job, &record);
+    }
+    job->due_ns = min_i64(job->due_ns, until_ns);
+    return true;
+}
+
 /* Writes back what the store has lost, or the empty record of a new job. A record can only be found
  * and deleted through the list, so a new job is listed first. */
 static void restore(struct job *job) {
     struct job_record record;
     const struct caller *waiting = calls_first(job, CALL_WAITING);
-    if (!job_must_restore(&job->memory, job->stored, loss_mark(job), &record)) {
+    if (!job_must_restore(&job->memory, job->stored, loss_mark(job), &record) || leaves_void(job)) {
         return;
     }
     if (job_has_run(job) || job_is_forgotten(job)) {
