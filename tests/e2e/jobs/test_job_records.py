@@ -244,6 +244,47 @@ def test_a_claim_on_a_cut_off_master_does_not_replace_a_run(replica: Redis, link
 
 
 @pytest.mark.quick
+def test_a_void_that_keeps_coming_back_does_not_cancel_a_lost_run(redis: Redis, start: Start) -> None:
+    """The test writes for the other sidecars. One starts a run, which pod-c reads before its history is saved. A
+    failover loses that run, and another sidecar's claim for the same due time is taken back, again and again."""
+    running = record(0, ended=False)
+    due_ms = int(running.split()[1])
+    void = record(1).split()
+    void[2], void[9] = str(due_ms + 500), "3"  # the token of that claim, and the state
+    redis.cli("HSET", KEY, "jobs.0", "import", "job.import", running)
+    witness = start("pod-c", "--ttl", "3s")
+    wait_until(lambda: "import" in remembered(witness), 10, "pod-c has read the run")
+
+    def stored() -> list[str]:
+        return records(redis)["job.import"].split()
+
+    for attempt in range(3):
+        redis.cli("HSET", KEY, "job.import", " ".join(void))
+        wait_until(lambda: stored() != void, 10, "pod-c writes")
+        if attempt > 0:
+            assert stored()[:12] == void[:12], "the void should stay for a poll, with a new mark"
+        wait_until(lambda: stored()[1] == str(due_ms), 10, "the run is written back")
+    redis.cli("HSET", KEY, "job.import", " ".join(void))
+    with contextlib.closing(RawCall(start("pod-b", "--ttl", "3s"))) as call:
+        call.ask("import", HOUR_MS, due_ms)
+        assert call.answer().startswith("done pod-x ")
+
+
+def test_a_late_skip_is_logged_once(start: Start) -> None:
+    pod = start("pod-a", "--ttl", "1s")
+    due_ms = now_ms() - DAY_MS
+    with contextlib.closing(RawCall(pod)) as call:
+        for name, delays_ms in (("prompt", [0, HOUR_MS]), ("late", [HOUR_MS + 1, 11 * HOUR_MS]), ("last", [])):
+            call.ask(name, DAY_MS, due_ms)
+            assert call.answer().startswith("run ")
+            call.end()
+            for delay_ms in delays_ms:
+                call.ask(name, DAY_MS, due_ms + delay_ms)
+                assert call.answer().startswith("done ")
+    wait_until(lambda: pod.event("job-ended", job="last"), 10, "the log is complete")
+    assert [event["job"] for event in pod.event("job-skipped-late")] == ["late"]
+
+
 def test_damaged_records_name_their_cure(redis: Redis, start: Start) -> None:
     damaged = {"text": "hello", "lease": record(1, lease_ms=10**14, ended=False),
                "token": re.sub(r"\d{13}", str(10**14), record(1), count=1)}

@@ -10,6 +10,7 @@ from typing import Any
 
 from e2e.support.crew import PATIENCE_S
 from e2e.upgrades.mixed_members import POLL_S, pick
+from kit.builds import NEW
 from kit.clock import wait_until
 from kit.many_jobs import HOUR_MS
 from kit.schedule import RawCall
@@ -25,7 +26,7 @@ class MixedJobs:
 
     def __init__(self, pods: list[Sidecar]) -> None:
         self.pods = pods
-        self.due_ms = time.time_ns() // 1_000_000 - 60 * PERIOD_MS
+        self.due_ms = time.time_ns() // 1_000_000 - 300 * PERIOD_MS
         self.token = 0
 
     @contextlib.contextmanager
@@ -72,6 +73,26 @@ class MixedJobs:
                 if line.startswith(b"wait ") and rival.answer().startswith("run "):
                     rival.end()
                     self.due_ms += PERIOD_MS
+
+    def check_change_of_period(self) -> None:
+        """Two calls, just under half the shorter period apart, with each order of versions and each mix of periods."""
+        def runs(call: RawCall, period_ms: int, late_ms: int = 0) -> bool:
+            call.ask("import", period_ms, self.due_ms + late_ms)
+            verdict = call.answer().split()[0]
+            assert verdict in ("run", "done"), verdict
+            if verdict == "run":
+                call.end()
+            return verdict == "run"
+
+        with self._calls() as calls:
+            for (pod, first), (_, second) in itertools.permutations(zip(self.pods, calls), 2):
+                for periods_ms in ((HOUR_MS, PERIOD_MS), (PERIOD_MS, HOUR_MS), (HOUR_MS, HOUR_MS)):
+                    self.due_ms += 2 * PERIOD_MS
+                    ran = [runs(first, periods_ms[0]), runs(second, periods_ms[1], PERIOD_MS // 2 - 1)]
+                    assert sum(ran) == 1, (pod.binary, periods_ms, ran)
+                    assert ran[0] or pod.binary != NEW.gavel, periods_ms
+                    self.due_ms += 2 * PERIOD_MS
+                    assert runs(first, PERIOD_MS)
 
 
 def run_report(pod: Sidecar, end: str) -> None:

@@ -64,6 +64,7 @@ def replace_replicas(store: str, before: Build, after: Build, folder: str, closi
         check_details(a, b, "timed-out", "failed", "succeeded")
     jobs.check_once()
     jobs.check_no_overlap()
+    jobs.check_change_of_period()
     if has_members:
         members.check_listed(b, a, 7, before.version)
         members.check_listed(a, b, -2, after.version)

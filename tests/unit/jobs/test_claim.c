@@ -139,6 +139,28 @@ static void due_time_lasts_half_a_period(void **state) {
     assert_int_equal(verdict(&memory, &call), JOB_START);
 }
 
+static void shorter_period_counts_during_a_change(void **state) {
+    (void)state;
+    static const int64_t periods_ms[] = {DAY_MS, 28 * DAY_MS};
+    char texts[2][STORE_RECORD_TEXT_MAX + 1];
+    for (int old = 0; old < 2; old++) {
+        for (int due = 0; due < 2; due++) {
+            struct job_record record = ended();
+            struct job_call call = call_at(DUE_MS + DAY_MS / 2 - 1 + due);
+            record.period_ms = periods_ms[old];
+            call.period_ms = periods_ms[1 - old];
+            struct job_memory memory = knowing(&record);
+            assert_int_equal(verdict(&memory, &call), due ? JOB_START : JOB_DONE);
+
+            struct job_record next = job_start(&memory, &call, "pod-b", SERVER, TTL_NS, call.at_ms);
+            next.state = JOB_ENDED;
+            job_record_format(&next, texts[0]);
+            job_record_format(&record, texts[1]);
+            assert_int_equal(job_record_rules.supersedes(texts[0], texts[1]), due);
+        }
+    }
+}
+
 static void call_before_the_last_one_is_served(void **state) {
     (void)state;
     struct job_record record = ended();
@@ -454,6 +476,7 @@ int main(void) {
         cmocka_unit_test(damaged_text_is_refused),
         cmocka_unit_test(long_holder_is_refused),
         cmocka_unit_test(due_time_lasts_half_a_period),
+        cmocka_unit_test(shorter_period_counts_during_a_change),
         cmocka_unit_test(call_before_the_last_one_is_served),
         cmocka_unit_test(record_from_the_future_is_ignored),
         cmocka_unit_test(now_runs_whatever_the_last_run_was),
