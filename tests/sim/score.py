@@ -6,6 +6,7 @@ that each one is found.
     tests/sim/score.py [--jobs N] [--seeds N] [--keep FOLDER] [NAME...]
     tests/sim/score.py --core|--rest
     tests/sim/score.py --promises [--keep FOLDER]
+    tests/sim/score.py --searches quick|full|long [NAME...]
     tests/sim/score.py --list
 
 A mistake is a text patch of the source, see CHANGES. It counts as found if a unit test of the core, the locks
@@ -16,10 +17,14 @@ mistakes are found, 1 if not, and 64 for an unknown name.
 
 --core plants only the mistakes in the election, Redlock's rounds and the compare-and-swap lease, and PROMISES.
 --rest plants the others.
+--searches counts the mistakes in jobs and named locks that their searches alone find, up to that level of
+placements/searches.txt. The searches are not expected to find all of them.
 --promises plants one mistake against each promise, which must be reported as a violation of it.
 Ordinary test runs do this. --keep skips the core's unit tests, and leaves the programs in a folder as sim-NAME,
 votes-NAME, jobs-NAME and locks-NAME, to play schedules by hand.
 """
+from __future__ import annotations
+
 import argparse
 import concurrent.futures
 import contextlib
@@ -62,7 +67,8 @@ LOCKS = [*(SIDECAR / 'locks' / f'{name}.c' for name in ('queues', 'session', 'wa
 GROUP = {f'members-{path.name}': path for path in (SIDECAR / 'members').glob('*.c')
          if path.stem not in ('dialogue', 'listing', 'members', 'port')}
 KV = {f'kv-{name}.c': SIDECAR / 'store' / 'kv' / f'{name}.c' for name in ('items', 'locks', 'pace', 'plan', 'turns')}
-SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS}, **GROUP, **KV}
+PLACEMENTS = [SIM / 'placements' / 'placements.c']
+SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS + PLACEMENTS}, **GROUP, **KV}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
               *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lease', 'quorum', 'round'))]
 MEMBERS_UNIT = {'test_member_pace.c': UNIT / 'members' / 'test_member_pace.c'}
@@ -77,8 +83,8 @@ PARTS = {'sim': {path.name for path in MODELS} - VOTES | ELECTION | GROUP.keys()
          'votes': VOTES | SHARED | ELECTION, 'jobs': {path.name for path in JOBS},
          'locks': {path.name for path in LOCKS} | KV.keys()}
 # Linked, but not tested there.
-BORROWED = {'sim': {'backoff.c'},
-            'locks': {'clocks.c', 'lease.c', 'memory.c', 'parse.c', 'queue.c', 'text.c', 'trap.c'}}
+BORROWED = {'sim': {'backoff.c'}, 'jobs': {'placements.c'},
+            'locks': {'clocks.c', 'lease.c', 'memory.c', 'parse.c', 'placements.c', 'queue.c', 'text.c', 'trap.c'}}
 CAS = {'cas_lease.c', 'model_cas.c', *(path.name for path in SIM.glob('cas_*.c'))}  # only `sim --cas` runs these
 VOTING = {'quorum.c', 'round.c'}  # only `votes` runs these
 
@@ -93,6 +99,9 @@ PROMISES = {
 }
 PROMISES_SEEDS = 300
 RARE_JOBS = re.findall(r'^\d+', (SIM / 'jobs' / 'rare.txt').read_text(), re.M)
+LEVELS = ['quick', 'full', 'long']
+SEARCHES = re.findall(r'^(\w+) +(\w+) +(.+)', (SIM / 'placements' / 'searches.txt').read_text(), re.M)
+BY_SEARCH = {'job-void-never-read'}  # random schedules miss these
 
 # Name, then one or more times: file, old text, new text.
 #
@@ -144,6 +153,20 @@ def violation(program, seeds, flags, max_s, first='1'):
     if done.returncode != 0 or found:
         last = (done.stdout.strip().splitlines() or ['nothing'])[-1]
         raise Unsure(f'{program.name} exited with status {done.returncode}: {last}')
+    return None
+
+
+def search(path: pathlib.Path, program: str, level: str, max_s: float) -> str | None:
+    """The first violation in the program's searches up to this level."""
+    for its_level, its_program, arguments in SEARCHES:
+        if its_program != program or LEVELS.index(its_level) > LEVELS.index(level):
+            continue
+        done = run([path, '--search', *arguments.split()], max_s)
+        found = re.search(r'^VIOLATION in schedule.*', done.stdout, re.M)
+        if done.returncode == 1 and found:
+            return f'--search {arguments}: {found[0]}'
+        if done.returncode != 0:
+            raise Unsure(f'{path.name} exited with status {done.returncode}')
     return None
 
 
@@ -200,6 +223,8 @@ class Score:
                 return None
             flags = ['--sessions']
         path = self.link(program, name, changed)
+        if name in BY_SEARCH:
+            return search(path, program, 'quick', self.max_s[program])
         if program == 'jobs':
             for seed in RARE_JOBS:
                 if found := violation(path, 1, flags, self.max_s[program], seed):
@@ -303,6 +328,16 @@ class Score:
         self.healthy('unit', lambda: self.unit_finds('whole', {}), min_s=2, factor=2)
         return {name: text for name, text in self.all_planted(changes, self.unit_finds).items() if is_found(text)}
 
+    def report_search(self, program: str, level: str, changes: list[tuple[str, ...]]) -> None:
+        def find(name: str, changed: dict[str, pathlib.Path]) -> str | None:
+            return search(self.link(program, name, changed), program, level, self.max_s[program])
+
+        self.healthy(program, lambda: find('whole', {}), min_s=5, factor=3)
+        found = self.all_planted(changes, find)
+        for name, text in found.items():
+            print(f'{name}: {text or "SURVIVES"}')
+        print(f'the search of {program} finds {sum(map(is_found, found.values()))} of {len(found)} planted mistakes')
+
     def run_all(self, changes, with_unit):
         """{name: violation or failed test, or None}"""
         found = self.found_by_unit_tests(changes) if with_unit else {}
@@ -375,6 +410,7 @@ def main():
                       help='only the mistakes in the core')
     part.add_argument('--rest', dest='changes', action='store_const', const=REST, help='only the others')
     part.add_argument('--promises', action='store_true', help='one mistake against each promise')
+    part.add_argument('--searches', choices=LEVELS, help='count what the searches of jobs and locks find')
     parser.add_argument('--list', action='store_true', help='list all mistakes')
     parser.add_argument('names', nargs='*', help='plant only these')
     options = parser.parse_args()
@@ -395,6 +431,11 @@ def main():
         folder.mkdir(parents=True, exist_ok=True)
         pool = stack.enter_context(concurrent.futures.ThreadPoolExecutor(options.jobs))
         score = Score(folder, pool, seeds)
+        if options.searches:
+            of_locks = [*mistakes.locks.CHANGES, *mistakes.locks.ON_KV, *mistakes.locks.BY_UNIT]
+            for program, changes in (('jobs', mistakes.jobs.CHANGES), ('locks', of_locks)):
+                score.report_search(program, options.searches, [change for change in changes if change[0] in names])
+            return
         found = score.run_all([known[name] for name in names], not (options.promises or options.keep))
     right = report_promises(found)
     if not options.promises:

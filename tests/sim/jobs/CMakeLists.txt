@@ -1,5 +1,6 @@
 # Simulates scheduled jobs. To run it by hand: build/release/tests/sim/jobs/jobs --seeds 1 100000
-add_executable(jobs jobs_caller.c jobs_checks.c jobs_crowd.c jobs_host.c jobs_records.c jobs_sim.c jobs_store.c)
+add_executable(jobs jobs_caller.c jobs_checks.c jobs_crowd.c jobs_host.c jobs_records.c jobs_search.c jobs_sim.c
+    jobs_store.c ../placements/placements.c)
 target_link_libraries(jobs PRIVATE gavel_jobs)
 target_include_directories(jobs PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)
 set_target_properties(jobs PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})

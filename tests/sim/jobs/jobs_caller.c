@@ -28,6 +28,7 @@ static void disconnect(struct call *call) {
 
 static void leave(struct call *call, enum fate fate) {
     world.made[call->serial].fate = fate;
+    world.made[call->serial].left_ns = world.now_ns;
     call->superseded = true;
     disconnect(call);
     call->stage = FREE;
@@ -91,13 +92,16 @@ static void start_command(struct call *call, uint64_t token) {
     call->end_ns = world.now_ns + (hangs     ? random_ns(period_ms, 5 * period_ms)
                                    : is_long ? random_ns(10, 2 * period_ms)
                                              : random_ns(10, 5000));
+    if (world.searched) {
+        call->end_ns = world.now_ns + search_run_ns(world.made[call->serial].due);
+    }
     trace("%s runs call %d with token %" PRIu64, world.hosts[call->host].name, call->serial, token);
 }
 
 /* While a claim is stuck, an HTTP client may time out and repeat its call. */
 static bool is_impatient(const struct call *call) {
     bool is_stuck = world.now_ns + NS_PER_S < world.hosts[call->host].commit_ns;
-    return call->stage == ASKING && is_stuck && rng_chance(&world.rng, 300);
+    return call->stage == ASKING && is_stuck && !world.searched && rng_chance(&world.rng, 300);
 }
 
 static void handle_line(struct call *call, const struct line *line) {

@@ -251,12 +251,26 @@ void check_unused_claim(void) {
     }
 }
 
+/* Several hosts on an old master see each other's claims, which `claims` lacks. */
+static bool has_stray_rival(const struct made *made, bool busy) {
+    for (int i = 0; i < world.serial_count; i++) {
+        const struct made *other = &world.made[i];
+        if (other != made && other->strayed && (busy || other->due >= made->due)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* There must be a reason: a run for this due time or a later one, or one that was going on. */
 void check_skipped(const struct call *call, bool busy) {
     const struct made *made = &world.made[call->serial];
     world.skips++;
     if (busy && world.overlap) {
         violate("call %d is skipped in spite of --overlap", call->serial);
+    }
+    if (has_stray_rival(made, busy)) {
+        return;
     }
     if (busy && world.hosts[call->host].stray_ns > call->made_ns) {
         return; /* a new claim counts as alive, but `claims` lacks those on the old master */
@@ -334,7 +348,7 @@ void check_drained(int index) {
 void check_end(void) {
     for (int i = 0; i < world.serial_count; i++) {
         const struct made *made = &world.made[i];
-        bool good = made->fate != SERVED || made->now;
+        bool good = made->fate != SERVED || made->now || has_stray_rival(made, false);
         for (int j = 0; j < world.claim_count && !good; j++) {
             const struct claim *claim = &world.claims[j];
             const struct made *other = made_of(claim);

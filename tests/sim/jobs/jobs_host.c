@@ -86,7 +86,7 @@ void host_start(int index) {
     struct jobs_setup setup = {.elections = elections,
                                .election_count = 1,
                                .identity = host->name,
-                               .token_floor = world.seed % 7 == 1 ? TOKEN_MAX / 2 : 0,
+                               .token_floor = world.token_floor,
                                .ttl_ns = world.ttl_ns,
                                .patience_ns = attempt_ns < 2 * NS_PER_S ? attempt_ns : 2 * NS_PER_S,
                                .one_server = world.one_server,
@@ -173,10 +173,15 @@ static void make_calls(int index) {
         world.current = index;
         int64_t at_ms = clock_now().real_ns / NS_PER_MS;
         crowd_call(host, at_ms);
-        caller_add(index, host->due, at_ms, rng_chance(rng, 30));
-        if (rng_chance(rng, 50)) {
+        caller_add(index, host->due, at_ms, !world.searched && rng_chance(rng, 30));
+        if (!world.searched && rng_chance(rng, 50)) {
             caller_add(index, host->due, at_ms + 1, false);
         }
+    }
+    if (world.searched) {
+        host->due++;
+        host->call_ns += world.period_ms * NS_PER_MS;
+        return;
     }
     do { /* some calls are missing */
         host->due++;

@@ -79,7 +79,7 @@ void store_fail_over(int64_t lost_ns) {
     check_lost();
 }
 
-void store_split(struct host *host) {
+void store_keep_old_master(void) {
     for (struct slot *slot = slots; slot < slots + SLOTS; slot++) {
         free(slot->stale);
         slot->stale = copy_of(slot->text);
@@ -88,6 +88,10 @@ void store_split(struct host *host) {
         world.hosts[i].stale_ns = 0;
     }
     world.stale_server = world.server;
+}
+
+void store_split(struct host *host) {
+    store_keep_old_master();
     host->cut_ns = host->stale_ns = world.now_ns + random_ns(1000, 150000);
     trace("%s stays on the old master until %.3f", host->name, (double)host->cut_ns / NS_PER_S);
     store_fail_over(0);

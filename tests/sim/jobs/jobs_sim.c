@@ -3,11 +3,13 @@
  * and a store that fails, with the unmodified sidecar/jobs and virtual time.
  *
  *   jobs --seeds FROM COUNT [--trace | --whole]
+ *   jobs --search FAULTS [FEATURE...], see ../placements/README.md
  *
  * See jobs_checks.c for what it checks. A failing schedule is played again with a trace, unless
  * there is --whole. Exit status: 0 success, 1 violation, 64 usage.
  */
 #include "jobs_world.h"
+#include "placements/placements.h"
 
 #include <inttypes.h>
 #include <stdarg.h>
@@ -62,7 +64,7 @@ static void fail_store(void) {
     }
 }
 
-static void crash(int index) {
+void world_crash(int index) {
     struct host *host = &world.hosts[index];
     trace("%s crashes", host->name);
     host->up = false;
@@ -82,7 +84,7 @@ static void fail_host(int index) {
         return;
     }
     if (kind == 0) {
-        crash(index);
+        world_crash(index);
     } else if (kind == 1) {
         host->cut_ns = world.now_ns + random_ns(100, 150000);
         trace("%s is cut off until %.3f", host->name, (double)host->cut_ns / NS_PER_S);
@@ -204,6 +206,7 @@ static void plan(uint64_t seed, bool tracing) {
         world.crowd = rng_chance(rng, 50) ? 199 : 20;
         world.period_ms = 60000;
     }
+    world.token_floor = seed % 7 == 1 ? TOKEN_MAX / 2 : 0;
     world.brief = seed % 5 == 4 && world.crowd == 0;
     world.slow = rng_chance(rng, world.crowd > 0 ? 700 : 150);
     world.overlap = rng_chance(rng, 50);
@@ -233,7 +236,7 @@ static void plan(uint64_t seed, bool tracing) {
     }
 }
 
-static int64_t next_ns(void) {
+int64_t world_next_ns(void) {
     int64_t next = world.fault_ns < store_next_ns() ? world.fault_ns : store_next_ns();
     int64_t call_ns = caller_next_ns();
     next = call_ns < next ? call_ns : next;
@@ -246,24 +249,23 @@ static int64_t next_ns(void) {
     return next > world.now_ns ? next : world.now_ns;
 }
 
-static void play(uint64_t seed, bool tracing) {
-    plan(seed, tracing);
-    for (int64_t at_ns = next_ns(); at_ns < world.end_ns && world.violation[0] == '\0';
-         at_ns = next_ns()) {
-        world.now_ns = at_ns;
-        if (world.fault_ns <= world.now_ns) {
-            fail();
-        }
-        keep_failing();
-        for (int i = 0; i < world.host_count; i++) {
-            host_turn(i);
-        }
-        host_check_good();
-        store_turn();
-        caller_turn();
-        hosts_retire();
-        check_unused_claim();
+void world_turn(int64_t at_ns) {
+    world.now_ns = at_ns;
+    if (world.fault_ns <= world.now_ns) {
+        fail();
     }
+    keep_failing();
+    for (int i = 0; i < world.host_count; i++) {
+        host_turn(i);
+    }
+    host_check_good();
+    store_turn();
+    caller_turn();
+    hosts_retire();
+    check_unused_claim();
+}
+
+void world_finish(void) {
     check_end();
     for (int i = 0; i < world.host_count; i++) {
         if (world.hosts[i].jobs != NULL) {
@@ -273,12 +275,24 @@ static void play(uint64_t seed, bool tracing) {
     store_free();
 }
 
+static void play(uint64_t seed, bool tracing) {
+    plan(seed, tracing);
+    for (int64_t at_ns = world_next_ns(); at_ns < world.end_ns && world.violation[0] == '\0';
+         at_ns = world_next_ns()) {
+        world_turn(at_ns);
+    }
+    world_finish();
+}
+
 static int usage(void) {
     (void)fputs("usage: jobs --seeds FROM COUNT [--trace | --whole]\n", stderr);
     return 64;
 }
 
 int main(int count, char **words) {
+    if (placements_are_wanted(count, words)) {
+        return search_main(count, words);
+    }
     bool tracing = count == 5 && strcmp(words[4], "--trace") == 0;
     bool whole = count == 5 && strcmp(words[4], "--whole") == 0;
     if (count < 4 || strcmp(words[1], "--seeds") != 0 || (count > 4 && !tracing && !whole)) {

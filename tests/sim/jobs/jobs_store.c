@@ -31,6 +31,10 @@ static void execute_one(const struct request *request, struct store_record_copy 
         if (!is_stale(request) && job_record_parse(text, &record)) {
             check_written(&record, request->life);
         }
+        if (world.searched && is_stale(request) && job_record_parse(text, &record) &&
+            record.state == JOB_RUNNING) {
+            world.made[atoi(record.id)].strayed = true;
+        }
         struct host *host = &world.hosts[request->host];
         if (is_stale(request) && request->life != host->life && world.now_ns == host->commit_ns) {
             host->stray_ns = world.now_ns;
@@ -120,6 +124,13 @@ void store_submit_batch(struct store *store, struct store_batch *batch) {
     for (size_t i = 0; i < batch->count; i++) {
         request->writes |= batch->records[i].replace;
     }
+    if (world.searched) {
+        request->server = 0;
+        request->next_ns = world.now_ns + NS_PER_MS;
+        request->back_ns = NS_PER_MS;
+        request->lost = world.now_ns < host->commit_ns && has_new_claim(batch, host);
+        return;
+    }
     request->next_ns = world.now_ns + one_way_ns(host);
     request->back_ns = one_way_ns(host);
     request->lost = host->way_ms == 0 && rng_chance(rng, 3);
@@ -186,7 +197,7 @@ static void arrive(struct request *request) {
         request->next_ns = world.down_ns + random_ns(0, 1000);
     } else if (down || is_cut(request)) {
         give_up(request);
-        if (request->writes && rng_chance(&world.rng, 500)) {
+        if (request->writes && !world.searched && rng_chance(&world.rng, 500)) {
             request->next_ns = world.now_ns + random_ns(100, 60000);
         }
     } else {

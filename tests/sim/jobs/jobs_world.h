@@ -81,7 +81,9 @@ struct made {
     int64_t due;
     int host;
     bool now;
+    bool strayed; /* in a search: an old master has shown its claim to other hosts */
     enum fate fate;
+    int64_t left_ns; /* when it met that fate */
 };
 
 /* A run that the store has accepted. */
@@ -109,6 +111,7 @@ struct request {
     int64_t patience_ns, timeout_ns;
     bool writes, lost, executed, reported;
     struct store_event event;
+    enum { BEFORE_WRITE, AFTER_WRITE, NO_MOMENT } moment; /* the next one for the search */
 };
 
 struct line {
@@ -122,12 +125,14 @@ struct world {
     struct rng rng;
     uint64_t seed;
     bool trace;
+    bool searched; /* nothing is random, and jobs_search.c makes the faults */
     char violation[300];
     int64_t now_ns, end_ns;
     int current; /* the host whose clock is read */
 
     int64_t period_ms, ttl_ns, delay_ms;
     int64_t fault_ns, fault_pause_ns;
+    uint64_t token_floor;
     int crowd; /* the number of other jobs */
     bool slow, overlap;
     bool brief; /* a sidecar starts for a call, and exits after its last one */
@@ -167,6 +172,16 @@ extern struct world world;
 __attribute__((format(printf, 1, 2))) void trace(const char *format, ...);
 __attribute__((format(printf, 1, 2))) void violate(const char *format, ...);
 int64_t random_ns(int64_t low_ms, int64_t high_ms);
+int64_t world_next_ns(void);
+void world_turn(int64_t at_ns);
+void world_crash(int index);
+/* Makes the last checks, and frees everything. */
+void world_finish(void);
+
+/* jobs_search.c */
+int search_main(int count, char **words);
+/* How long the command runs for this due time. */
+int64_t search_run_ns(int64_t due);
 
 /* jobs_host.c */
 void host_start(int index);
@@ -189,6 +204,8 @@ const char *records_get(const char *name, bool stale);
 void records_set(const char *name, bool stale, const char *text);
 void records_free(void);
 void store_fail_over(int64_t lost_ns);
+/* Copies the records to the old master, before a failover. No host uses it yet. */
+void store_keep_old_master(void);
 /* A failover that leaves one host on the old master, whose writes no replica confirms. */
 void store_split(struct host *host);
 void store_empty(void);

@@ -1,6 +1,6 @@
 # Simulates named locks. To run it by hand: build/release/tests/sim/locks/locks --seeds 1 1000000
 add_executable(locks locks_caller.c locks_checks.c locks_crowd.c locks_faults.c locks_host.c locks_kv.c
-    locks_server.c locks_sim.c locks_store.c ../clocks.c ../queue.c ../trap.c)
+    locks_search.c locks_server.c locks_sim.c locks_store.c ../clocks.c ../placements/placements.c ../queue.c ../trap.c)
 target_link_libraries(locks PRIVATE gavel_session gavel_store_kv)
 target_include_directories(locks PRIVATE ${CMAKE_CURRENT_SOURCE_DIR}/..)
 set_target_properties(locks PROPERTIES RUNTIME_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR})

@@ -1,5 +1,6 @@
 /* Applications. Each one works until its last deadline, whatever its sidecar does. */
 #include "locks_world.h"
+#include "placements/placements.h"
 
 #include <inttypes.h>
 
@@ -113,6 +114,21 @@ static void on_break(struct world *unused, const struct message *message) {
     host_wake(host);
 }
 
+void callers_offer_faults(const struct host *host) {
+    LIST_EACH (caller, &world.callers, caller, link) {
+        if (caller->host != host || !caller->attached) {
+            continue;
+        }
+        if (placements_offer("killed caller")) {
+            post_for(caller, 0, on_end);
+        } else if (placements_offer("closed connection")) {
+            post_for(caller, 0, on_abandon);
+        } else if (caller->granted && placements_offer("broken lock")) {
+            post_for(caller, 0, on_break);
+        }
+    }
+}
+
 static void extend(struct caller *caller) {
     struct instant now = host_now(caller->host);
     int64_t valid_ns = session_valid_ns(&caller->host->session, now);
@@ -136,6 +152,9 @@ void callers_extend(const struct host *host) {
 static void start_work(struct caller *caller) {
     bool lingers = world.phase == PHASE_CALLS && world.now_ns < world.end_ns && chance(200);
     int64_t work_ns = lingers ? random_ns(0, 25000) : rng_between(&world.rng, 0, world.hold_ns);
+    if (world.searched) {
+        work_ns = world.hold_ns;
+    }
     caller->granted = true;
     if (caller->stays) {
         return;

@@ -1,7 +1,13 @@
 /* What goes wrong. Each schedule has only some kinds, so that these come often enough to meet. */
 #include "locks_world.h"
+#include "placements/placements.h"
+
+static int64_t offered_ns; /* in a search: the length of the fault, or the step of a clock */
 
 static int64_t random_span_ns(void) {
+    if (world.searched) {
+        return offered_ns;
+    }
     return random_ns(1, chance(500) ? 3000 : 16000);
 }
 
@@ -47,6 +53,9 @@ static void freeze(struct host *host) {
 }
 
 static int64_t random_step_ns(void) {
+    if (world.searched) {
+        return offered_ns;
+    }
     return chance(700) ? random_ns(-12000, 12000) : random_ns(-3600000, 3600000);
 }
 
@@ -66,7 +75,7 @@ static void step_wall_clock(struct host *host) {
 
 static void cut(struct host *host) {
     host->cut_ns = world.now_ns + random_span_ns();
-    host->cut_kind = rng_index(&world.rng, 3);
+    host->cut_kind = world.searched ? 0 : rng_index(&world.rng, 3);
     TRACE("S%d is cut off until %.3f", host->index, seconds(host->cut_ns));
     disturb(host->cut_ns);
 }
@@ -123,6 +132,44 @@ static void (*const faults[])(struct host *) = {
     host_stop, drain,    pause_sidecar, freeze,     step_wall_clock, cut,
     storm,     fail_all, lose_table,    move_table, set_table_back,  step_store_clock};
 #define KINDS ((int)(sizeof faults / sizeof faults[0]))
+
+static void cut_all(struct host *unused) {
+    (void)unused;
+    for (int i = 0; i < world.host_count; i++) {
+        cut(&world.hosts[i]);
+    }
+}
+
+void faults_offer(struct host *host, bool has_sent) {
+    static const struct {
+        const char *name;
+        void (*make)(struct host *);
+        int ms;
+        bool after_reply; /* too */
+    } offers[] = {
+        {"emptied store", lose_table, 0, true},
+        {"failover", move_table, 0, false},
+        {"failover without the last 10 ms", move_table, 10, false},
+        {"failover without the last 5 s", move_table, 5000, false},
+        {"table set back", set_table_back, 10, false},
+        {"store's clock set back", step_store_clock, -60000, false},
+        {"outage", cut_all, 13000, false},
+        {"cut host", cut, 13000, false},
+        {"wall clock set back", step_wall_clock, -60000, false},
+        {"wall clock set forward", step_wall_clock, 60000, false},
+        {"shutdown", drain, 0, false},
+        {"paused sidecar", pause_sidecar, 13000, true},
+        {"suspended host", freeze, 13000, false},
+        {"crashed sidecar", host_stop, 0, true},
+    };
+    for (size_t i = 0; i < sizeof offers / sizeof *offers; i++) {
+        bool possible = (has_sent || offers[i].after_reply) && world.now_ns >= host->paused_ns;
+        if (possible && placements_offer(offers[i].name)) {
+            offered_ns = offers[i].ms * NS_PER_MS;
+            offers[i].make(host);
+        }
+    }
+}
 
 static void on_fault(struct world *unused, const struct message *message) {
     (void)unused;

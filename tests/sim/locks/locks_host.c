@@ -66,7 +66,8 @@ void host_stop(struct host *host) {
     if (sidecars_are_brief() && orderly) {
         post((struct message){.at_ns = world.end_ns, .host = host->index, .call = on_start});
     } else {
-        int64_t back_ns = world.now_ns + random_ns(0, chance(700) ? 1000 : 15000);
+        int64_t back_ns =
+            world.now_ns + (world.searched ? NS_PER_S : random_ns(0, chance(700) ? 1000 : 15000));
         disturb(back_ns);
         post((struct message){.at_ns = back_ns, .host = host->index, .call = on_start});
     }

@@ -3,6 +3,7 @@
  * unmodified sidecar/locks and lock_table.c in virtual time.
  *
  *   locks --seeds FROM COUNT [--kv | --crowd] [--trace | --whole]
+ *   locks --search FAULTS [FEATURE...], see ../placements/README.md
  *
  * See locks_checks.c for what it checks. A failing schedule is played again with a trace, unless
  * there is --whole. Exit status: 0 success, 1 violation, 64 usage.
@@ -22,6 +23,7 @@
  *   seen it.
  */
 #include "locks_world.h"
+#include "placements/placements.h"
 #include "trap.h"
 
 #include <inttypes.h>
@@ -124,17 +126,24 @@ static void plan_hosts(void) {
         2 * trips * way_ns * (4 + 2 * (int64_t)((size_t)world.name_count / changes_max));
 }
 
-static void plan(uint64_t seed, bool tracing) {
-    static const unsigned slots[] = {1, 1, 1, 1, 2, 2, 3, 3, 5, LOCK_SLOTS_MAX};
+void world_clear(uint64_t seed, bool tracing) {
     memset(&world, 0, sizeof world);
     queue_init(&messages);
     world.trace = tracing;
     world.rng.state = rng_mix(seed + 1);
     world.hosts = hosts;
+    for (int i = 0; i < CROWD_NAMES_MAX; i++) {
+        lock_names[i][0] = (char)(FIRST_NAME + i);
+    }
+    callers_clear();
+}
+
+static void plan(uint64_t seed, bool tracing) {
+    static const unsigned slots[] = {1, 1, 1, 1, 2, 2, 3, 3, 5, LOCK_SLOTS_MAX};
+    world_clear(seed, tracing);
     world.kv = mode != MODE_STEPS;
     world.crowd = mode == MODE_CROWD;
     world.brief = world.crowd || seed % 5 == 4;
-    callers_clear();
     if (world.crowd) {
         store_plan();
         crowd_plan(seed);
@@ -215,13 +224,15 @@ static void turn(void) {
     }
 }
 
-static void play(uint64_t seed, bool tracing) {
-    plan(seed, tracing);
+void world_play(void) {
     if (!world.crowd) {
         post((struct message){.at_ns = AUDIT_NS, .call = audit});
     }
     for (int turns = 0; world.phase != PHASE_OVER && world.violation[0] == '\0'; turns++) {
         turn();
+        if (world.searched) {
+            search_after_turn();
+        }
         if (turns == TURNS_MAX) {
             violate("it never comes to rest");
         }
@@ -232,6 +243,11 @@ static void play(uint64_t seed, bool tracing) {
     store_destroy();
 }
 
+static void play(uint64_t seed, bool tracing) {
+    plan(seed, tracing);
+    world_play();
+}
+
 static int usage(void) {
     (void)fputs("usage: locks --seeds FROM COUNT [--kv | --crowd] [--trace | --whole]\n", stderr);
     return 64;
@@ -240,6 +256,9 @@ static int usage(void) {
 int main(int count, char **words) {
     static uint64_t seed;
     bool tracing = false, whole = false;
+    if (placements_are_wanted(count, words)) {
+        return search_main(count, words);
+    }
     if (count < 4 || strcmp(words[1], "--seeds") != 0) {
         return usage();
     }
@@ -260,9 +279,6 @@ int main(int count, char **words) {
     uint64_t schedules = strtoull(words[3], NULL, 10);
     unsigned long steps = 0, requests = 0, renewals = 0, grants = 0, busy = 0, lost = 0,
                   excused = 0;
-    for (int i = 0; i < CROWD_NAMES_MAX; i++) {
-        lock_names[i][0] = (char)(FIRST_NAME + i);
-    }
     trap_watch(&seed);
     for (seed = first; seed < first + schedules; seed++) {
         play(seed, tracing);

@@ -1,5 +1,6 @@
 /* The store, and the network on the way to it. */
 #include "locks_world.h"
+#include "placements/placements.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -34,10 +35,35 @@ static void plan_server(void) {
     server_start(world.crowd || chance(850));
 }
 
-void store_plan(void) {
+static void start(void) {
     for (spare_count = 0; spare_count < PACKETS_MAX; spare_count++) {
         spare[spare_count] = spare_count;
     }
+    world.clock = world.high_clock = (struct sim_clock){0, WALL_NS, 0};
+    world.harmed_ns = -DOUBT_NS;
+    change_server();
+}
+
+static void open_table(void) {
+    world.table.epoch = ++world.epochs;
+    world.table.open = true;
+    memcpy(world.table.server, server_name, sizeof server_name);
+}
+
+void store_start_open(bool whole) {
+    start();
+    if (world.kv) {
+        world.layout =
+            (struct kv_layout){.whole = whole, .names_max = 36, .waiters_max = LOCK_WAITERS_MAX};
+        world.own_clocks = true;
+        server_start(true);
+    } else {
+        open_table();
+    }
+}
+
+void store_plan(void) {
+    start();
     world.wakes = world.crowd || chance(880);
     if (!world.crowd) {
         world.loses_wakes = chance(200);
@@ -47,15 +73,10 @@ void store_plan(void) {
         world.items_max = chance(80) ? (size_t)rng_between(&world.rng, 3, 12) : 0;
         world.partial = world.items_max == 0 && chance(250);
     }
-    world.clock = world.high_clock = (struct sim_clock){0, WALL_NS, 0};
-    world.harmed_ns = -DOUBT_NS;
-    change_server();
     if (world.kv) {
         plan_server();
     } else if (chance(850)) {
-        world.table.epoch = ++world.epochs;
-        world.table.open = true;
-        memcpy(world.table.server, server_name, sizeof server_name);
+        open_table();
     }
     TRACE("wakes %d, loses them %d, one server %d, the sidecars' clocks %d, items_max %zu",
           world.wakes, world.loses_wakes, world.one_server, world.own_clocks, world.items_max);
@@ -423,11 +444,31 @@ static void send_first_of_two(struct host *host, int64_t late_ns) {
 
 enum fate { LOST, REFUSED, UNANSWERED, BROKEN, LATE, TWICE, DELIVERED };
 
+static enum fate offer_fates(int64_t *late_ns) {
+    static const struct {
+        const char *name;
+        enum fate fate;
+        int late_ms;
+    } offers[] = {{"lost request", LOST, 0},       {"lost reply", UNANSWERED, 0},
+                  {"reset connection", BROKEN, 0}, {"late request", LATE, 1000},
+                  {"late request", LATE, 15000},   {"repeated request", TWICE, 15000}};
+    for (size_t i = 0; i < sizeof offers / sizeof *offers; i++) {
+        if (placements_offer(offers[i].name)) {
+            disturb(world.now_ns);
+            *late_ns = offers[i].late_ms * NS_PER_MS;
+            return offers[i].fate;
+        }
+    }
+    return DELIVERED;
+}
+
 void store_send(struct host *host) {
     enum fate fate = DELIVERED;
     int64_t late_ns = 0;
     if (world.now_ns < host->cut_ns) {
         fate = (enum fate)host->cut_kind;
+    } else if (world.searched && search_is_moment(host)) {
+        fate = offer_fates(&late_ns);
     } else if (world.fails_writes && !kv_items_are_empty(&host->backend.call->txn->changes)) {
         fate = REFUSED;
     } else if (world.now_ns < host->storm_ns && chance(450)) {

@@ -162,6 +162,7 @@ enum phase { PHASE_CALLS, PHASE_SWEEP, PHASE_LEAVE, PHASE_CROWD, PHASE_OVER };
 struct world {
     struct rng rng;
     bool trace;
+    bool searched; /* see locks_search.c; nothing happens by chance() */
     char violation[200];
     int64_t now_ns;
     enum phase phase;
@@ -221,12 +222,15 @@ __attribute__((format(printf, 1, 2))) void violate(const char *format, ...);
 void post(struct message message);
 /* A fault lasts until then. */
 void disturb(int64_t until_ns);
+void world_clear(uint64_t seed, bool tracing);
+/* Plays what is planned, and frees everything. */
+void world_play(void);
 
 static inline int64_t random_ns(int64_t low_ms, int64_t high_ms) {
     return rng_between(&world.rng, low_ms * NS_PER_MS, high_ms * NS_PER_MS);
 }
 static inline bool chance(int permille) {
-    return rng_chance(&world.rng, permille);
+    return !world.searched && rng_chance(&world.rng, permille);
 }
 static inline int64_t latest(int64_t one, int64_t other) {
     return one > other ? one : other;
@@ -243,6 +247,14 @@ static inline double seconds(int64_t ns) {
 
 /* locks_faults.c */
 void faults_plan(void);
+/* For the search. The host has just sent a request, or else got a reply. */
+void faults_offer(struct host *host, bool has_sent);
+
+/* locks_search.c */
+int search_main(int count, char **words);
+/* The host sends a request. Returns whether faults are offered around it. */
+bool search_is_moment(const struct host *host);
+void search_after_turn(void);
 
 /* locks_host.c */
 struct instant host_now(const struct host *host);
@@ -265,6 +277,7 @@ void host_fail_step(struct host *host, bool denied);
 /* locks_caller.c */
 void callers_clear(void);
 void callers_plan(void);
+void callers_offer_faults(const struct host *host);
 /* NULL: the sidecar takes no calls now. */
 struct caller *caller_add(struct host *host, int name, int64_t wait_ns);
 void caller_end_after(const struct caller *caller, int64_t after_ns);
@@ -277,6 +290,8 @@ void callers_detach(const struct host *host);
 
 /* locks_store.c */
 void store_plan(void);
+/* Instead of a random plan. `whole` is for the layout of store/kv. */
+void store_start_open(bool whole);
 void store_send(struct host *host);
 void store_destroy(void);
 int64_t store_arrival_ns(const struct host *host);

@@ -37,6 +37,7 @@ CHANGES: list[tuple[str, ...]] = [
      'newest->token == caller->run.token'),
     ('job-late-claim-forgotten', 'calls.c', 'kept < LATE_CLAIMS_MAX', 'false'),
     ('job-reconnect-forgets-claim', 'calls.c', 'successor->lowest_token = caller->lowest_token;', ''),
+    ('job-void-never-read', 'step.c', 'memory->void_back_ns == 0 ||', 'true ||'),
     # a replica that is leaving
     ('job-leaving-goes-first', 'runs.c', 'leaving == NULL || !*leaving', 'true'),
     ('job-all-wait', 'runs.c', ' || !*leaving', ''),
