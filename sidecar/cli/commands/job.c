@@ -141,6 +141,11 @@ static bool last_run_has_failed(const struct arguments *arguments, char text[FAI
     return text[0] != '\0';
 }
 
+/* A CronJob has no sidecar whose log could report this, and its output causes no mail. */
+static bool reports_late_skip(const struct arguments *arguments, const struct gavel_line *line) {
+    return arguments->standalone && line->time_ns > JOB_LATE_SKIP_MS * NS_PER_MS;
+}
+
 /* Cron sends a mail for each line, so a scheduled call is silent unless the work is left undone. */
 static void skip(struct supervisor *supervisor, const struct gavel_line *line) {
     char failure[FAILURE_TEXT_SIZE];
@@ -149,7 +154,8 @@ static void skip(struct supervisor *supervisor, const struct gavel_line *line) {
                       "not run: %s started it %" PRId64
                       " s ago, and that run %s; --now runs it again",
                       line->word, line->time_ns / NS_PER_S, failure);
-    } else if (supervisor->arguments->now || supervisor->notice.terminal) {
+    } else if (supervisor->arguments->now || supervisor->notice.terminal ||
+               reports_late_skip(supervisor->arguments, line)) {
         command_print(&supervisor->command, "not run: %s started it %" PRId64 " s ago%s",
                       line->word, line->time_ns / NS_PER_S,
                       line->kind == GAVEL_LINE_BUSY ? ", and it is still running"
@@ -313,7 +319,8 @@ static const char help[] =
     "  --overlap       run each due time once, even while earlier runs are still going on\n"
     "  --overdue-after TIME\n"
     "                  for the alert: the longest time without a success (default: 2 periods)\n"
-    "  --now           run it whatever the last run was, unless that is still going on\n"
+    "  --now           an extra run, unless one is still going on. Use it when you run the job by\n"
+    "                  hand, or the next due time may be skipped\n"
     "  --election NAME whose job it is; needed with --store, or for several elections\n"
     SINGLE_CHILD_HELP "\n"
     "\n"

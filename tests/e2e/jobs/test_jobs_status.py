@@ -11,10 +11,11 @@ from collections.abc import Callable
 
 import pytest
 
+from e2e.jobs.test_job_records import DAY_MS, KEY, record as record_of
 from kit.clock import wait_until
 from kit.redis_server import Redis
 from kit.schedule import end_of, job
-from kit.sidecar import GAVELCTL, Sidecar, clean_env, run
+from kit.sidecar import GAVEL, GAVELCTL, Sidecar, clean_env, run
 
 pytestmark = pytest.mark.quick
 
@@ -132,6 +133,21 @@ def test_somebody_at_a_terminal_learns_at_once_that_there_is_no_sidecar(folder):
         waiting.kill()
         waiting.wait()
         os.close(terminal)
+
+
+def test_only_a_standalone_call_prints_a_late_skip(redis: Redis, start: Callable[..., Sidecar]) -> None:
+    """The other calls may come from cron, which would mail the line."""
+    redis.cli("HSET", KEY, "jobs.0", "late prompt",
+              "job.late", record_of(1, 7 * DAY_MS), "job.prompt", record_of(0, 7 * DAY_MS))
+
+    def printed(name: str, *how: str, **env: str) -> str:
+        done = run(GAVEL, "job", name, "--once-per", "7d", "--election", "a", *how, "--", "false", env=env)
+        assert done.returncode == 0, done.stderr
+        return str(done.stderr)
+    assert "not run: pod-x started it 864" in printed("late", "--standalone", GAVEL_STORE=redis.url)
+    assert printed("prompt", "--standalone", GAVEL_STORE=redis.url) == ""
+    assert printed("late", "--store", redis.url) == ""
+    assert printed("late", "--socket", start("pod-a", *FAST).socket_path) == ""
 
 
 def test_a_script_without_its_interpreter_claims_nothing(folder, start):
