@@ -237,3 +237,11 @@ def test_the_manual_s_command_tells_clusters_apart(tmp_path: Path) -> None:
     two, none = 'ALERTS{alertname="GavelTwoLeaders"}', 'ALERTS{alertname="GavelNoLeader"}'
     check_queries(tmp_path, shared, series, {two: 1, none: 0})
     check_queries(tmp_path, apart, series, {two: 0, none: 1})
+
+
+def test_the_dashboard_shows_a_leader_that_is_not_asked_but_no_notice(tmp_path: Path) -> None:
+    queries = {panel["title"]: re.sub(r"\$\w+", ".*", panel["targets"][0]["expr"]) for panel in panels()}
+    series = {f'gavel_holder_not_asked{{election="e",instance="{pod}"}}': "1x40" for pod in "ab"}
+    for severity in "info", "warning":
+        series[f'ALERTS{{alertname="GavelX",alertstate="firing",severity="{severity}"}}'] = "1x40"
+    check_queries(tmp_path, "groups: []", series, {queries["Leaders not asked"]: 1, queries["Firing alerts"]: 1})
