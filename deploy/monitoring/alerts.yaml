@@ -5,7 +5,8 @@
 # a ttl of 10 s, and scrapes and evaluations every 15 s. `for` must be at least three times the ttl in GavelNoLeader.
 # In GavelTwoLeaders, `for` must be at least one scrape interval, and `offset` at least two.
 #
-# A warning means that there is something to do. A rule without `for` counts events, or has the wait in its expression.
+# A warning means that there is something to do. An alert with the severity info may also fire while all is well.
+# A rule without `for` counts events, or has the wait in its expression.
 # The annotation `command` is the first thing to run. For an election, it picks the leader's pod, or else another replica.
 #
 # If one Prometheus view covers several clusters that each have their own store, add the label cluster to each
@@ -382,6 +383,26 @@ groups:
             $labels.namespace $labels.election_namespace $labels.job $labels.election | query -}}
             kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl jobs {{ $labels.election }}
 
+      - alert: GavelJobMissed
+        # Only a run that has ended has a duration, and it must be the newest that any replica knows.
+        # The wait is in the expression, because a job with a period of seconds can look late at every evaluation.
+        expr: |
+          time() - (max by (namespace, election_namespace, job, election, job_name) (gavel_job_last_start_timestamp_seconds)
+                    == max by (namespace, election_namespace, job, election, job_name) (
+                      gavel_job_last_start_timestamp_seconds and gavel_job_last_duration_seconds))
+            > 1.5 * max by (namespace, election_namespace, job, election, job_name) (gavel_job_period_seconds) + 5 * 60
+          unless max by (namespace, election_namespace, job, election, job_name) (gavel_job_overdue_after_seconds)
+        labels:
+          severity: info
+        annotations:
+          summary: The job {{ $labels.job_name }} of {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ $labels.election }} may have missed a run
+          description: The job {{ $labels.job_name }} last started {{ $value | humanizeDuration }} ago, which is over 1.5 periods.
+          runbook: >-
+            gavelctl jobs shows the last run. To make up for a missed one, call the job once with --now, or with now=true
+            over HTTP. If its schedule has such gaps, give it --overdue-after or overdue_after. See GavelJobMissed in
+            alerts.md.
+          command: *jobs_of_the_election
+
       - alert: GavelJobFailed
         expr: |
           max by (namespace, election_namespace, job, election, job_name) (gavel_job_last_failure_timestamp_seconds)
@@ -395,8 +416,27 @@ groups:
           description: A run of {{ $labels.job_name }} has failed, timed out or been interrupted, and none has succeeded since.
           runbook: >-
             gavelctl jobs names the replica of the last run. Read the application's log there. The next successful run
-            ends the alert. See GavelJobFailed in alerts.md.
+            ends the alert. To repeat the run, call the job once with --now, or with now=true over HTTP. See GavelJobFailed
+            in alerts.md.
           command: *jobs_of_the_election
+
+      - alert: GavelLocksFailing
+        # Each call that works starts the wait again, and so does a restart of the sidecar.
+        expr: |
+          sum without (result) (increase(gavel_lock_calls_total{result="failed"}[10m]) and gavel_lock_calls_total > 0) > 0
+            unless sum without (result) (increase(gavel_lock_calls_total{result!="failed"}[2m])) > 0
+        for: 12m  # longer than one short outage stays in the increase
+        labels:
+          severity: warning
+        annotations:
+          summary: Calls for named locks fail on {{ or $labels.pod $labels.instance }}
+          description: >-
+            Calls for named locks keep failing on {{ or $labels.pod $labels.instance }} of {{ $labels.job }}, and none has
+            worked for over 12 minutes.
+          runbook: >-
+            gavelctl status or the application's log shows the error. Check the store's password, rights and limit of
+            connections. The next call that works ends the alert. See GavelLocksFailing in alerts.md.
+          command: *status_on_this_pod
 
       - alert: GavelLocksLost
         expr: |

@@ -567,6 +567,49 @@ tests:
           - {labels: 'ALERTS{alertname="GavelJobFailed",alertstate="firing",severity="warning",job_name="first"}', value: 1}
           - {labels: 'ALERTS{alertname="GavelJobFailed",alertstate="firing",severity="warning",job_name="broken"}', value: 1}
 
+  - name: a due time is missed, whatever a replica with an outdated list says
+    interval: 1m
+    input_series:
+      - {series: 'gavel_job_last_start_timestamp_seconds{instance="a",job_name="missed"}', values: '-5400x10'}
+      - {series: 'gavel_job_last_duration_seconds{instance="a",job_name="missed"}', values: '1x10'}
+      - {series: 'gavel_job_period_seconds{instance="a",job_name="missed"}', values: '3600x10'}
+      - {series: 'gavel_job_last_start_timestamp_seconds{instance="a",job_name="running"}', values: '-5400x10'}
+      - {series: 'gavel_job_period_seconds{instance="a",job_name="running"}', values: '3600x10'}
+      - {series: 'gavel_job_last_start_timestamp_seconds{instance="b",job_name="running"}', values: '-9000x10'}
+      - {series: 'gavel_job_last_duration_seconds{instance="b",job_name="running"}', values: '1x10'}
+      - {series: 'gavel_job_last_start_timestamp_seconds{instance="a",job_name="ran"}', values: '0x10'}
+      - {series: 'gavel_job_last_duration_seconds{instance="a",job_name="ran"}', values: '1x10'}
+      - {series: 'gavel_job_period_seconds{instance="a",job_name="ran"}', values: '3600x10'}
+      - {series: 'gavel_job_last_start_timestamp_seconds{instance="b",job_name="ran"}', values: '-9000x10'}
+      - {series: 'gavel_job_last_duration_seconds{instance="b",job_name="ran"}', values: '1x10'}
+      - {series: 'gavel_job_last_start_timestamp_seconds{instance="a",job_name="frequent"}', values: '-10+60x10'}
+      - {series: 'gavel_job_last_duration_seconds{instance="a",job_name="frequent"}', values: '1x10'}
+      - {series: 'gavel_job_period_seconds{instance="a",job_name="frequent"}', values: '5x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertname="GavelJobMissed"}
+        eval_time: 10m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="GavelJobMissed",alertstate="firing",severity="info",job_name="missed"}', value: 1}
+
+  - name: calls for locks keep failing
+    interval: 30s
+    input_series:
+      - {series: 'gavel_lock_calls_total{instance="all",result="failed"}', values: '1+9x50'}
+      - {series: 'gavel_lock_calls_total{instance="all",result="granted"}', values: '7x40 8x9'}
+      - {series: 'gavel_lock_calls_total{instance="every-5m",result="failed"}', values: '0 1x9 2x9 3x9 4x9 5x9'}
+      - {series: 'gavel_lock_calls_total{instance="once",result="failed"}', values: '0x4 1x45'}
+      - {series: 'gavel_lock_calls_total{instance="outage",result="failed"}', values: '0x4 30 60 90x43'}
+      - {series: 'gavel_lock_calls_total{instance="some",result="failed"}', values: '0+1x50'}
+      - {series: 'gavel_lock_calls_total{instance="some",result="busy"}', values: '0+1x50'}
+      - {series: 'gavel_lock_calls_total{instance="deleted",result="failed"}', values: '0+9x12 stale'}
+    promql_expr_test:
+      - expr: max by (instance, severity) (max_over_time(ALERTS{alertname="GavelLocksFailing",alertstate="firing"}[25m]))
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{instance="all",severity="warning"}', value: 1}
+          - {labels: '{instance="every-5m",severity="warning"}', value: 1}
+      - {expr: 'ALERTS{alertname="GavelLocksFailing",alertstate="firing",instance="all"}', eval_time: 21m, exp_samples: []}
+
   - name: locks are lost
     interval: 15s
     input_series:

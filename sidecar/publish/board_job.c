@@ -62,6 +62,14 @@ unsigned board_job_problems(const struct board_job *job, int64_t now_ms) {
     return problems;
 }
 
+bool board_job_seems_missed(const struct board_job *job, int64_t now_ms) {
+    const struct board_run *last = &job->runs[0];
+    if (job->overdue_ms != 0 || last->ended_ms == 0) {
+        return false;
+    }
+    return now_ms - last->started_ms > job->period_ms + job->period_ms / 2;
+}
+
 /* --- JSON ------------------------------------------------------------------------------------- */
 
 bool board_next_job(const struct board *board, const struct board_entry *entry, size_t *cursor,

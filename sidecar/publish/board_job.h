@@ -1,6 +1,7 @@
 #ifndef GAVEL_PUBLISH_BOARD_JOB_H
 #define GAVEL_PUBLISH_BOARD_JOB_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -40,6 +41,10 @@ enum job_problem {
     "with each replica, or correct --once-per"
 
 unsigned board_job_problems(const struct board_job *job, int64_t now_ms);
+
+/* Whether a due time seems to have passed without a run, as in the alert GavelJobMissed. This is
+ * not one of the problems, because a healthy job that skips weekends looks the same. */
+bool board_job_seems_missed(const struct board_job *job, int64_t now_ms);
 
 /* When one of its runs last ended without success; 0: none has. */
 int64_t board_job_failure_ms(const struct board_job *job);

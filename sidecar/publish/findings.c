@@ -1,15 +1,17 @@
 #include "publish/findings.h"
 
 #include "base/clock.h"
+#include "base/minmax.h"
 #include "publish/warnings.h"
 
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-#define JOBS_SLACK_MS 10000 /* for the status page's next request, and for the read */
-#define SLOW_REPLIES 2      /* in a row; the first one may have had to connect */
-#define RECURRING_MINUTES 3 /* one short outage falls into two at most */
+#define JOBS_SLACK_MS 10000   /* for the status page's next request, and for the read */
+#define JOBS_LAG_MAX_MS 60000 /* between two reads, while the store answers */
+#define SLOW_REPLIES 2        /* in a row; the first one may have had to connect */
+#define RECURRING_MINUTES 3   /* one short outage falls into two at most */
 /* These explain why replicas are unready. */
 #define WARNINGS_OF_APP (WARNING_ASKS_RARELY | WARNING_NEVER_ASKS | WARNING_PORT_NEVER_OPEN)
 
@@ -308,6 +310,10 @@ static void examine_jobs(const struct scope *scope) {
     };
     const struct board *board = scope->board;
     int64_t now_ms = clock_now().real_ns / NS_PER_MS;
+    size_t election = (size_t)(scope->entry - board->entries);
+    int64_t age_ms = board->jobs_age_ms != NULL ? board->jobs_age_ms(board->context, election) : 0;
+    /* Another replica may have started a run since the last read. */
+    int64_t known_until_ms = now_ms - min_i64(max_i64(age_ms, 0), JOBS_LAG_MAX_MS);
     struct board_job job;
     for (size_t cursor = 0; board_next_job(board, scope->entry, &cursor, &job);) {
         unsigned problems = board_job_problems(&job, now_ms);
@@ -317,15 +323,18 @@ static void examine_jobs(const struct scope *scope) {
                     kinds[i].text);
             }
         }
+        if (board_job_seems_missed(&job, known_until_ms)) {
+            add(scope, LEVEL_NOTICE, "job-missed", job.name,
+                "the job %s has not started for 1.5 periods, so it may have missed a run",
+                job.name);
+        }
     }
-    size_t election = (size_t)(scope->entry - board->entries);
     const char *damaged =
         board->damaged_job != NULL ? board->damaged_job(board->context, election) : NULL;
     if (damaged != NULL) {
         add(scope, LEVEL_WARNING, "job-damaged", damaged,
             "the job %s can't run, because its record is damaged", damaged);
     }
-    int64_t age_ms = board->jobs_age_ms != NULL ? board->jobs_age_ms(board->context, election) : 0;
     scope->findings->incomplete |= age_ms < 0 || age_ms > board->jobs_watch_ms + JOBS_SLACK_MS;
 }
 
@@ -411,6 +420,13 @@ static void examine_nodes(const struct scope *scope) {
         nodes->down, nodes->total, verb, nodes->down_names, effect);
 }
 
+/* A restart or switchover of the store disturbs a few requests, and leaves nothing to do. */
+static enum level level_by_recurrence(const struct board *board, enum recent_kind kind,
+                                      int minutes) {
+    bool recurs = recent_count_minutes(board, kind, minutes) >= RECURRING_MINUTES;
+    return recurs ? LEVEL_WARNING : LEVEL_NOTICE;
+}
+
 static void examine_locks(const struct scope *scope) {
     const struct board *board = scope->board;
     const struct lock_counters *locks = board->locks;
@@ -427,6 +443,10 @@ static void examine_locks(const struct scope *scope) {
     } else if (locks->closed) {
         add(scope, LEVEL_NOTICE, "locks-closed", "",
             "the table of locks is new, so it grants nothing for up to 10 s");
+    } else if (recent_count(board, RECENT_FAILED_LOCK_CALLS, 10) > 0 &&
+               recent_count(board, RECENT_ANSWERED_LOCK_CALLS, 10) == 0) {
+        add(scope, level_by_recurrence(board, RECENT_FAILED_LOCK_CALLS, 10), "lock-calls-failed",
+            "", "every call for a named lock in the last 10 minutes has failed");
     }
     if (recent_count(board, RECENT_LOCKS_LOST, 10) > 0) {
         bool named = scope->findings->names_locks && locks->last_lost != NULL;
@@ -439,13 +459,6 @@ static void examine_locks(const struct scope *scope) {
             "a named lock has been held for over an hour");
     }
     scope->findings->incomplete |= board->count == 0 && !fresh;
-}
-
-/* A restart or switchover of the store disturbs a few renewals, and leaves nothing to do. */
-static enum level level_by_recurrence(const struct board *board, enum recent_kind kind,
-                                      int minutes) {
-    bool recurs = recent_count_minutes(board, kind, minutes) >= RECURRING_MINUTES;
-    return recurs ? LEVEL_WARNING : LEVEL_NOTICE;
 }
 
 static void examine_renewals(const struct scope *scope) {

@@ -125,6 +125,13 @@ def password_changes(deployment: Deployment) -> Iterator[None]:
     deployment.store.primary.cli("ACL", "SETUSER", "gavel", ">secret")
 
 
+def locks_are_refused(deployment: Deployment) -> Iterator[None]:
+    """The election's keys stay within reach."""
+    deployment.store.primary.cli("ACL", "SETUSER", "gavel", "resetkeys", "~gavel:{*/billing}:*")
+    yield
+    deployment.store.primary.cli("ACL", "SETUSER", "gavel", "allkeys")
+
+
 def outage_stops_the_holder(deployment: Deployment) -> Iterator[None]:
     (holder,) = (command for command in deployment.pods.values() if command.progress())
     deployment.store.primary.stop()
@@ -181,6 +188,8 @@ ROWS = {
     "two-leaders": Row(SinglePostgres, Poller, a_pod_has_another_lease, "GavelTwoLeaders", critical=True),
 
     "lock-lost": Row(SinglePostgres, LockCommand, outage_stops_the_holder, "GavelLocksLost", "lost"),
+    "locks-fail": Row(SingleRedis, Locks, locks_are_refused, "GavelLocksFailing", "requests for locks fail",
+                      options=("--http-locks",)),
     "job-fails": Row(SingleRedis, Jobs, applications_become(FailingJobs), "GavelJobFailed", "report has failed"),
     "job-hangs": Row(SingleRedis, Jobs, a_run_hangs, "GavelJobOverdue", "report runs far beyond"),
     "job-not-called": Row(SingleRedis, Jobs, applications_die, "GavelJobOverdue", "report is overdue"),

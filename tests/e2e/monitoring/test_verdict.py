@@ -180,6 +180,15 @@ def job_failed(scene: Scene) -> Sidecar:
     return pod
 
 
+def lock_call_failed(scene: Scene) -> Sidecar:
+    """The store answers, so only the count of the calls shows the failure."""
+    holder, pod = (scene.start(name, "--no-election", "--http-locks", "--mode", "efficiency", "--drain", "none",
+                               elections=()) for name in ("pod-b", "pod-a"))
+    assert holder.request("/v1/locks/x?id=1&ttl=1m&slots=2", "POST", timeout=PATIENCE_S).status == 200
+    assert pod.request("/v1/locks/x?id=2&ttl=1m", "POST", timeout=PATIENCE_S).status != 200
+    return pod
+
+
 def lock_lost(scene: Scene) -> Sidecar:
     pod = scene.start("pod-a", "--no-election", "--ttl", "1s", "--mode", "efficiency", elections=())
     scene.closing(Locker(pod.socket_path)).lock("x")
@@ -225,7 +234,9 @@ ALERTS: dict[str, tuple[Callable[[Scene], Sidecar], str, str]] = {
     "GavelClockSteps": (clock_stepped, "clock_steps", "clock-steps"),
     "GavelApplicationFails": (application_killed, 'transitions.*"app-gone"', "app-failed"),
     "GavelJobOverdue": (job_not_called, "job_last_success", "job-overdue"),
+    "GavelJobMissed": (job_not_called, "job_last_start", "job-missed"),
     "GavelJobFailed": (job_failed, "job_last_failure", "job-failed"),
+    "GavelLocksFailing": (lock_call_failed, 'lock_calls.*"failed"', "lock-calls-failed"),
     "GavelLocksLost": (lock_lost, "locks_lost", "locks-lost"),
     "GavelLockHeldLong": (lock_held_long, "lock_oldest_age", "lock-held-long"),
     "GavelWarning": (warned, "warning", "warning"),
