@@ -168,20 +168,25 @@ static uint64_t claimed_token(const struct job_record *record) {
     return token > record->token ? token : record->token;
 }
 
-/* Notices when a void record comes back that had been replaced. See leaves_void() in step.c. */
+/* Notices when we are about to write over a void record again. See leaves_void() in step.c. */
 static void remember_void(struct job_memory *memory, const struct job_record *stored,
                           int64_t sent_ns) {
-    uint64_t token = stored != NULL ? claimed_token(stored) : 0;
-    bool voids_later_claim = token > memory->newest.token;
-    if (!voids_later_claim || token != memory->voided_token || memory->unanswered) {
+    uint64_t token = 0;
+    if (stored != NULL && job_is_newer(&memory->newest, stored) &&
+        claimed_token(stored) > memory->newest.token) {
+        token = claimed_token(stored);
+    }
+    if (token == 0 || memory->unanswered) {
         memory->void_back_ns = 0;
-    } else if (!memory->void_is_stored) {
+    } else if (memory->has_met_void && token != memory->voided_token) {
         memory->void_back_ns = sent_ns;
     }
-    if (voids_later_claim) {
-        memory->voided_token = token;
+    memory->voided_token = token;
+    if (token != 0) {
+        memory->has_met_void = true;
+    } else if (memory->doubt_since_ns == 0) {
+        memory->has_met_void = false;
     }
-    memory->void_is_stored = voids_later_claim;
 }
 
 void job_remember(struct job_memory *memory, const struct job_record *stored, uint32_t server_mark,

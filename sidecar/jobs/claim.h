@@ -120,10 +120,10 @@ struct job_memory {
     uint32_t server_mark;     /* of the last reply */
     bool unanswered;          /* since the last reply */
 
-    /* The last void record that took back a claim later than `newest`. */
-    uint64_t voided_token;
-    bool void_is_stored;  /* as of the last reply */
-    int64_t void_back_ns; /* when it was found again after another record; 0: it wasn't */
+    /* Void records that are older than `newest`, but take back a later claim. */
+    uint64_t voided_token; /* of that claim, in the last reply; 0: it had no such record */
+    bool has_met_void;     /* since the doubt began */
+    int64_t void_back_ns;  /* when the stored one was found, unless it is the first; else 0 */
 
     /* The last run that has started here. */
     uint64_t started_token;

@@ -177,7 +177,7 @@ static void erase(struct job *job) {
  * nothing runs any more.
  *
  * We must not forget claim 1: it may be a run that the store has lost, and its due time would run
- * twice. So when the same void comes back, we leave it for one poll, in which B reads it, and write
+ * twice. So when a void comes back, we leave it for one poll, in which B reads it, and write
  * claim 1 back after that. We give the void a new loss mark first, so that the delay uses up
  * nobody's wait.
  */
