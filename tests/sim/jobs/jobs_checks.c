@@ -145,7 +145,7 @@ void check_written(const struct job_record *record, unsigned life) {
         *claim = (struct claim){
             .token = record->token, .serial = serial, .life = life, .start_ns = NEVER_NS};
     }
-    if (claim->touched_ns != 0 && record->token != world.stored) {
+    if ((claim->touched_ns != 0 || made_of(claim)->strayed) && record->token != world.stored) {
         world.changed_ns = world.now_ns; /* written back, so the others watch it again */
     }
     world.stored = record->token;

@@ -231,8 +231,22 @@ static bool has_recovered(void) {
     return world.hosts[world.host_count - 1].due > due;
 }
 
-/* All calls may skip a due time only if an earlier run was still going on, or if one of them was
- * held up until the next due time. */
+/* Not promised: two calls have each left a claim on a different master, and each takes the other's
+ * claim for a run. That needs a cut zone and a second fault. */
+static bool has_crossed_claims(int64_t due) {
+    for (int i = 0; i < world.serial_count && placements_taken() > 1; i++) {
+        for (int j = 0; j < world.claim_count && world.made[i].strayed; j++) {
+            int other = world.claims[j].serial;
+            if (other != i && world.made[i].due == due && world.made[other].due == due) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* Otherwise, all calls may skip a due time only if an earlier run was still going on, or if one of
+ * them was held up until the next due time. */
 static void check_all_skipped(int64_t due) {
     int skips = 0;
     for (int i = 0; i < world.serial_count; i++) {
@@ -250,7 +264,7 @@ static void check_all_skipped(int64_t due) {
             return;
         }
     }
-    if (skips == world.host_count) {
+    if (skips == world.host_count && !has_crossed_claims(due)) {
         violate("all hosts skip due time %" PRId64, due);
     }
 }
