@@ -1,5 +1,6 @@
 """The probe that unlocks and locks again. Each test plays a schedule from the argument in sql_probe.c."""
 
+import re
 import struct
 from collections.abc import Callable
 from typing import Any
@@ -129,6 +130,9 @@ def test_probe_does_not_bring_back_a_lost_lock(pods: Pods, postgres: Postgres, c
 
 def test_probe_in_another_session_runs_no_step(pods: Pods, postgres: Postgres, closing: Closing, folder: str) -> None:
     """PgBouncer begins to share sessions, and gives the leader's to another client."""
+    postgres.sql(f"ALTER FUNCTION pg_catalog.{STEPS[0]}(bigint) RENAME TO real_step;"
+                 f"CREATE FUNCTION pg_catalog.{STEPS[0]}(bigint) RETURNS bool LANGUAGE plpgsql AS"
+                 " $$ BEGIN RAISE LOG 'step for % in %', $1, pg_backend_pid(); RETURN real_step($1); END $$")
     pooler = closing(PgBouncer(folder + "/pooler", postgres, "session"))
     leader = start_leader(pods, pooler.port, "--pg-pooler", "session", "--members", "off", *AT_ONCE)
     backend = backend_of(leader)
@@ -136,11 +140,9 @@ def test_probe_in_another_session_runs_no_step(pods: Pods, postgres: Postgres, c
         "SET pool_mode = 'transaction'").check_returncode()
     wait_renewed(leader)
     assert closing(PgWire(pooler.port, "app", "app")).ask("BEGIN; SELECT pg_backend_pid()") == str(backend)
-    postgres.sql(f"ALTER FUNCTION pg_catalog.{STEPS[0]}(bigint) RENAME TO real_step;"
-                 f"CREATE FUNCTION pg_catalog.{STEPS[0]}(bigint) RETURNS bool LANGUAGE plpgsql"
-                 " AS $$ BEGIN RAISE 'a step has run'; END $$")
     wait_lost(leader, "store-unreachable")
     wait_log(leader, "moved to another backend")
+    assert set(re.findall(rf"step for {key()} in (\d+)", postgres.log())) == {str(backend)}
     assert postgres.locks() == [backend]
 
 
