@@ -46,6 +46,9 @@ void pg_poll_remember(struct pg_poll_cache *cache, const struct store_event *ans
 
 void pg_poll_expect_successor(struct pg_poll_cache *cache, int64_t now_ns) {
     struct store_reply *reply = &cache->answer.reply;
+    if (awaits_row(cache)) {
+        return;
+    }
     if (now_ns >= cache->valid_until_ns || !reply->holder_nonce_known) {
         pg_poll_forget(cache);
         return;
@@ -87,14 +90,18 @@ static bool update_stamp(struct store_reply *answer, struct pg_stamp stamp) {
     return answer->held;
 }
 
-static bool is_expected_version(const struct pg_poll_cache *cache, const char *version) {
-    if (!cache->released) {
-        return strcmp(version, cache->version) == 0;
-    }
-    /* A notification may be late or forged, so the row must have the clean mark of that grant. */
+/* Whether the row has the clean mark of the grant that we know. */
+static bool is_marked(const struct pg_poll_cache *cache, const char *version) {
     char start[24]; /* of ROW_VERSION */
     (void)snprintf(start, sizeof start, "%" PRIu64 "t", cache->answer.reply.token);
     return strncmp(version, start, strlen(start)) == 0;
+}
+
+static bool is_expected_version(const struct pg_poll_cache *cache, const char *version) {
+    if (cache->released) { /* a notification proves nothing, because it may be late or forged */
+        return is_marked(cache, version);
+    }
+    return strcmp(version, cache->version) == 0;
 }
 
 bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
@@ -102,6 +109,9 @@ bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
     const PGresult *keys = pg_find_result(reply, "free");
     char version[sizeof cache->version];
     pg_copy_line(version, sizeof version, pg_value(keys, (int)i, "version"));
+    if (!is_expected_version(cache, version) && is_marked(cache, version)) {
+        pg_poll_expect_successor(cache, now_ns); /* a busy server is slow to notify */
+    }
     bool same = !reply->failed && now_ns < cache->valid_until_ns &&
                 strcmp(pg_value(keys, (int)i, "free"), cache->answer.reply.held ? "f" : "t") == 0 &&
                 (depth < PG_DEPTH_ROW || is_expected_version(cache, version)) &&

@@ -27,7 +27,7 @@ void pg_poll_remember(struct pg_poll_cache *cache, const struct store_event *ans
 static inline void pg_poll_forget(struct pg_poll_cache *cache) {
     cache->valid_until_ns = 0;
 }
-/* For a clean release in a crowd, where another follower probably wins. Polls are then enough while
+/* For a clean release, after which another follower may win. Polls are then enough while
  * the lock is held and the row has no new token, so the losers don't slow down the winner. */
 void pg_poll_expect_successor(struct pg_poll_cache *cache, int64_t now_ns);
 /* How much this request has to read. */

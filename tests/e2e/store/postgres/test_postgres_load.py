@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 
 from e2e.support.takeovers import wait_log, wait_settled, wait_status
-from kit.clock import MS, wait_until
+from kit.clock import wait_until
 from kit.locker import Locker
 from kit.postgres_server import Postgres
 from kit.readme import text_of
-from kit.relay import REPLY, REQUEST, Relay
+from kit.relay import REQUEST, Relay
 from kit.schedule import end_of, job
 from kit.sidecar import GAVEL, Sidecar, run
 from kit.violation import in_time
@@ -224,28 +224,16 @@ def start_crowd(pods: Pods, postgres: Postgres, closing: Closing, count: int) ->
     return crowd
 
 
-def test_oldest_of_a_crowd_delay_their_answer_to_a_release(pods: Pods, postgres: Postgres, closing: Closing) -> None:
-    """Otherwise a rollout that replaces the oldest first would move leadership at each step."""
-    oldest, relay = list(start_crowd(pods, postgres, closing, 16).items())[1]
-    key = run(GAVEL, "key", "a").stdout.strip()
-    notified: list[int] = []
-    delays: list[int] = []
-    requests: list[bytes] = []
-
-    def tap(direction: str, data: bytes, arrived_ns: int) -> None:
-        if direction == REPLY and b"gavel_released" in data:
-            notified.append(arrived_ns)
-        elif direction == REQUEST:
-            requests.append(data)
-            if notified:
-                delays.append(arrived_ns - notified.pop())
-    relay.tap = tap
-    for _ in range(10):
-        requests.clear()
-        postgres.sql(f"NOTIFY gavel_released, '{key} clean'")
-        wait_until(lambda: len(requests) >= 4, 30, "it polls again")
-        assert oldest.status()["holder"] == "counted", "the notification was false"
-    assert sum(delay > 30 * MS for delay in delays) >= 3, delays
+def test_crowd_believes_the_clean_mark_and_not_a_notification(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    follower, relay = list(start_crowd(pods, postgres, closing, 9).items())[1]
+    postgres.sql(f"NOTIFY gavel_released, '{run(GAVEL, 'key', 'a').stdout.strip()} clean'")
+    requests = record_requests(relay)
+    wait_until(lambda: len(requests) >= 5, 30, "it has asked again")
+    assert follower.status()["holder"] == "counted"
+    requests.clear()
+    postgres.sql("UPDATE gavel_election SET clean = true")
+    wait_until(lambda: not follower.status()["holder"], 10, "it expects a successor")
+    assert b"pg_locks" not in b"".join(requests)
 
 
 @pytest.mark.parametrize("clean", [True, False], ids=["release", "crash"])
@@ -261,7 +249,7 @@ def test_crowd_only_polls_until_the_winner_has_its_token(pods: Pods, postgres: P
     records = [record_requests(relay) for relay in relays if relay is not winner]
     wait_until(lambda: all(len(requests) >= 5 for requests in records), 30, "the others have asked again")
     readers = [sum(b"pg_locks" in data for data in requests[:5]) for requests in records]
-    # Only the clean mark spares a follower its one full check. A few may see it before they are notified.
+    # Only the clean mark spares a follower its one full check. A few may have found the lock free.
     in_time(statistics.median(readers) <= (0 if clean else 1), f"requests that read pg_locks: {readers}")
     for relay in relays:
         relay.thaw()
