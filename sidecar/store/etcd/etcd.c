@@ -190,8 +190,11 @@ static void send_range(struct kv_call *call) {
 
 /* --- Named locks ------------------------------------------------------------------------------ */
 
-/* A token that has expired is no reason to give up. */
+/* A token that has expired is no reason to give up, nor is a password that is being rotated. */
 static bool is_denied(const struct etcd_gateway *gateway, const struct rest_reply *reply) {
+    if (gateway->password_may_change) {
+        return false;
+    }
     if (etcd_reply_wants_login(reply)) {
         return gateway->login.user[0] == '\0';
     }

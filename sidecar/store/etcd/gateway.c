@@ -163,11 +163,10 @@ static void set_token(struct etcd_gateway *gateway, char *authorization) {
     gateway->named_target.generation = ++gateway->target.generation;
 }
 
-static void report_refusal(const struct etcd_gateway *gateway) {
+/* Returns whether the user or password can change. */
+static bool report_refusal(const struct etcd_gateway *gateway) {
     const struct store_setup *setup = &gateway->store->base.setup;
-    if (setup->on_refused != NULL) {
-        (void)setup->on_refused(setup->context);
-    }
+    return setup->on_refused != NULL && setup->on_refused(setup->context);
 }
 
 static void on_login(void *context, const struct rest_reply *reply) {
@@ -182,8 +181,9 @@ static void on_login(void *context, const struct rest_reply *reply) {
         gateway->next_login_ns =
             clock_now().boot_ns + backoff_fail(&gateway->login_backoff, LOGIN_PAUSE_MAX_NS);
     }
+    gateway->password_may_change = false;
     if (reply->refused && !needless) {
-        report_refusal(gateway);
+        gateway->password_may_change = report_refusal(gateway);
     }
     update_hold(gateway);
 }
@@ -247,7 +247,7 @@ static bool should_repeat(struct etcd_gateway *gateway, const struct rest_attemp
         if (rest_failed(&gateway->login_failure)) {
             *reply = gateway->login_failure;
         } else if (gateway->login.user[0] == '\0') {
-            report_refusal(gateway);
+            (void)report_refusal(gateway);
         }
         return false;
     }

@@ -26,6 +26,7 @@ struct etcd_gateway {
     struct backoff login_backoff;
     int64_t next_login_ns;
     struct rest_reply login_failure; /* no problem: the last login worked */
+    bool password_may_change;        /* the last login was refused, and the files are read again */
 };
 
 /* Sets the URL, user and password, at first and on a reload. On false, nothing has changed. */

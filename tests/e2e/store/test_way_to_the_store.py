@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from e2e.support.replicas import Closing
 from e2e.support.ways import EtcdWay, PoolerWay, PostgresWay, RedisWay, SentinelWay, Way
 from kit import http_jobs
 from kit.clock import S, boottime_ns, wait_until
@@ -125,3 +126,16 @@ def test_cell(table: dict[str, Future[Seconds]], name: str) -> None:
     seconds = table[name].result()
     print(f"{name}: " + ", ".join(f"{what} {took:.1f} s" for what, took in seconds.items()))
     in_time(max(seconds.values()) <= LIMIT_S, seconds)
+
+
+@pytest.mark.parametrize("store", STORES)
+def test_waiter_for_a_lock_stays_until_the_file_has_the_new_password(folder: str, closing: Closing, store: str) -> None:
+    way = STORES[store](Path(folder), closing)
+    way.set_password("later-Zq")
+    options = ("--no-election", "--http-locks", "--mode", "efficiency", *way.options)
+    pod = closing(Sidecar(folder, None, elections=(), options=options, env=way.env))
+    with ThreadPoolExecutor() as pool:
+        call = pool.submit(take_lock, pod)
+        wait_until(lambda: call.done() or pod.event("locks"), LIMIT_S, "the store refuses the old password")
+        way.rotate_password("later-Zq")
+        call.result()
