@@ -189,3 +189,16 @@ configure_and_build() {
     echo "Building $preset failed. The full log is $log" >&2
     return 1
 }
+
+# Builds gavel and gavelctl in build/release, for the demonstrations.
+build_programs() {
+    tests=
+    command -v pkg-config >/dev/null && pkg-config --exists cmocka || tests=-DGAVEL_TESTS=OFF
+    echo "Building (build/release)..."
+    # A developer's build is reused as it is. Otherwise warnings are no errors: a newer compiler may have more of them.
+    if [ ! -e build/release/gavel ] ||
+        ! cmake --build build/release -j "$(nproc)" --target gavel gavelctl >/dev/null 2>&1; then
+        # shellcheck disable=SC2086
+        configure_and_build release build/logs/release.log -DGAVEL_WERROR=OFF $tests -- gavel gavelctl
+    fi
+}

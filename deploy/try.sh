@@ -36,14 +36,7 @@ need_to_build
 install_missing
 need_command sqlite3 sqlite3
 install_missing 2>/dev/null || : # only the last step needs it
-tests=
-command -v pkg-config >/dev/null && pkg-config --exists cmocka || tests=-DGAVEL_TESTS=OFF
-echo "Building (build/release)..."
-# A developer's build is reused as it is. Otherwise warnings are no errors: a newer compiler may have more of them.
-if [ ! -e build/release/gavel ] || ! cmake --build build/release -j "$(nproc)" --target gavel gavelctl >/dev/null 2>&1; then
-    # shellcheck disable=SC2086
-    configure_and_build release build/logs/release.log -DGAVEL_WERROR=OFF $tests -- gavel gavelctl
-fi
+build_programs
 gavel=build/release/gavel
 
 [ -n "$store" ] || store=local:$work/state

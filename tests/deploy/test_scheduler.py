@@ -22,7 +22,7 @@ from kit.cluster import Cluster, skip_reason
 from kit.http_jobs import GUIDE
 from kit.json_http import Json
 from kit.prometheus import write_hasty_alerts
-from kit.readme import block_with
+from kit.readme import block_with, with_example
 
 pytestmark = pytest.mark.long
 
@@ -53,7 +53,7 @@ def load_application(cluster: Cluster, root: Path) -> None:
     """Python and its libraries come from the node's /usr."""
     schedule = block_with("apscheduler", GUIDE).replace('minute="*/5"', f'second="*/{PERIOD_S}"')
     schedule = schedule.replace('"5m", "30m"', f'"{PERIOD_S}s", "{TTL_S}s"')
-    (root / "app.py").write_text(APPLICATION + block_with("import json", GUIDE) + schedule)
+    (root / "app.py").write_text(APPLICATION + with_example(schedule))
     for link in "lib", "lib64":
         (root / link).symlink_to(f"usr/{link}")
     root.chmod(0o755)

@@ -68,6 +68,11 @@ def block_with(words: str, *pages: str) -> str:
     return str(text)
 
 
+def with_example(block: str) -> str:
+    """Replaces a block's import of deploy/example/sidecar.py with that file, which gives a whole program."""
+    return re.sub(r"from sidecar import .*", lambda _: text_of("deploy/example/sidecar.py"), block)
+
+
 def framework(words: str) -> str:
     """The block with the mark `framework` that contains these words."""
     (text,) = [text for kind, text in commands() if kind == "framework" and words in text]

@@ -12,7 +12,7 @@ files() {
 case $1 in
 flake8) files -name '*.py' | xargs -0 flake8 --jobs 1 ;;
 mypy)
-    files -name '*.py' ! -path 'tests/*' | grep -zvxFf tests/lint/unchecked.txt |
+    files -name '*.py' ! -path 'tests/*' ! -name 'test_*' | grep -zvxFf tests/lint/unchecked.txt |
         xargs -0 mypy --strict --follow-imports silent --cache-dir build/mypy ;;
 shellcheck)
     files \( -name '*.sh' -o ! -path '*/corpus/*' ! -name '*.[ch]' ! -name '*.py' \

@@ -18,7 +18,7 @@ from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.http_jobs import GUIDE, PATIENCE_S, begin_post, delete, fill_up, post, verdict
 from kit.many_jobs import LIMIT, run_all
-from kit.readme import block_with, text_of
+from kit.readme import block_with, text_of, with_example
 from kit.redis_server import Redis
 from kit.relay import Relay
 from kit.sidecar import GAVELCTL, Reply, Sidecar, run
@@ -325,17 +325,19 @@ def test_calls_beyond_the_limits_are_refused(start: Start, redis: Redis, closing
 
 # --- The guide's examples -------------------------------------------------------------------------
 
-EXAMPLES = {  # the interpreter, words of the guide's block, and a call that divides the token by a number
-    "python": ([sys.executable, "-Sc"], "import json", 'run_once("%s", "%s", "1m", lambda token: print(token // %d))'),
-    "ruby": (["ruby", "-e"], "net/http", 'run_once("%s", once_per: "%s", ttl: "1m") { |token| puts token / %d }')}
+EXAMPLES = {  # the interpreter, the guide's code, and a call that divides the token by a number
+    "python": ([sys.executable, "-Sc"], text_of("deploy/example/sidecar.py"),
+               'run_once("%s", "%s", "1m", lambda token: print(token // %d))'),
+    "ruby": (["ruby", "-e"], block_with("net/http", GUIDE),
+             'run_once("%s", once_per: "%s", ttl: "1m") { |token| puts token / %d }')}
 
 
 @pytest.mark.parametrize("language", ["python", pytest.param("ruby", marks=pytest.mark.long)])
 def test_the_guide_s_function_runs_skips_and_reports_errors(a: Sidecar, language: str) -> None:
-    interpreter, words, call = EXAMPLES[language]
+    interpreter, code, call = EXAMPLES[language]
     if not shutil.which(interpreter[0]):
         pytest.skip(f"{language} is not installed")
-    function = block_with(words, GUIDE).replace("4040", str(a.http_port))
+    function = code.replace("4040", str(a.http_port))
     first, second, failing, wrong = (run(*interpreter, function + call % arguments) for arguments in (
         ("mail", "1h", 1), ("mail", "1h", 1), ("report", "1h", 0), ("mail", "hourly", 1)))
     assert (first.returncode, first.stdout) == (0, f"{a.event('job-started')[0]['token']}\n")
@@ -348,10 +350,10 @@ def test_the_guide_s_function_runs_skips_and_reports_errors(a: Sidecar, language
 def test_the_guide_s_signal_handler_lets_a_run_finish(a: Sidecar) -> None:
     pytest.importorskip("apscheduler")
     (handler,) = re.findall(r"`(signal\.signal.*?)`", text_of(GUIDE))
+    schedule = with_example(block_with("apscheduler", GUIDE)).replace("4040", str(a.http_port))
     done = run(sys.executable, "-c", "\n".join([
         "import os, signal, sys, time", handler,
         "def import_orders(token): os.kill(os.getpid(), signal.SIGTERM); time.sleep(0.5)",
-        block_with("import json", GUIDE).replace("4040", str(a.http_port)),
-        block_with("apscheduler", GUIDE).replace('minute="*/5"', 'second="*"'), "while True: time.sleep(0.1)"]))
+        schedule.replace('minute="*/5"', 'second="*"'), "while True: time.sleep(0.1)"]))
     assert done.returncode == 0, done.stderr
     wait_until(lambda: states(a, "import") == ["succeeded"], 30, poll=0.1)

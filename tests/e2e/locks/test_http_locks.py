@@ -13,7 +13,7 @@ import pytest
 from e2e.support.replicas import Closing
 from kit.clock import MS, boottime_ns, wait_until
 from kit.locker import Locker
-from kit.readme import block_with
+from kit.readme import block_with, with_example
 from kit.redis_server import Redis
 from kit.sidecar import Reply, Sidecar
 
@@ -180,11 +180,16 @@ def test_they_count_towards_the_limit_of_calls(a: Sidecar, closing: Closing) -> 
     assert post(a, "one").status == 200
 
 
+def loop_of_the_guide(pod: Sidecar) -> str:
+    loop = with_example(block_with('lock("export")', "deploy/docs/guides/http-locks.md"))
+    return loop.replace("4040", str(pod.http_port))
+
+
 @pytest.mark.full
 @pytest.mark.parametrize("broken", [False, True])
 def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: bool) -> None:
     """Its twelve steps outlast the ttl."""
-    loop = block_with("/v1/locks/export", "deploy/docs/guides/http-locks.md").replace("4040", str(a.http_port))
+    loop = loop_of_the_guide(a)
     steps = []
     with subprocess.Popen([sys.executable, "-c", loop], stdout=subprocess.PIPE, stderr=subprocess.PIPE) as program:
         assert program.stdout and program.stderr
@@ -201,7 +206,7 @@ def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: b
 
 @pytest.mark.full
 def test_the_manuals_loop_fails_if_its_last_step_outlasts_the_lock(a: Sidecar) -> None:
-    loop = block_with("/v1/locks/export", "deploy/docs/guides/http-locks.md").replace("4040", str(a.http_port))
+    loop = loop_of_the_guide(a)
     loop = loop.replace("range(12)", "range(1)").replace("ttl=10s", "ttl=3s").replace("sleep(1)", "input()")
     with subprocess.Popen([sys.executable, "-c", loop], stdin=subprocess.PIPE, stderr=subprocess.PIPE) as program:
         wait_until(lambda: a.event("lock-expired"), 20)

@@ -1,0 +1,64 @@
+"""All that the service says to its gavel sidecar. It needs only the standard library."""
+
+import json
+import os
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection
+from time import CLOCK_BOOTTIME, clock_gettime
+from typing import Any
+from urllib.parse import quote
+from uuid import uuid4
+
+
+def call(method: str, path: str, timeout: float, *expected: int) -> Any:
+    with closing(HTTPConnection(os.getenv("GAVEL_HTTP", "localhost:4040"), timeout=timeout)) as sidecar:
+        sidecar.request(method, path)
+        reply = sidecar.getresponse()
+        body = json.loads(reply.read() or "{}")
+    if reply.status not in expected:
+        raise RuntimeError(f"gavel: {body}")
+    return body
+
+
+def leader_token() -> int | None:
+    """Returns the fencing token if this replica leads. An exception means no, too."""
+    asked = clock_gettime(CLOCK_BOOTTIME)  # a monotonic clock that also counts a suspend
+    answer = call("GET", "/v1/leader", 1, 200, 503)  # a follower gets 503
+    if answer["leader"] and clock_gettime(CLOCK_BOOTTIME) < asked + answer["valid_for_ms"] / 1000:
+        return int(answer["token"])
+    return None
+
+
+def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], now: bool = False) -> bool:
+    job = f"/v1/jobs/{quote(name, safe='')}"
+    query = f"once_per={once_per}&ttl={ttl}" + ("&now=true" if now else "")
+    run = call("POST", f"{job}?{query}", 100, 200, 409)  # gavel may wait for 90 s
+    if "token" not in run:  # 409: skip this run
+        return False
+    status = 1
+    try:
+        work(run["token"])
+        status = 0
+    finally:  # 410: gavel has already given up on the run
+        call("DELETE", f"{job}?token={run['token']}&status={status}", 5, 204, 410)
+    return True
+
+
+@contextmanager
+def lock(name: str) -> Iterator[Callable[[float], int]]:
+    path = f"/v1/locks/{quote(name, safe='')}?id={uuid4()}&ttl=10s"
+    # 409: still busy after 5 s. A failing store can add 20 s to the wait.
+    token: int = call("POST", f"{path}&wait=5s", 30, 200)["token"]
+
+    def renew(seconds: float) -> int:
+        asked = clock_gettime(CLOCK_BOOTTIME)
+        grant = call("POST", f"{path}&token={token}", 5, 200)  # 410: the lock was lost
+        if clock_gettime(CLOCK_BOOTTIME) + seconds > asked + grant["valid_for_ms"] / 1000:
+            raise TimeoutError("the lock may end before this step does")
+        return token
+
+    try:
+        yield renew
+    finally:
+        call("DELETE", path, 5, 204)  # 410: the lock ended before the work did

@@ -1,0 +1,65 @@
+"""Tests the service from outside, with real sidecars and PostgreSQL: sh deploy/example/run.sh test"""
+
+import signal
+import subprocess
+import time
+import unittest
+from collections.abc import Callable
+
+from demo import GAVEL, SERVICE, Demo, stop
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 90
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError("this did not happen within 90 s")
+        time.sleep(0.3)
+
+
+class TwoReplicas(unittest.TestCase):
+    def setUp(self) -> None:
+        self.demo = Demo()
+        self.addCleanup(self.demo.close)
+        self.demo.start()
+        wait_until(lambda: self.count("charge"))
+
+    def count(self, rows: str) -> int:
+        return int(self.demo.sql(f"SELECT count(*) FROM {rows}"))
+
+    def start(self, replica: str, *command: str) -> subprocess.Popen[bytes]:
+        return self.demo.spawn(list(command), env=self.demo.environments[replica])
+
+    def test_a_frozen_leader_is_replaced_and_charges_nothing_twice(self) -> None:
+        (leader,) = [name for name in "ab" if self.start(name, GAVEL, "check").wait() == 0]
+        token = self.demo.sql("SELECT max(token) FROM charge")
+        service = self.demo.services[leader]
+        service.send_signal(signal.SIGSTOP)
+        wait_until(lambda: self.count(f"charge WHERE token > {token}") >= 2)
+        service.send_signal(signal.SIGCONT)
+        self.assertEqual(stop(service), 0)
+        self.assertEqual(self.demo.sql("SELECT invoice FROM charge GROUP BY 1 HAVING count(*) > 1"), "")
+        self.assertEqual(self.count(f"gavel_fence WHERE election = 'billing' AND fence_token > {token}"), 1)
+
+    def test_only_one_of_two_simultaneous_refunds_is_made(self) -> None:
+        refunds = [self.start(name, *SERVICE, "refund", "1") for name in "ab"]
+        self.assertEqual(sorted(refund.wait() for refund in refunds), [0, 1])
+        self.assertEqual(self.start("a", *SERVICE, "refund", "1").wait(), 1)
+        self.assertEqual(self.count("refund"), 1)
+
+    def test_a_report_runs_once_outlasts_a_shutdown_and_can_be_repeated(self) -> None:
+        self.demo.sql("""CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql
+                             AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END';
+                         CREATE TRIGGER slow AFTER INSERT ON report EXECUTE FUNCTION slow();
+                         TRUNCATE report""")
+        wait_until(lambda: self.count("pg_stat_activity WHERE wait_event = 'PgSleep' AND query ILIKE 'INSERT%report%'"))
+        for service in self.demo.services.values():
+            service.terminate()
+        self.assertEqual([service.wait(30) for service in self.demo.services.values()], [0, 0])
+        self.assertEqual(self.count("report"), 1)
+        self.assertEqual(self.start("b", *SERVICE, "report").wait(), 0)
+        self.assertEqual(self.count("report"), 2)
+
+
+if __name__ == "__main__":
+    unittest.main()
