@@ -52,7 +52,7 @@ def blocks_in(text: str) -> list[Block]:
 
 def first_use() -> list[Block]:
     """The README's demonstration, and then the installation and the first sidecar."""
-    demonstration = [block for block in blocks_in(text_of("README.md")) if block.kind != "self"]
+    demonstration = [block for block in blocks_in(text_of("README.md")) if block.kind == "once"]
     return demonstration + blocks_in(text_of(INSTALL_PAGE))[:2]
 
 
@@ -83,6 +83,7 @@ def assert_prints(shown: str, printed: str) -> None:
     """Compares all but tokens, times and the widths of columns. A first line `...` stands for any lines."""
     def lines(text: str) -> list[str]:
         text = re.sub(r"\b\d{13}\b", "TOKEN", text)
+        text = re.sub(r"leader TOKEN \d+ \w+", "leader TOKEN TIME TIME", text)
         text = re.sub(r'\d+ ms\b|\d+s ago|(?<=_ms":)\d+|\d{4}-\d\d-\d\d \d\d:\d\d:\d\d', "TIME", text)
         return [" ".join(line.split()) for line in text.splitlines()]
     expected, actual = lines(shown), lines(printed)

@@ -116,6 +116,7 @@ need_quick() {
 
 need_full() {
     need_quick
+    need_command nc.openbsd netcat-openbsd
     need_linters
     need_fuzzer
     need_languages

@@ -7,6 +7,7 @@ of PostgreSQL run `operator` (test_postgres_names.py), those of the manifests `k
 (deploy/test_kubernetes.py) and `cluster` (deploy/test_guide.py and test_lease.py). test_recipes.py runs `recipe`.
 test_frameworks.py and test_shutdown.py run `framework`. `install` needs a machine of its own (deploy/test_machines.py).
 test_migrating.py runs `migration`. deploy/test_machines.py and deploy/test_tutorial.py run `tutorial`.
+`program` is the README's first look at the program.
 """
 
 import os
@@ -22,12 +23,12 @@ import pytest
 
 from kit.netns import can_mount_privately
 from kit.ports import free_port
-from kit.readme import (INSTALL_PAGE, PAGES, README, ROOT, as_one_script, assert_each_prints, commands, first_use,
-                        sections_of, text_of)
+from kit.readme import (INSTALL_PAGE, PAGES, README, ROOT, as_one_script, assert_each_prints, assert_prints, blocks_in,
+                        commands, first_use, sections_of, text_of)
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
 KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework",
-         "migration", "tutorial"}
+         "migration", "tutorial", "program"}
 INTERNALS = ["sidecar/glossary.md"] + [str(path.relative_to(ROOT)) for path in Path(ROOT, "sidecar").rglob("README.md")
                                        if not path.is_relative_to(Path(ROOT, "sidecar/clients"))]
 LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
@@ -252,8 +253,10 @@ def test_an_ordinary_user_follows_the_readme(folder: str) -> None:
         return done.stdout
     shell("git init -q && git add -A")
     before = shell("git status --porcelain")
-    blocks = [block for block in first_use() if block.kind != "install"]
-    assert_each_prints(blocks, shell(as_one_script(blocks).replace(":4040", f":{http}")))
+    (checkout / "build/gavel").symlink_to("release/gavel")
+    for blocks in ([block for block in blocks_in(text_of("README.md")) if block.kind == "program"],
+                   [block for block in first_use() if block.kind != "install"]):
+        assert_each_prints(blocks, shell(as_one_script(blocks).replace(":4040", f":{http}")))
     assert shell("git status --porcelain") == before
 
 
@@ -266,7 +269,8 @@ def test_the_picture_can_be_made_again(folder: str) -> None:
 
 def test_a_plain_build_needs_no_test_tools(folder):
     """Without cmocka, as pkg-config sees it."""
-    (text,) = [t for k, t in commands() if k == "build"]
+    readme, reference = [block for block in blocks_in(text_of(*PAGES)) if block.kind == "build"]
+    text = readme.text + f"({reference.text}) >&2"
     if not LONG:  # only configure; deploy/test_debian.py compiles such a build
         text = text.split("&&")[0]
     subprocess.run(["git", "clone", "-q", ROOT, folder + "/gavel"], check=True)
@@ -278,6 +282,7 @@ def test_a_plain_build_needs_no_test_tools(folder):
                           env=clean_env({"PATH": f"{folder}/bin:" + os.environ["PATH"], "MAKEFLAGS": "-j2"}))
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-3000:]
     if LONG:
+        assert_prints(readme.output, done.stdout)
         assert subprocess.run([folder + "/gavel/build/gavel", "--version"], check=True, capture_output=True).stdout
 
 
