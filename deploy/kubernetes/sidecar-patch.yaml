@@ -6,7 +6,7 @@ spec:
     spec:
       initContainers:
         - name: gavel
-          image: gavel:0.8.0
+          image: gavel:0.9.0
           restartPolicy: Always    # keeps it running beside the application
           args: [run, --election, billing, --ask-timeout, 10s]
           env:
