@@ -8,6 +8,7 @@
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <unistd.h>
 
 #define LEADS_WIDTH 40 /* further names are only counted */
 
@@ -182,9 +183,11 @@ void history_print(const struct json_t *reply) {
     const json_t *history = json_object_get(reply, "history");
     if (json_array_size(history) == 0) {
         print_line("No change of leader has been recorded yet.");
-    } else {
-        table_print(history, columns, sizeof columns / sizeof columns[0]);
-        print_ends(history);
+        return;
+    }
+    table_print(history, columns, sizeof columns / sizeof columns[0]);
+    print_ends(history);
+    if (isatty(STDOUT_FILENO)) { /* a script would take it for a row */
         print_line("Times without a leader are not shown. Prometheus has them: max by (namespace, "
                    "job, election) (gavel_leader) == 0");
     }

@@ -16,6 +16,7 @@ from kit.json_http import Json
 from kit.private import Command
 from kit.redis_server import Redis
 from kit.sidecar import GAVEL, Sidecar, run
+from kit.terminal import on_terminal
 
 ENDS = {"exit 3": "command-failed", "ulimit -c 0; kill -SEGV $$": "command-crashed", "exit 0": "command-ended",
         "kill -TERM $$": "shutdown"}
@@ -47,7 +48,9 @@ def test_private_sidecars_record_leaders_that_end_at_once(redis: Redis, folder: 
     ends = [*ENDS.values(), "shutdown", "app-gone", "command-failed"]
     assert [(change["token"], change["ended"]) for change in history] == list(zip(tokens, ends))
     assert [change["why"] for change in history[1:4]] == ends[:3]
-    assert f"host-6 gave up a (token {tokens[-1]}): command-failed." in run(GAVEL, "history", *where).stdout
+    piped = run(GAVEL, "history", *where).stdout
+    assert f"host-6 gave up a (token {tokens[-1]}): command-failed." in piped
+    assert "without a leader" not in piped and "without a leader" in on_terminal(GAVEL, "history", *where)
 
 
 @pytest.mark.quick

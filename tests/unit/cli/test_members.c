@@ -105,7 +105,6 @@ static void history(void **state) {
     assert_non_null(strstr(fake->out, "\n2020-12-01 21:36:54 CET  "));
     assert_non_null(
         strstr(fake->out, " CET  x         b       7      a         released   transferred\n"));
-    assert_non_null(strstr(fake->out, "\nTimes without a leader are not shown."));
     assert_int_equal(RUN(fake, "history", "x"), 0);
     assert_string_equal(fake->out, "No change of leader has been recorded yet.\n");
     assert_int_equal(RUN(fake, "history"), 2);
