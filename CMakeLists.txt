@@ -55,8 +55,8 @@ if(GAVEL_TESTS)
 else()
     set(no_tests "This build has no tests. Run `sh tests/run.sh`, or configure with -DGAVEL_TESTS=ON")
     message(STATUS "${no_tests}")
-    # ctest would report success. enable_testing() is no cure: packaging tools would run its target, and fail.
-    file(WRITE ${CMAKE_BINARY_DIR}/CTestTestfile.cmake "message(FATAL_ERROR \"${no_tests}\")\n")
+    # ctest says so too. It must not fail, because packaging tools run it on such builds.
+    file(WRITE ${CMAKE_BINARY_DIR}/CTestTestfile.cmake "message(\"${no_tests}\")\n")
 endif()
 # Of install() rules that name no component.
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME development)

@@ -82,7 +82,7 @@ def test_a_plain_build_is_hardened_and_keeps_the_flags_of_packagers(tmp_path, fl
 def test_a_plain_build_says_how_to_get_the_tests(tmp_path: Path) -> None:
     assert "-DGAVEL_TESTS=ON" in run("cmake", "-S", ROOT, "-B", str(tmp_path), timeout=120).stdout
     for done in run("ctest", cwd=tmp_path), run("ctest", "--test-dir", str(tmp_path)):
-        assert done.returncode != 0 and "-DGAVEL_TESTS=ON" in done.stderr, done
+        assert done.returncode == 0 and "-DGAVEL_TESTS=ON" in done.stderr, done
 
 
 @pytest.mark.skipif(not shutil.which("man"), reason="no man")
