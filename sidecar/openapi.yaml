@@ -406,6 +406,7 @@ paths:
       summary: Check that the process works, whatever the store does
       responses:
         "200": {$ref: "#/components/responses/Text"}
+        "503": {$ref: "#/components/responses/TextProblem"}
         default: {$ref: "#/components/responses/TextProblem"}
 
   /readyz:

@@ -175,6 +175,7 @@ def test_replies_and_document_agree(start: Start, redis: Redis, closing: Closing
     wait_until(lambda: len(members_of(leader)) == 3, PATIENCE_S, poll=0.1)
     ctl_ok(paused, "pause")
 
+    Path(refused.socket_path).unlink()  # fails /livez
     for pod in leader, follower, paused, refused:
         checker.get_all(pod, joined=1)
     checker.get_all(leader, name="other", election="other")
