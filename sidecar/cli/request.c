@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "base/released.h"
+#include "base/stderr.h"
 #include "base/text.h"
 #include "cli/reach.h"
 
@@ -49,8 +50,8 @@ bool clock_is_shared(int fd) {
 }
 
 int print_no_reply(const struct arguments *arguments, enum gavel_result result) {
-    (void)fprintf(stderr, "%s %s: no reply from the sidecar at %s: %s\n", cli_program,
-                  arguments->command, arguments->socket, result_text(result));
+    stderr_print("%s %s: no reply from the sidecar at %s: %s\n", cli_program, arguments->command,
+                 arguments->socket, result_text(result));
     return EXIT_NO_ANSWER;
 }
 
@@ -72,11 +73,11 @@ int print_refusal(const struct arguments *arguments, const struct gavel_line *re
     assert(reply->kind == GAVEL_LINE_ERROR);
     const char *whole = reply->raw + strlen("error ") + strlen(reply->word) + 1;
     text_copy_printable(text, sizeof text, whole, strlen(whole));
-    (void)fprintf(stderr, "%s %s: %s: %s\n", cli_program, arguments->command, reply->word, text);
+    stderr_print("%s %s: %s: %s\n", cli_program, arguments->command, reply->word, text);
     if (arguments->is_private && strcmp(reply->word, "name-needed") == 0 &&
         !arguments->takes_identity && !arguments->takes_job) {
-        (void)fprintf(stderr, "Add its name as an argument, as in: %s %s NAME --election A,B ...\n",
-                      cli_program, arguments->command);
+        stderr_print("Add its name as an argument, as in: %s %s NAME --election A,B ...\n",
+                     cli_program, arguments->command);
     }
     return name_is_refused(reply) ? EXIT_USAGE : EXIT_NO_ANSWER;
 }
@@ -85,8 +86,8 @@ int print_members_refusal(const struct arguments *arguments, const struct gavel_
     static const char *const undecided[] = {"store-unavailable", "shutting-down", "busy",
                                             "bad-request"};
     if (verb_is_refused(reply)) {
-        (void)fprintf(stderr, "%s %s: this sidecar is too old for %s; upgrade it\n", cli_program,
-                      arguments->command, arguments->leaving ? "--leaving" : "this command");
+        stderr_print("%s %s: this sidecar is too old for %s; upgrade it\n", cli_program,
+                     arguments->command, arguments->leaving ? "--leaving" : "this command");
         return EXIT_NO_ANSWER;
     }
     int status = print_refusal(arguments, reply);

@@ -47,7 +47,8 @@ def full_stream(request: pytest.FixtureRequest) -> Iterator[int]:
     (["exec", "--", "/nowhere"], 127),
     (["lock", "x", "-c", "kill -9 $PPID"], 125),
     ([*CALLS["job"], "--max-time", "100ms", "--", "sleep", "60"], 124),
-], ids=["supervisor", "child", "guard", "job"])
+    (["watch", "other"], 64),
+], ids=["supervisor", "child", "guard", "job", "watch"])
 def test_a_full_stderr_blocks_no_process(words: list[str], status: int, pod: Sidecar, full_stream: int) -> None:
     env = clean_env({"GAVEL_SOCKET": pod.socket_path})
     assert subprocess.run([GAVEL, *words], env=env, stderr=full_stream, timeout=20).returncode == status
