@@ -23,6 +23,6 @@ add_library(gavel_store_postgres STATIC
     election/sighting.c
     locks_records/batches.c locks_records/named_locks.c locks_records/named_reply.c locks_records/sql_batch.c
     locks_records/sql_named_locks.c
-    sql/sql.c sql/sql_keys.c sql/sql_poll.c sql/sql_probe.c sql/sql_text.c)
+    sql/sql.c sql/sql_keys.c sql/sql_poll.c sql/sql_probe.c sql/sql_builder.c)
 target_link_libraries(gavel_store_postgres PUBLIC
     gavel_flags gavel_election gavel_store_common PkgConfig::LIBUV PkgConfig::LIBPQ PkgConfig::LIBCRYPTO)

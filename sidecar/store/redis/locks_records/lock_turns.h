@@ -1,5 +1,5 @@
-#ifndef GAVEL_STORE_REDIS_LOCKS_RECORDS_TURNS_H
-#define GAVEL_STORE_REDIS_LOCKS_RECORDS_TURNS_H
+#ifndef GAVEL_STORE_REDIS_LOCKS_RECORDS_LOCK_TURNS_H
+#define GAVEL_STORE_REDIS_LOCKS_RECORDS_LOCK_TURNS_H
 
 #include "store/redis/connection/pipeline.h"
 #include "store/redis/connection/subscriber.h"

@@ -1,4 +1,4 @@
-#include "store/redis/locks_records/turns.h"
+#include "store/redis/locks_records/lock_turns.h"
 
 #include "store/redis/locks_records/lock_script.h"
 
