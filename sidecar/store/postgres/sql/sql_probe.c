@@ -15,9 +15,12 @@
  *   queue, and wakes nobody while one hold is left.
  * - The lock was lost, as by a pooler's DISCARD ALL. If another session has it, step 1 fails. If it
  *   is free, step 2 fails, and the key is free again when the message ends. Until then, followers
- *   see it held, which only makes them wait longer. A write on our second connection may see it
- *   too, but a request that has sent a probe succeeds only with that probe's yes. A late mark
- *   (election/notes.c) sends none. In that moment only the row stops it, as for a delayed mark.
+ *   see it held, which only makes them wait longer.
+ * - A write on our second connection sees that lost lock held. A mint is then like one whose lock
+ *   is lost right after it, since step 1 keeps others out too. A renewal still needs its own
+ *   probe's yes. A late mark (election/notes.c) needs our grant in the row, from the same run of
+ *   the server. So it is wrong only if an older row was restored there while we ran, and the
+ *   promise rules that out.
  * - A pooler has changed the session. No step runs under another pid, and the facts in the same
  *   message reveal another backend or server that has the same pid.
  * - The statement is cancelled. Before step 2 and after step 3, the session's lock stays, because
