@@ -137,10 +137,11 @@ struct pg_creation pg_table_creation(const struct pg_reply *reply) {
     for (size_t i = 0; found != NULL && i < PG_WEB_ROLES; i++) {
         roles |= pg_is_true(pg_value(found, 0, pg_web_roles[i])) ? 1U << i : 0;
     }
-    return (struct pg_creation){.schema = pg_is_true(pg_value(found, 0, "no_schema")),
-                                .web_roles = roles,
-                                .sees_publications =
-                                    pg_is_true(pg_value(found, 0, "sees_publications"))};
+    return (struct pg_creation){
+        .schema = pg_is_true(pg_value(found, 0, "no_schema")),
+        .web_roles = roles,
+        .sees_publications = pg_is_true(pg_value(found, 0, "sees_publications")),
+        .sees_published_schemas = pg_is_true(pg_value(found, 0, "sees_published_schemas"))};
 }
 
 bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit) {

@@ -222,7 +222,8 @@ void pg_sql_exposed(struct pg_sql *sql, const struct pg_params *params) {
     " WHERE t.relnamespace OPERATOR(pg_catalog.=) n.oid"                                           \
     " AND t.relname OPERATOR(pg_catalog.=) ANY ('{gavel_election,gavel_job,gavel_lock}')"
 
-#define PUBLISHED_TABLES "pg_catalog.pg_publication_tables"
+#define MAY_READ(catalog)                                                                          \
+    "pg_catalog.has_table_privilege(pg_catalog.to_regclass('pg_catalog." catalog "'), 'SELECT')"
 
 void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
                   const struct pg_table *table) {
@@ -232,26 +233,26 @@ void pg_sql_table(struct pg_sql *sql, const struct pg_params *params,
         add_web_role(sql, i);
         pg_sql_add(sql, " IS NOT NULL AS %s,", pg_web_roles[i]);
     }
-    pg_sql_add(
-        sql,
-        " pg_catalog.has_table_privilege(c.oid, 'SELECT') AND"
-        " pg_catalog.has_table_privilege(c.oid, 'INSERT') AND"
-        " pg_catalog.has_table_privilege(c.oid, 'UPDATE')%s AS granted,"
-        " pg_catalog.has_schema_privilege(n.oid, 'USAGE') AS usage,"
-        " n.oid IS NULL AS no_schema, CASE WHEN n.oid IS NULL THEN"
-        " pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')"
-        " ELSE pg_catalog.has_schema_privilege(n.oid, 'CREATE') END AS creates,"
-        " CASE WHEN c.oid IS NULL THEN (" OWN_SCHEMA ") END AS own_schema,"
-        " (" PRESENT_TABLES ") AS present,"
-        " pg_catalog.has_table_privilege('" PUBLISHED_TABLES "', 'SELECT') AS sees_publications,"
-        " (SELECT pg_catalog.string_agg(attname, ' ' ORDER BY attname)"
-        " FROM pg_catalog.pg_attribute WHERE attrelid OPERATOR(pg_catalog.=) c.oid"
-        " AND attnum OPERATOR(pg_catalog.>) 0 AND NOT attisdropped) AS columns"
-        " FROM (SELECT) one LEFT JOIN (pg_catalog.pg_namespace n"
-        " LEFT JOIN pg_catalog.pg_class c"
-        " ON c.relnamespace OPERATOR(pg_catalog.=) n.oid AND c.relname"
-        " OPERATOR(pg_catalog.=) '%s') ON n.nspname OPERATOR(pg_catalog.=) ",
-        table->deletes ? " AND pg_catalog.has_table_privilege(c.oid, 'DELETE')" : "", table->name);
+    pg_sql_add(sql,
+               " pg_catalog.has_table_privilege(c.oid, 'SELECT') AND"
+               " pg_catalog.has_table_privilege(c.oid, 'INSERT') AND"
+               " pg_catalog.has_table_privilege(c.oid, 'UPDATE')%s AS granted,"
+               " pg_catalog.has_schema_privilege(n.oid, 'USAGE') AS usage,"
+               " n.oid IS NULL AS no_schema, CASE WHEN n.oid IS NULL THEN"
+               " pg_catalog.has_database_privilege(pg_catalog.current_database(), 'CREATE')"
+               " ELSE pg_catalog.has_schema_privilege(n.oid, 'CREATE') END AS creates,"
+               " CASE WHEN c.oid IS NULL THEN (" OWN_SCHEMA ") END AS own_schema,"
+               " (" PRESENT_TABLES ") AS present,"
+               " %s AS sees_publications, %s AS sees_published_schemas,"
+               " (SELECT pg_catalog.string_agg(attname, ' ' ORDER BY attname)"
+               " FROM pg_catalog.pg_attribute WHERE attrelid OPERATOR(pg_catalog.=) c.oid"
+               " AND attnum OPERATOR(pg_catalog.>) 0 AND NOT attisdropped) AS columns"
+               " FROM (SELECT) one LEFT JOIN (pg_catalog.pg_namespace n"
+               " LEFT JOIN pg_catalog.pg_class c"
+               " ON c.relnamespace OPERATOR(pg_catalog.=) n.oid AND c.relname"
+               " OPERATOR(pg_catalog.=) '%s') ON n.nspname OPERATOR(pg_catalog.=) ",
+               table->deletes ? " AND pg_catalog.has_table_privilege(c.oid, 'DELETE')" : "",
+               MAY_READ("pg_publication"), MAY_READ("pg_publication_namespace"), table->name);
     pg_sql_literal(sql, pg_schema(params));
     pg_sql_add(sql, ";");
 }
@@ -270,15 +271,20 @@ void pg_sql_sequence(struct pg_sql *sql, const struct pg_params *params) {
     }
 }
 
+/* The view pg_publication_tables needs a further right, and may wait for each published table. */
 static void add_publications(struct pg_sql *sql, const struct pg_params *params,
-                             const struct pg_table *table) {
-    pg_sql_add(
-        sql,
-        "SELECT pg_catalog.format('%%I.%%I', schemaname, tablename) AS published,"
-        " pg_catalog.left(pg_catalog.string_agg(pubname, ', ' ORDER BY pubname), 300)"
-        " AS publications FROM " PUBLISHED_TABLES
-        " WHERE tablename OPERATOR(pg_catalog.=) '%s' AND schemaname OPERATOR(pg_catalog.=) ",
-        table->name);
+                             const struct pg_table *table, bool of_schemas) {
+    pg_sql_add(sql,
+               "SELECT pg_catalog.format('%%I.%s', nspname) AS published,"
+               " pg_catalog.left(pg_catalog.string_agg(pubname, ', ' ORDER BY pubname), 300)"
+               " AS publications FROM pg_catalog.pg_publication p, pg_catalog.pg_namespace n"
+               " WHERE (puballtables",
+               table->name);
+    if (of_schemas) {
+        pg_sql_add(sql, " OR (p.oid, n.oid) OPERATOR(pg_catalog.=) ANY"
+                        " (SELECT pnpubid, pnnspid FROM pg_catalog.pg_publication_namespace)");
+    }
+    pg_sql_add(sql, ") AND nspname OPERATOR(pg_catalog.=) ");
     pg_sql_literal(sql, pg_schema(params));
     pg_sql_add(sql, " GROUP BY 1;");
 }
@@ -310,7 +316,7 @@ void pg_sql_create(struct pg_sql *sql, const struct pg_params *params, const str
         }
     }
     if (creation.sees_publications) {
-        add_publications(sql, params, table);
+        add_publications(sql, params, table, creation.sees_published_schemas);
     }
     free(qualified);
 }
@@ -412,7 +418,8 @@ static void add_holders(struct pg_sql *sql, const struct pg_peer *peer) {
 }
 
 static void add_key_query(struct pg_sql *sql, const struct pg_params *params,
-                          const struct pg_peer *peer, const struct pg_lock_message *message, bool rows, bool watch) {
+                          const struct pg_peer *peer, const struct pg_lock_message *message,
+                          bool rows, bool watch) {
     pg_sql_add(sql, "WITH k (i, c, o, s, a) AS (VALUES ");
     for (size_t i = 0; i < message->count; i++) {
         add_key_row(sql, message->jobs[i].name, i, i == 0);

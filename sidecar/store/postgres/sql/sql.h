@@ -127,9 +127,10 @@ void pg_sql_sequence(struct pg_sql *sql, const struct pg_params *params);
 extern const char *const pg_web_roles[PG_WEB_ROLES];
 /* From pg_table_creation(). */
 struct pg_creation {
-    bool schema;            /* it is missing too */
-    unsigned web_roles;     /* those that exist */
-    bool sees_publications; /* the role may list them */
+    bool schema;                 /* it is missing too */
+    unsigned web_roles;          /* those that exist */
+    bool sees_publications;      /* the role may list them */
+    bool sees_published_schemas; /* never before PostgreSQL 15 */
 };
 /* Creates the table, and revokes the web roles' rights on it in the same transaction. The result
  * published(publications) has a row if logical replication includes the new table. */
@@ -171,7 +172,8 @@ struct pg_lock_message {
 /* Formats one message for all jobs; with --pg-lock transaction there is only one job. The first
  * column identifies each result: unlocked(i, yes), tried(i, yes), fact(nonce, backend, recovery,
  * identity, standbys, read_only), and key(i, own, other, application). The last one also has the
- * row's columns, unless a transaction stays open. A cheap probe leaves out other and application. */
+ * row's columns, unless a transaction stays open. A cheap probe leaves out other and application.
+ */
 void pg_sql_locks(struct pg_sql *sql, const struct pg_params *params, const struct pg_peer *peer,
                   const struct pg_lock_message *message, bool in_transaction);
 /* Returns free(version, stamp) with a row per job, in order. PG_DEPTH_SERVER adds fact and alive.

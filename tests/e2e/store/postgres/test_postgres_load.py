@@ -84,11 +84,14 @@ def test_statements_on_the_tables_run_without_jit(pods: Pods, postgres: Postgres
 
 
 @pytest.mark.parametrize("scope, warns", [
-    ("ALL TABLES", True), ("TABLES IN SCHEMA public", True), ("TABLE other.gavel_job", False),
-    ("ALL TABLES; REVOKE SELECT ON pg_publication_tables FROM PUBLIC", False)])
+    ("ALL TABLES", True), ("TABLES IN SCHEMA public", True), ("TABLES IN SCHEMA other", False),
+    ("ALL TABLES; REVOKE EXECUTE ON FUNCTION pg_get_publication_tables FROM PUBLIC;"
+     "REVOKE SELECT ON pg_publication_namespace FROM PUBLIC", True),
+    ("ALL TABLES; REVOKE SELECT ON pg_publication FROM PUBLIC", False)])
 def test_new_table_in_a_publication_is_logged(pods: Pods, postgres: Postgres, closing: Closing, scope: str,
                                               warns: bool) -> None:
     postgres.sql(f"CREATE SCHEMA other; CREATE TABLE other.gavel_job (); CREATE PUBLICATION reports FOR {scope}")
+    closing(postgres.session()).ask("BEGIN; LOCK other.gavel_job; SELECT 1")  # a migration must not hold up gavel
     pod, = pods("a", "--mode", "efficiency", ttl="2s")
     use_all_tables(pod, closing)
     assert pod.stop() == 0
