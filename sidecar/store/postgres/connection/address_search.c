@@ -33,6 +33,12 @@ static void on_facts(void *context, const struct pg_reply *reply) {
                        "server, stop the old one");
         return;
     }
+    if (!pg_identity_is_unique(search->peer.refused)) {
+        reject_address(search, PG_FAILURE_WRONG_SERVER,
+                       "the server hides its identity, so this may be another one; if the old "
+                       "address is gone for good, close its connections");
+        return;
+    }
     char text[PG_TEXT_MAX];
     pg_connection_accept(&search->connection);
     pg_link_close(search->connection.link);

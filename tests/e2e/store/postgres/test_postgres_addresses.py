@@ -67,6 +67,23 @@ def test_address_of_another_server_is_not_used(way: PostgresWay, pod: Sidecar, c
     assert pod.check().token == token
 
 
+def test_clone_of_a_server_that_hides_its_identity_is_not_used(way: PostgresWay, start: Callable[..., Sidecar],
+                                                               closing: Closing) -> None:
+    """Only its start time would tell the clone apart. Other sidecars would not see a job's record there."""
+    way.postgres.sql("REVOKE EXECUTE ON FUNCTION pg_postmaster_start_time(), pg_current_wal_lsn() FROM PUBLIC")
+    pod = start("pod-a", "--ttl", "4s", "--mode", "efficiency", "--http-jobs", env=way.env)
+    pod.wait_leader(60)
+    assert verdict(post(pod, "earlier")) == "200"
+    clone = closing(standby_of(way.postgres, str(way.folder / "clone")))
+    clone.promote()
+    closing(Relay(clone.port, THIRD_ADDRESS, way.old_proxies[0].port))
+    way.names.resolve_to(THIRD_ADDRESS)
+    way.old_proxies[0].drain()
+    close_until_logged(way.close_side_connections, pod, "store-other-address")
+    assert verdict(post(pod, "later", wait=OVER_A_TTL)) == "503 undecided"
+    assert "hides its identity" in pod.log()
+
+
 def test_name_moves_away_from_a_silent_proxy_and_back(way: PostgresWay, pod: Sidecar) -> None:
     token = pod.wait_leader(60).token
     old = way.old_proxies[0]
