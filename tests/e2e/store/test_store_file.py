@@ -94,8 +94,8 @@ def test_postgres_password_in_the_url_changes(folder, guarded, with_url, hup):
 
 def test_postgres_password_changes_while_the_lease_connection_is_open(folder, guarded, with_url):
     """The server keeps open connections. Only the one for the table, opened for the next grant, is
-    refused."""
-    a = with_url(guarded.url.replace("app@", "app:hunter-old@"))
+    refused. The ttl outlasts a few logins, because SCRAM is slow with sanitizers."""
+    a = with_url(guarded.url.replace("app@", "app:hunter-old@"), "--ttl", "5s", "--mode", "efficiency")
     token = a.wait_leader().token
     write(folder + "/url", guarded.url.replace("app@", "app:hunter-new@"))
     guarded.sql("ALTER ROLE app PASSWORD 'hunter-new'")
