@@ -18,6 +18,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parent.parent
 GAVEL = os.path.abspath(os.getenv("GAVEL_BIN", f"{ROOT}/build/release") + "/gavel")
 SERVICE = shlex.split(os.getenv("SERVICE", "")) or [sys.executable, f"{HERE}/service.py"]
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 OPTIONS = "--pg-schema gavel --election billing --ask-timeout 10s --http-jobs --http-locks".split()
 
 
@@ -32,6 +33,7 @@ def postgres_program(name: str) -> str:
 
 
 def stop(process: subprocess.Popen[bytes], number: int = signal.SIGTERM) -> int:
+    process.send_signal(signal.SIGCONT)
     process.send_signal(number)
     with suppress(subprocess.TimeoutExpired):
         return process.wait(30)
@@ -98,12 +100,19 @@ class Demo(ExitStack):
                                        env=os.environ | {"PGPASSWORD": self.password}).strip()
 
 
+def exit_once(*_: object) -> None:
+    for number in STOP_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)  # a second Ctrl-C would interrupt the cleanup
+    sys.exit()
+
+
 def main() -> None:
-    for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
-        signal.signal(number, lambda *_: sys.exit())
+    for number in STOP_SIGNALS:
+        signal.signal(number, exit_once)
     with Demo() as demo:
         demo.start()
-        print(f"""The replicas a and b are running. The first leader waits 10 s. Try these in another terminal:
+        print(f"""The replicas a and b are running. The first leader, job and lock each wait 10 s.
+Try these in another terminal:
   . {demo.folder}/b.env
   {shlex.join(SERVICE)} report
   {shlex.join(SERVICE)} refund 1

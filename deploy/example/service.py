@@ -19,13 +19,14 @@ import psycopg2  # type: ignore[import]
 
 import sidecar
 
+DATABASE_URL = os.getenv("DATABASE_URL") or sys.exit("set DATABASE_URL to postgres://USER@HOST/DB")
 stopping = threading.Event()
 
 
 @contextmanager
 def guarded(fence: str, token: int) -> Iterator[Any]:
     """A transaction that fails if a larger token has passed this fence."""
-    with closing(psycopg2.connect(os.environ["DATABASE_URL"], connect_timeout=2)) as db:
+    with closing(psycopg2.connect(DATABASE_URL, connect_timeout=2)) as db:
         sql = db.cursor()  # psycopg2 sends BEGIN before the first statement
         sql.execute("SET LOCAL idle_in_transaction_session_timeout = '5s'")
         sql.execute("CALL gavel_guard(%s, %s, evict_after => '1s')", [fence, token])
@@ -55,12 +56,12 @@ def refund(invoice: int) -> None:
         with guarded(fence, renew(2)) as sql:  # the last holder may have done the work
             sql.execute("SELECT 1 FROM charge WHERE invoice = %s AND invoice NOT IN (TABLE refund)", [invoice])
             if not sql.fetchone():
-                sys.exit(f"invoice {invoice} has no charge to refund")
+                sys.exit(f"invoice {invoice} was not charged, or is already refunded")
         renew(2)
         time.sleep(1)  # call your payment provider here, with an idempotency key
         with guarded(fence, renew(2)) as sql:
             sql.execute("INSERT INTO refund VALUES (%s)", [invoice])
-    logging.info("refunded invoice %s", invoice)
+        logging.info("refunded invoice %s", invoice)
 
 
 def poll() -> None:
@@ -81,8 +82,6 @@ def schedule() -> None:
 
 
 def serve() -> None:
-    for number in (signal.SIGTERM, signal.SIGINT):
-        signal.signal(number, lambda *_: stopping.set())
     threads = [threading.Thread(target=poll), threading.Thread(target=schedule)]
     for thread in threads:
         thread.start()
@@ -92,6 +91,8 @@ def serve() -> None:
 
 def main() -> None:
     logging.basicConfig(level=logging.INFO, format=os.getenv("REPLICA", "billing") + ": %(message)s")
+    for number in (signal.SIGTERM, signal.SIGINT):
+        signal.signal(number, lambda *_: stopping.set())
     match sys.argv[1:]:
         case ["serve"]:
             serve()

@@ -17,7 +17,7 @@ def call(method: str, path: str, timeout: float, *expected: int) -> Any:
         reply = sidecar.getresponse()
         body = json.loads(reply.read() or "{}")
     if reply.status not in expected:
-        raise RuntimeError(f"gavel: {body}")
+        raise RuntimeError(f"gavel: {body['detail']} ({body.get('code', reply.status)})")
     return body
 
 

@@ -30,13 +30,20 @@ class TwoReplicas(unittest.TestCase):
     def start(self, replica: str, *command: str) -> subprocess.Popen[bytes]:
         return self.demo.spawn(list(command), env=self.demo.environments[replica])
 
+    def wait_for_a_slow_insert(self, table: str) -> None:
+        self.demo.sql(f"""CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql
+                              AS 'BEGIN PERFORM pg_sleep(4); RETURN NULL; END';
+                          CREATE TRIGGER slow AFTER INSERT ON {table} EXECUTE FUNCTION slow();
+                          TRUNCATE {table}""")
+        wait_until(lambda: self.count("pg_stat_activity WHERE wait_event = 'PgSleep' AND query ILIKE 'INSERT%'"))
+
     def test_a_frozen_leader_is_replaced_and_charges_nothing_twice(self) -> None:
         (leader,) = [name for name in "ab" if self.start(name, GAVEL, "check").wait() == 0]
         token = self.demo.sql("SELECT max(token) FROM charge")
         service = self.demo.services[leader]
-        service.send_signal(signal.SIGSTOP)
-        wait_until(lambda: self.count(f"charge WHERE token > {token}") >= 2)
-        service.send_signal(signal.SIGCONT)
+        self.wait_for_a_slow_insert("charge")
+        service.send_signal(signal.SIGSTOP)  # in its transaction, so it holds the fence
+        wait_until(lambda: self.count(f"charge WHERE token > {token}"))
         self.assertEqual(stop(service), 0)
         self.assertEqual(self.demo.sql("SELECT invoice FROM charge GROUP BY 1 HAVING count(*) > 1"), "")
         self.assertEqual(self.count(f"gavel_fence WHERE election = 'billing' AND fence_token > {token}"), 1)
@@ -44,15 +51,12 @@ class TwoReplicas(unittest.TestCase):
     def test_only_one_of_two_simultaneous_refunds_is_made(self) -> None:
         refunds = [self.start(name, *SERVICE, "refund", "1") for name in "ab"]
         self.assertEqual(sorted(refund.wait() for refund in refunds), [0, 1])
+        self.assertEqual(self.start("a", GAVEL, "lock", "-w", "2", "invoice-1", "--", "true").wait(), 0)
         self.assertEqual(self.start("a", *SERVICE, "refund", "1").wait(), 1)
         self.assertEqual(self.count("refund"), 1)
 
     def test_a_report_runs_once_outlasts_a_shutdown_and_can_be_repeated(self) -> None:
-        self.demo.sql("""CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql
-                             AS 'BEGIN PERFORM pg_sleep(3); RETURN NULL; END';
-                         CREATE TRIGGER slow AFTER INSERT ON report EXECUTE FUNCTION slow();
-                         TRUNCATE report""")
-        wait_until(lambda: self.count("pg_stat_activity WHERE wait_event = 'PgSleep' AND query ILIKE 'INSERT%report%'"))
+        self.wait_for_a_slow_insert("report")
         for service in self.demo.services.values():
             service.terminate()
         self.assertEqual([service.wait(30) for service in self.demo.services.values()], [0, 0])
