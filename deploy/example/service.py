@@ -65,12 +65,13 @@ def refund(invoice: int) -> None:
 
 
 def poll() -> None:
-    while not stopping.wait(1):  # followers ask too, which shows gavel that they could take over
+    while not stopping.is_set():  # followers ask too, which shows gavel that they could take over
         try:
             if token := sidecar.leader_token():
                 charge(token)
         except Exception as error:  # no sidecar, no database or a stale token
             logging.warning("skipping this round: %s", error)
+        time.sleep(1)
 
 
 def schedule() -> None:
@@ -82,11 +83,10 @@ def schedule() -> None:
 
 
 def serve() -> None:
-    threads = [threading.Thread(target=poll), threading.Thread(target=schedule)]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()  # work that has begun is finished, and a job sends its DELETE
+    scheduler = threading.Thread(target=schedule)
+    scheduler.start()
+    poll()
+    scheduler.join()  # a run that has begun is finished, and sends its DELETE
 
 
 def main() -> None:
