@@ -156,6 +156,7 @@ static void remember_doubt(struct job_memory *memory, const struct job_record *s
     if (memory->doubt_since_ns == 0 || key != memory->doubt_key || memory->unanswered) {
         memory->doubt_since_ns = sent_ns;
         memory->doubt_key = key;
+        memory->still_since_ns = sent_ns; /* a beat may be among the lost writes */
     }
 }
 

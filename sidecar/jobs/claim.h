@@ -27,8 +27,8 @@
  * - A recorded time more than ten minutes ahead comes from a wrong clock, and is ignored.
  * - A run is alive as long as it beats: its sidecar raises a counter three times per lease, a
  *   minute or the ttl if that is longer. It has vanished when another sidecar has itself watched
- *   the counter stand still for a whole lease, while the store answered. Clocks of different hosts
- *   are never compared for that.
+ *   the counter stand still for a whole lease, while the store answered and showed no new sign of
+ *   a loss. Clocks of different hosts are never compared for that.
  * - A store can lose its last writes. Each record names the server that it was written to. If that
  *   is another one now, or the record is missing, nothing starts for one ttl. In that time every
  *   sidecar writes back the newest record that it has seen, marked as such. A new job gets an empty

@@ -310,6 +310,18 @@ static void each_loss_is_a_new_doubt(void **state) {
     assert_int_equal(read_later(&memory, &lost, SERVER, 3 + 3 * TTL_NS), JOB_START);
 }
 
+static void watch_starts_again_if_a_beat_may_be_lost(void **state) {
+    (void)state;
+    struct job_record written_back = run;
+    struct job_memory memory = knowing(&run);
+    written_back.mark = job_loss_mark("pod-c", 1);
+    assert_int_equal(read_later(&memory, &run, 8, 50 * NS_PER_S), JOB_WATCH);
+    assert_int_equal(read_later(&memory, &run, 8, 109 * NS_PER_S), JOB_WATCH);
+    assert_int_equal(read_later(&memory, &written_back, 8, 110 * NS_PER_S), JOB_WATCH);
+    assert_int_equal(read_later(&memory, &written_back, 8, 169 * NS_PER_S), JOB_WATCH);
+    assert_int_equal(read_later(&memory, &written_back, 8, 170 * NS_PER_S), JOB_START);
+}
+
 static void hidden_server_costs_each_call_a_ttl(void **state) {
     (void)state;
     struct job_record record = ended();
@@ -489,6 +501,7 @@ int main(void) {
         cmocka_unit_test(nothing_starts_for_a_ttl_without_a_record),
         cmocka_unit_test(nothing_starts_for_a_ttl_on_another_server),
         cmocka_unit_test(each_loss_is_a_new_doubt),
+        cmocka_unit_test(watch_starts_again_if_a_beat_may_be_lost),
         cmocka_unit_test(hidden_server_costs_each_call_a_ttl),
         cmocka_unit_test(newest_record_is_written_back),
         cmocka_unit_test(new_job_gets_an_empty_record),
