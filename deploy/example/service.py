@@ -97,7 +97,7 @@ def main() -> None:
         case ["serve"]:
             serve()
         case ["report"]:
-            if not sidecar.run_once("report", "1m", "30s", report, now=True):
+            if not sidecar.run_once("report", "1m", "30s", report, now="true"):
                 sys.exit("a report is being written already")
         case ["refund", invoice] if invoice.isdecimal():
             refund(int(invoice))

@@ -7,7 +7,7 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection
 from time import CLOCK_BOOTTIME, clock_gettime
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 from uuid import uuid4
 
 
@@ -30,9 +30,9 @@ def leader_token() -> int | None:
     return None
 
 
-def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], now: bool = False) -> bool:
+def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **more: str) -> bool:
     job = f"/v1/jobs/{quote(name, safe='')}"
-    query = f"once_per={once_per}&ttl={ttl}" + ("&now=true" if now else "")
+    query = urlencode({"once_per": once_per, "ttl": ttl, **more})
     run = call("POST", f"{job}?{query}", 100, 200, 409)  # gavel may wait for 90 s
     if "token" not in run:  # 409: skip this run
         return False
