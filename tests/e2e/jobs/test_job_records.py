@@ -243,7 +243,6 @@ def test_a_claim_on_a_cut_off_master_does_not_replace_a_run(replica: Redis, link
     assert records(replica)["job.bill"].endswith(" pod-b")
 
 
-@pytest.mark.quick
 def test_a_void_that_keeps_coming_back_does_not_cancel_a_lost_run(redis: Redis, start: Start) -> None:
     """The test writes for the other sidecars. One starts a run, which pod-c reads before its history is saved. A
     failover loses that run, and another sidecar's claim for the same due time is taken back, again and again."""
@@ -258,11 +257,15 @@ def test_a_void_that_keeps_coming_back_does_not_cancel_a_lost_run(redis: Redis, 
     def stored() -> list[str]:
         return records(redis)["job.import"].split()
 
+    def rewritten() -> list[str]:
+        words = stored()
+        return words if words != void else []
+
     for attempt in range(3):
         redis.cli("HSET", KEY, "job.import", " ".join(void))
-        wait_until(lambda: stored() != void, 10, "pod-c writes")
+        first_write = wait_until(rewritten, 10, "pod-c writes")
         if attempt > 0:
-            assert stored()[:12] == void[:12], "the void should stay for a poll, with a new mark"
+            assert first_write[:12] == void[:12], "the void should stay for a poll, with a new mark"
         wait_until(lambda: stored()[1] == str(due_ms), 10, "the run is written back")
     redis.cli("HSET", KEY, "job.import", " ".join(void))
     with contextlib.closing(RawCall(start("pod-b", "--ttl", "3s"))) as call:
@@ -285,6 +288,7 @@ def test_a_late_skip_is_logged_once(start: Start) -> None:
     assert [event["job"] for event in pod.event("job-skipped-late")] == ["late"]
 
 
+@pytest.mark.quick
 def test_damaged_records_name_their_cure(redis: Redis, start: Start) -> None:
     damaged = {"text": "hello", "lease": record(1, lease_ms=10**14, ended=False),
                "token": re.sub(r"\d{13}", str(10**14), record(1), count=1)}
