@@ -197,7 +197,7 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
      .value = "true|false",
      .default_text = "false",
      .flag = true,
-     .help = "probes write, and count only if a synchronous standby confirms them, so a "
+     .help = "a renewal counts only after a synchronous standby has confirmed it, so a "
              "cut-off primary loses its leader; --pg-synchronous alone means true",
      .parse = option_parse_switch,
      .print = option_print_switch,
