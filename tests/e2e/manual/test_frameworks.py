@@ -266,7 +266,7 @@ def test_ruby_asks_who_leads(hosts: Hosts) -> None:
 
 
 def test_php_takes_a_lock(hosts: Hosts) -> None:
-    sidecar = start_http_sidecar(hosts, "pay.php", "--http-locks")
+    sidecar = start_http_sidecar(hosts, "pay.php", "--no-election --http-locks")
     (hosts.folder / "main.php").write_text(PHP)
     with invoice_locked(hosts):
         assert hosts.run("php main.php") == "409"
@@ -281,6 +281,6 @@ def test_development_needs_no_server_and_no_wait(hosts: Hosts) -> None:
     hosts.add_program("run-tests", "gavelctl lock a -- note lock && gavelctl job b --once-per 1d -- note job")
     for _ in range(2):
         started = time.monotonic()
-        hosts.run(framework("./run-tests") + "wait")
+        hosts.run("export GAVEL_HTTP=localhost:0\n" + framework("./run-tests") + "wait")
         in_time(time.monotonic() - started < 10)
     assert hosts.story() == ["lock laptop", "job laptop"] * 2
