@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from kit.readme import ROOT
+from kit.readme import ROOT, block_with, guides
 
 MONITORING = os.path.join(ROOT, "deploy", "monitoring")
 CODE = re.compile(r"`([a-z_-]+)`")
@@ -100,6 +100,16 @@ def test_each_alert_has_a_runbook():
 def test_the_alert_rules_pass_promtool_s_tests():
     assert "SUCCESS" in promtool("check", "rules", "alerts.yaml")
     assert "SUCCESS" in promtool("test", "rules", "alerts_test.yaml")
+
+
+def test_the_configuration_for_hosts_loads_the_rules_with_the_intervals_that_they_need(tmp_path: Path) -> None:
+    text = block_with("static_configs", *guides("monitor"))
+    (tmp_path / "prometheus.yml").write_text(text)
+    shutil.copy(Path(MONITORING, "alerts.yaml"), tmp_path)
+    assert "rules found" in promtool("check", "config", str(tmp_path / "prometheus.yml"))
+    hosts, pods = yaml.safe_load(text), yaml.safe_load(text_of(MONITORING, "prometheus.yml"))
+    assert hosts["global"] == pods["global"]
+    assert hosts["scrape_configs"][0]["scrape_interval"] == pods["scrape_configs"][0]["scrape_interval"]
 
 
 def test_each_alert_fires_in_a_test():
