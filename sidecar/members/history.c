@@ -171,8 +171,11 @@ static struct news *add_news(struct group *group, const struct candidacy *candid
 
 void history_see_holder(const struct group *group, struct candidacy *candidacy) {
     const struct member *holder = roster_find(&group->roster, candidacy->holder);
-    if (holder != NULL) {
+    /* The holder may release and restart before we notice that the lock is free. So a later record
+     * with its identity counts only if that process leads. */
+    if (holder != NULL && (!candidacy->holder_id_is_sure || holder->record.leads)) {
         candidacy->holder_id = holder->record.id;
+        candidacy->holder_id_is_sure = group->roster.read_ns >= candidacy->seen_ns;
     }
 }
 

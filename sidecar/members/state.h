@@ -67,8 +67,9 @@ struct candidacy {
     uint64_t holder; /* 0: none so far */
     uint64_t token;
     int64_t seen_ns;
-    bool held;          /* as far as we know, it still is */
-    uint64_t holder_id; /* in the record of the last other holder, while it held; 0: not seen */
+    bool held;              /* as far as we know, it still is */
+    uint64_t holder_id;     /* in the record of the last other holder, while it held; 0: not seen */
+    bool holder_id_is_sure; /* that record was read after we had seen the grant */
 
     /* Our own grant. */
     bool holds, leads;

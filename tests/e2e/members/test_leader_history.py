@@ -106,8 +106,9 @@ def test_beside_a_version_that_records_no_ends(first: Build, second: Build, fold
 @pytest.mark.parametrize("options", [(), ("--ask-timeout", "1m")], ids=["no-application", "not-asked"])
 def test_a_new_process_does_not_explain_why_the_old_one_left(options: tuple[str, ...], folder: str,
                                                              closing: Closing) -> None:
-    """`b` takes over only when `a` is back under the same identity."""
-    crew = Crew("redis", folder, closing)
+    """`b` takes over only when `a` is back under the same identity. With this ttl, it usually reads the new record
+    before it notices the release."""
+    crew = Crew("redis", folder, closing, ttl_s=10)
     a = crew.add("a")
     wait_change(a, a.wait_leader(PATIENCE_S).token)
     b = crew.add("b", "--require-app")
