@@ -121,7 +121,6 @@ struct world {
     int64_t now_ns;       /* true time */
     uint64_t spent;       /* the faults so far, see scope.shift */
     uint64_t last_number; /* of servers, sessions, revisions and so on, which are only compared */
-    unsigned last_nonce;
     uint64_t last_token;
     struct last_leader leader;
     const char *violation; /* NULL: none */
@@ -133,6 +132,7 @@ struct world {
     int watcher;
     unsigned sessions[REPLICAS_MAX]; /* PostgreSQL: each replica's, while the server has it */
     int64_t activity;                /* ... and that of the session that wrote the row */
+    unsigned last_nonce;
     int backup_count;
     struct backup backups[BACKUPS_MAX]; /* the oldest first */
 
