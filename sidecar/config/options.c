@@ -76,18 +76,17 @@ const struct option options[OPTION_COUNT] = {
                               .parse = option_parse_text,
                               .print = option_print_text,
                               .offset = AT(sentinel_user)},
-    [OPTION_SENTINEL_PASSWORD] = {.name = "sentinel-password",
-                                  .topic = TOPIC_LOGIN,
-                                  .value = "SECRET",
-                                  .help =
-                                      "file with the password for Redis Sentinels; or set "
-                                      "GAVEL_SENTINEL_PASSWORD. Without it, they get the store's "
-                                      "user and password",
-                                  .file_twin = true,
-                                  .secret = true,
-                                  .parse = option_parse_text,
-                                  .print = option_print_secret,
-                                  .offset = AT(sentinel_password)},
+    [OPTION_SENTINEL_PASSWORD] =
+        {.name = "sentinel-password",
+         .topic = TOPIC_LOGIN,
+         .value = "SECRET",
+         .help = "file with the password for Redis Sentinels; or set GAVEL_SENTINEL_PASSWORD. The "
+                 "default is the store's user and password",
+         .file_twin = true,
+         .secret = true,
+         .parse = option_parse_text,
+         .print = option_print_secret,
+         .offset = AT(sentinel_password)},
     [OPTION_TLS_CA] = {.name = "tls-ca",
                        .topic = TOPIC_LOGIN,
                        .value = "FILE",
@@ -127,9 +126,8 @@ const struct option options[OPTION_COUNT] = {
     [OPTION_ELECTION] = {.name = "election",
                          .topic = TOPIC_FIRST,
                          .value = "NAME",
-                         .help = "the election to take part in: one of the replicas that "
-                                 "name it leads. For several, repeat the option or separate "
-                                 "the names with commas",
+                         .help = "the election to take part in. For several, repeat the option or "
+                                 "separate the names with commas",
                          .required = true,
                          .repeatable = true,
                          .parse = parse_names,
@@ -146,17 +144,17 @@ const struct option options[OPTION_COUNT] = {
                             .print = option_print_switch,
                             .offset = AT(no_election),
                             .choices = option_no_yes},
-    [OPTION_NAMESPACE] = {.name = "namespace",
-                          .topic = TOPIC_ELECTIONS,
-                          .old_name = "election-namespace",
-                          .value = "NAME",
-                          .default_text = "default",
-                          .help = "keeps elections and locks apart from those of the same "
-                                  "name in the same store. With --store kubernetes, it is the "
-                                  "namespace of the Leases, and by default that of the pod",
-                          .parse = parse_name,
-                          .print = option_print_text,
-                          .offset = AT(namespace_)},
+    [OPTION_NAMESPACE] =
+        {.name = "namespace",
+         .topic = TOPIC_ELECTIONS,
+         .old_name = "election-namespace",
+         .value = "NAME",
+         .default_text = "default",
+         .help = "separates applications that share a store. With --store kubernetes, it is the "
+                 "namespace of the Leases, and defaults to the pod's namespace",
+         .parse = parse_name,
+         .print = option_print_text,
+         .offset = AT(namespace_)},
     [OPTION_IDENTITY] = {.name = "identity",
                          .topic = TOPIC_FIRST,
                          .old_name = "id",
@@ -168,39 +166,41 @@ const struct option options[OPTION_COUNT] = {
                          .parse = parse_identity,
                          .print = option_print_text,
                          .offset = AT(identity)},
-    [OPTION_TTL] = {.name = "ttl",
-                    .topic = TOPIC_FIRST,
-                    .value = "TIME",
-                    .default_text = "10s",
-                    .help = "how long the leader's lease lasts unless it is renewed; after a "
-                            "crash, a takeover takes about this long. If the leader's host is "
-                            "gone, PostgreSQL needs --margin more",
-                    .parse = option_parse_time,
-                    .print = option_print_time,
-                    .offset = AT(ttl_ns),
-                    .min = 300 * NS_PER_MS,
-                    .max = HOUR_NS},
-    [OPTION_MARGIN] = {.name = "margin",
-                       .topic = TOPIC_ELECTIONS,
-                       .value = "TIME",
-                       .default_text = "ttl/5",
-                       .computed = true,
-                       .help = "the leader stops this long before its lease expires in the "
-                               "store, in case their clocks run at different rates; at "
-                               "most ttl/3, and with --mode correctness at least ttl/10",
-                       .parse = option_parse_time,
-                       .print = option_print_time,
-                       .offset = AT(margin_ns),
-                       .min = 50 * NS_PER_MS,
-                       .max = HOUR_NS / 3},
+    [OPTION_TTL] =
+        {.name = "ttl",
+         .topic = TOPIC_FIRST,
+         .value = "TIME",
+         .default_text = "10s",
+         .help =
+             "how long the leader's lease lasts unless it is renewed; after a crash, a takeover "
+             "takes about this long. On PostgreSQL, a host crash takes ttl plus --margin",
+         .parse = option_parse_time,
+         .print = option_print_time,
+         .offset = AT(ttl_ns),
+         .min = 300 * NS_PER_MS,
+         .max = HOUR_NS},
+    [OPTION_MARGIN] =
+        {.name = "margin",
+         .topic = TOPIC_ELECTIONS,
+         .value = "TIME",
+         .default_text = "ttl/5",
+         .computed = true,
+         .help =
+             "the leader stops this long before its lease expires in the store, to allow for clock "
+             "drift. The maximum is ttl/3. With --mode correctness, the minimum is ttl/10",
+         .parse = option_parse_time,
+         .print = option_print_time,
+         .offset = AT(margin_ns),
+         .min = 50 * NS_PER_MS,
+         .max = HOUR_NS / 3},
     [OPTION_WAIT] = {.name = "wait",
                      .topic = TOPIC_ELECTIONS,
                      .value = "TIME",
                      .default_text = "ttl",
                      .computed = true,
-                     .help = "how long a new leader waits at least if its predecessor "
-                             "may still be working. Before you raise --ttl, set this to "
-                             "the new ttl on all replicas",
+                     .help =
+                         "the minimum time that a new leader waits if its predecessor may still be "
+                         "working. Before you raise --ttl, set this to the new ttl on all replicas",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -240,19 +240,19 @@ const struct option options[OPTION_COUNT] = {
                           .offset = AT(valid_for_ns),
                           .min = NS_PER_MS,
                           .max = HOUR_NS},
-    [OPTION_DRAIN] = {.name = "drain",
-                      .topic = TOPIC_ELECTIONS,
-                      .value = "TIME|none",
-                      .default_text = "10s",
-                      .help = "how long a shutdown or handover waits for the application to stop "
-                              "leading. none: a shutdown releases the lease at once, so use it "
-                              "only if the application has certainly stopped by then. A handover "
-                              "still waits for the last yes to expire",
-                      .parse = parse_drain,
-                      .print = print_drain,
-                      .offset = AT(drain_ns),
-                      .min = NS_PER_MS,
-                      .max = HOUR_NS},
+    [OPTION_DRAIN] =
+        {.name = "drain",
+         .topic = TOPIC_ELECTIONS,
+         .value = "TIME|none",
+         .default_text = "10s",
+         .help = "how long a shutdown or handover waits for the application to stop leading. With "
+                 "none, a handover waits only for the last yes to expire, and a shutdown doesn't "
+                 "wait at all. Use none only if the application always stops before the sidecar",
+         .parse = parse_drain,
+         .print = print_drain,
+         .offset = AT(drain_ns),
+         .min = NS_PER_MS,
+         .max = HOUR_NS},
     [OPTION_TOKEN_FLOOR] = {.name = "token-floor",
                             .topic = TOPIC_ELECTIONS,
                             .value = "NUMBER",
@@ -269,9 +269,8 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_APPLICATION,
          .value = "TIME|off",
          .default_text = "off",
-         .help = "for an application that polls: let others lead if it has "
-                 "not asked who leads for this long. Must be longer than "
-                 "the time between two requests, apart from work that is announced with ?work=TIME",
+         .help = "let others lead if the application stops polling for this long. Must exceed the "
+                 "time between its requests. Work announced with ?work=TIME counts as polling",
          .parse = parse_time_or_off,
          .print = print_time_or_off,
          .offset = AT(ask_timeout_ns),
@@ -291,8 +290,8 @@ const struct option options[OPTION_COUNT] = {
                             .value = "true|false|never",
                             .default_text = "false",
                             .help = "true: compete only while an application is attached to the "
-                                    "socket; false: the same, but only after one has attached "
-                                    "for the first time; never: always compete",
+                                    "socket; false: compete from the start, but behave like true "
+                                    "once an application has attached; never: always compete",
                             .flag = true,
                             .parse = option_parse_choice,
                             .print = option_print_choice,
@@ -369,8 +368,7 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_REPLICAS,
          .value = "TIME|off",
          .default_text = "off",
-         .help =
-             "step down for a replica with a higher priority once it has been ready for this long",
+         .help = "step down when a replica with a higher priority has been ready for this long",
          .parse = parse_preempt,
          .print = print_preempt,
          .offset = AT(preempt_ns),
@@ -403,17 +401,16 @@ const struct option options[OPTION_COUNT] = {
                      .parse = parse_address,
                      .print = print_address,
                      .offset = AT(http)},
-    [OPTION_HTTP_JOBS] =
-        {.name = "http-jobs",
-         .topic = TOPIC_LISTENERS,
-         .value = "true|false",
-         .default_text = "false",
-         .help = "let anyone who can reach --http claim and end the runs of jobs there",
-         .flag = true,
-         .parse = option_parse_switch,
-         .print = option_print_switch,
-         .offset = AT(http_jobs),
-         .choices = option_no_yes},
+    [OPTION_HTTP_JOBS] = {.name = "http-jobs",
+                          .topic = TOPIC_LISTENERS,
+                          .value = "true|false",
+                          .default_text = "false",
+                          .help = "let anyone who can reach --http start and end jobs there",
+                          .flag = true,
+                          .parse = option_parse_switch,
+                          .print = option_print_switch,
+                          .offset = AT(http_jobs),
+                          .choices = option_no_yes},
     [OPTION_HTTP_LOCKS] = {.name = "http-locks",
                            .topic = TOPIC_LISTENERS,
                            .value = "true|false",

@@ -180,15 +180,15 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-schema",
      .value = "NAME",
      .default_text = "public",
-     .help = "schema of gavel's tables; it is created if the role may",
+     .help = "schema of gavel's tables; gavel creates it if permitted",
      .parse = parse_schema,
      .print = print_schema,
      .offset = AT(schema)},
     {.name = "pg-token",
      .value = "SOURCE",
      .default_text = "row",
-     .help = "row: tokens come from the table; sequence:SCHEMA.NAME: they are "
-             "also at least the next value of that sequence",
+     .help = "with row, tokens come from gavel's table. With sequence:SCHEMA.NAME, gavel also "
+             "raises each token to at least that sequence's next value",
      .for_elections = true,
      .parse = parse_token,
      .print = print_token,
@@ -197,8 +197,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
      .value = "true|false",
      .default_text = "false",
      .flag = true,
-     .help = "a renewal counts only after a synchronous standby has confirmed it, so a "
-             "cut-off primary loses its leader; --pg-synchronous alone means true",
+     .help = "a renewal counts only after a synchronous standby has confirmed it. The leader then "
+             "stops if the primary loses its standbys",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(synchronous),
