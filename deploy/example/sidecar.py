@@ -11,12 +11,12 @@ from urllib.parse import quote, urlencode
 from uuid import uuid4
 
 
-def call(method: str, path: str, timeout: float, *expected: int) -> Any:
+def call(method: str, path: str, accept: list[int], timeout: float) -> Any:
     with closing(HTTPConnection(os.getenv("GAVEL_HTTP", "localhost:4040"), timeout=timeout)) as sidecar:
         sidecar.request(method, path)
         reply = sidecar.getresponse()
         body = json.loads(reply.read() or "{}")
-    if reply.status not in expected:
+    if reply.status not in accept:
         raise RuntimeError(f"gavel: {body['detail']} ({body.get('code', reply.status)})")
     return body
 
@@ -24,7 +24,7 @@ def call(method: str, path: str, timeout: float, *expected: int) -> Any:
 def leader_token() -> int | None:
     """Returns the fencing token if this replica leads. An exception means no, too."""
     asked = clock_gettime(CLOCK_BOOTTIME)  # a monotonic clock that also counts a suspend
-    answer = call("GET", "/v1/leader", 1, 200, 503)  # a follower gets 503
+    answer = call("GET", "/v1/leader", accept=[200, 503], timeout=1)  # a follower gets 503
     if answer["leader"] and clock_gettime(CLOCK_BOOTTIME) < asked + answer["valid_for_ms"] / 1000:
         return int(answer["token"])
     return None
@@ -33,7 +33,7 @@ def leader_token() -> int | None:
 def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **more: str) -> bool:
     job = f"/v1/jobs/{quote(name, safe='')}"
     query = urlencode({"once_per": once_per, "ttl": ttl, **more})
-    run = call("POST", f"{job}?{query}", 100, 200, 409)  # gavel may wait for 90 s
+    run = call("POST", f"{job}?{query}", accept=[200, 409], timeout=100)  # gavel may wait for 90 s
     if "token" not in run:  # 409: skip this run
         return False
     status = 1
@@ -41,7 +41,7 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
         work(run["token"])
         status = 0
     finally:  # 410: gavel has already given up on the run
-        call("DELETE", f"{job}?token={run['token']}&status={status}", 5, 204, 410)
+        call("DELETE", f"{job}?token={run['token']}&status={status}", accept=[204, 410], timeout=5)
     return True
 
 
@@ -49,11 +49,11 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
 def lock(name: str) -> Iterator[Callable[[float], int]]:
     path = f"/v1/locks/{quote(name, safe='')}?id={uuid4()}&ttl=10s"
     # 409: still busy after 5 s. A failing store can add 20 s to the wait.
-    token: int = call("POST", f"{path}&wait=5s", 30, 200)["token"]
+    token: int = call("POST", f"{path}&wait=5s", accept=[200], timeout=30)["token"]
 
     def renew(seconds: float) -> int:
         asked = clock_gettime(CLOCK_BOOTTIME)
-        grant = call("POST", f"{path}&token={token}", 5, 200)  # 410: the lock was lost
+        grant = call("POST", f"{path}&token={token}", accept=[200], timeout=5)  # 410: the lock was lost
         if clock_gettime(CLOCK_BOOTTIME) + seconds > asked + grant["valid_for_ms"] / 1000:
             raise TimeoutError("the lock may end before this step does")
         return token
@@ -61,4 +61,4 @@ def lock(name: str) -> Iterator[Callable[[float], int]]:
     try:
         yield renew
     finally:
-        call("DELETE", path, 5, 204)  # 410: the lock ended before the work did
+        call("DELETE", path, accept=[204], timeout=5)  # 410: the lock ended before the work did
