@@ -193,19 +193,21 @@ const struct option options[OPTION_COUNT] = {
          .offset = AT(margin_ns),
          .min = 50 * NS_PER_MS,
          .max = HOUR_NS / 3},
-    [OPTION_WAIT] = {.name = "wait",
-                     .topic = TOPIC_ELECTIONS,
-                     .value = "TIME",
-                     .default_text = "ttl",
-                     .computed = true,
-                     .help =
-                         "the minimum time that a new leader waits if its predecessor may still be "
-                         "working. Before you raise --ttl, set this to the new ttl on all replicas",
-                     .parse = option_parse_time,
-                     .print = option_print_time,
-                     .offset = AT(wait_ns),
-                     .min = 300 * NS_PER_MS,
-                     .max = 24 * HOUR_NS},
+    [OPTION_WAIT] =
+        {.name = "wait",
+         .topic = TOPIC_ELECTIONS,
+         .value = "TIME",
+         .default_text =
+             "ttl",
+         .computed = true,
+         .help =
+             "the minimum time that a new leader waits if its predecessor may still be working. To "
+             "raise --ttl safely, first roll out the longer time as --wait, and then as --ttl",
+         .parse = option_parse_time,
+         .print = option_print_time,
+         .offset = AT(wait_ns),
+         .min = 300 * NS_PER_MS,
+         .max = 24 * HOUR_NS},
     [OPTION_MODE] = {.name = "mode",
                      .topic = TOPIC_FIRST,
                      .value = "correctness|efficiency",
@@ -285,19 +287,20 @@ const struct option options[OPTION_COUNT] = {
                             .parse = parse_follow_port,
                             .print = print_follow_port,
                             .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] = {.name = "require-app",
-                            .topic = TOPIC_APPLICATION,
-                            .value = "true|false|never",
-                            .default_text = "false",
-                            .help = "true: compete only while an application is attached to the "
-                                    "socket; false: compete from the start, but behave like true "
-                                    "once an application has attached; never: always compete",
-                            .flag = true,
-                            .parse = option_parse_choice,
-                            .print = option_print_choice,
-                            .offset = AT(require_app),
-                            .choices = app_rules,
-                            .words = option_no_yes_words},
+    [OPTION_REQUIRE_APP] =
+        {.name = "require-app",
+         .topic = TOPIC_APPLICATION,
+         .value = "true|false|never",
+         .default_text = "false",
+         .help =
+             "whether this replica needs an attached application to compete. true: it always does; "
+             "false: only after an application has attached for the first time; never: it does not",
+         .flag = true,
+         .parse = option_parse_choice,
+         .print = option_print_choice,
+         .offset = AT(require_app),
+         .choices = app_rules,
+         .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -346,9 +349,8 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help = "the election under which the replicas list themselves in "
-                                "the store, for `gavel members`, transfers and priorities; "
-                                "must be the same on all replicas",
+                        .help = "the list of replicas, which `gavel members` shows, is stored with "
+                                "this election's data. Must be the same on all replicas",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

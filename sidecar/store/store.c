@@ -25,7 +25,7 @@ const struct store_type *const stores[] = {
 const char *store_url_forms(char text[STORE_FORMS_MAX]) {
     size_t length = 0;
     for (size_t i = 0; stores[i] != NULL; i++) {
-        int added = snprintf(text + length, STORE_FORMS_MAX - length, "%s%s", i > 0 ? ", " : "",
+        int added = snprintf(text + length, STORE_FORMS_MAX - length, "%s%s", i > 0 ? "; " : "",
                              stores[i]->url_form);
         length += (size_t)added;
         if (length >= STORE_FORMS_MAX) {

@@ -365,7 +365,7 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
 
 const struct store_type etcd_store_type = {
     .kind = "etcd",
-    .url_form = "etcd://HOST[:PORT],HOST..., etcd:URL,URL...",
+    .url_form = "etcd://HOST[:PORT],HOST...; etcd:URL,URL...",
     .watches_max = KV_WATCHES_MAX,
     .on_exit = STORE_EXIT_EXPIRES,
     .from_paste = etcd_from_paste,

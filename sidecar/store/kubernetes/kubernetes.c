@@ -293,7 +293,7 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
 
 const struct store_type kubernetes_store_type = {
     .kind = KIND,
-    .url_form = "kubernetes, kubernetes:URL",
+    .url_form = "kubernetes; kubernetes:URL",
     .watches_max = KV_WATCHES_MAX,
     .on_exit = STORE_EXIT_EXPIRES,
     .no_user = "does not apply to Kubernetes, where gavel uses the pod's service account; omit it",

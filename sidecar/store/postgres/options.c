@@ -163,7 +163,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-pooler",
      .value = "none|session",
      .default_text = "none",
-     .help = "session: accept a pooler that gives each client its own session",
+     .help = "gavel refuses session locks through a connection pooler. Set this to session if your "
+             "pooler runs in session mode",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(session_pooler),
