@@ -80,8 +80,8 @@ const struct option options[OPTION_COUNT] = {
         {.name = "sentinel-password",
          .topic = TOPIC_LOGIN,
          .value = "SECRET",
-         .help = "file with the password for Redis Sentinels; or set GAVEL_SENTINEL_PASSWORD. The "
-                 "default is the store's user and password",
+         .help = "file with the password for Redis Sentinels; or set GAVEL_SENTINEL_PASSWORD. "
+                 "Without one, gavel logs in to them with the store's user and password",
          .file_twin = true,
          .secret = true,
          .parse = option_parse_text,
@@ -166,19 +166,18 @@ const struct option options[OPTION_COUNT] = {
                          .parse = parse_identity,
                          .print = option_print_text,
                          .offset = AT(identity)},
-    [OPTION_TTL] =
-        {.name = "ttl",
-         .topic = TOPIC_FIRST,
-         .value = "TIME",
-         .default_text = "10s",
-         .help =
-             "how long the leader's lease lasts unless it is renewed; after a crash, a takeover "
-             "takes about this long. On PostgreSQL, a host crash takes ttl plus --margin",
-         .parse = option_parse_time,
-         .print = option_print_time,
-         .offset = AT(ttl_ns),
-         .min = 300 * NS_PER_MS,
-         .max = HOUR_NS},
+    [OPTION_TTL] = {.name = "ttl",
+                    .topic = TOPIC_FIRST,
+                    .value = "TIME",
+                    .default_text = "10s",
+                    .help =
+                        "how long the leader's lease lasts unless it is renewed. If the leader's "
+                        "host dies, a takeover takes about this long, plus --margin on PostgreSQL",
+                    .parse = option_parse_time,
+                    .print = option_print_time,
+                    .offset = AT(ttl_ns),
+                    .min = 300 * NS_PER_MS,
+                    .max = HOUR_NS},
     [OPTION_MARGIN] =
         {.name = "margin",
          .topic = TOPIC_ELECTIONS,
@@ -247,9 +246,10 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_ELECTIONS,
          .value = "TIME|none",
          .default_text = "10s",
-         .help = "how long a shutdown or handover waits for the application to stop leading. With "
-                 "none, a handover waits only for the last yes to expire, and a shutdown doesn't "
-                 "wait at all. Use none only if the application always stops before the sidecar",
+         .help =
+             "how long a shutdown or handover waits for the application to stop leading. With "
+             "`none`, a handover waits only for the last yes to expire, and a shutdown doesn't "
+             "wait at all. That is safe only if the application always stops before the sidecar",
          .parse = parse_drain,
          .print = print_drain,
          .offset = AT(drain_ns),
@@ -287,20 +287,19 @@ const struct option options[OPTION_COUNT] = {
                             .parse = parse_follow_port,
                             .print = print_follow_port,
                             .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] =
-        {.name = "require-app",
-         .topic = TOPIC_APPLICATION,
-         .value = "true|false|never",
-         .default_text = "false",
-         .help =
-             "whether this replica needs an attached application to compete. true: it always does; "
-             "false: only after an application has attached for the first time; never: it does not",
-         .flag = true,
-         .parse = option_parse_choice,
-         .print = option_print_choice,
-         .offset = AT(require_app),
-         .choices = app_rules,
-         .words = option_no_yes_words},
+    [OPTION_REQUIRE_APP] = {.name = "require-app",
+                            .topic = TOPIC_APPLICATION,
+                            .value = "true|false|never",
+                            .default_text = "false",
+                            .help = "with `true`, the replica can lead only while an application "
+                                    "is attached. With `false`, that rule begins when an "
+                                    "application first attaches. `never` turns the rule off",
+                            .flag = true,
+                            .parse = option_parse_choice,
+                            .print = option_print_choice,
+                            .offset = AT(require_app),
+                            .choices = app_rules,
+                            .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -349,8 +348,8 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help = "the list of replicas, which `gavel members` shows, is stored with "
-                                "this election's data. Must be the same on all replicas",
+                        .help = "which election's data holds the list of replicas that `gavel "
+                                "members` shows; must be the same on all replicas",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},
@@ -459,9 +458,9 @@ const struct option options[OPTION_COUNT] = {
                          .value = "DIR|off",
                          .default_text = "the runtime directory",
                          .computed = true,
-                         .help = "directory for the shared pages, NAME.lease: files that an "
-                                 "application can map into memory to check leadership "
-                                 "without a system call",
+                         .help =
+                             "directory for the files ELECTION.lease. An application can map such "
+                             "a file into memory, to check leadership without a system call",
                          .parse = parse_page_dir,
                          .print = print_page_dir,
                          .offset = AT(page_dir)},

@@ -163,8 +163,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-pooler",
      .value = "none|session",
      .default_text = "none",
-     .help = "gavel refuses session locks through a connection pooler. Set this to session if your "
-             "pooler runs in session mode",
+     .help = "set this to `session` if gavel connects through a pooler in session mode. By "
+             "default, gavel refuses to take session locks through a pooler",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(session_pooler),
