@@ -28,7 +28,8 @@ SIDECARS = 4
 
 @pytest.fixture
 def postgres(folder, closing) -> Postgres:
-    return closing(Postgres(folder + "/pg", LAZY))
+    # crashed() may freeze a sidecar in the middle of a login. The server recovers only after that login has timed out.
+    return closing(Postgres(folder + "/pg", (*LAZY, "authentication_timeout=5s")))
 
 
 @pytest.fixture
