@@ -200,8 +200,8 @@ const struct option options[OPTION_COUNT] = {
              "ttl",
          .computed = true,
          .help =
-             "the minimum time that a new leader waits if its predecessor may still be working. To "
-             "raise --ttl safely, first roll out the longer time as --wait, and then as --ttl",
+             "the minimum time that a new leader waits if its predecessor may still be working. "
+             "Raising --ttl takes two rollouts: raise --wait in the first, and --ttl in the second",
          .parse = option_parse_time,
          .print = option_print_time,
          .offset = AT(wait_ns),
@@ -247,9 +247,9 @@ const struct option options[OPTION_COUNT] = {
          .value = "TIME|none",
          .default_text = "10s",
          .help =
-             "how long a shutdown or handover waits for the application to stop leading. With "
-             "`none`, a handover waits only for the last yes to expire, and a shutdown doesn't "
-             "wait at all. That is safe only if the application always stops before the sidecar",
+             "how long the sidecar waits for the application to stop leading, before a planned "
+             "change of leader. With `none`, it waits only for the last yes to expire, and at "
+             "shutdown not even for that. Use `none` only if the application always stops first",
          .parse = parse_drain,
          .print = print_drain,
          .offset = AT(drain_ns),
@@ -291,9 +291,9 @@ const struct option options[OPTION_COUNT] = {
                             .topic = TOPIC_APPLICATION,
                             .value = "true|false|never",
                             .default_text = "false",
-                            .help = "with `true`, the replica can lead only while an application "
-                                    "is attached. With `false`, that rule begins when an "
-                                    "application first attaches. `never` turns the rule off",
+                            .help = "`true`: lead only while an application is attached. `never`: "
+                                    "lead with or without one. `false` is in between: it acts like "
+                                    "`never` until an application attaches, and then like `true`",
                             .flag = true,
                             .parse = option_parse_choice,
                             .print = option_print_choice,
@@ -348,8 +348,9 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help = "which election's data holds the list of replicas that `gavel "
-                                "members` shows; must be the same on all replicas",
+                        .help =
+                            "the group of replicas that `gavel members` lists. It is named after "
+                            "one of their elections, and must be the same on all replicas",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

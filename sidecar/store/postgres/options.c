@@ -172,8 +172,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-key",
      .value = "KEY",
      .default_text = "hash",
-     .help = "key of the advisory lock: hash (of NAMESPACE/NAME, see gavel key), "
-             "one bigint, or two ints such as 7,42",
+     .help = "key of the advisory lock: one bigint, or two ints such as 7,42. The default is a "
+             "hash of the namespace and election, which `gavel key` prints",
      .for_elections = true,
      .parse = parse_key,
      .print = print_key,
