@@ -192,21 +192,19 @@ const struct option options[OPTION_COUNT] = {
          .offset = AT(margin_ns),
          .min = 50 * NS_PER_MS,
          .max = HOUR_NS / 3},
-    [OPTION_WAIT] =
-        {.name = "wait",
-         .topic = TOPIC_ELECTIONS,
-         .value = "TIME",
-         .default_text =
-             "ttl",
-         .computed = true,
-         .help =
-             "the minimum time that a new leader waits if its predecessor may still be working. "
-             "Raising --ttl takes two rollouts: raise --wait in the first, and --ttl in the second",
-         .parse = option_parse_time,
-         .print = option_print_time,
-         .offset = AT(wait_ns),
-         .min = 300 * NS_PER_MS,
-         .max = 24 * HOUR_NS},
+    [OPTION_WAIT] = {.name = "wait",
+                     .topic = TOPIC_ELECTIONS,
+                     .value = "TIME",
+                     .default_text = "ttl",
+                     .computed = true,
+                     .help = "the minimum time that a new leader waits if its predecessor may "
+                             "still be working. It must cover the longest ttl of any replica, so "
+                             "raise it on all replicas before you raise --ttl on any",
+                     .parse = option_parse_time,
+                     .print = option_print_time,
+                     .offset = AT(wait_ns),
+                     .min = 300 * NS_PER_MS,
+                     .max = 24 * HOUR_NS},
     [OPTION_MODE] = {.name = "mode",
                      .topic = TOPIC_FIRST,
                      .value = "correctness|efficiency",
@@ -241,20 +239,19 @@ const struct option options[OPTION_COUNT] = {
                           .offset = AT(valid_for_ns),
                           .min = NS_PER_MS,
                           .max = HOUR_NS},
-    [OPTION_DRAIN] =
-        {.name = "drain",
-         .topic = TOPIC_ELECTIONS,
-         .value = "TIME|none",
-         .default_text = "10s",
-         .help =
-             "how long the sidecar waits for the application to stop leading, before a planned "
-             "change of leader. With `none`, it waits only for the last yes to expire, and at "
-             "shutdown not even for that. Use `none` only if the application always stops first",
-         .parse = parse_drain,
-         .print = print_drain,
-         .offset = AT(drain_ns),
-         .min = NS_PER_MS,
-         .max = HOUR_NS},
+    [OPTION_DRAIN] = {.name = "drain",
+                      .topic = TOPIC_ELECTIONS,
+                      .value = "TIME|none",
+                      .default_text = "10s",
+                      .help = "how long the sidecar waits for the application to stop leading, "
+                              "before a planned change of leader. With `none`, a shutdown releases "
+                              "the lease at once, which is safe only if the application always "
+                              "stops first. Other changes still wait for the last yes to expire",
+                      .parse = parse_drain,
+                      .print = print_drain,
+                      .offset = AT(drain_ns),
+                      .min = NS_PER_MS,
+                      .max = HOUR_NS},
     [OPTION_TOKEN_FLOOR] = {.name = "token-floor",
                             .topic = TOPIC_ELECTIONS,
                             .value = "NUMBER",
@@ -287,19 +284,20 @@ const struct option options[OPTION_COUNT] = {
                             .parse = parse_follow_port,
                             .print = print_follow_port,
                             .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] = {.name = "require-app",
-                            .topic = TOPIC_APPLICATION,
-                            .value = "true|false|never",
-                            .default_text = "false",
-                            .help = "`true`: lead only while an application is attached. `never`: "
-                                    "lead with or without one. `false` is in between: it acts like "
-                                    "`never` until an application attaches, and then like `true`",
-                            .flag = true,
-                            .parse = option_parse_choice,
-                            .print = option_print_choice,
-                            .offset = AT(require_app),
-                            .choices = app_rules,
-                            .words = option_no_yes_words},
+    [OPTION_REQUIRE_APP] =
+        {.name = "require-app",
+         .topic = TOPIC_APPLICATION,
+         .value = "true|false|never",
+         .default_text = "false",
+         .help = "whether the replica needs an attached application to lead. By default it needs "
+                 "none at first, but once an application has attached, it leads only with one. "
+                 "`true` requires one from the start, and `never` requires none",
+         .flag = true,
+         .parse = option_parse_choice,
+         .print = option_print_choice,
+         .offset = AT(require_app),
+         .choices = app_rules,
+         .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -348,9 +346,8 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help =
-                            "the group of replicas that `gavel members` lists. It is named after "
-                            "one of their elections, and must be the same on all replicas",
+                        .help = "replicas with the same value see each other, as transfers and "
+                                "priorities require. Name one of their elections",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},
