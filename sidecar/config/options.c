@@ -198,8 +198,8 @@ const struct option options[OPTION_COUNT] = {
                      .default_text = "ttl",
                      .computed = true,
                      .help = "the minimum time that a new leader waits if its predecessor may "
-                             "still be working. It must cover the longest ttl of any replica, so "
-                             "raise it on all replicas before you raise --ttl on any",
+                             "still be working. It must cover every replica's ttl. So before you "
+                             "roll out a longer --ttl, roll out an equally long --wait",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -239,19 +239,19 @@ const struct option options[OPTION_COUNT] = {
                           .offset = AT(valid_for_ns),
                           .min = NS_PER_MS,
                           .max = HOUR_NS},
-    [OPTION_DRAIN] = {.name = "drain",
-                      .topic = TOPIC_ELECTIONS,
-                      .value = "TIME|none",
-                      .default_text = "10s",
-                      .help = "how long the sidecar waits for the application to stop leading, "
-                              "before a planned change of leader. With `none`, a shutdown releases "
-                              "the lease at once, which is safe only if the application always "
-                              "stops first. Other changes still wait for the last yes to expire",
-                      .parse = parse_drain,
-                      .print = print_drain,
-                      .offset = AT(drain_ns),
-                      .min = NS_PER_MS,
-                      .max = HOUR_NS},
+    [OPTION_DRAIN] =
+        {.name = "drain",
+         .topic = TOPIC_ELECTIONS,
+         .value = "TIME|none",
+         .default_text = "10s",
+         .help = "how long a shutdown or handover waits for the application to stop leading. Use "
+                 "`none` only if the application always stops before the sidecar: a shutdown then "
+                 "releases the lease at once, and a handover waits only for the last yes to expire",
+         .parse = parse_drain,
+         .print = print_drain,
+         .offset = AT(drain_ns),
+         .min = NS_PER_MS,
+         .max = HOUR_NS},
     [OPTION_TOKEN_FLOOR] = {.name = "token-floor",
                             .topic = TOPIC_ELECTIONS,
                             .value = "NUMBER",
@@ -279,25 +279,24 @@ const struct option options[OPTION_COUNT] = {
                             .topic = TOPIC_APPLICATION,
                             .value = "PORT|off",
                             .default_text = "off",
-                            .help = "for a server: let others lead while nothing in this pod "
-                                    "or on this host listens on that TCP port",
+                            .help = "your application's TCP port. The sidecar lets others lead "
+                                    "while nothing in this pod or on this host listens on it",
                             .parse = parse_follow_port,
                             .print = print_follow_port,
                             .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] =
-        {.name = "require-app",
-         .topic = TOPIC_APPLICATION,
-         .value = "true|false|never",
-         .default_text = "false",
-         .help = "whether the replica needs an attached application to lead. By default it needs "
-                 "none at first, but once an application has attached, it leads only with one. "
-                 "`true` requires one from the start, and `never` requires none",
-         .flag = true,
-         .parse = option_parse_choice,
-         .print = option_print_choice,
-         .offset = AT(require_app),
-         .choices = app_rules,
-         .words = option_no_yes_words},
+    [OPTION_REQUIRE_APP] = {.name = "require-app",
+                            .topic = TOPIC_APPLICATION,
+                            .value = "true|false|never",
+                            .default_text = "false",
+                            .help = "whether the replica needs an attached application to lead. "
+                                    "`true` means always, `false` means only after the first "
+                                    "application has attached, and `never` means not at all",
+                            .flag = true,
+                            .parse = option_parse_choice,
+                            .print = option_print_choice,
+                            .offset = AT(require_app),
+                            .choices = app_rules,
+                            .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -346,8 +345,8 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help = "replicas with the same value see each other, as transfers and "
-                                "priorities require. Name one of their elections",
+                        .help = "the election that also stores the list of replicas. Transfers and "
+                                "priorities need that list. Use the same value on all replicas",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

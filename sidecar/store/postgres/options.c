@@ -188,7 +188,7 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-token",
      .value = "SOURCE",
      .default_text = "row",
-     .help = "with row, tokens come from gavel's table. With sequence:SCHEMA.NAME, gavel also "
+     .help = "with `row`, tokens come from gavel's table. With `sequence:SCHEMA.NAME`, gavel also "
              "raises each token to at least that sequence's next value",
      .for_elections = true,
      .parse = parse_token,
