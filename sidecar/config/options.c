@@ -244,9 +244,10 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_ELECTIONS,
          .value = "TIME|none",
          .default_text = "10s",
-         .help = "how long a shutdown or handover waits for the application to stop leading. Use "
-                 "`none` only if the application always stops before the sidecar: a shutdown then "
-                 "releases the lease at once, and a handover waits only for the last yes to expire",
+         .help =
+             "how long a shutdown or handover waits for the application to stop leading. Use "
+             "`none` only if the application always stops before the sidecar, because a shutdown "
+             "then releases the lease at once. A handover still waits for the last yes to expire",
          .parse = parse_drain,
          .print = print_drain,
          .offset = AT(drain_ns),
