@@ -368,7 +368,9 @@ static const char *explain(const struct group *group, const struct news *news) {
     }
     const struct member_record *record = &member->record;
     if (news->previous_id != 0 && record->id != news->previous_id) {
-        return "shutdown"; /* the record is from a new process with the same identity */
+        /* A new process has the same identity. The old one may have crashed before it could report
+         * that, so "shutdown" would hide a crash loop from steady.c. */
+        return "";
     }
     if (record->cause != CAUSE_NONE) {
         return member_cause_name(record->cause);

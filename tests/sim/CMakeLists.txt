@@ -120,6 +120,10 @@ if(NOT GAVEL_SANITIZE)
     set_tests_properties(sim.members.long PROPERTIES LABELS "sim;long" TIMEOUT 7200)
 endif()
 
+# A regression test: a sidecar in a crash loop is restarted before it has recorded why it stepped down.
+add_test(NAME sim.members.quick_restart COMMAND sim --loops --seeds 79 1)
+set_tests_properties(sim.members.quick_restart PROPERTIES LABELS sim TIMEOUT 300)
+
 # Regression tests: a slow handover without a clean mark takes W longer, which the check once ignored.
 add_test(NAME sim.unmarked_handover COMMAND sh -c
     "\"$1\" --seed 1798217393001084 && \"$1\" --cas --seed 1000402050" sh $<TARGET_FILE:sim>)

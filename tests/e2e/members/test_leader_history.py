@@ -4,10 +4,11 @@ import json
 import re
 import signal
 import subprocess
+from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from e2e.support.crew import PATIENCE_S, Crew, ctl_ok, members_of, wait_change
+from e2e.support.crew import PATIENCE_S, Crew, ctl_ok, members_of, read_listing, wait_change
 from e2e.support.replicas import Closing
 from kit.application import Application
 from kit.builds import NEW, OLD, V0_3, Build, require
@@ -118,4 +119,9 @@ def test_a_new_process_does_not_explain_why_the_old_one_left(options: tuple[str,
     crew.add("a", "--require-app", *options)
     wait_until(lambda: "a" in members_of(b), PATIENCE_S)
     closing(Application(b))
-    assert wait_change(b, b.wait_leader(PATIENCE_S).token)["why"] == "shutdown"
+    token = b.wait_leader(PATIENCE_S).token
+    # A new leader looks for the cause after ttl/8, and stores it before its next beat.
+    settled = (datetime.now(timezone.utc) + timedelta(seconds=3)).isoformat()
+    wait_until(lambda: members_of(b)["b"]["last_beat"] > settled, PATIENCE_S, "b beats again", poll=0.5)
+    change = read_listing(b, "history")["history"][0]
+    assert (change["token"], change["previous_lease"], change["why"]) == (token, "released", None)
