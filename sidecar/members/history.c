@@ -368,9 +368,9 @@ static const char *explain(const struct group *group, const struct news *news) {
     }
     const struct member_record *record = &member->record;
     if (news->previous_id != 0 && record->id != news->previous_id) {
-        /* A new process has the same identity. The old one may have crashed before it could report
-         * that, so "shutdown" would hide a crash loop from steady.c. */
-        return "";
+        /* A new process has the same identity, and only a pause outlasts a restart. The old one may
+         * have failed without reporting it, so "shutdown" would hide a crash loop from steady.c. */
+        return state.out == SIT_OUT_PAUSED ? sit_out_name(SIT_OUT_PAUSED) : "";
     }
     if (record->cause != CAUSE_NONE) {
         return member_cause_name(record->cause);

@@ -104,8 +104,9 @@ def test_beside_a_version_that_records_no_ends(first: Build, second: Build, fold
     assert not any(count for name, count in old.metrics().items() if re.search('transitions.*"app-gone"', name))
 
 
-@pytest.mark.parametrize("options", [(), ("--ask-timeout", "1m")], ids=["no-application", "not-asked"])
-def test_a_new_process_does_not_explain_why_the_old_one_left(options: tuple[str, ...], folder: str,
+@pytest.mark.parametrize("options, paused", [((), False), (("--ask-timeout", "1m"), False), ((), True)],
+                         ids=["no-application", "not-asked", "paused"])
+def test_a_new_process_does_not_explain_why_the_old_one_left(options: tuple[str, ...], paused: bool, folder: str,
                                                              closing: Closing) -> None:
     """`b` takes over only when `a` is back under the same identity. With this ttl, it usually reads the new record
     before it notices the release."""
@@ -114,14 +115,22 @@ def test_a_new_process_does_not_explain_why_the_old_one_left(options: tuple[str,
     wait_change(a, a.wait_leader(PATIENCE_S).token)
     b = crew.add("b", "--require-app")
     wait_until(lambda: b.status()["holder"] and "a" in members_of(b), PATIENCE_S)
-    ctl_ok(a, "resign", "--leaving")
+    if paused:
+        ctl_ok(a, "pause", "--force")
+    else:
+        ctl_ok(a, "resign", "--leaving")
     assert a.stop() == 0
     crew.add("a", "--require-app", *options)
     wait_until(lambda: "a" in members_of(b), PATIENCE_S)
     closing(Application(b))
     token = b.wait_leader(PATIENCE_S).token
+    if paused:
+        assert wait_change(b, token)["why"] == "paused"
+        return
+    wait_until(lambda: read_listing(b, "history")["history"][0]["token"] == token, PATIENCE_S, poll=0.5)
     # A new leader looks for the cause after ttl/8, and stores it before its next beat.
     settled = (datetime.now(timezone.utc) + timedelta(seconds=3)).isoformat()
     wait_until(lambda: members_of(b)["b"]["last_beat"] > settled, PATIENCE_S, "b beats again", poll=0.5)
-    change = read_listing(b, "history")["history"][0]
-    assert (change["token"], change["previous_lease"], change["why"]) == (token, "released", None)
+    change, previous = read_listing(b, "history")["history"][:2]
+    assert change["previous_lease"] == "released"
+    assert change["why"] == previous["ended"]  # None, unless `a` led again before it was stopped

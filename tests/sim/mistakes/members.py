@@ -5,7 +5,7 @@ RANK, CANDIDACY, BEAT, ROSTER, GROUP, STEADY = (
 
 # `sim --loops` finds these.
 IN_LOOPS: list[tuple[str, ...]] = [
-    ('history-restart-is-planned', 'members-history.c', 'steady.c. */\n        return "";', '*/ return "shutdown";'),
+    ('history-restart-is-planned', 'members-history.c', '(SIT_OUT_PAUSED) : "";', '(SIT_OUT_PAUSED) : "shutdown";'),
     ('rank-unready-not-quadrupled', RANK, 'UNREADY_NS << (2 * steps)', 'UNREADY_NS << steps'),
     ('rank-unready-never-forgiven', RANK, 'if (proven || ', 'if ('),
     ('rank-unready-forgiven-early', RANK, '#define PROVEN_TTLS 10', '#define PROVEN_TTLS 1'),
