@@ -22,11 +22,6 @@ STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 OPTIONS = "--pg-schema gavel --election billing --ask-timeout 10s --http-jobs --http-locks".split()
 
 
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return int(listener.getsockname()[1])
-
-
 def postgres_program(name: str) -> str:
     """Debian keeps the server's programs out of PATH."""
     return max(glob.glob(f"/usr/lib/postgresql/*/bin/{name}"), default=name)
@@ -47,7 +42,7 @@ class Demo(ExitStack):
     def __init__(self) -> None:
         super().__init__()
         self.folder = self.enter_context(tempfile.TemporaryDirectory(prefix="gavel-example-"))
-        self.port, self.password = free_port(), os.urandom(8).hex()
+        self.port, self.password = self.reserve_port(), os.urandom(8).hex()
         self.url = f"postgres://billing:{self.password}@127.0.0.1:{self.port}/postgres?sslmode=disable"
         self.environments: dict[str, dict[str, str]] = {}
         self.services: dict[str, subprocess.Popen[bytes]] = {}
@@ -57,6 +52,13 @@ class Demo(ExitStack):
         self.sql(Path(ROOT, "sidecar/clients/guards/postgres.sql").read_text() + Path(HERE, "schema.sql").read_text())
         self.start_replica("a")
         self.start_replica("b")
+
+    def reserve_port(self) -> int:
+        """While this socket is bound, Linux picks the port for no other program. Our server can still listen on it."""
+        placeholder = self.enter_context(socket.socket())
+        placeholder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        placeholder.bind(("127.0.0.1", 0))
+        return int(placeholder.getsockname()[1])
 
     def spawn(self, command: list[str], stop_signal: int = signal.SIGTERM, **options: Any) -> subprocess.Popen[bytes]:
         process = subprocess.Popen(command, start_new_session=True, **options)  # out of reach of Ctrl-C
@@ -83,7 +85,7 @@ class Demo(ExitStack):
             time.sleep(0.1)
 
     def start_replica(self, name: str) -> None:
-        settings = {"DATABASE_URL": self.url, "GAVEL_HTTP": f"127.0.0.1:{free_port()}", "REPLICA": name,
+        settings = {"DATABASE_URL": self.url, "GAVEL_HTTP": f"127.0.0.1:{self.reserve_port()}", "REPLICA": name,
                     "GAVEL_SOCKET": f"{self.folder}/{name}.sock"}
         Path(self.folder, f"{name}.env").write_text(
             "".join(f"export {key}={shlex.quote(value)}\n" for key, value in settings.items()))
