@@ -132,8 +132,10 @@ void session_count_if_stopped(struct session *session, const struct lock_call *c
     if (call->state != CALL_HELD || call->broken || call->has_news) {
         return; /* it has been counted, or its owner has not begun to work */
     }
-    /* An HTTP caller chooses its own grace, so this allows for a longer one than the clients'. */
-    bool ends_soon = session_valid_ns(session, now) <= session->lease_ns / 5;
+    /* A holder may stop before its grace begins: clients aren't told of each small extension of the
+     * lease, and an HTTP caller chooses its own grace. */
+    int64_t slack_ns = session->lease_ns / 10;
+    bool ends_soon = session_valid_ns(session, now) <= holders_grace_ns(session) + slack_ns;
     if (ends_soon || call->granted_ns < session->stopped_ns) {
         queues_count_loss(&session->queues, call);
     }

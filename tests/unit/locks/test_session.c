@@ -443,6 +443,19 @@ static void test_a_release_just_before_the_deadline_counts_as_a_loss(void **stat
     assert_int_equal(let_go(rig), 1);
 }
 
+/* Its grace is 800 ms, and it may not have heard of an extension by up to 333 ms. */
+static void test_a_holder_that_stops_early_on_a_short_lease_counts_as_a_loss(void **state) {
+    struct rig *rig = *state;
+    rig->session.lease_ns = 4 * NS_PER_S;
+    hold(rig, "x");
+    stall_until(rig, 1300);
+    assert_int_equal(let_go(rig), 0);
+    answer_step(rig);
+    hold(rig, "x");
+    stall_until(rig, 1133);
+    assert_int_equal(let_go(rig), 1);
+}
+
 static void test_a_renewal_after_the_holder_has_stopped_hides_no_loss(void **state) {
     struct rig *rig = *state;
     hold(rig, "x");
@@ -562,6 +575,7 @@ int main(void) {
         TEST(test_a_slot_that_has_left_the_table_is_lost),
         TEST(test_an_outage_of_three_seconds_stops_no_holder),
         TEST(test_a_release_just_before_the_deadline_counts_as_a_loss),
+        TEST(test_a_holder_that_stops_early_on_a_short_lease_counts_as_a_loss),
         TEST(test_a_renewal_after_the_holder_has_stopped_hides_no_loss),
         TEST(test_a_broken_lock_counts_as_one_loss),
         TEST(test_an_old_survey_does_not_delay_the_news_of_a_full_table),
