@@ -86,7 +86,7 @@ groups:
           runbook: >-
             If the store has failed over or is partitioned, it has two masters. Stop the leader with the lower token, and
             remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the same
-            store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
+            store, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
           command: *status_of_the_election
 
       - alert: GavelFlapping

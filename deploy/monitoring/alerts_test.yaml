@@ -124,7 +124,7 @@ tests:
               runbook: >-
                 If the store has failed over or is partitioned, it has two masters. Stop the leader with the lower token,
                 and remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the
-                same store, --namespace, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
+                same store, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
               command: gavelctl status billing
 
   - name: two lead, and one side keeps changing its leader
