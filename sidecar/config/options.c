@@ -198,8 +198,8 @@ const struct option options[OPTION_COUNT] = {
                      .default_text = "ttl",
                      .computed = true,
                      .help = "the minimum time that a new leader waits if its predecessor may "
-                             "still be working. It must cover every replica's ttl. So before you "
-                             "roll out a longer --ttl, roll out an equally long --wait",
+                             "still be working. It must be at least the longest --ttl of any "
+                             "replica, so raise --wait everywhere before you raise --ttl",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -239,20 +239,18 @@ const struct option options[OPTION_COUNT] = {
                           .offset = AT(valid_for_ns),
                           .min = NS_PER_MS,
                           .max = HOUR_NS},
-    [OPTION_DRAIN] =
-        {.name = "drain",
-         .topic = TOPIC_ELECTIONS,
-         .value = "TIME|none",
-         .default_text = "10s",
-         .help =
-             "how long a shutdown or handover waits for the application to stop leading. Use "
-             "`none` only if the application always stops before the sidecar, because a shutdown "
-             "then releases the lease at once. A handover still waits for the last yes to expire",
-         .parse = parse_drain,
-         .print = print_drain,
-         .offset = AT(drain_ns),
-         .min = NS_PER_MS,
-         .max = HOUR_NS},
+    [OPTION_DRAIN] = {.name = "drain",
+                      .topic = TOPIC_ELECTIONS,
+                      .value = "TIME|none",
+                      .default_text = "10s",
+                      .help = "how long a shutdown or handover waits for the application to stop "
+                              "leading. With `none`, a shutdown releases the lease at once, which "
+                              "is safe only if the application has already stopped",
+                      .parse = parse_drain,
+                      .print = print_drain,
+                      .offset = AT(drain_ns),
+                      .min = NS_PER_MS,
+                      .max = HOUR_NS},
     [OPTION_TOKEN_FLOOR] = {.name = "token-floor",
                             .topic = TOPIC_ELECTIONS,
                             .value = "NUMBER",
@@ -289,9 +287,9 @@ const struct option options[OPTION_COUNT] = {
                             .topic = TOPIC_APPLICATION,
                             .value = "true|false|never",
                             .default_text = "false",
-                            .help = "whether the replica needs an attached application to lead. "
-                                    "`true` means always, `false` means only after the first "
-                                    "application has attached, and `never` means not at all",
+                            .help = "with `true`, the replica leads only while an application is "
+                                    "attached. By default, that rule applies once an application "
+                                    "has attached to this sidecar. `never` turns the rule off",
                             .flag = true,
                             .parse = option_parse_choice,
                             .print = option_print_choice,
@@ -341,16 +339,17 @@ const struct option options[OPTION_COUNT] = {
                            .print = option_print_switch,
                            .offset = AT(follow_pod),
                            .choices = option_no_yes},
-    [OPTION_MEMBERS] = {.name = "members",
-                        .topic = TOPIC_REPLICAS,
-                        .value = "ELECTION|off",
-                        .default_text = "the first election",
-                        .computed = true,
-                        .help = "the election that also stores the list of replicas. Transfers and "
-                                "priorities need that list. Use the same value on all replicas",
-                        .parse = parse_members,
-                        .print = print_members,
-                        .offset = AT(members)},
+    [OPTION_MEMBERS] =
+        {.name = "members",
+         .topic = TOPIC_REPLICAS,
+         .value = "ELECTION|off",
+         .default_text = "the first election",
+         .computed = true,
+         .help = "gavel stores a list of the replicas, for transfers and priorities. The list is "
+                 "named after this election. Use the same value on all replicas",
+         .parse = parse_members,
+         .print = print_members,
+         .offset = AT(members)},
     [OPTION_PRIORITY] =
         {.name = "priority",
          .topic = TOPIC_REPLICAS,

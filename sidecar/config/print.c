@@ -43,18 +43,6 @@ static void print_wrapped(FILE *out, const char *text, int indent) {
     (void)fputc('\n', out);
 }
 
-#define HELP_MAX (STORE_FORMS_MAX + 200)
-
-/* The URLs belong to the stores. */
-static const char *help_of(size_t id, char text[HELP_MAX]) {
-    char forms[STORE_FORMS_MAX];
-    if (id != OPTION_STORE) {
-        return option_at(id)->help;
-    }
-    (void)snprintf(text, HELP_MAX, "%s: %s", options[id].help, store_url_forms(forms));
-    return text;
-}
-
 /* Writes the defaults of the stores that have their own: "; 15s with the store kubernetes". */
 static const char *other_ttls(char *text, size_t size) {
     text[0] = '\0';
@@ -166,7 +154,6 @@ void config_print_table(FILE *out) {
     (void)fputs("| option | environment | default | meaning |\n|---|---|---|---|\n", out);
     const struct option *option;
     for (size_t id = 0; (option = option_at(id)) != NULL; id++) {
-        char help[HELP_MAX];
         char variable[OPTION_VARIABLE_MAX];
         (void)option_variable(option->name, variable);
         (void)fputs("| ", out);
@@ -188,7 +175,7 @@ void config_print_table(FILE *out) {
         (void)fputs(" | ", out);
         print_default_cell(out, id);
         (void)fputs(" | ", out);
-        print_cell(out, help_of(id, help));
+        print_cell(out, option->help);
         (void)fputs(" |\n", out);
     }
 }

@@ -22,7 +22,7 @@ const struct store_type *const stores[] = {
     NULL,
 };
 
-const char *store_url_forms(char text[STORE_FORMS_MAX]) {
+static const char *store_url_forms(char text[STORE_FORMS_MAX]) {
     size_t length = 0;
     for (size_t i = 0; stores[i] != NULL; i++) {
         int added = snprintf(text + length, STORE_FORMS_MAX - length, "%s%s", i > 0 ? "; " : "",

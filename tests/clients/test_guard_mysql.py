@@ -207,7 +207,7 @@ def test_a_write_without_the_call_holds_up_the_successor(server: Mysql, connect:
 def test_the_exceptions_for_other_code(server: Mysql, connect: Connect) -> None:
     page = text_of(*FENCING)
     (one_login,) = re.findall(r"`(IF\(USER.*?)`", page)
-    add_charge(server, TRIGGERS.replace("'billing'", one_login.replace("billing@", "app@").replace("g'", "g%'")))
+    add_charge(server, TRIGGERS.replace("'billing'", one_login.replace("worker@", "app@").replace("g'", "g%'")))
     execute(connect("owner"), CHARGE)
     client = connect()
     assert_trigger_refuses(client, CHARGE)

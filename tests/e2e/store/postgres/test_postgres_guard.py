@@ -285,7 +285,7 @@ def test_the_second_trigger_for_truncate(connect: Connect, server: Postgres) -> 
 
 def test_the_trigger_for_one_login(connect: Connect, server: Postgres) -> None:
     (condition,) = re.findall("`(WHEN .*?)`", text_of(*FENCING))
-    add_the_trigger(server, condition.replace("billing", "app"))
+    add_the_trigger(server, condition.replace("worker", "app"))
     connect("super").commit(WRITE)
     connect().assert_refused("25000", WRITE)
 
