@@ -192,19 +192,20 @@ const struct option options[OPTION_COUNT] = {
          .offset = AT(margin_ns),
          .min = 50 * NS_PER_MS,
          .max = HOUR_NS / 3},
-    [OPTION_WAIT] = {.name = "wait",
-                     .topic = TOPIC_ELECTIONS,
-                     .value = "TIME",
-                     .default_text = "ttl",
-                     .computed = true,
-                     .help = "the minimum time that a new leader waits if its predecessor may "
-                             "still be working. It must be at least the longest --ttl of any "
-                             "replica, so raise --wait everywhere before you raise --ttl",
-                     .parse = option_parse_time,
-                     .print = option_print_time,
-                     .offset = AT(wait_ns),
-                     .min = 300 * NS_PER_MS,
-                     .max = 24 * HOUR_NS},
+    [OPTION_WAIT] =
+        {.name = "wait",
+         .topic = TOPIC_ELECTIONS,
+         .value = "TIME",
+         .default_text =
+             "ttl",
+         .computed = true,
+         .help = "how long a new leader waits, at least, if the old leader may still be working. "
+                 "Before you roll out a longer --ttl, set --wait to the new ttl on all replicas",
+         .parse = option_parse_time,
+         .print = option_print_time,
+         .offset = AT(wait_ns),
+         .min = 300 * NS_PER_MS,
+         .max = 24 * HOUR_NS},
     [OPTION_MODE] = {.name = "mode",
                      .topic = TOPIC_FIRST,
                      .value = "correctness|efficiency",
@@ -283,19 +284,19 @@ const struct option options[OPTION_COUNT] = {
                             .parse = parse_follow_port,
                             .print = print_follow_port,
                             .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] = {.name = "require-app",
-                            .topic = TOPIC_APPLICATION,
-                            .value = "true|false|never",
-                            .default_text = "false",
-                            .help = "with `true`, the replica leads only while an application is "
-                                    "attached. By default, that rule applies once an application "
-                                    "has attached to this sidecar. `never` turns the rule off",
-                            .flag = true,
-                            .parse = option_parse_choice,
-                            .print = option_print_choice,
-                            .offset = AT(require_app),
-                            .choices = app_rules,
-                            .words = option_no_yes_words},
+    [OPTION_REQUIRE_APP] =
+        {.name = "require-app",
+         .topic = TOPIC_APPLICATION,
+         .value = "true|false|never",
+         .default_text = "false",
+         .help = "normally a replica can lead before its application has attached, but not after "
+                 "the application has detached. `true` forbids both, and `never` allows both",
+         .flag = true,
+         .parse = option_parse_choice,
+         .print = option_print_choice,
+         .offset = AT(require_app),
+         .choices = app_rules,
+         .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -345,8 +346,9 @@ const struct option options[OPTION_COUNT] = {
          .value = "ELECTION|off",
          .default_text = "the first election",
          .computed = true,
-         .help = "gavel stores a list of the replicas, for transfers and priorities. The list is "
-                 "named after this election. Use the same value on all replicas",
+         .help =
+             "where the list of replicas is stored: with the data of ELECTION. All replicas need "
+             "the same value. `off` keeps no list, which disables transfers and priorities",
          .parse = parse_members,
          .print = print_members,
          .offset = AT(members)},

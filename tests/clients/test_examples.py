@@ -49,8 +49,8 @@ def test_the_main_readme_shows_the_same():
     for name, text in re.findall(r"<!-- file: (\S+) -->\n```\w*\n(.*?)```", main, re.DOTALL):
         assert text == read(name), name
     # This rule has the same wording in all clients.
-    rule = "A yes is good for VALID_MS minus a margin, counted from before the request was sent"
-    files = ("../../deploy/docs/reference/clients.md", "python/gavel.py", "go/gavel.go", "node/gavel.mjs",
+    rule = "A yes is good for VALID_MS, counted from before the request was sent, less a margin"
+    files = ("README.md", "python/gavel.py", "go/gavel.go", "node/gavel.mjs",
              "java/Gavel.java", "sh/gavel.sh", "c/gavel.h")
     for name in files:
         assert rule in re.sub(r"\s+(// |\* |# )?", " ", read(name)), name

@@ -15,7 +15,7 @@
  *     gavel_holder(gavel, &holder);          // who leads, and at which address
  *     gavel_problem(gavel, text, size);      // why the client cannot tell who leads
  *
- * A yes is good for VALID_MS minus a margin, counted from before the request was sent. This is
+ * A yes is good for VALID_MS, counted from before the request was sent, less a margin. This is
  * measured on CLOCK_BOOTTIME (which includes suspends) and CLOCK_REALTIME, and the clock with less
  * time left counts. Compile with the flags of `pkg-config gavel`. The same library contains
  * gavel_page.h for checks without a system call.

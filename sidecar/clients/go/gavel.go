@@ -12,7 +12,7 @@
 //	holder := g.Holder()                 // who leads, and at which address, or nil
 //	problem := g.Problem()               // why the client cannot tell who leads, or nil
 //
-// A yes is good for VALID_MS minus a margin, counted from before the request was sent. The clock that
+// A yes is good for VALID_MS, counted from before the request was sent, less a margin. The clock that
 // leaves less time decides: CLOCK_BOOTTIME (never behind the monotonic clock) or CLOCK_REALTIME.
 //
 // All methods are safe for concurrent use.

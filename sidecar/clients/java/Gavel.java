@@ -55,7 +55,7 @@ import java.util.regex.Pattern;
  * gavel.problem()                           // why the client cannot tell who leads, or empty
  * </pre>
  *
- * <p>A yes is good for VALID_MS minus a margin, counted from before the request was sent. The clock
+ * <p>A yes is good for VALID_MS, counted from before the request was sent, less a margin. The clock
  * that leaves the least time decides: the monotonic clock, /proc/uptime (which also counts while
  * the host is suspended) or the wall clock.
  *

@@ -15,7 +15,7 @@
  *     await gavel.holder()                          // who leads, and at which address, or null
  *     gavel.problem                                 // why the client cannot tell who leads, or null
  *
- * A yes is good for VALID_MS minus a margin, counted from before the request was sent. The clock
+ * A yes is good for VALID_MS, counted from before the request was sent, less a margin. The clock
  * that leaves the least time decides: the monotonic clock, /proc/uptime (which also counts while the
  * host is suspended) or the wall clock.
  */

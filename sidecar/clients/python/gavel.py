@@ -12,7 +12,7 @@ For unit tests, also on macOS and Windows, there is gavel_fake.
     gavel.holder()                      # who leads, and at which address, or None
     gavel.problem                       # why the client cannot tell who leads, or None
 
-A yes is good for VALID_MS minus a margin, counted from before the request was sent. The clock
+A yes is good for VALID_MS, counted from before the request was sent, less a margin. The clock
 that leaves less time decides: CLOCK_BOOTTIME (never behind the monotonic clock) or CLOCK_REALTIME.
 
 `with Gavel() as gavel` closes the client at the end. AsyncGavel has the same methods for asyncio.

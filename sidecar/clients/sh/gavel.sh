@@ -18,9 +18,9 @@
 # GAVEL_SOCKET   the sidecar's socket; needed if the host has several
 # GAVEL_ELECTION optional if the sidecar has only one
 #
-# A yes is good for VALID_MS minus a margin, counted from before the request was sent. The margin
-# (GAVEL_MARGIN_MS) is needed because a shell takes a while to start the next command. The time is
-# measured with /proc/uptime, which also counts while the host is suspended.
+# A yes is good for VALID_MS, counted from before the request was sent, less a margin
+# (GAVEL_MARGIN_MS), because a shell takes a while to start the next command. The time is measured
+# with /proc/uptime, which also counts while the host is suspended.
 : "${GAVELCTL:=gavelctl}" "${GAVEL_MARGIN_MS:=50}" "${GAVEL_TIMEOUT:=1s}" "${GAVEL_POLL_S:=0.3}"
 
 # The problem is in a file, because `token=$(gavel_token)` runs in a subshell that cannot set variables of

@@ -188,8 +188,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-token",
      .value = "SOURCE",
      .default_text = "row",
-     .help = "with `row`, tokens come from gavel's table. With `sequence:SCHEMA.NAME`, gavel also "
-             "raises each token to at least that sequence's next value",
+     .help = "gavel counts tokens in a row of its own table. To keep them from falling behind an "
+             "existing PostgreSQL sequence, write `sequence:SCHEMA.NAME`",
      .for_elections = true,
      .parse = parse_token,
      .print = print_token,
