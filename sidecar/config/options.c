@@ -192,20 +192,19 @@ const struct option options[OPTION_COUNT] = {
          .offset = AT(margin_ns),
          .min = 50 * NS_PER_MS,
          .max = HOUR_NS / 3},
-    [OPTION_WAIT] =
-        {.name = "wait",
-         .topic = TOPIC_ELECTIONS,
-         .value = "TIME",
-         .default_text =
-             "ttl",
-         .computed = true,
-         .help = "how long a new leader waits, at least, if the old leader may still be working. "
-                 "Before you roll out a longer --ttl, set --wait to the new ttl on all replicas",
-         .parse = option_parse_time,
-         .print = option_print_time,
-         .offset = AT(wait_ns),
-         .min = 300 * NS_PER_MS,
-         .max = 24 * HOUR_NS},
+    [OPTION_WAIT] = {.name = "wait",
+                     .topic = TOPIC_ELECTIONS,
+                     .value = "TIME",
+                     .default_text = "ttl",
+                     .computed = true,
+                     .help = "the minimum delay before a new leader starts, if the old leader may "
+                             "still be working. Before you roll out a longer --ttl, set --wait to "
+                             "the new ttl on all replicas",
+                     .parse = option_parse_time,
+                     .print = option_print_time,
+                     .offset = AT(wait_ns),
+                     .min = 300 * NS_PER_MS,
+                     .max = 24 * HOUR_NS},
     [OPTION_MODE] = {.name = "mode",
                      .topic = TOPIC_FIRST,
                      .value = "correctness|efficiency",
@@ -289,8 +288,9 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_APPLICATION,
          .value = "true|false|never",
          .default_text = "false",
-         .help = "normally a replica can lead before its application has attached, but not after "
-                 "the application has detached. `true` forbids both, and `never` allows both",
+         .help = "with `true`, the replica competes only while an application is attached. With "
+                 "`false`, it competes from the start, but pauses whenever its application has "
+                 "detached. With `never`, it competes regardless",
          .flag = true,
          .parse = option_parse_choice,
          .print = option_print_choice,
@@ -340,18 +340,18 @@ const struct option options[OPTION_COUNT] = {
                            .print = option_print_switch,
                            .offset = AT(follow_pod),
                            .choices = option_no_yes},
-    [OPTION_MEMBERS] =
-        {.name = "members",
-         .topic = TOPIC_REPLICAS,
-         .value = "ELECTION|off",
-         .default_text = "the first election",
-         .computed = true,
-         .help =
-             "where the list of replicas is stored: with the data of ELECTION. All replicas need "
-             "the same value. `off` keeps no list, which disables transfers and priorities",
-         .parse = parse_members,
-         .print = print_members,
-         .offset = AT(members)},
+    [OPTION_MEMBERS] = {.name = "members",
+                        .topic = TOPIC_REPLICAS,
+                        .value = "ELECTION|off",
+                        .default_text = "the first election",
+                        .computed = true,
+                        .help =
+                            "gavel keeps a list of the replicas in the store, for transfers and "
+                            "priorities. This option chooses which election the list belongs to, "
+                            "or turns the list off. All replicas need the same value",
+                        .parse = parse_members,
+                        .print = print_members,
+                        .offset = AT(members)},
     [OPTION_PRIORITY] =
         {.name = "priority",
          .topic = TOPIC_REPLICAS,
