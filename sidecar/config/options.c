@@ -288,9 +288,9 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_APPLICATION,
          .value = "true|false|never",
          .default_text = "false",
-         .help = "with `true`, the replica competes only while an application is attached. With "
-                 "`false`, it competes from the start, but pauses whenever its application has "
-                 "detached. With `never`, it competes regardless",
+         .help =
+             "with `true`, a new sidecar waits for its application to attach before it competes. "
+             "Any sidecar stops competing when its application detaches, unless you set `never`",
          .flag = true,
          .parse = option_parse_choice,
          .print = option_print_choice,
@@ -346,9 +346,9 @@ const struct option options[OPTION_COUNT] = {
                         .default_text = "the first election",
                         .computed = true,
                         .help =
-                            "gavel keeps a list of the replicas in the store, for transfers and "
-                            "priorities. This option chooses which election the list belongs to, "
-                            "or turns the list off. All replicas need the same value",
+                            "gavel stores a list of the replicas, for transfers and priorities. "
+                            "Its key in the store contains an election's name, which you can "
+                            "choose here. All replicas need the same value. `off` keeps no list",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

@@ -154,8 +154,9 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-lock",
      .value = "session|transaction",
      .default_text = "session",
-     .help = "session: one connection holds all leases; transaction: an open "
-             "transaction holds each lease, for use behind a transaction pooler",
+     .help = "the kind of advisory lock. With `session`, all elections share one connection. Use "
+             "`transaction` behind a transaction pooler; gavel then keeps one transaction open per "
+             "lease",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(transaction),
@@ -188,7 +189,7 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-token",
      .value = "SOURCE",
      .default_text = "row",
-     .help = "gavel counts tokens in a row of its own table. To keep them from falling behind an "
+     .help = "by default, tokens come from gavel's own table. To keep them from falling behind an "
              "existing PostgreSQL sequence, write `sequence:SCHEMA.NAME`",
      .for_elections = true,
      .parse = parse_token,
