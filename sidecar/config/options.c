@@ -197,9 +197,9 @@ const struct option options[OPTION_COUNT] = {
                      .value = "TIME",
                      .default_text = "ttl",
                      .computed = true,
-                     .help = "the minimum delay before a new leader starts, if the old leader may "
-                             "still be working. Before you roll out a longer --ttl, set --wait to "
-                             "the new ttl on all replicas",
+                     .help = "if the old leader may still be working, a new leader waits at least "
+                             "this long after it gets the lease. Before you roll out a longer "
+                             "--ttl, set --wait to the new ttl on all replicas",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -274,29 +274,28 @@ const struct option options[OPTION_COUNT] = {
          .offset = AT(ask_timeout_ns),
          .min = 2 * NS_PER_S,
          .max = 24 * HOUR_NS},
-    [OPTION_FOLLOW_PORT] = {.name = "follow-port",
-                            .topic = TOPIC_APPLICATION,
-                            .value = "PORT|off",
-                            .default_text = "off",
-                            .help = "your application's TCP port. The sidecar lets others lead "
-                                    "while nothing in this pod or on this host listens on it",
-                            .parse = parse_follow_port,
-                            .print = print_follow_port,
-                            .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] =
-        {.name = "require-app",
+    [OPTION_FOLLOW_PORT] =
+        {.name = "follow-port",
          .topic = TOPIC_APPLICATION,
-         .value = "true|false|never",
-         .default_text = "false",
-         .help =
-             "with `true`, a new sidecar waits for its application to attach before it competes. "
-             "Any sidecar stops competing when its application detaches, unless you set `never`",
-         .flag = true,
-         .parse = option_parse_choice,
-         .print = option_print_choice,
-         .offset = AT(require_app),
-         .choices = app_rules,
-         .words = option_no_yes_words},
+         .value = "PORT|off",
+         .default_text = "off",
+         .help = "let others lead while your application is not listening on this TCP port",
+         .parse = parse_follow_port,
+         .print = print_follow_port,
+         .offset = AT(follow_port)},
+    [OPTION_REQUIRE_APP] = {.name = "require-app",
+                            .topic = TOPIC_APPLICATION,
+                            .value = "true|false|never",
+                            .default_text = "false",
+                            .help = "when the replica may compete. `true`: only while an "
+                                    "application is attached. `false`: also at startup, before the "
+                                    "application first attaches. `never`: at any time",
+                            .flag = true,
+                            .parse = option_parse_choice,
+                            .print = option_print_choice,
+                            .offset = AT(require_app),
+                            .choices = app_rules,
+                            .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -345,10 +344,9 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help =
-                            "gavel stores a list of the replicas, for transfers and priorities. "
-                            "Its key in the store contains an election's name, which you can "
-                            "choose here. All replicas need the same value. `off` keeps no list",
+                        .help = "the sidecars register in the store, so that they can find each "
+                                "other. They register under ELECTION, which must be the same for "
+                                "all. `off` disables this, along with transfers and priorities",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

@@ -189,8 +189,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-token",
      .value = "SOURCE",
      .default_text = "row",
-     .help = "by default, tokens come from gavel's own table. To keep them from falling behind an "
-             "existing PostgreSQL sequence, write `sequence:SCHEMA.NAME`",
+     .help = "`row` takes tokens from gavel's table. `sequence:SCHEMA.NAME` compares that token "
+             "with the next value of your sequence, and takes the larger one",
      .for_elections = true,
      .parse = parse_token,
      .print = print_token,

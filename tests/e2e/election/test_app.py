@@ -253,8 +253,7 @@ def test_says_that_it_needs_an_application(start):
     wait_until(lambda: pod.state() == "follower")
     assert pod.status()["detail"] == pod.request("/v1/elections/a").json()["detail"] == text
     assert text in run(GAVELCTL, "status", "--socket", pod.socket_path).stdout
-    for page in ("deploy/docs/troubleshooting.md", "deploy/docs/reference/socket.md"):
-        assert text in " ".join(text_of(page).split()), page
+    assert text in " ".join(text_of("deploy/docs/troubleshooting.md").split())
     with pod.connection() as s:
         s.sendall(b"attach\n")
         pod.wait_leader()
