@@ -198,8 +198,8 @@ const struct option options[OPTION_COUNT] = {
                      .default_text = "ttl",
                      .computed = true,
                      .help = "if the old leader may still be working, a new leader waits at least "
-                             "this long after it gets the lease. Before you roll out a longer "
-                             "--ttl, set --wait to the new ttl on all replicas",
+                             "this long after it gets the lease. You need this option to raise "
+                             "--ttl safely; see deploy/docs/guides/fast-takeover.md",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -283,19 +283,20 @@ const struct option options[OPTION_COUNT] = {
          .parse = parse_follow_port,
          .print = print_follow_port,
          .offset = AT(follow_port)},
-    [OPTION_REQUIRE_APP] = {.name = "require-app",
-                            .topic = TOPIC_APPLICATION,
-                            .value = "true|false|never",
-                            .default_text = "false",
-                            .help = "when the replica may compete. `true`: only while an "
-                                    "application is attached. `false`: also at startup, before the "
-                                    "application first attaches. `never`: at any time",
-                            .flag = true,
-                            .parse = option_parse_choice,
-                            .print = option_print_choice,
-                            .offset = AT(require_app),
-                            .choices = app_rules,
-                            .words = option_no_yes_words},
+    [OPTION_REQUIRE_APP] =
+        {.name = "require-app",
+         .topic = TOPIC_APPLICATION,
+         .value = "true|false|never",
+         .default_text = "false",
+         .help =
+             "set `true` to keep a new replica from leading until its application has attached. "
+             "Set `never` to let a replica lead even after its application has detached",
+         .flag = true,
+         .parse = option_parse_choice,
+         .print = option_print_choice,
+         .offset = AT(require_app),
+         .choices = app_rules,
+         .words = option_no_yes_words},
     [OPTION_APP_TIMEOUT] = {.name = "app-timeout",
                             .topic = TOPIC_APPLICATION,
                             .value = "TIME|off",
@@ -344,9 +345,9 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help = "the sidecars register in the store, so that they can find each "
-                                "other. They register under ELECTION, which must be the same for "
-                                "all. `off` disables this, along with transfers and priorities",
+                        .help = "`off` stops the sidecars from tracking each other, which disables "
+                                "transfers and priorities. For ELECTION, see \"Several elections\" "
+                                "in deploy/docs/reference/options.md",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

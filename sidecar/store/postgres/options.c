@@ -189,8 +189,9 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-token",
      .value = "SOURCE",
      .default_text = "row",
-     .help = "`row` takes tokens from gavel's table. `sequence:SCHEMA.NAME` compares that token "
-             "with the next value of your sequence, and takes the larger one",
+     .help = "where tokens come from. `row` means gavel's own table. If your application already "
+             "takes tokens from a sequence, write `sequence:SCHEMA.NAME`, and gavel's tokens will "
+             "exceed those too",
      .for_elections = true,
      .parse = parse_token,
      .print = print_token,
