@@ -198,8 +198,8 @@ const struct option options[OPTION_COUNT] = {
                      .default_text = "ttl",
                      .computed = true,
                      .help = "if the old leader may still be working, a new leader waits at least "
-                             "this long after it gets the lease. You need this option to raise "
-                             "--ttl safely; see deploy/docs/guides/fast-takeover.md",
+                             "this long after it gets the lease. While replicas have different "
+                             "values of --ttl, set --wait to the longest one",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -267,8 +267,9 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_APPLICATION,
          .value = "TIME|off",
          .default_text = "off",
-         .help = "let others lead if the application stops polling for this long. Must exceed the "
-                 "time between its requests. Work announced with ?work=TIME counts as polling",
+         .help =
+             "let others lead if the application stops polling for this long. Choose a time well "
+             "above your polling interval. Work announced with ?work=TIME counts as polling",
          .parse = parse_time_or_off,
          .print = print_time_or_off,
          .offset = AT(ask_timeout_ns),
@@ -288,9 +289,9 @@ const struct option options[OPTION_COUNT] = {
          .topic = TOPIC_APPLICATION,
          .value = "true|false|never",
          .default_text = "false",
-         .help =
-             "set `true` to keep a new replica from leading until its application has attached. "
-             "Set `never` to let a replica lead even after its application has detached",
+         .help = "by default, a replica competes from the start, and stops competing if an "
+                 "attached application goes away. With `true`, it also waits for the application "
+                 "at the start. With `never`, it always competes",
          .flag = true,
          .parse = option_parse_choice,
          .print = option_print_choice,
@@ -345,9 +346,10 @@ const struct option options[OPTION_COUNT] = {
                         .value = "ELECTION|off",
                         .default_text = "the first election",
                         .computed = true,
-                        .help = "`off` stops the sidecars from tracking each other, which disables "
-                                "transfers and priorities. For ELECTION, see \"Several elections\" "
-                                "in deploy/docs/reference/options.md",
+                        .help =
+                            "each election can keep a list of its replicas in the store. A sidecar "
+                            "joins only one list, and this option picks it. All replicas must pick "
+                            "the same. With `off`, --priority and `gavelctl transfer` don't work",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

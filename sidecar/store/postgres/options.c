@@ -164,8 +164,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-pooler",
      .value = "none|session",
      .default_text = "none",
-     .help = "set this to `session` if gavel connects through a pooler in session mode. By "
-             "default, gavel refuses to take session locks through a pooler",
+     .help = "gavel normally refuses to hold an election through a pooler. Set `session` if yours "
+             "gives each client its own server connection",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(session_pooler),
