@@ -499,7 +499,7 @@ static void examine_warnings(const struct scope *scope, uint32_t warnings) {
     }
     if ((warnings & WARNING_EVICTION_POLICY) != 0 && (warnings & WARNING_EVICTION_ALLKEYS) == 0) {
         add(scope, LEVEL_NOTICE, "eviction-policy", "",
-            "Redis may evict the lease when it is full, which only interrupts the work");
+            "Redis may evict the lease when it is full");
     }
 }
 

@@ -197,8 +197,7 @@ static void test_the_replicas_of_the_store(void **state) {
         {{0, 0},
          WARNING_EVICTION_POLICY,
          "notice eviction-policy",
-         "pod-b leads billing, and Redis may evict the lease when it is full, which only "
-         "interrupts the work."},
+         "pod-b leads billing, and Redis may evict the lease when it is full."},
     };
     struct board_fixture *fixture = *state;
     fixture->board.replicas_option = "--wait";
