@@ -198,8 +198,8 @@ const struct option options[OPTION_COUNT] = {
                      .default_text = "ttl",
                      .computed = true,
                      .help = "if the old leader may still be working, a new leader waits at least "
-                             "this long after it gets the lease. While replicas have different "
-                             "values of --ttl, set --wait to the longest one",
+                             "this long after it gets the lease. Before you raise --ttl, raise "
+                             "--wait to that value on all replicas",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
@@ -291,7 +291,7 @@ const struct option options[OPTION_COUNT] = {
          .default_text = "false",
          .help = "by default, a replica competes from the start, and stops competing if an "
                  "attached application goes away. With `true`, it also waits for the application "
-                 "at the start. With `never`, it always competes",
+                 "at the start. With `never`, it competes without an application",
          .flag = true,
          .parse = option_parse_choice,
          .print = option_print_choice,
@@ -349,7 +349,7 @@ const struct option options[OPTION_COUNT] = {
                         .help =
                             "each election can keep a list of its replicas in the store. A sidecar "
                             "joins only one list, and this option picks it. All replicas must pick "
-                            "the same. With `off`, --priority and `gavelctl transfer` don't work",
+                            "the same. `off` rules out features such as --priority and transfers",
                         .parse = parse_members,
                         .print = print_members,
                         .offset = AT(members)},

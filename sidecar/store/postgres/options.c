@@ -164,8 +164,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
     {.name = "pg-pooler",
      .value = "none|session",
      .default_text = "none",
-     .help = "gavel normally refuses to hold an election through a pooler. Set `session` if yours "
-             "gives each client its own server connection",
+     .help = "set this to `session` behind a pooler in session mode. Otherwise gavel refuses to "
+             "take session locks through it",
      .parse = option_parse_switch,
      .print = option_print_switch,
      .offset = AT(session_pooler),
@@ -190,8 +190,8 @@ const struct option pg_option_list[PG_OPTION_COUNT] = {
      .value = "SOURCE",
      .default_text = "row",
      .help = "where tokens come from. `row` means gavel's own table. If your application already "
-             "takes tokens from a sequence, write `sequence:SCHEMA.NAME`, and gavel's tokens will "
-             "exceed those too",
+             "takes tokens from a sequence, write `sequence:SCHEMA.NAME`. Each new leader's token "
+             "then exceeds those tokens",
      .for_elections = true,
      .parse = parse_token,
      .print = print_token,
