@@ -198,8 +198,8 @@ const struct option options[OPTION_COUNT] = {
                      .default_text = "ttl",
                      .computed = true,
                      .help = "if the old leader may still be working, a new leader waits at least "
-                             "this long after it gets the lease. Before you raise --ttl, raise "
-                             "--wait to that value on all replicas",
+                             "this long after it gets the lease. Before you change --ttl, set "
+                             "--wait on all replicas to the old or new ttl, whichever is longer",
                      .parse = option_parse_time,
                      .print = option_print_time,
                      .offset = AT(wait_ns),
