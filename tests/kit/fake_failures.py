@@ -16,11 +16,9 @@ from kit.violation import has_risen, in_time, must_stop
 
 pytest_plugins = ["e2e.conftest"]  # for the hook behind `timely`
 
-# Reports the listeners that a sidecar would, then runs a command.
-FAKE = r"""#!/bin/sh
-for listener in http health socket; do
-    echo "{\"event\":\"listening\",\"listener\":\"$listener\",\"port\":1}" >&2
-done
+# Reports its start as a sidecar would, then runs a command.
+FAKE = """#!/bin/sh
+echo '{"event":"started"}' >&2
 """
 
 

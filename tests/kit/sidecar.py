@@ -147,13 +147,12 @@ class Sidecar:
         self._reader = threading.Thread(target=self._read, args=(self.process.stderr,),
                                         daemon=True)
         self._reader.start()
-        wait_until(self._is_up, 20, f"{self.identity} listens")
+        wait_until(self._is_up, 20, f"{self.identity} has started")
 
     def _is_up(self):
+        """The event `listening` comes too early: the pages don't exist yet, and the start can still fail."""
         assert self.process.poll() is None, f"ended with {self.process.poll()}:\n{self.log()}"
-        need = [n for n, v in (("http", self.http), ("health", self.health)) if v != "off"]
-        socket_is_up = self.socket_path == "off" or self.event("listening", listener="socket")
-        return all(self.port_of(n) for n in need) and socket_is_up
+        return self.event("started")
 
     def _read(self, stream):
         for raw in stream:

@@ -7,6 +7,7 @@ import signal
 import stat
 import subprocess
 import tempfile
+from collections.abc import Callable
 
 import pytest
 
@@ -15,7 +16,7 @@ from kit.application import Application
 from kit.clock import MS, S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.page import PageReader
-from kit.sidecar import GAVEL, run
+from kit.sidecar import GAVEL, Sidecar, run
 from kit.violation import has_risen
 
 NOBODY = 65534
@@ -360,6 +361,13 @@ def test_page_off(start, folder):
     a = start("pod-a", "--page-dir", "off", "--mode", "efficiency")
     a.wait_leader()
     assert not os.path.exists(a.page_path())
+
+
+def test_all_pages_exist_after_the_start(start: Callable[..., Sidecar]) -> None:
+    """Other tests rely on it. The pages come after the listeners, and this many take a while."""
+    names = [f"e{i}" for i in range(1000)]
+    a = start("pod-a", elections=names)
+    assert {name + ".lease" for name in names} <= set(os.listdir(a.page_dir))
 
 
 def test_many_elections(start, read):
