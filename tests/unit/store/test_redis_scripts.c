@@ -236,7 +236,7 @@ static void grant_writes_lease_and_record(void **state) {
     assert_string_equal(kit_field(kit, "srv"), kit->reply.server);
     assert_int_equal(strlen(kit->reply.server), 81);
     assert_true(kit_number(kit, "end") == end_after(kit, 10000));
-    /* The lease is never held after its recorded end. */
+    /* The key expires at the recorded end. */
     redisReply *expiry = redis_server_do(kit->server, "PEXPIRETIME %s", kit->names.lease);
     assert_true((expiry->integer + 1) * 1000 == kit_number(kit, "end"));
     freeReplyObject(expiry);

@@ -79,8 +79,10 @@ local function read_record(state)
 end
 
 -- A lease expires at a fixed millisecond, computed from the script's one TIME, however long the
--- script runs. The key exists until the end of that millisecond, which is the recorded end. So a
--- follower never sees the lease held after its recorded end.
+-- script runs. The key exists until the end of that millisecond, and the recorded end is never
+-- earlier. But Redis doesn't expire keys during a script, so one that starts just before the end
+-- can report the lease as held with a later TIME. That is safe, though if the same sidecar gets
+-- the next grant, proof_check() doubts the record and it waits W.
 local function expiry_ms(state, ttl)
   return math.floor(state.now_us / 1000) + ttl
 end
