@@ -72,6 +72,8 @@ static const struct {
      "the application asks too rarely for --ask-timeout, so a dead leader would not be replaced"},
     {"never-asks", "the application uses jobs or locks without asking who leads, so --ask-timeout "
                    "keeps its replica unready"},
+    {"leader-token-behind",
+     "guards may refuse the leader, because this replica has led with a larger token"},
 };
 
 static const char *const safety_names[FAILOVER_COUNT] = {

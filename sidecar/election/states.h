@@ -107,8 +107,9 @@ enum warning {
     WARNING_EVICTION_ALLKEYS = 1 << 18,
     WARNING_ASKS_RARELY = 1 << 19,
     WARNING_NEVER_ASKS = 1 << 20,
+    WARNING_LEADER_TOKEN_BEHIND = 1 << 21,
 };
-#define WARNING_COUNT 21
+#define WARNING_COUNT 22
 /* "identity-not-unique" for bit 0, and so on. Static strings. */
 const char *warning_name(unsigned bit_index);
 /* What it means, as a clause for people. */

@@ -13,6 +13,7 @@
 #define SLOW_REPLIES 2        /* in a row; the first one may have had to connect */
 #define RECURRING_MINUTES 3   /* one short outage falls into two at most */
 /* These explain why replicas are unready. */
+#define WARNINGS_OF_STORE (WARNING_MEMBERS_UNAVAILABLE | WARNING_LEADER_TOKEN_BEHIND)
 #define WARNINGS_OF_APP (WARNING_ASKS_RARELY | WARNING_NEVER_ASKS | WARNING_PORT_NEVER_OPEN)
 
 /* What is being examined. */
@@ -507,7 +508,7 @@ void findings_examine_process(struct findings *findings, const struct board *boa
                               uint32_t warnings) {
     struct scope scope = {.findings = findings, .board = board, .depth = DEPTH_ROOT_CAUSE};
     warnings |= board->process_warnings;
-    examine_warnings(&scope, warnings & WARNING_MEMBERS_UNAVAILABLE);
+    examine_warnings(&scope, warnings & WARNINGS_OF_STORE);
     scope.depth = DEPTH_CAUSE;
     examine_nodes(&scope);
     examine_locks(&scope);
@@ -515,5 +516,5 @@ void findings_examine_process(struct findings *findings, const struct board *boa
     scope.depth = DEPTH_EFFECT;
     examine_renewals(&scope);
     examine_host(&scope);
-    examine_warnings(&scope, warnings & ~(uint32_t)(WARNING_MEMBERS_UNAVAILABLE | WARNINGS_OF_APP));
+    examine_warnings(&scope, warnings & ~(uint32_t)(WARNINGS_OF_STORE | WARNINGS_OF_APP));
 }

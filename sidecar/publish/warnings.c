@@ -28,6 +28,8 @@ static const struct {
      "use a Redis whose maxmemory-policy is not allkeys-*, and restart the sidecars"},
     {WARNING_NEVER_ASKS,
      "if it should poll, it is down or hangs, so read its log; otherwise remove that option"},
+    {WARNING_LEADER_TOKEN_BEHIND,
+     "make sure that the store has one primary, then run gavelctl resign on the leader"},
 };
 
 /* The timeout that we advise lets the application miss one due time. */

@@ -58,12 +58,13 @@ static void warning_names_are_stable(void **state) {
         "identity-placeholder", "members-unavailable",  "address-not-unique",
         "table-exposed",        "tls-unverified",       "follow-port-failed",
         "label-failed",         "port-never-open",      "wait-replicas-minority",
-        "eviction-allkeys",     "asks-rarely",          "never-asks"};
+        "eviction-allkeys",     "asks-rarely",          "never-asks",
+        "leader-token-behind"};
     for (unsigned i = 0; i < WARNING_COUNT; i++) {
         assert_string_equal(warning_name(i), names[i]);
     }
     assert_string_equal(warning_name(WARNING_COUNT), "");
-    assert_int_equal(WARNING_NEVER_ASKS, 1 << (WARNING_COUNT - 1));
+    assert_int_equal(WARNING_LEADER_TOKEN_BEHIND, 1 << (WARNING_COUNT - 1));
 }
 
 static void safety_names_are_stable(void **state) {
