@@ -4,6 +4,7 @@
     require   -> require N|not-leader WHY    watch   -> change true N | change false -, at each change
     problem   -> problem -|CODE TEXT         holder  -> holder -|IDENTITY true|false [ADDRESS]
     attach    -> later: revoked N NS         detach  -> detached
+    attach_only: the same without a callback
     run       -> started N NS; when cancelled: cancelled N NS; then waits for finish
     job       -> working N; then waits for finish; job true|false, job failed (with FAILS=1), or
                  job undecided WHY (after $JOB_TIMEOUT_MS)

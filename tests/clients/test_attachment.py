@@ -161,22 +161,27 @@ def test_other_work_has_until_the_end_of_the_lease(attached):
         wait_until(client.disconnected, 20, f"{client.language} disconnects")
 
 
-def test_unread_beats_do_not_end_the_attachment(attached):
-    """A stopped sidecar (SIGSTOP) does not read them."""
-    clients = attached("run")
+def fill_buffers(clients: list[Attached]) -> None:
+    """Asks for beats and does not read them, like a stopped sidecar (SIGSTOP)."""
     for client in clients:
         client.fake.reading = False
-        client.lease(7)
         client.connection.sendall(b"beat 4\n")
-        client.program.wait_for("started", "7")
-    before = {}
+    before: dict[str, int] = {}
 
-    def buffers_full():
+    def buffers_full() -> bool:
         unread_bytes = {client.language: client.unread() for client in clients}
         same = unread_bytes == before
         before.update(unread_bytes)
         return same and min(unread_bytes.values()) > 1000
     wait_until(buffers_full, 60, "all buffers are full", poll=0.3)
+
+
+def test_unread_beats_do_not_end_the_attachment(attached):
+    clients = attached("run")
+    for client in clients:
+        client.lease(7)
+        client.program.wait_for("started", "7")
+    fill_buffers(clients)
     for client in clients:
         assert not client.disconnected(), client.language
         assert client.program.ask("is_leader") == "true", client.language  # the lease is still valid

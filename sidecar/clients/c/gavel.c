@@ -65,6 +65,7 @@ struct gavel {
     struct gavel_leadership *runner; /* current gavel_run(); NULL: none, or detached */
     bool stopped;
     uint64_t revoked; /* this token must not be used any more; 0: none */
+    bool promised;    /* this connection has sent "done 0" */
     void (*on_revoke)(void *context, uint64_t token);
     void *on_revoke_context;
     uint64_t revoking_token;
@@ -349,6 +350,29 @@ static void send_done(struct gavel *gavel) {
         gavel->fd >= 0) {
         gavel_send(gavel->fd, "done %" PRIu64, gavel->revoked);
         gavel->reported.token = 0;
+    }
+}
+
+/* "done 0" promises an answer to every revocation, so the sidecar takes a missing one for stuck
+ * work. With on_revoke, which may fail, we can't promise that. */
+static void promise_done(struct gavel *gavel) {
+    if (gavel->runner != NULL && gavel->on_revoke == NULL && gavel->fd >= 0 && !gavel->promised) {
+        gavel->promised = true;
+        send_done(gavel); /* for a revocation from before gavel_run() */
+        gavel_send(gavel->fd, "done 0");
+    }
+}
+
+/* An on_revoke that was added during gavel_run() has failed. Only a new connection withdraws the
+ * promise. */
+static bool has_broken_promise(const struct gavel *gavel) {
+    return gavel->promised && gavel->revoke_failed != 0;
+}
+
+static void send_beat(struct gavel *gavel) {
+    gavel_send(gavel->fd, "beat");
+    if (gavel->promised && gavel->lease.token == 0) {
+        send_done(gavel); /* again, because it is dropped if unread beats fill the buffer */
     }
 }
 
@@ -658,15 +682,17 @@ static enum gavel_result stay_attached(struct gavel *gavel, struct gavel_connect
     (void)pthread_mutex_lock(&gavel->mutex);
     gavel->fd = connection->fd;
     gavel_send(gavel->fd, "lease");
-    while (result == GAVEL_OK || result == GAVEL_TIMEOUT) {
+    promise_done(gavel);
+    while ((result == GAVEL_OK || result == GAVEL_TIMEOUT) && !has_broken_promise(gavel)) {
         int64_t now_ns = gavel_now_ns(), deadline_ns = gavel->reported.deadline.boot_ns;
         int64_t left_ns = work_left_ns(gavel, deadline_ns != doubted_ns);
         doubted_ns = left_ns == 0 ? deadline_ns : 0;
         if (beat_ns > 0 && now_ns >= beat_at_ns) {
             beat_at_ns = now_ns + beat_ns;
-            gavel_send(gavel->fd, "beat");
+            send_beat(gavel);
         }
-        if (gavel->lease.token != 0) { /* work may start while we sleep */
+        /* While we sleep, work may start, or on_revoke may fail. */
+        if (gavel->lease.token != 0 || gavel->revoking) {
             left_ns = min(left_ns, SLEEP_MAX_NS);
         }
         left_ns = min(left_ns, beat_ns > 0 ? beat_at_ns - now_ns : NEVER_NS);
@@ -681,6 +707,7 @@ static enum gavel_result stay_attached(struct gavel *gavel, struct gavel_connect
             handle_line(gavel, &line, &beat_ns);
         }
     }
+    gavel->promised = false;
     gavel->fd = -1;
     (void)pthread_mutex_unlock(&gavel->mutex);
     return result;
@@ -897,9 +924,12 @@ static int run_begin(struct gavel *gavel, struct gavel_leadership *leadership) {
     if (error != 0) {
         return error;
     }
+    int state = defer_cancel();
     (void)pthread_mutex_lock(&gavel->mutex);
     bool gone = gavel->runner == NULL; /* detached before it could attach */
+    promise_done(gavel);
     (void)pthread_mutex_unlock(&gavel->mutex);
+    restore_cancel(state);
     if (gone) {
         gavel_detach(gavel);
     }

@@ -170,6 +170,7 @@ type Gavel struct {
 	leadership     *leadership // what Run is working under; nil: no work is running
 	currentRun     *int        // identifies the active Run; nil: there is none, or detached
 	revoked        uint64      // the token of the revoked grant
+	promised       bool        // this connection has sent `done 0`
 	onRevoke       func(token uint64)
 	revoking       bool   // onRevoke is running
 	revokeFailed   uint64 // the token for which it has not returned
@@ -1688,6 +1689,7 @@ func (g *Gavel) Run(ctx context.Context, work func(ctx context.Context, token ui
 	}
 	thisRun := new(int)
 	g.currentRun = thisRun
+	g.promiseDone()
 	g.mutex.Unlock()
 	g.Attach(nil)
 	g.mutex.Lock()
@@ -1815,6 +1817,16 @@ func (g *Gavel) sendDone() {
 	}
 }
 
+// promiseDone promises an answer to every revocation, so the sidecar takes a missing one for stuck work.
+// With onRevoke, which may fail, we can't promise that. The caller holds the mutex.
+func (g *Gavel) promiseDone() {
+	if g.currentRun != nil && g.onRevoke == nil && g.conn != nil {
+		g.promised = true
+		g.sendDone() // for a revocation from before Run
+		g.send("done 0")
+	}
+}
+
 // send writes one line to the attachment, without blocking. When the buffer is full, the line is
 // dropped: the sidecar has hundreds of lines left to read, and closing the connection would report that
 // all work has stopped. The caller holds the mutex.
@@ -1853,7 +1865,7 @@ func (g *Gavel) keepAttached(ctx context.Context, previous, ended chan struct{})
 func (g *Gavel) waitForWork(ctx context.Context, closedByPeer bool) {
 	g.mutex.Lock()
 	defer g.mutex.Unlock()
-	g.conn, g.lease, g.revoked = nil, validity{}, 0
+	g.conn, g.lease, g.revoked, g.promised = nil, validity{}, 0, false
 	g.cancelWork()
 	for g.mayBeWorking(ctx, closedByPeer) {
 		changed, timer := g.changed, time.NewTimer(maxSleep)
@@ -1888,6 +1900,7 @@ func (g *Gavel) serveAttachment(ctx context.Context, conn net.Conn, reader *bufi
 	g.mutex.Lock()
 	g.conn = conn
 	g.send("lease")
+	g.promiseDone()
 	g.mutex.Unlock()
 	beats, stop := context.WithCancel(ctx)
 	defer stop()
@@ -1899,7 +1912,7 @@ func (g *Gavel) serveAttachment(ctx context.Context, conn net.Conn, reader *bufi
 	for {
 		line, err := readLine(reader)
 		if err != nil {
-			return err != bufio.ErrBufferFull && ctx.Err() == nil
+			return err != bufio.ErrBufferFull && !errors.Is(err, os.ErrDeadlineExceeded) && ctx.Err() == nil
 		}
 		if n := parseNumbers(line, "lease", 4); n != nil {
 			if clock.differs(n) {
@@ -1950,6 +1963,9 @@ func (g *Gavel) sendBeats(ctx context.Context, interval time.Duration) {
 		if g.conn != nil {
 			g.send("beat")
 		}
+		if g.promised && g.lease.token == 0 {
+			g.sendDone() // again, because it is dropped if unread beats fill the buffer
+		}
 		g.mutex.Unlock()
 		pause(ctx, interval)
 	}
@@ -1984,6 +2000,9 @@ func (g *Gavel) callOnRevoke(onRevoke func(token uint64), token uint64) {
 	g.revoking, g.revokeFailed = false, 0
 	if !returned {
 		g.revokeFailed = token
+		if g.promised { // onRevoke was added during Run. Only a new connection withdraws the promise.
+			g.conn.SetReadDeadline(time.Unix(1, 0))
+		}
 	}
 	if g.revoked == token {
 		g.sendDone()

@@ -140,6 +140,8 @@ public class Gavel implements Closeable {
     private Leadership leadership; // what run() is working under; null: no work is running
     private Thread runner; // the thread in run(); null: there is none, or detached
     private long revoked; // the token of the revoked grant; 0: none
+    private boolean accepted; // the sidecar has replied `ok` to this connection's `attach`
+    private boolean promised; // this connection has sent `done 0`
     private volatile LongConsumer onRevoke;
     private long revoking; // the token for which onRevoke is running; 0: none
     private long revokeFailed; // the token for which it has failed
@@ -1554,6 +1556,7 @@ public class Gavel implements Closeable {
         }
         attach(); // may fail, so it comes first
         runner = Thread.currentThread();
+        promiseDone();
     }
 
     /** Returns whether this run() is still attached, and so must detach. */
@@ -1654,6 +1657,18 @@ public class Gavel implements Closeable {
         }
     }
 
+    /**
+     * `done 0` promises an answer to every revocation, so the sidecar takes a missing one for stuck
+     * work. With onRevoke, which may fail, we can't promise that.
+     */
+    private void promiseDone() {
+        if (runner != null && onRevoke == null && accepted) {
+            promised = true;
+            sendDone(); // for a revocation from before run()
+            attached.trySend("done 0");
+        }
+    }
+
     private void keepAttached(Thread previous) {
         Thread me = Thread.currentThread();
         join(previous); // work may still rely on its lease
@@ -1693,6 +1708,7 @@ public class Gavel implements Closeable {
         attached = null;
         lease = null;
         revoked = 0;
+        accepted = promised = false;
         cancel();
         while (mayBeWorking(connection, me)) {
             waitHere(MAX_SLEEP_MS);
@@ -1740,6 +1756,10 @@ public class Gavel implements Closeable {
             return;
         }
         connection.trySend("lease");
+        synchronized (this) {
+            accepted = true;
+            promiseDone();
+        }
         ClockCheck clock = new ClockCheck();
         long beatIntervalNs = 0;
         long nextBeat = System.nanoTime();
@@ -1768,6 +1788,9 @@ public class Gavel implements Closeable {
                 nextBeat = System.nanoTime() + beatIntervalNs;
                 synchronized (this) {
                     connection.trySend("beat");
+                    if (promised && lease == null) {
+                        sendDone(); // again, because it is dropped if unread beats fill the buffer
+                    }
                 }
             }
         }
@@ -1852,6 +1875,10 @@ public class Gavel implements Closeable {
     private synchronized void revocationServed(long token, boolean stopped) {
         revoking = revoked != token ? revoked : 0; // another grant may have been revoked meanwhile
         revokeFailed = stopped ? 0 : token;
+        if (!stopped && promised) {
+            // onRevoke was added during run(). Only a new connection withdraws the promise.
+            attached.shutDown();
+        }
         sendDone();
         notifyAll();
     }

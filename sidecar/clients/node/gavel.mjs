@@ -902,6 +902,8 @@ export class Gavel {
   #leadership = null // what run() is working under: { token, graceMs, abort }
   #currentRun = null // identifies the active run(); null: there is none, or detached
   #revoked = 0 // the token of the revoked grant
+  #promised = false // this connection has sent `done 0`
+  #reconnect = null // ends this connection once no work relies on it
   #onRevoke = null
   #revoking = false // onRevoke is running
   #revokeFailed = 0 // the token for which it has failed
@@ -1274,6 +1276,7 @@ export class Gavel {
     if (this.#unsupported()) throw new Error(`gavel: ${this.#unsupported()}`)
     const thisRun = this.#currentRun = {}
     let leadership = null
+    this.#promiseDone()
     this.attach()
     try {
       for (;;) {
@@ -1360,12 +1363,24 @@ export class Gavel {
     }
   }
 
+  /**
+   * `done 0` promises an answer to every revocation, so the sidecar takes a missing one for stuck work.
+   * With onRevoke, which may fail, we can't promise that.
+   */
+  #promiseDone () {
+    if (!this.#currentRun || this.#onRevoke || !this.#socket) return
+    this.#promised = true
+    this.#sendDone() // for a revocation from before run()
+    this.#socket.write('done 0\n')
+  }
+
   async #keepAttached (signal, previous) {
     if (previous) await previous // work may still rely on its lease
     while (!signal.aborted) {
       const { socket, closedByPeer } = await this.#serveAttachment(signal)
       this.#socket = this.#lease = null
       this.#revoked = 0
+      this.#promised = false
       this.#leadership?.abort.abort()
       // Closing the connection reports that all work has stopped, and a new attachment would vouch for
       // work of the old one. So both wait for the work, whatever went wrong.
@@ -1434,7 +1449,9 @@ export class Gavel {
           if (line === 'ok' && !signal.aborted) {
             clearTimeout(timer)
             this.#socket = socket
+            this.#reconnect = leave
             socket.write('lease\n')
+            this.#promiseDone()
           } else if (line.startsWith('error busy ') && !signal.aborted) {
             // Stay connected: the end of the connection shows at once that the sidecar is restarting.
             clearTimeout(timer)
@@ -1477,6 +1494,7 @@ export class Gavel {
       this.#revokeFailed = 0
     } catch (error) {
       this.#revokeFailed = token
+      if (this.#promised) this.#reconnect() // onRevoke was added during run(); this withdraws the promise
       reportError(error)
     }
     this.#revoking = false

@@ -1224,6 +1224,7 @@ class Gavel:
         self._leadership: Leadership | None = None           # what run() has passed to work; None: no work is running
         self._current_run: object | None = None              # identifies the active run() until it is detached
         self._revoked = 0                                    # the token of the revoked grant
+        self._promised = False                               # this connection has sent `done 0`
         self._on_revoke: Callable[[int], object] | None = None
         self._revoking = 0                                   # the token for which on_revoke() is running
         self._revoke_failed = 0                              # the token for which it has failed
@@ -1543,6 +1544,7 @@ class Gavel:
                 raise RuntimeError("another run() is still active")
             self.attach()
             self._current_run = this_run
+            self._promise_done()
         return this_run
 
     def _end_run(self, this_run: object) -> bool:
@@ -1592,6 +1594,19 @@ class Gavel:
             except OSError:
                 pass
 
+    def _promise_done(self) -> None:
+        """`done 0` promises an answer to every revocation, so the sidecar takes a missing one for stuck work.
+        With on_revoke(), which may fail, we can't promise that."""
+        if self._current_run and not self._on_revoke and self._attached:
+            self._promised = True
+            self._send_done()  # for a revocation from before run()
+            with contextlib.suppress(OSError):
+                self._attached.send("done 0")
+
+    def _has_broken_promise(self) -> bool:
+        """An on_revoke() that was added during run() has failed. Only a new connection withdraws the promise."""
+        return self._promised and self._revoke_failed != 0
+
     def _keep_attached(self, previous: threading.Thread | None) -> None:
         me, pid = threading.current_thread(), os.getpid()
         if previous:
@@ -1610,7 +1625,7 @@ class Gavel:
                 return
             with self._condition:
                 self._attached = self._lease = None
-                self._revoked = 0
+                self._revoked, self._promised = 0, False
                 self._cancel()
                 # Closing the connection reports that all work has stopped, and a new attachment would
                 # vouch for work of the old one. So both wait for the work, whatever went wrong.
@@ -1645,9 +1660,10 @@ class Gavel:
                 return
             self._attached = connection
             connection.send("lease")
+            self._promise_done()
         beat_interval, next_beat = None, 0.0
         clock = _ClockCheck()
-        while self._attacher is me:
+        while self._attacher is me and not self._has_broken_promise():
             wait = 1.0 if beat_interval is None else min(1.0, next_beat - time.monotonic())
             try:
                 line = connection.read(max(self._until_cancel_s(wait), 0.001))
@@ -1671,6 +1687,8 @@ class Gavel:
                 next_beat = time.monotonic() + beat_interval
                 with self._condition:
                     connection.send("beat")
+                    if self._promised and not self._lease:
+                        self._send_done()  # again, because it is dropped if unread beats fill the buffer
 
     def _ask_to_attach(self, connection: _Connection, me: threading.Thread) -> bytes:
         """While another process is attached, this asks again on the same connection: its end shows at
@@ -1750,7 +1768,7 @@ class Gavel:
         self._lock, self._checking, self._asking_holder = threading.Condition(), None, None
         self._attacher = self._last_attacher = self._revoker = self._locks = None
         self._attached = self._connection = self._lease = self._last_lease = self._leadership = None
-        self._current_run, self._revoking, self._revoked = None, 0, 0
+        self._current_run, self._revoking, self._revoked, self._promised = None, 0, 0, False
         self._wake = lambda: None
 
 

@@ -292,6 +292,8 @@ static void execute(const char *verb) {
         if (gavel_attach(client, on_revoke, NULL) != 0) {
             (void)printf("cannot\n");
         }
+    } else if (strcmp(verb, "attach_only") == 0) {
+        (void)gavel_attach(client, NULL, NULL);
     } else if (strcmp(verb, "detach") == 0) {
         gavel_detach(client);
         (void)printf("detached\n");

@@ -171,6 +171,8 @@ func main() {
 			})
 		case "attach":
 			g.Attach(revoked)
+		case "attach_only":
+			g.Attach(nil)
 		case "detach":
 			g.Detach()
 			fmt.Println("detached")

@@ -72,6 +72,7 @@ const verbs = {
     sayAndThrow('revoked', token, nowNs())
     if (process.env.SLOW) await mayGo
   }),
+  attach_only: () => gavel.attach(),
   detach: async () => { await gavel.detach(); say('detached') },
   run: () => gavel.run(work).then((result) => say(result ?? 'refused'), () => say('refused')),
   job: runJob,

@@ -138,6 +138,8 @@ for line in sys.stdin:
             gavel.attach(revoked)
         except RuntimeError:
             say("cannot")
+    elif verb == "attach_only":
+        gavel.attach()
     elif verb == "detach":
         gavel.detach()
         say("detached")
