@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
 """Joins the tests of several builds in FOLDER, for one run of ctest, and prints ctest's number of jobs.
 
-    tests/plan.py quick|rest|full|long FOLDER TIMES BUILD...
+    tests/plan.py quick|rest|full|long|PART FOLDER TIMES BUILD...
 
-The first word selects the tests; see RUNS and levels_of().
+The first word selects the tests; see RUNS, LONG_PARTS and levels_of().
 Most tests wait for leases to expire, so several share a processor. Each job of ctest is a slot, and a
 test takes as many slots as it keeps busy. Every test appends its times to the file TIMES.
 If $GAVEL_PASSED names a folder for this commit, tests that pass are recorded there, and not run again.
@@ -24,6 +24,12 @@ TESTS = pathlib.Path(__file__).resolve().parent
 # The levels that each kind of run includes.
 RUNS = {"quick": {"quick"}, "rest": {"full"}, "full": {"quick", "lint", "full"},
         "long": {"quick", "lint", "full", "long"}}
+# The parts of `long`, by the start of a test's name. The first match counts, so each test is in exactly one.
+LONG_PARTS = {
+    "computing": r"(sim|search|fuzz|unit|contract\.valgrind)\.",
+    "platforms": r"(deploy|clients|e2e\.(cron|frameworks))\.|contract\.kube_apiserver|.*\.static$",
+    "time-bounds": r"",
+}
 QUICK_BUILD = "asan"
 QUICK_CASES = "quick and not full and not long"  # for pytest's -m
 MARK = r"\bmark\.(quick|full|long)\b"
@@ -114,6 +120,10 @@ def on_static_programs(tests: list[Test], builds: pathlib.Path) -> list[Test]:
             and levels_of(test) != {"long"}]
 
 
+def part_of(test: Test) -> str:
+    return next(part for part, start in LONG_PARTS.items() if re.match(start, test.name))
+
+
 def share_processors(tests: list[Test]) -> None:
     idle = ["chrt", "--idle", "0"]
     if subprocess.run(["env", *idle, "true"], capture_output=True, check=False).returncode != 0:
@@ -167,13 +177,16 @@ def to_cmake(test: Test, times: pathlib.Path) -> str:
 
 
 def main() -> None:
-    wanted = RUNS[sys.argv[1]]
+    run = sys.argv[1]
+    wanted = RUNS["long" if run in LONG_PARTS else run]
     folder, times = (pathlib.Path(path).resolve() for path in sys.argv[2:4])
     tests = select(distinct([test for build in sys.argv[4:] for test in read_tests(build)]), wanted)
     processors = len(os.sched_getaffinity(0))
     jobs = processors * SLOTS_PER_PROCESSOR
     if "long" in wanted:
         tests += on_static_programs(tests, folder.parent)
+    if run in LONG_PARTS:
+        tests = [test for test in tests if part_of(test) == run]
     share_processors(tests)
     if "long" in wanted:
         put_timed_first(tests, max(jobs // (processors + 1), 1))

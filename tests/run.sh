@@ -1,5 +1,5 @@
 #!/bin/sh
-# sh tests/run.sh [--full|--rest|--long|--core|unit|lint] [--strict] [--resume]
+# sh tests/run.sh [--full|--rest|--long [PART]|--core|unit|lint] [--strict] [--resume]
 #
 # Without an argument: builds with AddressSanitizer and UndefinedBehaviorSanitizer, and runs the unit
 # tests, short simulations and searches, the contract suite and the main end-to-end tests.
@@ -7,7 +7,10 @@
 #            and the linters, except clang-tidy
 #   --rest   runs what --full adds, without the linters
 #   --long   is --full with more rounds and slow cases. It adds the static programs, valgrind, planted
-#            faults, ThreadSanitizer and coverage.
+#            faults, ThreadSanitizer and coverage. It runs all three parts, unless you name one:
+#              computing    unit tests, simulators, searches, fuzzers, valgrind, ThreadSanitizer, coverage
+#              time-bounds  the contract suite, end-to-end tests and chaos; it needs a quiet machine
+#              platforms    clients, frameworks, ways to deploy, other systems, the static programs
 #   --core   checks a change to sidecar/election/: its unit tests and, if they pass, its simulators, the map,
 #            the small searches, its planted faults and the lint's rules. It needs no servers.
 #   unit     runs only the unit tests
@@ -28,7 +31,7 @@ usage() {
     exit 64
 }
 
-what=quick strict='' resume=''
+what=quick part='' strict='' resume=''
 for argument in "$@"; do
     case $argument in
     --strict) strict=--strict ;;
@@ -36,6 +39,9 @@ for argument in "$@"; do
     --full | --rest | --long | --core | unit | lint)
         [ "$what" = quick ] || usage
         what=${argument#--} ;;
+    computing | time-bounds | platforms)
+        [ "$what$part" = long ] || usage
+        part=$argument ;;
     *) usage ;;
     esac
 done
@@ -58,6 +64,11 @@ logs=build/logs
 times=$logs/times
 : >$times
 jobs=$(nproc)
+
+# includes PART: whether this run includes that part of --long.
+includes() {
+    [ "$what" = long ] && [ "${part:-$1}" = "$1" ]
+}
 
 # Seconds that all processors together have been busy.
 busy_seconds() {
@@ -179,13 +190,13 @@ else
     [ ! -e build/old/gavel ] || export GAVEL_OLD_BIN="${GAVEL_OLD_BIN:-$PWD/build/old}"
     stage "wait for image and Kubernetes API types" wait $preparing
     preparing=
-    [ "$what" != long ] || stage "build (static)" sh deploy/static.sh
+    if includes platforms; then stage "build (static)" sh deploy/static.sh; fi
 fi
 
 # One ctest run for all builds gives one summary. ctest would reorder the tests by its last run.
 rm -rf build/all
 # shellcheck disable=SC2086
-slots=$(GAVEL_PASSED=$passed tests/plan.py "$what" build/all $logs/test-times $builds)
+slots=$(GAVEL_PASSED=$passed tests/plan.py "${part:-$what}" build/all $logs/test-times $builds)
 stage "tests" run_tests build/all "$slots"
 grep -hE '^[a-z]+: RssAnon|taken over after|^(image|pod|systemd): ' build/all/Testing/Temporary/LastTest.log \
     >$logs/measurements || :
@@ -204,7 +215,7 @@ coverage() {
         { tail -n 200 $logs/coverage.log >&2; return 1; }
     tail -n 1 $logs/coverage.log
 }
-if [ "$what" = long ]; then
+if includes computing; then
     stage_or_continue "build (tsan)" build tsan
     stage_or_continue "ThreadSanitizer" thread_sanitizer
     stage_or_continue "build (coverage)" build coverage

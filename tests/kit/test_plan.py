@@ -102,6 +102,24 @@ def test_each_case_runs_once_at_its_level(tmp_path: pathlib.Path) -> None:
         full + of("asan", "long slow") + of("release", "long slow") + of("static", "chosen main plain rare"))
 
 
+def test_each_long_test_is_in_one_part(tmp_path: pathlib.Path) -> None:
+    (tmp_path / "asan").mkdir()
+    (tmp_path / "asan/CTestTestfile.cmake").write_text("""
+        foreach(kind sim deploy e2e new)
+            add_test(${kind}.x true)
+            set_tests_properties(${kind}.x PROPERTIES LABELS ${kind})
+        endforeach()
+        """)
+
+    def planned(run: str) -> list[str]:
+        subprocess.run([sys.executable, PLAN, run, run, "times", "asan"], cwd=tmp_path, check=True)
+        return sorted(re.findall(r"add_test\((\S+)", (tmp_path / run / "CTestTestfile.cmake").read_text()))
+
+    parts = [planned(part) for part in ("computing", "time-bounds", "platforms")]
+    assert parts == [["sim.x"], ["e2e.x", "new.x"], ["deploy.x", "e2e.x.static"]]
+    assert sorted(sum(parts, [])) == planned("long")
+
+
 def test_a_resumed_run_repeats_only_what_has_not_passed(tmp_path: pathlib.Path) -> None:
     for folder in ("a", "passed"):
         (tmp_path / folder).mkdir()
