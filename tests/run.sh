@@ -3,11 +3,11 @@
 #
 # Without an argument: builds with AddressSanitizer and UndefinedBehaviorSanitizer, and runs the unit
 # tests, short simulations and searches, the contract suite and the main end-to-end tests.
-#   --full   adds the other end-to-end tests, the release build, clients, deployment, chaos, fuzzers
-#            and the linters, except clang-tidy
+#   --full   adds the other end-to-end tests, the release build, clients, deployment, chaos on Redis
+#            and PostgreSQL, and the linters, except clang-tidy
 #   --rest   runs what --full adds, without the linters
-#   --long   is --full with more rounds and slow cases. It adds the static programs, valgrind, planted
-#            faults, ThreadSanitizer and coverage. It runs all three parts, unless you name one:
+#   --long   is --full with more rounds and slow cases. It adds the static programs, fuzzers, valgrind,
+#            planted faults, ThreadSanitizer and coverage. It runs all three parts, unless you name one:
 #              computing    unit tests, simulators, searches, fuzzers, valgrind, ThreadSanitizer, coverage
 #              time-bounds  the contract suite, end-to-end tests and chaos; it needs a quiet machine
 #              platforms    clients, frameworks, ways to deploy, other systems, the static programs
@@ -182,10 +182,15 @@ else
     preparing=$!
     repeat=OFF
     [ "$what" != long ] || repeat=ON
-    builds="$builds build/release build/fuzz"
+    builds="$builds build/release"
     stage "build (asan)" build asan
     stage "build (release)" build release -DGAVEL_REPEAT_TESTS=$repeat
-    stage "build (fuzz, with clang's warnings)" build fuzz
+    if includes computing; then
+        builds="$builds build/fuzz"
+        stage "build (fuzzers)" build fuzz
+    else
+        stage "build (the fuzzer that the manual shows)" build fuzz -- fuzz_socket
+    fi
     stage "build (released versions)" sh tests/setup/build_old.sh
     [ ! -e build/old/gavel ] || export GAVEL_OLD_BIN="${GAVEL_OLD_BIN:-$PWD/build/old}"
     stage "wait for image and Kubernetes API types" wait $preparing

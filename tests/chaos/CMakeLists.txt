@@ -13,6 +13,7 @@ if(gavel_timing)
         set_tests_properties(chaos.${store} PROPERTIES LABELS chaos TIMEOUT 400 COST 60
             ENVIRONMENT "${gavel_pytest_environment}")
     endforeach()
+    set_property(TEST chaos.redlock chaos.local chaos.etcd chaos.kubernetes APPEND PROPERTY LABELS long)
 endif()
 
 # Its failovers take several seconds each.
@@ -48,7 +49,7 @@ if(gavel_timing)
         set_tests_properties(chaos.lasting.${store} PROPERTIES LABELS chaos TIMEOUT 900 COST 60
             ENVIRONMENT "${gavel_pytest_environment}")
     endforeach()
-    set_tests_properties(chaos.lasting.sentinel chaos.lasting.etcd PROPERTIES LABELS "chaos;long")
+    set_tests_properties(chaos.lasting.redlock chaos.lasting.sentinel chaos.lasting.etcd PROPERTIES LABELS "chaos;long")
 endif()
 
 # In efficiency mode there can be two leaders, and the harness must find them.

@@ -1,6 +1,6 @@
 # Each parser of untrusted input has a fuzz target, targets/NAME.c, and a corpus, corpus/NAME. Ordinary
-# builds replay the corpora. The `fuzz` preset (clang's libFuzzer) fuzzes each target for 2 seconds,
-# or for 30 with GAVEL_LONG. To fuzz one target for longer:
+# builds replay the corpora. The `fuzz` preset (clang's libFuzzer) fuzzes each target for 30 seconds,
+# in `tests/run.sh --long`. To fuzz one target for longer:
 #   tests/fuzz/run.sh build/fuzz/tests/fuzz_NAME FOLDER tests/fuzz/corpus/NAME SECONDS
 # Add each input that revealed a bug to the corpus, under a name that describes the bug.
 #
@@ -23,7 +23,7 @@ function(gavel_fuzz name)
         target_link_options(${target} PRIVATE -fsanitize=fuzzer)
         add_test(NAME fuzz.run.${name} COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/run.sh
             $<TARGET_FILE:${target}> ${CMAKE_BINARY_DIR}/found/${name} ${corpus})
-        set_tests_properties(fuzz.run.${name} PROPERTIES LABELS fuzz TIMEOUT 900)
+        set_tests_properties(fuzz.run.${name} PROPERTIES LABELS "fuzz;long" TIMEOUT 900)
     endif()
 endfunction()
 
