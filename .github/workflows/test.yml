@@ -34,6 +34,9 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/setup-node@v4 # Debian's is too old for the generator of OpenAPI clients
+        with:
+          node-version: 20
       - uses: actions/cache/restore@v4
         id: cache
         with:

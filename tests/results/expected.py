@@ -21,7 +21,7 @@ def fails(command: str) -> bool:
                           capture_output=True).returncode != 0
 
 
-IMAGES = r"^deploy\.(image|pod|gvisor|machines): |the image of the release"
+IMAGES = r"^deploy\.(image|pod|gvisor|machines|static): |the image of the release"
 PRIVILEGES = (r"needs root|time namespace|network namespace|separate networks and disks|strace is not permitted|"
               r"^unit\.test_(page_directory|runtime_dir)\b")
 REAL_KUBERNETES = r"kube-apiserver( is not in PATH)?$|kube-scheduler"
@@ -49,7 +49,10 @@ EXPECTED: list[tuple[str, Callable[[], bool], str]] = [
      r"runsc cannot run here"),
     ("npm's registry is unreachable", lambda: fails("npm view --prefer-online --fetch-retries=0 typescript version"),
      r"cannot download from npm|(pm2|swagger-typescript-api) is not in PATH"),
-    ("the machine has no systemd", lambda: not os.path.exists("/lib/systemd/systemd"), r"no systemd-analyze"),
+    ("Node is older than version 20, as in Debian 12", lambda: not fails("node --version | grep -q '^v1[0-9][.]'"),
+     r"needs Node 20"),
+    ("the machine has no systemd", lambda: not os.path.exists("/lib/systemd/systemd"),
+     r"no systemd-(analyze|tmpfiles)"),
     ("the machine has no IPv6", lambda: fails("grep -qw lo /proc/net/if_inet6"), r"no IPv6"),
     ("a DNS server runs here", lambda: not fails("ss -Hlun sport = 53 | grep -q ."), r"port 53 is taken"),
     ("the machine collects core dumps", lambda: not fails("grep -q '[/|]' /proc/sys/kernel/core_pattern"),
