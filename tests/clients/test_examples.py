@@ -13,7 +13,7 @@ import pytest
 from clients.languages import BUILT, CLIENTS, JAVAC, MISSING, REQUESTED, build, go_env
 from kit.clock import wait_until
 from kit.pg_wire import PgWire
-from kit.readme import README, guides, text_of
+from kit.readme import README, guides, prose_of, text_of
 from kit.sidecar import BIN, GAVELCTL, clean_env
 
 BLOCK = re.compile(r"(?:<!-- file: (\S+) -->\n)?```\w*\n(.*?)```", re.DOTALL)
@@ -54,7 +54,7 @@ def test_the_main_readme_shows_the_same():
              "java/Gavel.java", "sh/gavel.sh", "c/gavel.h")
     for name in files:
         assert rule in re.sub(r"\s+(// |\* |# )?", " ", read(name)), name
-    assert "`valid_for_ms`, counted from just before you sent the request" in main
+    assert "`valid_for_ms`, counted from just before you sent the request" in prose_of(README)
 
 
 def copy_client(folder, language):

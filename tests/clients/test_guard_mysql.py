@@ -12,7 +12,7 @@ from clients.fences import read_guard
 from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
 from kit.mysql_server import Mysql, running
-from kit.readme import FENCING, block_with, text_of
+from kit.readme import FENCING, block_with, prose_of
 
 GUARD = read_guard("mysql.sql")
 TRIGGERS = block_with("CALL gavel_require_guard", *FENCING)  # with their table
@@ -205,7 +205,7 @@ def test_a_write_without_the_call_holds_up_the_successor(server: Mysql, connect:
 
 
 def test_the_exceptions_for_other_code(server: Mysql, connect: Connect) -> None:
-    page = text_of(*FENCING)
+    page = prose_of(*FENCING)
     (one_login,) = re.findall(r"`(IF\(USER.*?)`", page)
     add_charge(server, TRIGGERS.replace("'billing'", one_login.replace("worker@", "app@").replace("g'", "g%'")))
     execute(connect("owner"), CHARGE)

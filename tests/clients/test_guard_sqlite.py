@@ -12,7 +12,7 @@ from clients.fences import read_guard
 from clients.languages import CLIENTS
 from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
-from kit.readme import text_of
+from kit.readme import prose_of
 
 CALL = "REPLACE INTO gavel_fence VALUES ('billing', {})"
 
@@ -99,7 +99,7 @@ def test_the_first_installation_waits_for_a_writer(folder: str, journal: str) ->
 
 
 def test_the_documented_command_waits_for_a_writer(folder: str) -> None:
-    (command,) = re.findall("`(sqlite3 .*?)`", text_of("deploy/docs/guides/guard-other-data.md"))
+    (command,) = re.findall("`(sqlite3 .*?)`", prose_of("deploy/docs/guides/guard-other-data.md"))
     with contextlib.closing(connect(folder)) as writer:
         execute(writer, "BEGIN IMMEDIATE")
         with subprocess.Popen(command.replace("FILE", f"{folder}/app.db"), shell=True, cwd=CLIENTS) as shell:

@@ -13,10 +13,11 @@ from pathlib import Path
 import pytest
 
 from clients.languages import BUILT, CLIENTS, HERE, MISSING, REQUESTED, build, go_env
+from kit.readme import prose_of
 from kit.sidecar import BIN, Sidecar
 
 SOURCES = Path(CLIENTS).resolve()
-README = (SOURCES / "README.md").read_text()
+README = prose_of("sidecar/clients/README.md")
 VERSION = re.findall(r"project\(gavel VERSION (\S+)", (SOURCES.parents[1] / "CMakeLists.txt").read_text())[0]
 JAR = f"gavel-sidecar-client-{VERSION}.jar"
 

@@ -22,7 +22,7 @@ from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
 from kit.postgres_server import Postgres
 from kit.prometheus import PrometheusServer
-from kit.readme import ROOT, block_with, text_of
+from kit.readme import ROOT, block_with, prose_of, text_of
 from kit.redis_server import Redis
 from kit.sidecar import GAVEL, run
 
@@ -47,7 +47,7 @@ def test_the_objects_for_the_operator(tmp_path: Path) -> None:
 
 
 def test_a_team_s_redis_user_reaches_only_its_namespace(tmp_path: Path) -> None:
-    (pattern,) = re.findall(r"`(\S+)` in place of `gavel:\*`", text_of(*PAGES))
+    (pattern,) = re.findall(r"`(\S+)` in place of `gavel:\*`", prose_of(*PAGES))
     (rights,) = re.findall(r"ACL SETUSER gavel .*>PASSWORD.*", text_of("deploy/docs/stores/redis.md"))
     with closing(Redis(str(tmp_path))) as redis:
         redis.cli(*rights.replace("gavel:*", pattern).split())

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from kit.readme import ROOT, block_with, guides
+from kit.readme import ROOT, block_with, guides, source_of
 
 MONITORING = os.path.join(ROOT, "deploy", "monitoring")
 CODE = re.compile(r"`([a-z_-]+)`")
@@ -41,14 +41,14 @@ def quoted(text):
 
 
 def array_of(path, name):
-    found = re.search(rf"{name}\[[A-Z_]*\] = {{(.*?)}};", text_of(path), re.S)
+    found = re.search(rf"{name}\[[A-Z_]*\] = {{(.*?)}};", source_of(path), re.S)
     assert found, name
     return quoted(found.group(1))
 
 
 def metrics():
     return sorted(set(re.findall(r'"((?:gavel|process|leader_election)_[a-z_]+)"',
-                                 text_of("health/metrics.c"))))
+                                 source_of("health/metrics.c"))))
 
 
 def events():
@@ -57,7 +57,7 @@ def events():
     for top in ("sidecar", "health"):
         for folder, _, files in os.walk(os.path.join(ROOT, top)):
             for name in (n for n in files if n.endswith(".c")):
-                for match in re.finditer(r"\blog_(?:event|write|problem)\(([^;{]*);", text_of(folder, name)):
+                for match in re.finditer(r"\blog_(?:event|write|problem)\(([^;{]*);", source_of(Path(folder, name))):
                     arguments = re.split(r"LOG_(?:TEXT|NUMBER|BOOL)\(", match.group(1))[0]
                     found |= set(quoted(arguments))
     return sorted(found)

@@ -27,6 +27,17 @@ def text_of(*pages: str) -> str:
     return "".join(Path(ROOT, page).read_text(encoding="utf-8") for page in pages)
 
 
+def prose_of(*pages: str) -> str:
+    """The text on one line, so that a search does not depend on where its lines break."""
+    return " ".join(text_of(*pages).split())
+
+
+def source_of(*files: str | Path) -> str:
+    """The text of C files without their comments."""
+    literal_or_comment = r"""("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*')|/\*.*?\*/|//[^\n]*"""
+    return re.sub(literal_or_comment, lambda found: found[1] or " ", text_of(*map(str, files)), flags=re.DOTALL)
+
+
 def commands(*pages: str) -> list[tuple[str, str]]:
     """(mark, text) of every block of shell commands on these pages, or on all."""
     found = []

@@ -15,7 +15,7 @@ from e2e.support.replicas import Closing
 from kit.clock import wait_until
 from kit.json_http import Json
 from kit.locker import Locker
-from kit.readme import ROOT, text_of
+from kit.readme import ROOT, source_of, text_of
 from kit.redis_server import Redis
 from kit.sidecar import Sidecar, run
 
@@ -121,7 +121,7 @@ def test_no_route_is_missing(start: Start) -> None:
     listed = pod.request("/none").json()["detail"] + " " + pod.probe("/none").body.decode()
     assert set(re.findall(r"/[\w/{}]*", listed.replace("NAME", "{name}"))) <= set(PATHS)
     sources = [*Path(ROOT).glob("sidecar/publish/http*.c"), Path(ROOT, "health/health.c")]
-    parts = {part for source in sources for part in re.findall(r'"(/[a-z][\w/]*)"', source.read_text())}
+    parts = {part for source in sources for part in re.findall(r'"(/[a-z][\w/]*)"', source_of(source))}
     assert {"/v1/leader", "/livez"} <= parts
     assert [part for part in parts if not any(path.removesuffix("/{name}").endswith(part) for path in PATHS)] == []
 

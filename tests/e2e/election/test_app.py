@@ -13,7 +13,7 @@ from e2e.support.faults import answer_ns
 from kit.application import Application
 from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.latency import Latency
-from kit.readme import text_of
+from kit.readme import prose_of
 from kit.sidecar import GAVELCTL, LONG, SLACK_MS, TIMING, run
 from kit.violation import has_risen, in_time
 
@@ -253,7 +253,7 @@ def test_says_that_it_needs_an_application(start):
     wait_until(lambda: pod.state() == "follower")
     assert pod.status()["detail"] == pod.request("/v1/elections/a").json()["detail"] == text
     assert text in run(GAVELCTL, "status", "--socket", pod.socket_path).stdout
-    assert text in " ".join(text_of("deploy/docs/troubleshooting.md").split())
+    assert text in prose_of("deploy/docs/troubleshooting.md")
     with pod.connection() as s:
         s.sendall(b"attach\n")
         pod.wait_leader()

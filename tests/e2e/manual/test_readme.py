@@ -24,7 +24,7 @@ import pytest
 from kit.netns import can_mount_privately
 from kit.ports import free_port
 from kit.readme import (INSTALL_PAGE, PAGES, README, ROOT, as_one_script, assert_each_prints, assert_prints, blocks_in,
-                        commands, first_use, sections_of, text_of)
+                        commands, first_use, sections_of, source_of, text_of)
 from kit.sidecar import BIN, GAVEL, GAVELCTL, LONG, clean_env
 
 KINDS = {"run", "once", "self", "operator", "kubernetes", "cluster", "long", "build", "install", "recipe", "framework",
@@ -113,7 +113,7 @@ def test_no_guide_calls_a_program_in_the_build_folder() -> None:
 
 
 def test_troubleshooting_quotes_real_messages() -> None:
-    source = "".join(path.read_text() for path in Path(ROOT, "sidecar").rglob("*.c"))
+    source = source_of(*Path(ROOT, "sidecar").rglob("*.c"))
     source += text_of("sidecar/clients/guards/postgres.sql").replace("''", "'")
     for name, words in re.findall(r'#define (\w+) (".*")', text_of("sidecar/base/released.h")):
         source = source.replace(name, words)

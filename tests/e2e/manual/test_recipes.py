@@ -14,7 +14,7 @@ import pytest
 from e2e.manual.hosts import STORE, Hosts, Shell
 from e2e.support.replicas import Closing
 from kit.ports import free_port
-from kit.readme import ROOT, Block, assert_prints, block_with, blocks_in, guides, text_of
+from kit.readme import ROOT, Block, assert_prints, block_with, blocks_in, guides, prose_of, text_of
 from kit.redis_server import Redis
 
 
@@ -28,7 +28,7 @@ def hosts(folder: str, redis: Redis, closing: Closing) -> Hosts:
 
 
 def test_the_connection_test_and_the_three_lines_of_the_readme(hosts: Hosts) -> None:
-    (status,) = re.findall(r"`(gavel status .*?)`", text_of(*guides("single-worker")))
+    (status,) = re.findall(r"`(gavel status .*?)`", prose_of(*guides("single-worker")))
     assert hosts.run(status.replace("URL", STORE))
     assert hosts.start("laptop", status.replace("URL", f"redis://127.0.0.1:{free_port()}")).status() != 0
 

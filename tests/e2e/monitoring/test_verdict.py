@@ -21,7 +21,7 @@ from kit.clock import wait_until
 from kit.clockshim import ClockShim
 from kit.json_http import Json
 from kit.locker import Locker
-from kit.readme import ROOT
+from kit.readme import ROOT, source_of
 from kit.redis_server import Redis
 from kit.relay import Relay
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, run
@@ -254,7 +254,7 @@ def test_each_alert_has_a_case() -> None:
 
 @pytest.mark.quick
 def test_the_manual_explains_each_code() -> None:
-    source = Path(ROOT, "sidecar/publish/findings.c").read_text()
+    source = source_of("sidecar/publish/findings.c")
     found = set(re.findall(r'"([a-z]+(?:-[a-z]+)*)",\s', source))
     manual = Path(ROOT, "deploy/docs/reference/states.md").read_text().split("## The verdict")[1].split("\n## ")[0]
     assert {code for _, _, code in ALERTS.values()} <= found <= set(re.findall("`(.+?)`", manual))

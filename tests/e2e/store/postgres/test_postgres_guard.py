@@ -17,7 +17,7 @@ from kit.clock import wait_until
 from kit.daemon import TOOLS
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres, make_cluster, psql_program
-from kit.readme import FENCING, block_with, blocks_in, text_of
+from kit.readme import FENCING, block_with, blocks_in, prose_of, text_of
 from kit.violation import in_time
 
 pytestmark = pytest.mark.quick
@@ -276,7 +276,7 @@ def test_the_trigger(connect: Connect, server: Postgres) -> None:
 
 
 def test_the_second_trigger_for_truncate(connect: Connect, server: Postgres) -> None:
-    ((event, level),) = re.findall(r"`(BEFORE \w+)` and\s+`(FOR EACH \w+)`", text_of(*FENCING))
+    ((event, level),) = re.findall(r"`(BEFORE \w+)` and\s+`(FOR EACH \w+)`", prose_of(*FENCING))
     client = connect()
     client.commit(f"CREATE TRIGGER second {event} ON charge {level} EXECUTE FUNCTION gavel_require_guard()")
     client.assert_refused("25000 TRUNCATE", "TRUNCATE charge")
@@ -284,7 +284,7 @@ def test_the_second_trigger_for_truncate(connect: Connect, server: Postgres) -> 
 
 
 def test_the_trigger_for_one_login(connect: Connect, server: Postgres) -> None:
-    (condition,) = re.findall("`(WHEN .*?)`", text_of(*FENCING))
+    (condition,) = re.findall("`(WHEN .*?)`", prose_of(*FENCING))
     add_the_trigger(server, condition.replace("worker", "app"))
     connect("super").commit(WRITE)
     connect().assert_refused("25000", WRITE)

@@ -11,7 +11,7 @@ from e2e.support.takeovers import wait_status
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.pgbouncer import PgBouncer
 from kit.postgres_server import Postgres, postgres_bin, standby_of
-from kit.readme import guides, text_of
+from kit.readme import guides, prose_of
 from kit.sidecar import Sidecar
 
 
@@ -210,7 +210,7 @@ def check_never_leads(pod, seconds):
 
 def test_with_the_guides_setting_a_subscriber_confirms_nothing(start: Callable[..., Sidecar], folder: str,
                                                                closing: Closing) -> None:
-    (setting,) = re.findall(r"`(ANY .*?)`", text_of(*guides("replicated-stores")))
+    (setting,) = re.findall(r"`(ANY .*?)`", prose_of(*guides("replicated-stores")))
     primary = closing(Postgres(folder + "/pg", ["wal_level=logical"]))
     standby = closing(standby_of(primary, folder + "/sb", "db2"))
     subscriber = closing(Postgres(folder + "/sub"))
