@@ -8,7 +8,7 @@ spec:
         - name: gavel
           image: gavel:0.9.0
           restartPolicy: Always    # keeps it running beside the application
-          args: [run, --election, billing, --ask-timeout, 10s]
+          args: [run, --election, billing, --ask-timeout, 10s, --app-timeout, 10s]
           env:
             - {name: GAVEL_STORE_FILE, value: /etc/gavel/store/url}    # a new password needs no restart
             - {name: GAVEL_PG_SCHEMA, valueFrom: {secretKeyRef: {name: billing-gavel, key: pg-schema, optional: true}}}

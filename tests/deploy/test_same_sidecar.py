@@ -86,6 +86,8 @@ def test_the_patch(tmp_path: Path) -> None:
     assert differences(own_chart.sidecar(tmp_path, PAGE_VALUES), patch) == {
         # The optional key lets one block serve PostgreSQL and Redis.
         "env.GAVEL_PG_SCHEMA": {"secretKeyRef": {"name": "billing-gavel", "key": "pg-schema", "optional": True}},
+        # In the charts, this would keep existing attachments that send no heartbeat from leading.
+        "env.GAVEL_APP_TIMEOUT": "10s",
         # Prometheus finds the sidecar by its name.
         "ports.name": None,
         "ports.containerPort": None,
