@@ -32,7 +32,18 @@ void attachment_extend(struct attached_app *app, int64_t until_ns) {
     if (until_ns > app->until_ns) {
         app->until_ns = until_ns;
         app->stop_ns = until_ns; /* `extend` postpones a revoke's deadline */
+        if (app->revoked && app->unanswered != 0) {
+            app->answer_by_ns = until_ns;
+        }
     }
+}
+
+/* A later grant may be revoked while the same work is still stuck. That gives it no more time. */
+static void await_answer(struct attached_app *app, int64_t by_ns) {
+    if (app->unanswered == 0 || by_ns < app->answer_by_ns) {
+        app->answer_by_ns = by_ns;
+    }
+    app->unanswered = app->token;
 }
 
 bool attachment_revoke(struct attached_app *app, int64_t now_ns, int64_t by_ns) {
@@ -46,7 +57,18 @@ bool attachment_revoke(struct attached_app *app, int64_t now_ns, int64_t by_ns) 
     if (by_ns > app->until_ns) {
         app->until_ns = by_ns; /* it may work until then */
     }
+    if (app->answers) {
+        await_answer(app, by_ns);
+    }
     return true;
+}
+
+void attachment_note_done(struct attached_app *app, uint64_t token) {
+    if (token == 0) {
+        app->answers = app->attached;
+    } else if (token == app->unanswered) {
+        app->unanswered = 0;
+    }
 }
 
 void attachment_end_work(struct attached_app *app) {

@@ -24,6 +24,11 @@ struct attached_app {
     uint64_t token;   /* it has not stopped working under this token; 0: there is none */
     int64_t until_ns; /* end of its validity, at which it stops by itself */
     int64_t stop_ns;
+
+    /* Of the current connection. Only members/stuck.c acts on these, and no safety rule does. */
+    bool answers;         /* it has promised with `done 0` to answer every revoke */
+    uint64_t unanswered;  /* the token of the last revoke since then, until its `done`; 0: none */
+    int64_t answer_by_ns; /* the earliest deadline of the revokes that it has not answered */
 };
 
 /* Whether we can't expect it to report that it has stopped. */
@@ -38,6 +43,8 @@ void attachment_start_work(struct attached_app *app, uint64_t token);
 void attachment_extend(struct attached_app *app, int64_t until_ns);
 /* Sets the time by which it must stop. Returns whether to send it a `revoke`. */
 bool attachment_revoke(struct attached_app *app, int64_t now_ns, int64_t by_ns);
+/* Notes any `done`, even one that comes too late to end the work. */
+void attachment_note_done(struct attached_app *app, uint64_t token);
 /* It has stopped, or its validity is over. */
 void attachment_end_work(struct attached_app *app);
 

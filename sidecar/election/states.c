@@ -74,6 +74,7 @@ static const struct {
                    "keeps its replica unready"},
     {"leader-token-behind",
      "guards may refuse the leader, because this replica has led with a larger token"},
+    {"work-stuck", "this replica's application can start no work until its cancelled work ends"},
 };
 
 static const char *const safety_names[FAILOVER_COUNT] = {

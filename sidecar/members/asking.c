@@ -136,10 +136,16 @@ enum member_cause asking_cause(const struct group *group) {
         group->asking.lost_port_count > 0) {
         return CAUSE_PORT_CLOSED;
     }
+    if (group->stuck_count > 0) {
+        return CAUSE_WORK_STUCK;
+    }
     return has_timed_out(group) ? CAUSE_NOT_ASKED : CAUSE_NONE;
 }
 
 bool asking_app_is_down(const struct group *group) {
+    if (group->stuck_count > 0) {
+        return true;
+    }
     /* An application may ask once, and then migrate its database before it listens. */
     bool may_be_starting = group->asking.last_ns != 0 && !group->asking.port_was_open;
     return has_timed_out(group) || !may_be_starting;

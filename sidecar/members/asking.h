@@ -17,7 +17,7 @@ void asking_note_port(struct group *group, enum port_state port);
 /* Updates `asked`, `asked_briefly` and `quiet` in our record. */
 void asking_step(struct group *group);
 
-/* CAUSE_PORT_CLOSED, CAUSE_NOT_ASKED or CAUSE_NONE. */
+/* CAUSE_PORT_CLOSED, CAUSE_WORK_STUCK, CAUSE_NOT_ASKED or CAUSE_NONE. */
 enum member_cause asking_cause(const struct group *group);
 /* Whether that cause is reason enough for a leader to step down. */
 bool asking_app_is_down(const struct group *group);

@@ -19,6 +19,7 @@
  *     asking.c            whether an application that only polls is running
  *     unstarted.c         how long a replica that has never been asked leaves the lock to others
  *     work.c              the work that it has announced, for which a step down waits
+ *     stuck.c             whether revoked work has failed to end
  *     overlap.c           whether two members lead at once
  *     candidacy.c         follows one election, and sets its advice and its part of the board
  *     roster.c, record.c  this sidecar's copy of the records, and their formats

@@ -319,6 +319,17 @@ void history_steps_down(struct group *group, const struct candidacy *candidacy,
         set_ended(group, candidacy, app_end_name(APP_END_SHUTDOWN), false, false);
     } else if (failure || reason == REASON_RESIGNED) {
         set_ended(group, candidacy, election_reason_name(reason), failure, false);
+    } else if (reason == REASON_UNREADY && candidacy->stuck) {
+        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), true, false);
+    }
+}
+
+/* We have lost the lease, and stuck work has kept us from taking it back. */
+void history_replaced(struct group *group, const struct candidacy *candidacy) {
+    const struct election_advice *advice = &candidacy->advice;
+    bool stepped_down = advice->paused || advice->step_down_token == candidacy->led_token;
+    if (candidacy->stuck && !stepped_down) {
+        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), true, false);
     }
 }
 

@@ -259,6 +259,7 @@ static const char *const cause_texts[CAUSE_COUNT] = {
     [CAUSE_POD_NOT_READY] = "its pod is unready (--follow-pod)",
     [CAUSE_NOT_ASKED] = "its application has not asked who leads within --ask-timeout",
     [CAUSE_PORT_CLOSED] = "its application does not listen on --follow-port",
+    [CAUSE_WORK_STUCK] = "its application's cancelled work has not ended",
 };
 
 void listing_survey(const struct group *group, size_t election, struct board_survey *survey) {

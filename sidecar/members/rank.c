@@ -6,6 +6,7 @@
 #include "members/beat.h"
 #include "members/spread.h"
 #include "members/steady.h"
+#include "members/stuck.h"
 #include "members/work.h"
 
 #include <stdlib.h>
@@ -325,6 +326,9 @@ static bool app_has_failed(const struct group *group, const struct candidacy *ca
     if (cause == CAUSE_NONE || !asking_app_is_down(group)) {
         return false;
     }
+    if (cause == CAUSE_WORK_STUCK) {
+        return candidacy->stuck;
+    }
     if (candidacy->work.token == candidacy->token) {
         return true;
     }
@@ -360,6 +364,9 @@ static bool replaces_silent_app(struct group *group, struct candidacy *candidacy
     due_ns = max_i64(due_ns, member->same_since_ns + UNREADY_NS);
     /* With a long ttl or a slow store, its record is late to show a stall. */
     due_ns = max_i64(due_ns, group->cause_since_ns + TOGETHER_NS + beat_urgent_delay_ns(group));
+    if (group->self.cause == CAUSE_WORK_STUCK) {
+        due_ns = max_i64(due_ns, stuck_step_down_ns(group, candidacy));
+    }
     bool suitable = !member->record.asked_briefly || accepts_brief_asks(group, member);
     if (suitable) {
         expect_step_down(group, candidacy, due_ns);

@@ -19,7 +19,8 @@
 #define STEADY_PART_LENGTH (8 + 1 + STEADINESS_LENGTH)
 
 static const char *const cause_names[CAUSE_COUNT] = {
-    "ready", "pod-not-ready", "pod-terminating", "resign-leaving", "not-asked", "port-closed"};
+    "ready",     "pod-not-ready", "pod-terminating", "resign-leaving",
+    "not-asked", "port-closed",   "work-stuck"};
 static const char out_letters[SIT_OUT_COUNT + 1] = {
     [SIT_OUT_NONE] = 'c',          [SIT_OUT_NO_APP] = 'n',       [SIT_OUT_APP_HUNG] = 'h',
     [SIT_OUT_APP_UNHEALTHY] = 'u', [SIT_OUT_APP_STOPPING] = 's', [SIT_OUT_RESIGNED] = 'r',
@@ -32,7 +33,7 @@ const char *member_cause_name(enum member_cause cause) {
 }
 
 bool member_cause_is_from_app(enum member_cause cause) {
-    return cause == CAUSE_NOT_ASKED || cause == CAUSE_PORT_CLOSED;
+    return cause == CAUSE_NOT_ASKED || cause == CAUSE_PORT_CLOSED || cause == CAUSE_WORK_STUCK;
 }
 
 static enum member_cause stored_cause(enum member_cause cause) {
@@ -111,7 +112,8 @@ static void format_options(const struct member_record *record, char word[RECORD_
                  {'l', record->leads},
                  {'o', record->overlaps},
                  {'t', record->cause == CAUSE_NOT_ASKED},
-                 {'c', record->cause == CAUSE_PORT_CLOSED}};
+                 {'c', record->cause == CAUSE_PORT_CLOSED},
+                 {'w', record->cause == CAUSE_WORK_STUCK}};
     size_t length = 0;
     for (size_t i = 0; i < sizeof flags / sizeof flags[0]; i++) {
         if (flags[i].set) {
@@ -324,6 +326,8 @@ static void read_options(struct reader *reader, struct member_record *record) {
         record->cause = CAUSE_PORT_CLOSED;
     } else if (record->cause == CAUSE_POD_NOT_READY && strchr(word, 't') != NULL) {
         record->cause = CAUSE_NOT_ASKED;
+    } else if (record->cause == CAUSE_POD_NOT_READY && strchr(word, 'w') != NULL) {
+        record->cause = CAUSE_WORK_STUCK;
     }
 }
 

@@ -20,8 +20,8 @@
  * --spread are part of the format.
  *
  * OPTIONS has a letter for each flag of struct member_record. Unknown letters are ignored, whereas
- * an unknown CAUSE makes the record invalid. So "not-asked" and "port-closed", which 0.4.0 doesn't
- * know, are written as "pod-not-ready" with the letter t or c.
+ * an unknown CAUSE makes the record invalid. So "not-asked", "port-closed" and "work-stuck", which
+ * 0.4.0 doesn't know, are written as "pod-not-ready" with the letter t, c or w.
  *
  * STEADINESS is MS/LOSSES, with a "u" behind it for `led_unready`. Elections that differ follow as
  * ,HASH:MS/LOSSES. Sidecars of 0.3.0 neither write nor read this word.
@@ -44,12 +44,13 @@ enum member_cause {
     CAUSE_RESIGN_LEAVING,
     CAUSE_NOT_ASKED,
     CAUSE_PORT_CLOSED,
+    CAUSE_WORK_STUCK,
     CAUSE_COUNT
 };
 /* "pod-not-ready"; NULL for CAUSE_NONE. Static. */
 const char *member_cause_name(enum member_cause cause);
 enum condition member_cause_condition(enum member_cause cause);
-/* Whether it comes from --ask-timeout or --follow-port. */
+/* Whether it comes from --ask-timeout, --follow-port or an unanswered revoke. */
 bool member_cause_is_from_app(enum member_cause cause);
 
 enum member_app {

@@ -60,6 +60,7 @@ struct candidacy {
 
     bool failing;        /* its last request has failed */
     bool attached;       /* an application is */
+    bool stuck;          /* its revoked work has not ended in time */
     int64_t failing_ns;  /* when we last saw it failing; 0: never */
     int64_t deferred_ns; /* since when we leave the lock to a working member; 0: we don't */
 
@@ -184,7 +185,7 @@ struct group {
     int64_t cause_since_ns;
     bool readies_alone; /* our pod has once turned ready while we held no lock */
     struct candidacy *candidacies;
-    size_t held_count, paused_count;
+    size_t held_count, paused_count, stuck_count;
     size_t state_counts[SIT_OUT_COUNT][MEMBER_APP_COUNT];
 
     struct roster roster;

@@ -30,6 +30,7 @@ static const struct {
      "if it should poll, it is down or hangs, so read its log; otherwise remove that option"},
     {WARNING_LEADER_TOKEN_BEHIND,
      "make sure that the store has one primary, then run gavelctl resign on the leader"},
+    {WARNING_WORK_STUCK, "restart the application, and give its calls a deadline"},
 };
 
 /* The timeout that we advise lets the application miss one due time. */

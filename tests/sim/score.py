@@ -71,7 +71,8 @@ PLACEMENTS = [SIM / 'placements' / 'placements.c']
 SOURCES = {**{path.name: path for path in CORE + MODELS + JOBS + LOCKS + PLACEMENTS}, **GROUP, **KV}
 UNIT_TESTS = [*(UNIT / 'election').glob('test_*.c'),
               *(UNIT / 'store' / f'test_{name}.c' for name in ('cas_lease', 'quorum', 'round'))]
-MEMBERS_UNIT = {'test_member_pace.c': UNIT / 'members' / 'test_member_pace.c'}
+MEMBERS_UNIT = {name: UNIT / 'members' / name for name in ('test_member_pace.c', 'test_member_stuck.c')}
+MEMBERS_KIT = {'group_kit.c': UNIT / 'members' / 'group_kit.c'}
 LOCKS_UNIT = {'test_session.c': UNIT / 'locks' / 'test_session.c'}
 LOCKS_UNIT_PARTS = {'queues.c', 'session.c', 'watch.c', 'lock_table.c', 'lock_text.c', 'kv-items.c', 'kv-plan.c',
                     'error.c', 'lease.c', 'memory.c', 'parse.c', 'text.c'}
@@ -279,7 +280,7 @@ class Score:
     def members_unit_finds(self, name, changed):
         """The same for the members."""
         parts = [changed.get(part, self.objects[part]) for part in GROUP.keys() | ELECTION | BASE]
-        return self.first_failure(name, MEMBERS_UNIT, [*parts, '-lcrypto', '-ljansson'])
+        return self.first_failure(name, MEMBERS_UNIT, [self.unit['group_kit.c'], *parts, '-lcrypto', '-ljansson'])
 
     def first_failure(self, name, tests, parts):
         program = self.folder / f'unit-{name}'
@@ -366,7 +367,7 @@ class Score:
             self.healthy('kv', lambda: self.play_kv('whole', {}))
             found.update(self.all_planted(on_kv, self.play_kv))
         for names, tests, find in ((BY_LOCKS_UNIT, LOCKS_UNIT, self.locks_unit_finds),
-                                   (BY_MEMBERS_UNIT, MEMBERS_UNIT, self.members_unit_finds)):
+                                   (BY_MEMBERS_UNIT, MEMBERS_UNIT | MEMBERS_KIT, self.members_unit_finds)):
             if chosen := [change for change in by_unit if change[0] in names]:
                 self.unit = self.compile_all(tests)
                 self.healthy('unit', lambda find=find: find('whole', {}))

@@ -141,6 +141,12 @@ IN_WORK: list[tuple[str, ...]] = [
 
 # Schedules meet these too rarely, so tests/unit/members has a case for each.
 BY_UNIT: list[tuple[str, ...]] = [
+    ('stuck-has-no-grace', 'members-stuck.c', ' + group_grace_ns(group)', ''),
+    ('stuck-in-announced-work', 'members-stuck.c', 'work_deadline_ns(group, candidacy)', '0'),
+    ('stuck-moves-other-elections', 'members-stuck.c', 'return candidacy->stuck ?', 'return true ?'),
+    ('stuck-steps-down-early', 'members-stuck.c', ' + group_ttl_ns(group)', ''),
+    ('stuck-counts-as-warm-up', RANK, 'return candidacy->stuck;', 'return false;'),
+    ('stuck-hides-a-transfer', 'members-history.c', 'candidacy->stuck && !stepped_down', 'candidacy->stuck'),
     ('rank-leaving-rebalances', RANK, 'return false; /* all that are leaving', '/*'),
 ]
 

@@ -442,8 +442,81 @@ static void view_shows_why_it_does_not_compete(void **state) {
     assert_int_equal(driver.election.view.sit_out, SIT_OUT_DRAINING);
 }
 
+/* Returns the revoked token, after its deadline and the release. */
+static uint64_t ignore_a_revoke(struct driver *driver) {
+    struct election_actions actions = driver_event(driver, EVENT_RESIGN);
+    assert_true(actions.revoke);
+    while (driver->election.grant.phase != GRANT_NONE) {
+        driver_sleep_to_op(driver);
+        driver_yes(driver);
+    }
+    assert_int_equal(driver->election.app.token, 0);
+    return actions.revoke_token;
+}
+
+static void only_done_0_on_this_connection_promises_answers(void **state) {
+    (void)state;
+    static const struct {
+        uint64_t done;
+        bool awaited;
+    } cases[] = {{0, true}, {1, false}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct driver driver;
+        start(&driver);
+        driver_app(&driver, APP_DONE, cases[i].done);
+        uint64_t token = ignore_a_revoke(&driver);
+        assert_int_equal(driver.election.app.unanswered, cases[i].awaited ? token : 0);
+        app(&driver, APP_GONE);
+        app(&driver, APP_DONE);
+        app(&driver, APP_ATTACHED);
+        assert_false(driver.election.app.answers);
+    }
+}
+
+static void revoke_is_remembered_until_done_resign_or_disconnect(void **state) {
+    (void)state;
+    static const enum app_event endings[] = {APP_DONE, APP_RESIGNS, APP_GONE, APP_CUT};
+    for (size_t i = 0; i < sizeof endings / sizeof endings[0]; i++) {
+        struct driver driver;
+        start(&driver);
+        app(&driver, APP_DONE);
+        uint64_t token = ignore_a_revoke(&driver);
+        driver_app(&driver, APP_DONE, token - 1);
+        app(&driver, APP_DONE);
+        app(&driver, APP_BEATS);
+        assert_int_equal(driver.election.app.unanswered, token);
+        driver_app(&driver, endings[i], token);
+        assert_int_equal(driver.election.app.unanswered, 0);
+    }
+}
+
+static void only_an_extension_gives_an_answer_more_time(void **state) {
+    (void)state;
+    struct attached_app attached = {.attached = true, .answers = true};
+    attachment_start_work(&attached, 1);
+    assert_true(attachment_revoke(&attached, S, 5 * S));
+    assert_true(attachment_revoke(&attached, S, 4 * S));
+    assert_int_equal(attached.answer_by_ns, 4 * S);
+    attachment_extend(&attached, 6 * S);
+    attachment_end_work(&attached);
+
+    attachment_start_work(&attached, 2);
+    attachment_extend(&attached, 30 * S);
+    assert_true(attachment_revoke(&attached, 25 * S, 30 * S));
+    assert_int_equal(attached.unanswered, 2);
+    assert_int_equal(attached.answer_by_ns, 6 * S);
+
+    attachment_note_done(&attached, 2);
+    attachment_start_work(&attached, 3);
+    assert_true(attachment_revoke(&attached, 40 * S, 45 * S));
+    assert_int_equal(attached.answer_by_ns, 45 * S);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(only_done_0_on_this_connection_promises_answers),
+        cmocka_unit_test(revoke_is_remembered_until_done_resign_or_disconnect),
+        cmocka_unit_test(only_an_extension_gives_an_answer_more_time),
         cmocka_unit_test(closed_attachment_releases_at_once),
         cmocka_unit_test(closed_attachment_still_waits_for_other_readers),
         cmocka_unit_test(missed_beat_waits_for_the_validity),

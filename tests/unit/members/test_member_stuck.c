@@ -1,0 +1,149 @@
+/* A replica whose application doesn't answer a revoke. The ttl is 10 s, and a grace 1 s. */
+#include "group_kit.h"
+
+#include <string.h>
+
+#define NEVER 100 /* seconds */
+
+static const struct member_record ready = {.asked = true, .usual.app = MEMBER_APP_SEEN};
+
+/* Call it after see(), which forgets the application. */
+static void owe_answer(struct rig *rig, int64_t by_ns) {
+    rig->elections[0].app =
+        (struct attached_app){.attached = true, .unanswered = 1, .answer_by_ns = by_ns};
+    group_observe(&rig->group, 0, rig->elections, rig->now);
+}
+
+static void answer_revoke(struct rig *rig) {
+    rig->elections[0].app.unanswered = 0;
+    group_observe(&rig->group, 0, rig->elections, rig->now);
+}
+
+static enum member_cause cause_after(struct rig *rig, int64_t time_ns) {
+    (void)count_requests(rig, time_ns);
+    return rig->group.self.cause;
+}
+
+static struct rig *lead(size_t elections) {
+    struct rig *rig = start(elections, "pod-a", NULL);
+    (void)count_requests(rig, 21 * S);
+    return rig;
+}
+
+static void win_again_while_stuck(struct rig *rig) {
+    see(rig, 0, "", 1);
+    see(rig, 0, "pod-a", 2);
+    owe_answer(rig, rig->now.boot_ns - 5 * S);
+}
+
+static unsigned seconds_to_step_down(struct rig *rig, size_t election, struct member_record other) {
+    other.elections = rig->group.self.elections;
+    for (unsigned second = 0; second < NEVER; second++) {
+        beat_as_pod_b(rig, other);
+        (void)count_requests(rig, S);
+        if (rig->group.candidacies[election].advice.step_down_token != 0) {
+            return second;
+        }
+    }
+    return NEVER;
+}
+
+static void others_go_first_while_the_answer_is_overdue(void **state) {
+    (void)state;
+    struct rig *rig = lead(1);
+    see(rig, 0, "", 1);
+    owe_answer(rig, rig->now.boot_ns + 3 * S);
+    assert_int_equal(cause_after(rig, 3990 * MS), CAUSE_NONE);
+    assert_int_equal(cause_after(rig, 20 * MS), CAUSE_WORK_STUCK);
+    assert_int_equal(rig->group.candidacies[0].advice.graces, 1);
+    answer_revoke(rig);
+    assert_int_equal(cause_after(rig, MS), CAUSE_NONE);
+    assert_int_equal(rig->group.candidacies[0].advice.graces, 0);
+    finish(rig);
+}
+
+static void announced_work_is_not_stuck(void **state) {
+    (void)state;
+    struct rig *rig = lead(1);
+    group_begin_work(&rig->group, 0, 60 * S, rig->now);
+    win_again_while_stuck(rig);
+    assert_int_equal(cause_after(rig, 59 * S), CAUSE_NONE);
+    assert_int_equal(cause_after(rig, 2 * S), CAUSE_WORK_STUCK);
+    finish(rig);
+}
+
+static void stuck_winner_steps_down_after_a_ttl_however_often_it_has_failed(void **state) {
+    (void)state;
+    struct rig *rig = lead(1);
+    rig->group.candidacies[0].unready_steps = 6;
+    rig->group.candidacies[0].left_unready_ns = rig->now.boot_ns;
+    win_again_while_stuck(rig);
+    assert_int_equal(seconds_to_step_down(rig, 0, ready), 10);
+
+    rig->elections[0].view.state = STATE_RESIGNING;
+    rig->elections[0].view.reason = rig->group.candidacies[0].advice.reason;
+    group_observe(&rig->group, 0, rig->elections, rig->now);
+    (void)count_requests(rig, S);
+    assert_non_null(strstr(stored_text(rig, "leader.1"), " pod-a 2 - - - work-stuck"));
+    finish(rig);
+}
+
+static void winner_stays_if_its_work_ends_in_time(void **state) {
+    (void)state;
+    struct rig *rig = lead(1);
+    beat_as_pod_b(rig, ready);
+    win_again_while_stuck(rig);
+    assert_int_equal(cause_after(rig, 9 * S), CAUSE_WORK_STUCK);
+    answer_revoke(rig);
+    assert_int_equal(seconds_to_step_down(rig, 0, ready), NEVER);
+    finish(rig);
+}
+
+static void stuck_winner_stays_alone_or_beside_a_stuck_member(void **state) {
+    (void)state;
+    struct rig *rig = lead(1);
+    struct member_record stuck = ready;
+    stuck.cause = CAUSE_WORK_STUCK;
+    win_again_while_stuck(rig);
+    assert_int_equal(cause_after(rig, NEVER * S), CAUSE_WORK_STUCK);
+    assert_int_equal(seconds_to_step_down(rig, 0, stuck), NEVER);
+    assert_in_range(seconds_to_step_down(rig, 0, ready), 3, 9);
+    finish(rig);
+}
+
+static void election_whose_work_goes_on_keeps_its_leader(void **state) {
+    (void)state;
+    struct rig *rig = lead(2);
+    win_again_while_stuck(rig);
+    assert_int_equal(seconds_to_step_down(rig, 1, ready), NEVER);
+    assert_int_equal(rig->group.candidacies[0].advice.step_down_token, 2);
+    finish(rig);
+}
+
+static void history_names_stuck_work_unless_we_left_for_another_reason(void **state) {
+    (void)state;
+    for (unsigned transferred = 0; transferred < 2; transferred++) {
+        struct rig *rig = lead(1);
+        rig->group.candidacies[0].advice.step_down_token = transferred;
+        see(rig, 0, "", 1);
+        owe_answer(rig, rig->now.boot_ns);
+        (void)count_requests(rig, 2 * S);
+        see(rig, 0, "pod-b", 2);
+        (void)count_requests(rig, S);
+        assert_int_equal(strstr(stored_text(rig, "leader.0"), "work-stuck") == NULL, transferred);
+        finish(rig);
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(others_go_first_while_the_answer_is_overdue),
+        cmocka_unit_test(announced_work_is_not_stuck),
+        cmocka_unit_test(stuck_winner_steps_down_after_a_ttl_however_often_it_has_failed),
+        cmocka_unit_test(winner_stays_if_its_work_ends_in_time),
+        cmocka_unit_test(stuck_winner_stays_alone_or_beside_a_stuck_member),
+        cmocka_unit_test(election_whose_work_goes_on_keeps_its_leader),
+        cmocka_unit_test(history_names_stuck_work_unless_we_left_for_another_reason),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
