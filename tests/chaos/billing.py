@@ -78,7 +78,7 @@ class Billing(Rounds):
         self.ledger = closing(Ledger(database))
         testbed = closing(TESTBEDS[store](folder, history, folder))
         spec = {"module": "chaos.billing_application", "seed": seed, "database": database.port, "folder": folder,
-                "guarded": guarded}
+                "guarded": guarded, "way": "http", "poll_s": 0.05}
         pods = [closing(Pod(testbed, number, OPTIONS, spec, GAVEL)) for number in range(PODS)]
         super().__init__(testbed, pods, history, store, seed, latency=None)
         self.random = random.Random(seed)

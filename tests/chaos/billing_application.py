@@ -1,6 +1,6 @@
 """A small billing application: python -m chaos.billing_application JSON
 
-It polls its sidecar over HTTP, and charges the next invoice after each yes. It takes no row lock and relies on no
+It polls its sidecar, and charges the next invoice after each yes. It takes no row lock and relies on no
 unique index, so only the guard keeps it from charging an invoice twice. It prints its events like application.py.
 """
 
@@ -16,7 +16,6 @@ from kit.clock import boottime_ns
 from kit.pg_wire import PgError, PgWire
 from kit.poller import Target
 
-POLL_S = 0.05
 STEP_S = 0.01  # at each point, so that random faults often hit a transaction
 BEFORE_GUARD, BEFORE_READ, BEFORE_WRITE, BEFORE_COMMIT = POINTS = (
     "before the guard", "before the read", "before the write", "before the commit")
@@ -27,7 +26,8 @@ class Biller:
     def __init__(self, spec: dict[str, Any]) -> None:
         self.spec = spec
         self.reporter = Reporter()
-        self.sidecar = Target({"replica": spec["replica"], "way": "http", "address": ("127.0.0.1", spec["http"])})
+        address = ("127.0.0.1", spec["http"]) if spec["way"] == "http" else spec["socket"]
+        self.sidecar = Target({"replica": spec["replica"], "way": spec["way"], "address": address})
         self.database = self.connect()
 
     def connect(self) -> PgWire:
@@ -45,7 +45,7 @@ class Biller:
             self.sidecar.close()
         if state == "leader" and not answer.leader:
             state = "none"
-        self.reporter.answer("http", state, answer.token, answer.send, answer.receive, answer.deadline)
+        self.reporter.answer(self.sidecar.way, state, answer.token, answer.send, answer.receive, answer.deadline)
         if answer.leader and boottime_ns() < answer.deadline:
             return answer.token
         return 0
@@ -89,13 +89,16 @@ class Biller:
             self.database = self.connect()
             return "evicted"
 
+    def attempt(self, token: int) -> None:
+        self.reporter.event("attempt", token, self.try_to_charge(token))
+
     def run(self) -> None:
         while True:
             token = self.ask()
             if token:
-                self.reporter.event("attempt", token, self.try_to_charge(token))
+                self.attempt(token)
             self.reporter.flush()
-            time.sleep(POLL_S)
+            time.sleep(self.spec["poll_s"])
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""The database of billing_application.py. It has no faults, and is separate from the store."""
+"""The database of billing_application.py."""
 
 import contextlib
 import threading
@@ -43,6 +43,17 @@ class Ledger:
     def stop_issuing(self) -> None:
         self._stopping.set()
         self._issuer.join()
+
+    def issue_all(self, count: int) -> None:
+        """Issues so many invoices now, and none later."""
+        self.stop_issuing()
+        self._session.ask(f"INSERT INTO invoice SELECT FROM generate_series(1, {count})")
+
+    def move_to(self, server: Postgres) -> None:
+        """Follows a failover."""
+        assert self._stopping.is_set()
+        self._session.close()
+        self._server, self._session = server, PgWire(server.port, "app", "app")
 
     def count(self, rows: str) -> int:
         return int(self._session.ask(f"SELECT count(*) FROM {rows}"))

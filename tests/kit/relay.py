@@ -2,15 +2,25 @@
 switch to another server."""
 
 import collections
+import ctypes
 import os
 import random
 import selectors
 import socket
+import struct
 import threading
 
 from kit.clock import MS, boottime_ns
 
 REQUEST, REPLY = "request", "reply"
+SO_ATTACH_FILTER, SO_DETACH_FILTER = 26, 27
+BPF_RET = 6
+
+
+def _drop_packets(end: socket.socket) -> None:
+    """The kernel no longer sees this socket's incoming packets, so it doesn't acknowledge them."""
+    program = ctypes.create_string_buffer(struct.pack("HBBI", BPF_RET, 0, 0, 0))
+    end.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, struct.pack("HP", 1, ctypes.addressof(program)))
 
 
 class _Pair:
@@ -149,6 +159,19 @@ class Relay:
         """Connects new clients to another server and closes existing connections."""
         self.backend_port = backend_port
         self.cut()
+
+    def vanish(self) -> None:
+        """Acts like a lost host. Unlike with freeze(), not even TCP's keepalives get an answer."""
+        _drop_packets(self._listener)
+        with self._lock:
+            for pair in self._pairs:
+                pair.held = True
+                _drop_packets(pair.client)
+
+    def reappear(self, backend_port: int) -> None:
+        """After vanish(), connects new clients to this server. The old connections stay silent."""
+        self.backend_port = backend_port
+        self._listener.setsockopt(socket.SOL_SOCKET, SO_DETACH_FILTER, 0)
 
     def sever(self):
         """Closes all connections, and new ones at once."""

@@ -1,9 +1,11 @@
 """From the store to the user's data: three replicas poll their sidecars, and charge invoices in PostgreSQL through
-the guard. Whatever is frozen, killed, cut off or emptied, each invoice must be charged exactly once.
+the guard. Whatever is frozen, killed, cut off or emptied, each invoice must be charged exactly once. And however
+the leader's application fails, invoices must soon be charged again.
 
 GAVEL_LONG=1 runs for a minute on each store, times GAVEL_SOAK. GAVEL_SEED repeats the faults of an earlier run.
 """
 
+import itertools
 import os
 import random
 
@@ -11,6 +13,7 @@ import pytest
 
 from chaos.billing import Billing
 from chaos.billing_application import BEFORE_GUARD, BEFORE_WRITE, POINTS
+from chaos.billing_failures import Chain
 from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns
 from kit.sidecar import LONG, SOAK
@@ -50,3 +53,20 @@ def test_without_the_guard_an_invoice_is_charged_twice(folder: str, closing: Clo
     assert billing.late_write(BEFORE_WRITE, with_sidecar=True) == "charged"
     with pytest.raises(Violation, match="charged twice.*charged by a replaced leader"):
         billing.check()
+
+
+# Here the work hangs in `run` while the store is fine. The sidecar can't know that, so the calls need a deadline.
+UNNOTICED = ("stuck", "run", "redis")
+SAMPLE = [("frozen", "run", "redis"), ("stuck", "run", "postgres"), ("smaller_token", "http", "redis"), UNNOTICED]
+CELLS = [pytest.param(*cell, marks=[pytest.mark.full] if cell in SAMPLE else [pytest.mark.full, pytest.mark.long])
+         for cell in itertools.product(("killed", "frozen", "stuck", "smaller_token"), ("http", "socket", "run"),
+                                       ("redis", "postgres"))]
+
+
+@pytest.mark.parametrize("failure,way,store", CELLS)
+def test_charging_resumes(folder: str, closing: Closing, failure: str, way: str, store: str) -> None:
+    chain = Chain(folder, closing, store, way, deadlines=(failure, way, store) == UNNOTICED)
+    try:
+        getattr(chain, failure)()
+    finally:
+        chain.check()
