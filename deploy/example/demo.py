@@ -31,7 +31,7 @@ def stop(process: subprocess.Popen[bytes], number: int = signal.SIGTERM) -> int:
     process.send_signal(signal.SIGCONT)
     process.send_signal(number)
     with suppress(subprocess.TimeoutExpired):
-        return process.wait(30)
+        return process.wait(60)  # the grace period of deployment.yaml
     process.kill()
     return process.wait()
 

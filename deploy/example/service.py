@@ -12,7 +12,7 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 import psycopg2  # type: ignore[import]
@@ -26,7 +26,9 @@ stopping = threading.Event()
 @contextmanager
 def guarded(fence: str, token: int) -> Iterator[Any]:
     """A transaction that fails if a larger token has passed this fence."""
-    with closing(psycopg2.connect(DATABASE_URL, connect_timeout=2)) as db:
+    # If the database's host vanishes, these settings end the wait for its reply after 10 s.
+    with closing(psycopg2.connect(DATABASE_URL, connect_timeout=2,
+                                  keepalives_idle=5, keepalives_interval=1, tcp_user_timeout=10_000)) as db:
         sql = db.cursor()  # psycopg2 sends BEGIN before the first statement
         sql.execute("SET LOCAL idle_in_transaction_session_timeout = '5s'")
         sql.execute("CALL gavel_guard(%s, %s, evict_after => '1s')", [fence, token])
@@ -56,7 +58,7 @@ def refund(invoice: int) -> None:
         with guarded(fence, renew(2)) as sql:  # the last holder may have done the work
             sql.execute("SELECT 1 FROM charge WHERE invoice = %s AND invoice NOT IN (TABLE refund)", [invoice])
             if not sql.fetchone():
-                sys.exit(f"invoice {invoice} was not charged, or is already refunded")
+                raise RuntimeError(f"invoice {invoice} was not charged, or is already refunded")
         renew(2)
         time.sleep(1)  # call your payment provider here, with an idempotency key
         with guarded(fence, renew(2)) as sql:
@@ -67,9 +69,13 @@ def refund(invoice: int) -> None:
 def poll() -> None:
     while not stopping.is_set():  # followers ask too, which shows gavel that they could take over
         try:
-            if token := sidecar.leader_token():
-                charge(token)
-        except Exception as error:  # no sidecar, no database or a stale token
+            if token := sidecar.leader_token(work="30s"):  # a handover waits this long for a slow charge
+                try:
+                    charge(token)
+                finally:
+                    with suppress(Exception):  # the next round's request ends the work too
+                        sidecar.leader_token(work="0s")
+        except (Exception, SystemExit) as error:  # no sidecar, no database or a stale token
             logging.warning("skipping this round: %s", error)
         time.sleep(1)
 
@@ -77,8 +83,8 @@ def poll() -> None:
 def schedule() -> None:
     while not stopping.wait(60 - time.time() % 60):  # by the clock, so that all replicas call together
         try:
-            sidecar.run_once("report", "1m", "30s", report)
-        except Exception as error:
+            sidecar.run_once("report", "1m", "30s", report, wait="20s")  # the grace period covers wait and ttl
+        except (Exception, SystemExit) as error:  # sys.exit() in a job would silently end this thread
             logging.warning("the report has failed: %s", error)
 
 
@@ -97,7 +103,7 @@ def main() -> None:
         case ["serve"]:
             serve()
         case ["report"]:
-            if not sidecar.run_once("report", "1m", "30s", report, now="true"):
+            if not sidecar.run_once("report", "1m", "30s", report, wait="20s", now="true"):
                 sys.exit("a report is being written already")
         case ["refund", invoice] if invoice.isdecimal():
             refund(int(invoice))

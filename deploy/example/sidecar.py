@@ -1,6 +1,7 @@
 """All that the service says to its gavel sidecar. It needs only the standard library."""
 
 import json
+import logging
 import os
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
@@ -21,10 +22,10 @@ def call(method: str, path: str, accept: list[int], timeout: float) -> Any:
     return body
 
 
-def leader_token() -> int | None:
+def leader_token(**query: str) -> int | None:
     """Returns the fencing token if this replica leads. An exception means no, too."""
     asked = clock_gettime(CLOCK_BOOTTIME)  # a monotonic clock that also counts a suspend
-    answer = call("GET", "/v1/leader", accept=[200, 503], timeout=1)  # a follower gets 503
+    answer = call("GET", f"/v1/leader?{urlencode(query)}", accept=[200, 503], timeout=1)  # a follower gets 503
     if answer["leader"] and clock_gettime(CLOCK_BOOTTIME) < asked + answer["valid_for_ms"] / 1000:
         return int(answer["token"])
     return None
@@ -40,8 +41,11 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
     try:
         work(run["token"])
         status = 0
-    finally:  # 410: gavel has already given up on the run
-        call("DELETE", f"{job}?token={run['token']}&status={status}", accept=[204, 410], timeout=5)
+    finally:
+        try:
+            call("DELETE", f"{job}?token={run['token']}&status={status}", accept=[204], timeout=5)
+        except Exception as error:  # raising would make finished work look failed
+            logging.warning("cannot record the end of %s: %s", name, error)
     return True
 
 

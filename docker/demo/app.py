@@ -80,7 +80,8 @@ def connect_to_database():
     if not os.environ.get("DATABASE_URL"):
         return None
     import psycopg2  # pylint: disable=import-outside-toplevel
-    database = psycopg2.connect(os.environ["DATABASE_URL"], connect_timeout=5)
+    database = psycopg2.connect(os.environ["DATABASE_URL"], connect_timeout=5,
+                                keepalives_idle=5, keepalives_interval=1, tcp_user_timeout=10_000)
     database.autocommit = True
     return database.cursor()
 

@@ -95,7 +95,7 @@ class _Connection:
     autocommit = False
     def __init__(self, url): self.url = url
     def cursor(self): return _Cursor(self.url)
-def connect(url, connect_timeout): return _Connection(url)
+def connect(url, **timeouts): return _Connection(url)
 '''
 
     def __init__(self, folder, sidecar, url):

@@ -346,6 +346,20 @@ def test_the_guide_s_function_runs_skips_and_reports_errors(a: Sidecar, language
     wait_until(lambda: (states(a), states(a, "report")) == (["succeeded"], ["failed"]), 30, poll=0.1)
 
 
+@pytest.mark.parametrize("language", [pytest.param("python", marks=pytest.mark.full),
+                                      pytest.param("ruby", marks=pytest.mark.long)])
+def test_the_guide_s_function_only_logs_a_late_or_failed_delete(a: Sidecar, language: str) -> None:
+    interpreter, code, _ = EXAMPLES[language]
+    if not shutil.which(interpreter[0]):
+        pytest.skip(f"{language} is not installed")
+    call = {"python": 'run_once("%s", "1h", "1s", lambda _: os.system("%s"))',
+            "ruby": 'run_once("%s", once_per: "1h", ttl: "1s") { system("%s") }'}[language]
+    for name, work in ("late", "sleep 2"), ("failed", f"kill -9 {a.pid}"):
+        done = run(*interpreter, code.replace("4040", str(a.http_port)) + call % (name, work))
+        assert done.returncode == 0 and f"cannot record the end of {name}" in done.stderr, done.stderr
+    a.kill9()
+
+
 @pytest.mark.full
 def test_the_guide_s_signal_handler_lets_a_run_finish(a: Sidecar) -> None:
     pytest.importorskip("apscheduler")
