@@ -5,6 +5,8 @@ spec:
   template:
     spec:
       initContainers:
+        # If one of your initContainers is a database proxy, name it here, so that it stops after gavel:
+        # - name: cloud-sql-proxy
         - name: gavel
           image: gavel:0.9.0
           restartPolicy: Always    # keeps it running beside the application
@@ -19,6 +21,7 @@ spec:
                          periodSeconds: 1, timeoutSeconds: 5, failureThreshold: 30}
           livenessProbe: {httpGet: {path: /livez, port: 4041}, timeoutSeconds: 2}
           resources: {requests: {cpu: 10m, memory: 24Mi}, limits: {memory: 64Mi}}
+          # On OpenShift, remove runAsUser and runAsGroup.
           securityContext: {runAsNonRoot: true, runAsUser: 65532, runAsGroup: 65532, readOnlyRootFilesystem: true,
                             allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, seccompProfile: {type: RuntimeDefault}}
           volumeMounts:
