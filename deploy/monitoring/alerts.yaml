@@ -2,8 +2,8 @@
 #
 # The rules expect all replicas of one election to have the same labels namespace and job (either may be
 # missing). The label election_namespace comes from gavel: its --namespace, missing for "default". The times fit
-# a ttl of 10 s, and scrapes and evaluations every 15 s. `for` must be at least three times the ttl in GavelNoLeader.
-# In GavelTwoLeaders, `for` must be at least one scrape interval, and `offset` at least two.
+# a ttl of 10 s, and scrapes and evaluations every 15 s. `for` must be at least three times the ttl in GavelNoLeader
+# and GavelTokenBehind. In GavelTwoLeaders, `for` must be at least one scrape interval, and `offset` at least two.
 #
 # A warning means that there is something to do. An alert with the severity info may also fire while all is well.
 # A rule without `for` counts events, or has the wait in its expression.
@@ -88,6 +88,35 @@ groups:
             remove the old master. Otherwise compare the lock space in gavelctl status on both, and give them the same
             store, --pg-schema and --pg-key. See GavelTwoLeaders in alerts.md.
           command: *status_of_the_election
+
+      - alert: GavelTokenBehind
+        # Prometheus remembers the token of a pod that is gone. The warning covers a leader that no scrape has seen, but
+        # has no label election.
+        expr: |
+          (max by (namespace, election_namespace, job, election) (gavel_fencing_token) > 0)
+            < max by (namespace, election_namespace, job, election) (max_over_time(gavel_fencing_token[1d]))
+          or ignoring (election)
+            max by (namespace, election_namespace, job) (gavel_warning{code="leader-token-behind"}) == 1
+        # A holder that is still waiting will get a new token.
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: >-
+            Guards may refuse the leader of
+            {{ with $labels.election_namespace }}{{ . }}/{{ end }}{{ or $labels.election $labels.job }}
+          description: A leader of {{ $labels.job }} has a smaller token than a former leader, so its writes may fail.
+          runbook: >-
+            Make sure that the store has only one primary. Then run gavelctl resign on the leader, so that the next one
+            gets a larger token. See GavelTokenBehind in alerts.md.
+          # It prefers a pod that warns, because the leader's own status doesn't show the problem.
+          command: >-
+            {{ $pods := printf "pod!='',namespace=%q,election_namespace=%q,job=%q"
+            $labels.namespace $labels.election_namespace $labels.job -}}
+            {{ range printf "topk(1, 2 * gavel_warning{%s,code='leader-token-behind'} or gavel_leader{%s,election=%q})"
+            $pods $pods $labels.election | query -}}
+            kubectl exec -n {{ .Labels.namespace }} {{ .Labels.pod }} -c gavel -- {{ end }}gavelctl status
+            {{- with $labels.election }} {{ . }}{{ end }}
 
       - alert: GavelFlapping
         # The second half counts faults. It looks only while there is a leader, so that an outage's start and end are one.
@@ -469,10 +498,10 @@ groups:
           command: *status_on_this_pod
 
       - alert: GavelWarning
-        # These three codes are only notices, because healthy stores have them.
+        # The first three codes are only notices, because healthy stores have them. The last has its own alert.
         expr: |
           max by (namespace, election_namespace, job, code) (
-            gavel_warning{code!~"store-replicated-async|overlap-possible|eviction-policy"}) == 1
+            gavel_warning{code!~"store-replicated-async|overlap-possible|eviction-policy|leader-token-behind"}) == 1
         for: 15m
         labels:
           severity: warning

@@ -695,3 +695,69 @@ tests:
         eval_time: 14m
         exp_samples:
           - {labels: 'ALERTS{alertname="GavelAbsent",alertstate="firing",severity="critical"}', value: 1}
+
+  - name: a smaller token raises one alert, until a new grant after 20 minutes
+    interval: 15s
+    input_series:
+      # The pod with the larger token is gone.
+      - {series: 'gavel_fencing_token{namespace="shop",job="gone",pod="a",election="billing"}', values: '11x80 13'}
+      - {series: 'gavel_leader{namespace="shop",job="gone",pod="a",election="billing"}', values: '1x81'}
+      - {series: 'gavel_fencing_token{namespace="shop",job="gone",pod="b",election="billing"}', values: '0 12 stale'}
+      # It is still there, and warns.
+      - {series: 'gavel_fencing_token{namespace="shop",job="both",pod="a",election="billing"}', values: '11x80 13'}
+      - {series: 'gavel_leader{namespace="shop",job="both",pod="a",election="billing"}', values: '1x81'}
+      - {series: 'gavel_fencing_token{namespace="shop",job="both",pod="b",election="billing"}', values: '0 12 0x79'}
+      - {series: 'gavel_warning{namespace="shop",job="both",pod="b",code="leader-token-behind"}', values: '0x2 1x77 0'}
+      # It has led only between two scrapes.
+      - {series: 'gavel_warning{namespace="shop",job="unseen",pod="a",code="leader-token-behind"}', values: '0x81'}
+      - {series: 'gavel_warning{namespace="shop",job="unseen",pod="b",code="leader-token-behind"}', values: '0x2 1x77 0'}
+    alert_rule_test:
+      - {alertname: GavelTokenBehind, eval_time: 1m15s, exp_alerts: []}
+      - alertname: GavelTokenBehind
+        eval_time: 1m45s
+        exp_alerts:
+          - exp_labels: {severity: critical, namespace: shop, job: gone, election: billing}
+            exp_annotations:
+              summary: Guards may refuse the leader of billing
+              description: A leader of gone has a smaller token than a former leader, so its writes may fail.
+              runbook: &token_runbook >-
+                Make sure that the store has only one primary. Then run gavelctl resign on the leader, so that the next
+                one gets a larger token. See GavelTokenBehind in alerts.md.
+              command: kubectl exec -n shop a -c gavel -- gavelctl status billing
+          - exp_labels: {severity: critical, namespace: shop, job: both, election: billing}
+            exp_annotations:
+              summary: Guards may refuse the leader of billing
+              description: A leader of both has a smaller token than a former leader, so its writes may fail.
+              runbook: *token_runbook
+              command: kubectl exec -n shop b -c gavel -- gavelctl status billing
+          - exp_labels: {severity: critical, namespace: shop, job: unseen}
+            exp_annotations:
+              summary: Guards may refuse the leader of unseen
+              description: A leader of unseen has a smaller token than a former leader, so its writes may fail.
+              runbook: *token_runbook
+              command: kubectl exec -n shop b -c gavel -- gavelctl status
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"GavelTokenBehind|GavelWarning"})
+        eval_time: 20m
+        exp_samples: [{labels: '{alertname="GavelTokenBehind"}', value: 3}]
+      - {expr: 'ALERTS{alertname="GavelTokenBehind"}', eval_time: 20m15s, exp_samples: []}
+
+  - name: smaller tokens that are harmless
+    interval: 15s
+    input_series:
+      # The last sample of a deleted leader stays for 5 minutes.
+      - {series: 'gavel_fencing_token{namespace="shop",job="rollout",pod="a",election="billing"}', values: '11x4'}
+      - {series: 'gavel_fencing_token{namespace="shop",job="rollout",pod="b",election="billing"}', values: '0x4 12x35'}
+      # Nobody leads during a move to another store.
+      - {series: 'gavel_fencing_token{namespace="shop",job="move",pod="a",election="billing"}', values: '11x4 0x20 stale'}
+      - {series: 'gavel_fencing_token{namespace="shop",job="move",pod="b",election="billing"}', values: '_x20 0 12x19'}
+      # Each election and namespace has its own tokens.
+      - {series: 'gavel_fencing_token{namespace="shop",job="several",pod="a",election="billing"}', values: '11x40'}
+      - {series: 'gavel_fencing_token{namespace="shop",job="several",pod="a",election="mail"}', values: '12x40'}
+      - {series: 'gavel_fencing_token{namespace="shop",job="several",pod="b",election="billing",election_namespace="staging"}', values: '13x4 stale'}
+      # The holder gets a new token after its wait.
+      - {series: 'gavel_warning{namespace="shop",job="waiting",pod="a",code="leader-token-behind"}', values: '0 1 1 1 0x36'}
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{alertname="GavelTokenBehind",alertstate="firing"}[10m])
+        eval_time: 10m
+        exp_samples: []

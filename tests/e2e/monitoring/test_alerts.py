@@ -25,6 +25,7 @@ from e2e.monitoring.alerts.monitoring import Monitoring
 from e2e.monitoring.alerts.stores import (PostgresWithStandby, RedisWithReplica, Sentinels, SinglePostgres, SingleRedis,
                                           Store, SynchronousPostgres)
 from e2e.monitoring.alerts.times import PATIENCE_S, SCRAPE_S, WAKE_WITHIN_S, scaled
+from e2e.support.crew import ctl_ok
 from kit.builds import OLD, require
 from kit.clock import wait_until
 from kit.postgres_server import template
@@ -145,6 +146,7 @@ def a_pod_has_another_lease(deployment: Deployment) -> Iterator[None]:
     deployment.add_pod("--pg-schema", "public", "--pg-key", "7")
     yield
     deployment.remove_pod(list(deployment.pods)[-1])
+    ctl_ok(deployment.leader(), "resign")  # it has the smaller token
 
 
 # --- The table ------------------------------------------------------------------------------------

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from e2e.members.test_asking import TIMEOUT, Poller, finding, reserve_port, wait_leads
-from e2e.monitoring.test_verdict import AT_ONCE, Start
+from e2e.monitoring.test_verdict import AT_ONCE, Scene, Start, after_two_primaries
 from e2e.store.postgres.test_postgres_standby import set_standbys
 from e2e.support.crew import PATIENCE_S, Crew, ctl_ok, members_of
 from e2e.support.replicas import Closing
@@ -91,6 +91,22 @@ def test_postgres_without_its_required_standby(folder: str, closing: Closing, st
     plain = start("c", *QUICK, store=primary.url)
     set_standbys(primary, "")
     wait_until(lambda: plain.status()["state"] == "leader", PATIENCE_S, poll=0.1)
+
+
+@pytest.mark.parametrize("options, cure", [
+    pytest.param((), ("resign", "a"), id="resign"),
+    pytest.param(("--token-floor", str(4 * 10**12)), ("transfer", "pod-b", "--election", "a"), id="future token")])
+def test_a_leader_with_the_smaller_token(options: tuple[str, ...], cure: tuple[str, ...], folder: str, redis: Redis,
+                                         start: Start, closing: Closing) -> None:
+    leader, former = after_two_primaries(Scene(folder, redis, start, closing), *options)
+    wait_headline(former, "^pod-a leads a, but guards may refuse the leader.*gavelctl resign on the leader")
+    (led,) = former.event("state", to="leader")
+    assert wait_leads(leader) < int(led["token"])
+    ctl_ok(leader, *cure)
+    assert wait_leads(former) > int(led["token"])
+    assert not finding(former, "warning")
+    for event in "warning", "warning-over":
+        wait_until(lambda: len(former.event(event, election="a", code="leader-token-behind")) == 1, PATIENCE_S, event)
 
 
 def test_only_the_eviction_of_all_keys_is_a_warning(redis: Redis, start: Start) -> None:

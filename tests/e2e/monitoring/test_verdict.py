@@ -208,6 +208,20 @@ def lock_held_long(scene: Scene) -> Sidecar:
     return pod
 
 
+def after_two_primaries(scene: Scene, *options: str) -> tuple[Sidecar, Sidecar]:
+    """The remaining leader, and the replica that has led with a larger token. Only that one gets the options."""
+    leader = scene.leader(ttl="3s")
+    relay = scene.closing(Relay(scene.closing(Redis(scene.folder + "/old-primary")).port))
+    former = scene.start("pod-b", "--ttl", "3s", *AT_ONCE, *options, store=relay.url)
+    former.wait_leader(PATIENCE_S)
+    relay.switch(scene.redis.port)
+    return leader, former
+
+
+def token_behind(scene: Scene) -> Sidecar:
+    return after_two_primaries(scene)[1]
+
+
 def warned(scene: Scene) -> Sidecar:
     return scene.start("pod-%i", *AT_ONCE)
 
@@ -217,6 +231,7 @@ ALERTS: dict[str, tuple[Callable[[Scene], Sidecar], str, str]] = {
     "GavelNoLeader": (without_application, 'state.*"follower"', "all-out"),
     "GavelPausedNoLeader": (paused, 'sitting_out.*"paused"', "all-paused"),
     "GavelApplicationsStopped": (poller_died, "apps_stopped", "apps-stopped"),
+    "GavelTokenBehind": (token_behind, 'warning.*"leader-token-behind"', "warning"),
     "GavelFlapping": (flapping, "fencing_token", "flapping"),
     "GavelLeaderUnready": (leaving, 'condition.*"leaving"', "holder-leaving"),
     "GavelLeaderNotAsked": (not_asked, "holder_not_asked", "holder-not-asked"),
