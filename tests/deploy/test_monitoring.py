@@ -169,7 +169,7 @@ def test_the_dashboard_is_complete_and_valid(tmp_path):
         covered |= cells
     for expression in dashboard_expressions():
         names = set(re.findall(r"\$\{?(\w+)", expression))
-        assert names <= variables | {"__rate_interval", "__range"}, expression
+        assert names <= variables | {"__interval", "__rate_interval", "__range"}, expression
     # promtool parses each expression.
     rules = [{"record": f"x{i}", "expr": re.sub(r"\$__\w+", "5m", e).replace("$", "")}
              for i, e in enumerate(dashboard_expressions())]
@@ -229,12 +229,22 @@ def check_queries(folder: Path, rules: str, series: dict[str, str], expected: di
     pytest.param("5x40", "7x40", 0, id="old changes"),
     pytest.param("5x20 stale _x17 5 5", "7x20 stale _x17 7 7", 0, id="gap in the scrapes"),
     pytest.param("5x20 stale _x17 1 1", "7x20 stale _x17 9 9", 1, id="restart"),
+    pytest.param("1x38 1 1", "7x38 9 9", 1, id="restart with the same count"),
+    pytest.param("5x20 stale _x17 6 6", "7x20 stale _x17 7 7", 1, id="change during a gap"),
+    pytest.param("5x36 6x3", "7x40", 1, id="start of this bar"),
+    pytest.param("5x35 6x4", "7x40", 0, id="end of the last bar"),
 ])
-def test_the_dashboard_counts_new_series(tmp_path: Path, changes: str, process: str, shown: int) -> None:
-    (query,) = (e for e in dashboard_expressions() if "gavel_transitions_total" in e)
-    query = re.sub(r"\$\w+", ".*", query.replace("$__rate_interval", "1m"))
-    check_queries(tmp_path, "groups: []", {'gavel_transitions_total{instance="a",election="e",to="leader"}': changes,
-                                           'process_start_time_seconds{instance="a"}': process}, {query: shown})
+def test_the_dashboard_counts_each_event_in_one_bar(tmp_path: Path, changes: str, process: str, shown: int) -> None:
+    """Grafana draws a bar for each $__interval. $__rate_interval is longer, so its bars would overlap."""
+    counters = {"transitions": 'election="e",to="leader",reason="acquired"', "clock_steps": 'clock="real"',
+                "state_changes": 'election="e",to="leader"', "store_reconnects": "", "loop_stalls": ""}
+    series, expected = {'process_start_time_seconds{instance="a"}': process}, {}
+    for name, labels in counters.items():
+        series[f'gavel_{name}_total{{instance="a",{labels}}}'] = changes
+        ((panel, query),) = ((p, t["expr"]) for p in panels() for t in p["targets"] if f"gavel_{name}_" in t["expr"])
+        assert panel["fieldConfig"]["defaults"]["unit"] == "short", panel["title"]
+        expected[re.sub(r"\$\w+", ".*", query.replace("$__interval", "1m"))] = float(shown)
+    check_queries(tmp_path, "groups: []", series, expected)
 
 
 def test_the_manual_s_command_tells_clusters_apart(tmp_path: Path) -> None:

@@ -71,7 +71,7 @@ class Monitoring(PrometheusServer):
     def _panel_values(self, panel: Json, job: str, ever: bool = False) -> list[float]:
         values = []
         for target in panel["targets"]:
-            query = target["expr"].replace("$job", job).replace("$__rate_interval", "1m")
+            query = re.sub(r"\$__\w+", "1m", target["expr"].replace("$job", job))
             query = re.sub(r"\$\w+", ".*", query)
             if ever or not target.get("instant"):
                 query = f"last_over_time(({query})[1h:{SCRAPE_S}s])"
