@@ -2,10 +2,12 @@
 
 import json
 import re
+import shutil
 from pathlib import Path
 
 import pytest
 
+from e2e.monitoring.alerts.monitoring import Monitoring, announce
 from e2e.support.crew import PATIENCE_S, Crew, ctl_ok
 from e2e.support.replicas import Closing
 from kit.application import Application
@@ -13,7 +15,7 @@ from kit.clock import wait_until
 from kit.json_http import Json
 from kit.locker import Locker
 from kit.prometheus import Prometheus
-from kit.readme import ROOT
+from kit.readme import ROOT, text_of
 from kit.sidecar import Sidecar
 from kit.stores import RedisStore
 
@@ -23,7 +25,7 @@ AT_ONCE = ("--mode", "efficiency")
 def panel_query(title: str) -> str:
     panels = json.loads(Path(ROOT, "deploy/monitoring/dashboard.json").read_text())["panels"]
     expression = next(panel for panel in panels if panel["title"] == title)["targets"][0]["expr"]
-    return re.sub(r"\$\w+", ".*", expression.replace("$__rate_interval", "1m"))
+    return re.sub(r"\$\w+", ".*", expression.replace("$__interval", "1m"))
 
 
 def test_a_node_of_redlock_hangs_and_returns(folder: str, closing: Closing) -> None:
@@ -79,6 +81,19 @@ def test_the_first_event_of_each_kind_counts(folder: str, closing: Closing) -> N
     locker.told(grant.call, "lost")
     prometheus.thaw()
     prometheus.wait_firing("GavelLocksLost")
+
+
+def test_the_manual_s_rule_gives_a_canary_the_job_of_the_stable_pods(folder: str, closing: Closing) -> None:
+    (rule,) = re.findall(r"- \{.*-primary.*", text_of("deploy/docs/reference/kubernetes.md"))
+    rule = rule.replace("Label", "_label")
+    config = Path(shutil.copytree(f"{ROOT}/deploy/monitoring", f"{folder}/deploy/monitoring"), "prometheus.yml")
+    config.write_text(re.sub(r'( +)- .*"gavel:\$1"', lambda line: f"{line[1]}{rule}\n{line[0]}", config.read_text()))
+    prometheus = closing(Monitoring(Path(folder, "server"), ROOT, folder))
+    crew = Crew("redis", folder, closing)
+    for name in "billing-primary", "billing", "other-primary":
+        announce(Path(folder), name, [crew.add(name)])
+    prometheus.wait_for("count(gavel_leader) == 3")
+    assert sorted(pod["job"] for pod in prometheus.query("gavel_leader")) == ["billing", "billing", "other-primary"]
 
 
 @pytest.mark.long
