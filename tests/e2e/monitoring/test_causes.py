@@ -102,7 +102,7 @@ def test_a_leader_with_the_smaller_token(options: tuple[str, ...], cure: tuple[s
     wait_headline(former, "^pod-a leads a, but guards may refuse the leader.*gavelctl resign on the leader")
     (led,) = former.event("state", to="leader")
     assert wait_leads(leader) < int(led["token"])
-    ctl_ok(leader, *cure)
+    ctl_ok(leader if "resign" in cure else former, *cure)
     assert wait_leads(former) > int(led["token"])
     assert not finding(former, "warning")
     for event in "warning", "warning-over":
