@@ -107,8 +107,12 @@ containers_work() {
 build() {
     file=$1 name=$2 started=$(date +%s) code=0
     shift 2
+    case $file in
+    docker/*) context=. ;;
+    *) context=${file%/*} ;;
+    esac
     timeout -k 5 1200 buildah build --isolation chroot --pull-never --layers -f "$file" -t "$name" "$@" \
-        --build-arg REVISION="$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)" . \
+        --build-arg REVISION="$(git rev-parse --short=12 HEAD 2>/dev/null || echo unknown)" "$context" \
         >"$log.build" 2>&1 9>&- </dev/null || code=$?
     cat "$log.build" >>"$log"
     if [ $code = 0 ]; then
@@ -158,6 +162,7 @@ END
     build docker/Dockerfile "localhost/gavel:t$tag" || return
     build docker/Dockerfile "localhost/gavel-file:t$tag" --target file --output "$tools/static" || return
     [ -z "${GAVEL_LONG:-}" ] || build docker/Dockerfile "localhost/gavel-dynamic:t$tag" --target dynamic || return
+    [ -z "${GAVEL_LONG:-}" ] || build deploy/example/Dockerfile "localhost/gavel-example:t$tag" || return
     build docker/demo/Dockerfile "localhost/gavel-demo:t$tag" || return
     printf '%s\n' "$cache" "localhost/gavel:t$tag" "localhost/gavel-demo:t$tag" >"$tools/images"
 }

@@ -85,7 +85,11 @@ class Cluster(RealKubernetes):
 
     def load(self, name: str, root: Path, config: Json) -> None:
         """Makes an image of a folder. `name` includes the registry; a name without one means docker.io/library."""
-        self._ctr("images", "import", "-", data=image_archive(name, root, config))
+        self.load_archive(image_archive(name, root, config))
+
+    def load_archive(self, archive: bytes) -> None:
+        """In the format of `docker save`."""
+        self._ctr("images", "import", "-", data=archive)
 
     def kill_container(self, status: Json) -> None:
         """`status` is the container's entry in the status of its pod."""
