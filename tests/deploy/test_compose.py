@@ -6,13 +6,14 @@ import re
 import subprocess
 import sys
 import threading
+from pathlib import Path
 
 import pytest
 import yaml
 
 from e2e.conftest import *  # noqa: F401,F403 pylint: disable=wildcard-import,unused-wildcard-import
 from kit.clock import wait_until
-from kit.readme import ROOT
+from kit.readme import ROOT, block_with
 from kit.sidecar import GAVEL, run
 
 DOCKER = os.path.join(ROOT, "docker")
@@ -67,6 +68,14 @@ def test_gavel_accepts_the_configuration(compose, tmp_path):
         variables = compose["services"]["gavel-" + i]["environment"]
         done = run(GAVEL, "config", env={**variables, "RUNTIME_DIRECTORY": str(tmp_path)})
         assert done.returncode == 0 and "warning" not in done.stderr, done.stderr
+
+
+def test_the_guide_s_application_joins_the_network_of_a_valid_sidecar(tmp_path: Path) -> None:
+    services = yaml.safe_load(block_with("services:", "deploy/docs/guides/compose.md"))["services"]
+    gavel, app = services["gavel-1"], services["billing-1"]
+    assert app["network_mode"] == "service:gavel-1" and app["depends_on"]["gavel-1"]["restart"]
+    done = run(GAVEL, "config", *gavel["command"][1:], env={**gavel["environment"], "RUNTIME_DIRECTORY": str(tmp_path)})
+    assert done.returncode == 0 and "warning" not in done.stderr, done.stderr
 
 
 def test_prometheus_scrapes_every_sidecar(compose):

@@ -46,6 +46,15 @@ def test_the_objects_for_the_operator(tmp_path: Path) -> None:
     assert set(re.findall(r"Gavel\w+", text_of(*PAGES))) <= set(re.findall(r"alert: (\w+)", text_of(ALERTS)))
 
 
+def test_the_patch_s_commented_line_keeps_a_proxy_before_gavel() -> None:
+    patch = text_of("deploy/kubernetes/sidecar-patch.yaml").replace("# - name", "- name")
+    deployment = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "billing"},
+                  "spec": {"template": {"spec": {"initContainers": [{"name": "cloud-sql-proxy", "image": "proxy"}]}}}}
+    order = subprocess.check_output([strict.KUBECTL, "patch", "--local", "-f", "-", "--patch", patch, "-o",
+                                     "jsonpath={..initContainers[*].name}"], input=yaml.dump(deployment), text=True)
+    assert order == "cloud-sql-proxy gavel"
+
+
 def test_a_team_s_redis_user_reaches_only_its_namespace(tmp_path: Path) -> None:
     (pattern,) = re.findall(r"`(\S+)` in place of `gavel:\*`", prose_of(*PAGES))
     (rights,) = re.findall(r"ACL SETUSER gavel .*>PASSWORD.*", text_of("deploy/docs/stores/redis.md"))
