@@ -94,6 +94,7 @@ def test_takeover_waits_for_the_validity_of_a_hung_application(pair, latency):
     leading, other = pair("--app-timeout", "500ms", "--valid-for", "400ms", beat_ms=100)
     stopped, when, deadline = freeze_until_takeover(leading, other)
     assert when >= deadline, f"{(deadline - when) / MS} ms before its validity ended"
+    assert max(int(words[2]) for words in leading.all("leader")) <= 400
     assert last_resignation(leading.sidecar)["reason"] == "app-hung"
     if TIMING:
         late = latency.worst_ns(stopped, when)

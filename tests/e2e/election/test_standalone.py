@@ -6,10 +6,10 @@ from collections.abc import Callable
 import pytest
 
 from e2e.support.replicas import Closing, wait_renewed
-from e2e.support.takeovers import wait_lost
+from e2e.support.takeovers import wait_lost, wait_status
 from kit.application import Application
 from kit.clock import MS, boottime_ns, wait_until
-from kit.postgres_server import Postgres
+from kit.postgres_server import Postgres, standby_of
 from kit.redis_server import Redis
 from kit.relay import Relay
 from kit.sampler import Sampler
@@ -92,4 +92,17 @@ def test_restored_record_brings_back_the_whole_wait(rig: Rig) -> None:
     else:
         rig.lose_lock()
         server.sql("UPDATE gavel_election SET token = token")
+    assert rig.thaw()[1] >= TTL_MS
+
+
+@pytest.mark.quick
+def test_standby_that_has_left_brings_back_the_whole_wait(postgres: Postgres, folder: str, closing: Closing,
+                                                          start: Callable[..., Sidecar]) -> None:
+    """It may have been promoted, and have had a leader since."""
+    standby = closing(standby_of(postgres, folder + "/standby"))
+    rig = Rig(postgres, closing, start)
+    wait_status(rig.leader, failover_safety="asynchronous")
+    standby.stop()
+    wait_status(rig.leader, failover_safety="none")
+    rig.lose_lock()
     assert rig.thaw()[1] >= TTL_MS

@@ -15,7 +15,7 @@ from kit.violation import in_time
 
 def test_second_signal_exits_at_once(start):
     a = start("pod-a", "--mode", "efficiency", "--ttl", "20s", "--valid-for", "10s")
-    assert a.wait_leader().valid_ms > 9000
+    assert 9000 < a.wait_leader().valid_ms <= 10_000
     a.terminate()
     wait_until(lambda: a.state() == "resigning")
     began = boottime_ns()

@@ -167,6 +167,13 @@ def test_tls_verify(stores: Stores, start: Start, tmp_path: Path, store: str) ->
         wait_refused(pod)
 
 
+@pytest.mark.parametrize("store", [store for store in STORES if store != "redis"])  # see test_redis_tls.py
+def test_system_cas_do_not_count_beside_a_ca_file(stores: Stores, start: Start, tmp_path: Path, store: str) -> None:
+    write(tmp_path, **{**stores.good, "ca": stores.foreign["ca"]}, system="".join(read(ca.file) for ca in stores.chain))
+    trusting = dataclasses.replace(stores, env={**stores.env, "SSL_CERT_FILE": f"{tmp_path}/system"})
+    wait_refused(trusting.join(start, store, tmp_path))
+
+
 @pytest.mark.parametrize("store", ["redis", "etcd"])
 def test_two_cas_with_one_name(stores: Stores, start: Start, tmp_path: Path, store: str) -> None:
     """As during a rotation. Without key identifiers, only the signature tells them apart."""

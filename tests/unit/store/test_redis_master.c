@@ -405,7 +405,7 @@ static void publish_switch(struct fake_sentinel *sentinel, const struct peer *ol
 
 static void connect_to_first_master(struct group *group) {
     rig_open(&group->rig);
-    group_renew(group, OUTCOME_YES);
+    assert_false(group_renew(group, OUTCOME_YES)->reply.standalone); /* even without replicas */
     rig_run(&group->rig, NS_PER_S, &group->masters[0].subscribes, 1);
     rig_run(&group->rig, 20 * NS_PER_MS, NULL, 0);
 }

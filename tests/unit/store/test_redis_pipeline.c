@@ -368,6 +368,18 @@ static void yes_needs_the_replicas(void **state) {
     assert_true(waiter.timeout_ms >= 1);
 }
 
+static void yes_needs_each_required_replica(void **state) {
+    struct peer *peer = *state;
+    rig_close(peer->rig);
+    peer->rig->options.wait_replicas = 2;
+    rig_open(peer->rig);
+    waiter.reply = ":1\r\n";
+    peer_renew(peer, OUTCOME_UNSURE);
+    assert_int_equal(waiter.replicas, 2);
+    waiter.reply = ":2\r\n";
+    peer_renew(peer, OUTCOME_YES);
+}
+
 static void acquire_needs_the_replicas_too(void **state) {
     struct peer *peer = *state;
     struct store_request request = rig_request(0, 1);
@@ -617,6 +629,7 @@ static void replicas_cause_warnings(void **state) {
         assert_int_equal(reply->safety, wanted > 0              ? FAILOVER_ACKNOWLEDGED
                                         : cases[i].warnings > 0 ? FAILOVER_ASYNCHRONOUS
                                                                 : FAILOVER_NONE);
+        assert_int_equal(reply->standalone, wanted + cases[i].seen + cases[i].attached == 0);
         /* A replica that disconnects does not remove them. */
         assert_int_equal(renew_with(peer, 0)->warnings & WARNING_OVERLAP_POSSIBLE,
                          cases[i].warnings & WARNING_OVERLAP_POSSIBLE);
@@ -639,6 +652,7 @@ int main(void) {
         PEER_TEST(closes_in_any_state),
         PEER_TEST(lost_connections_leak_nothing),
         WAIT_TEST(yes_needs_the_replicas),
+        WAIT_TEST(yes_needs_each_required_replica),
         WAIT_TEST(acquire_needs_the_replicas_too),
         WAIT_TEST(recorded_end_proves_nothing),
         WAIT_TEST(other_outcomes_need_no_replicas),

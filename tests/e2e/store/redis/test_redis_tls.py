@@ -8,6 +8,8 @@ import socket
 import subprocess
 import tempfile
 import threading
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
@@ -16,7 +18,7 @@ from kit.certificates import Authority
 from kit.clock import wait_stopped, wait_until
 from kit.ports import free_port
 from kit.sentinel import MASTER, Sentinel
-from kit.sidecar import GAVEL, run
+from kit.sidecar import GAVEL, Sidecar, run
 from kit.tls_redis import TlsRedis
 from kit.violation import TooSlow
 
@@ -108,6 +110,11 @@ def test_names_and_chains(redis, start, certs):
 def test_system_cas(redis, start, certs):
     a = start("pod-a", *FAST, env={"SSL_CERT_FILE": certs.file})
     a.wait_leader()
+
+
+@pytest.mark.quick
+def test_system_cas_do_not_count_beside_tls_ca(redis: TlsRedis, start: Callable[..., Sidecar], certs: Any) -> None:
+    wait_problem(start("pod-a", *FAST, "--tls-ca", certs.other.file, env={"SSL_CERT_FILE": certs.file}), "not trusted")
 
 
 def test_untrusted_certificate_ends_leadership_at_the_deadline(redis, start, certs):
