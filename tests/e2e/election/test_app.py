@@ -101,7 +101,7 @@ def test_takeover_waits_for_the_validity_of_a_hung_application(pair, latency):
         in_time(when - stopped <= (1000 + SLACK_MS) * MS + late, (when - stopped) / MS)
     # It beats again, so its sidecar competes again.
     other.kill9()
-    leading.wait_leader(when, 10)
+    leading.sidecar.wait_leader()  # the application may still be reading lines from before it froze
 
 
 def test_efficiency_does_not_wait_for_a_hung_application(pair, latency, monitor):

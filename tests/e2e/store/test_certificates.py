@@ -134,7 +134,8 @@ def wait_leaders(pods: dict[str, Sidecar]) -> None:
 
 
 def wait_refused(pod: Sidecar) -> None:
-    wait_until(lambda: pod.event("store-connect-failed") or any(e.get("problem") for e in pod.event("store")), 20)
+    with pod.expecting("unknown"):
+        wait_until(lambda: pod.event("store-connect-failed") or any(e.get("problem") for e in pod.event("store")), 20)
     assert not pod.leads()
 
 
@@ -259,7 +260,8 @@ def test_label_uses_the_pods_renewed_ca(stores: Stores, start: Start, folder: st
         account = api.account("gavel", [LABEL_RULE])
         pod = start("pod-a", "--ttl", "1s", "--mode", "efficiency", "--leader-label", "role=leader",
                     store=f"local:{folder}/state", env=account.env)
-        wait_until(lambda: "certificate" in pod.log())
+        wait_until(lambda: "certificate" in pod.log() or api.labels("pod-a"))
+        assert not api.labels("pod-a")
         account.write("ca.crt", stores.good["ca"])
         wait_until(lambda: api.labels("pod-a") == {"role": "leader"}, 20)
 

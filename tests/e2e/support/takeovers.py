@@ -22,7 +22,7 @@ def wait_status(sidecar, election="", warning=None, timeout=10, **members):
         return status if all(w in shown.stdout for w in words) else None
 
     try:
-        with sidecar.expecting(members.get("state"), election):
+        with sidecar.expecting("follower" if members.get("leader") is False else members.get("state"), election):
             return wait_until(right, timeout, f"{sidecar.identity} reports {members} {warning or ''}")
     except TooSlow as e:
         raise TooSlow(f"{e}\n{sidecar.status(election)}\n{sidecar.log()[-3000:]}") from None

@@ -29,7 +29,8 @@ def test_standby_never_has_a_leader(start, pair):
     wait_status(pod, warning="store-replicated-async", failover_safety="asynchronous")
     assert "overlap-possible" in pod.status()["warnings"]
     other = start("pod-b", "--ttl", "1s", store=standby.url)
-    wait_until(lambda: "not-primary" in other.log(), 30)
+    with other.expecting("unknown"):
+        wait_until(lambda: "not-primary" in other.log(), 30)
     until = boottime_ns() + 2 * S
     while boottime_ns() < until:
         assert not other.leads()
@@ -141,7 +142,8 @@ def test_read_only_server_has_no_leader(start, pair):
 def test_writing_probes_stop_an_isolated_primary(start, sample, pair):
     primary, standby = pair
     pod = start("pod-a", "--ttl", "2s", "--pg-synchronous", store=primary.url)
-    wait_until(lambda: "synchronous_standby_names is empty" in pod.log(), 30)
+    with pod.expecting("unknown"):
+        wait_until(lambda: "synchronous_standby_names is empty" in pod.log(), 30)
     assert not pod.leads()
     primary.sql("ALTER SYSTEM SET synchronous_standby_names = 's1'")
     primary.sql("SELECT pg_reload_conf()")
@@ -235,7 +237,8 @@ def test_synchronous_mode_needs_a_confirming_standby(start, pair, mode):
     row = primary.row()
     # The clean mark allows leading at once, but the grant itself has to be confirmed first.
     pod = start("pod-a", "--ttl", "1s", "--pg-synchronous", "--mode", mode, store=primary.url)
-    wait_until(lambda: "synchronous_standby_names is empty" in pod.log(), 30)
+    with pod.expecting("unknown"):
+        wait_until(lambda: "synchronous_standby_names is empty" in pod.log(), 30)
     check_never_leads(pod, 2)
     assert primary.row() == row, "the token or the mark has changed"
     set_standbys(primary, "s1")

@@ -48,7 +48,7 @@ def write(path, text, mode=0o600):
 
 def check_refused(pod, *words):
     """The sidecar never leads, and reports why. Only an operator can correct this."""
-    wait_status(pod, reason="store-refused", timeout=30)
+    wait_status(pod, leader=False, reason="store-refused", timeout=30)
     wait_until(lambda: all(w in pod.status()["detail"] for w in words), 30,
                f"{words} in {pod.status()}")
     assert not pod.leads() and not pod.event("state", to="leader")

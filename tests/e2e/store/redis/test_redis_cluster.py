@@ -275,7 +275,8 @@ def test_tls_names(folder: str, closing: Closing, start: Start) -> None:
                                (authority.issue("old", "DNS:redis.test", days=-1), "has expired")):
         node.set_certificate(certificate)
         pod = pod or start("pod-c", *eager(), store=url, elections=[election], env=env)
-        wait_until(lambda: cause in pod.ask("status"), PATIENCE_S, cause)
+        with pod.expecting("unknown"):
+            wait_until(lambda: cause in pod.ask("status"), PATIENCE_S, cause)
     assert calls(node, "auth") == logins
 
 
@@ -291,7 +292,8 @@ def test_missing_right_is_named(masters: RedisCluster, start: Start) -> None:
 
 def test_nodes_are_no_redlock_nodes(masters: RedisCluster, redis: Redis, start: Start) -> None:
     a = start("pod-a", *eager(), store="redlock:" + ",".join(node.url for node in (*masters.nodes, redis)))
-    wait_until(lambda: "a node of Redis Cluster" in a.log(), PATIENCE_S, "the cause is named")
+    with a.expecting("unknown"):
+        wait_until(lambda: "a node of Redis Cluster" in a.log(), PATIENCE_S, "the cause is named")
     assert not a.leads() and not any(node.cli("DBSIZE") for node in masters.nodes)
 
 

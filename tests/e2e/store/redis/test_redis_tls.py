@@ -55,6 +55,7 @@ def wait_problem(sidecar, *words, timeout=20):
     try:
         return wait_until(told, timeout)
     except TooSlow:
+        assert sidecar.state() == "unknown", f"it uses the server, instead of reporting {words}"
         raise TooSlow(f"{words} not in:\n{sidecar.log()}") from None
 
 
