@@ -29,12 +29,13 @@ SEED = int(os.environ.get("GAVEL_SEED", "20261202"))
 
 
 @pytest.fixture
-def two(start, folder, closing):
+def two(start, folder, closing, request):
     """The leader's exec, the follower's exec, and what their commands write."""
     beats = Writes(folder + "/beats")
+    options = getattr(request, "param", ("--ttl", "1s", "--app-timeout", "300ms"))
     execs = []
     for name in ("pod-a", "pod-b"):
-        pod = start(name, "--ttl", "1s", "--app-timeout", "300ms", http="off")
+        pod = start(name, *options, http="off")
         execs.append(closing(Exec(pod.socket_path, sys.executable, CHILD, beats.path, "stubborn")))
         if name == "pod-a":
             wait_until(lambda: len({b[1] for b in beats.all()}) == 2, 20, "both processes of pod-a")
@@ -85,13 +86,16 @@ def test_frozen_supervisor(two):
     assert gavel_exec.supervisor() == supervisor
 
 
+@pytest.mark.parametrize("two", [("--ttl", "4s", "--require-app")], indirect=True, ids=["no-timeout"])
 def test_frozen_guard(two):
+    """The guard keeps the attachment open. With --app-timeout, the other replica would soon take over anyway."""
     gavel_exec, _, beats = two
     old = beats.token()
     gavel_exec.process.send_signal(signal.SIGSTOP)
     try:
         os.kill(gavel_exec.supervisor(), signal.SIGKILL)
         wait_stopped(lambda: len(beats.running(old)) == 1)  # the orphaned grandchild
+        time.sleep(0.5)  # the other command would start meanwhile
         assert all(b[0] == old for b in beats.all()), "the other command ran beside an orphan"
     finally:
         gavel_exec.process.send_signal(signal.SIGCONT)

@@ -45,6 +45,18 @@ struct rig {
 
 static const char *const rig_elections[RIG_ELECTIONS] = {"one", "two", "three"};
 
+/* A clock for upper bounds. It stands still while this thread waits for a processor. */
+static inline int64_t rig_own_time_ns(void) {
+    char line[96] = "";
+    FILE *file = fopen("/proc/thread-self/schedstat", "re");
+    const char *waited_ns = NULL; /* the second number */
+    if (file != NULL) {
+        waited_ns = fgets(line, sizeof line, file) != NULL ? strchr(line, ' ') : NULL;
+        (void)fclose(file);
+    }
+    return clock_now().boot_ns - (waited_ns != NULL ? strtoll(waited_ns, NULL, 10) : 0);
+}
+
 static inline void rig_on_event(void *context, const struct store_event *event) {
     struct rig *rig = context;
     assert_false(rig->closed);

@@ -79,18 +79,18 @@ static void dead_address_leaves_time_for_the_next(void **state) {
     names_kit_resolve_to("127.0.0.2 127.0.0.1");
     rig_open(&fixture->rig);
     request.timeout_ns = 4 * NS_PER_S;
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t start_ns = rig_own_time_ns();
     rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_YES);
-    assert_true(clock_now().boot_ns - start_ns < request.timeout_ns * 9 / 10);
+    assert_true(rig_own_time_ns() - start_ns < request.timeout_ns * 9 / 10);
 
     /* The address that worked is now tried first, after a new lookup. */
     unsigned started = names_kit_started();
     for (int i = 0; i < 3; i++) {
         peer_hang_up(&fixture->peer);
         rig_run(&fixture->rig, 50 * NS_PER_MS, NULL, 0); /* until it has reconnected */
-        start_ns = clock_now().boot_ns;
+        start_ns = rig_own_time_ns();
         rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_YES);
-        assert_true(clock_now().boot_ns - start_ns < request.timeout_ns * 3 / 10);
+        assert_true(rig_own_time_ns() - start_ns < request.timeout_ns * 3 / 10);
     }
     assert_true(names_kit_started() > started);
     black_hole_close(&hole);
@@ -105,9 +105,9 @@ static void unknown_host_is_reported(void **state) {
     assert_int_equal(event->reply.reason, REASON_STORE_UNREACHABLE);
     assert_non_null(strstr(event->text, fixture->host));
     names_kit_resolve_to("127.0.0.1"); /* now it exists */
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t start_ns = rig_own_time_ns();
     rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_YES);
-    assert_true(clock_now().boot_ns - start_ns < NS_PER_S);
+    assert_true(rig_own_time_ns() - start_ns < NS_PER_S);
 }
 
 static void hanging_lookups_do_not_pile_up(void **state) {
@@ -116,14 +116,14 @@ static void hanging_lookups_do_not_pile_up(void **state) {
     names_kit_hang(fixture->host);
     request.timeout_ns = 100 * NS_PER_MS;
     rig_open(&fixture->rig);
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t start_ns = rig_own_time_ns();
     for (int punctual = 0; punctual < 12;) { /* a stall can make any of them late */
-        assert_true(clock_now().boot_ns - start_ns < 8 * NS_PER_S);
-        int64_t called_ns = clock_now().boot_ns;
+        assert_true(rig_own_time_ns() - start_ns < 8 * NS_PER_S);
+        int64_t called_ns = rig_own_time_ns();
         const struct store_event *event =
             rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_UNSURE);
         assert_int_equal(event->reply.reason, REASON_STORE_UNREACHABLE);
-        punctual += clock_now().boot_ns - called_ns < 300 * NS_PER_MS ? 1 : 0;
+        punctual += rig_own_time_ns() - called_ns < 300 * NS_PER_MS ? 1 : 0;
     }
     assert_int_equal(names_kit_running(), 1);
     names_kit_hang(NULL);

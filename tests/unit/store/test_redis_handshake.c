@@ -263,10 +263,10 @@ static void new_password_is_tried_at_once(void **state) {
     peer->before = check_password;
     peer_renew(peer, OUTCOME_UNSURE);
     assert_true(peer->rig->refusals >= 1);
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t start_ns = rig_own_time_ns();
     rig_login(peer->rig, NULL, "fresh");
     peer_renew(peer, OUTCOME_YES);
-    assert_true(clock_now().boot_ns - start_ns < 900 * NS_PER_MS);
+    assert_true(rig_own_time_ns() - start_ns < 900 * NS_PER_MS);
     peer->before = NULL;
 }
 

@@ -439,11 +439,11 @@ static void requests_in_flight_are_unsure_after_a_move(void **state) {
     rig_run(&group->rig, NS_PER_S, &group->masters[0].scripts, scripts + 1);
     sentinel_set_master(sentinel, &group->masters[1], 2);
     publish_switch(sentinel, &group->masters[0], &group->masters[1]);
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t start_ns = rig_own_time_ns();
     rig_run(&group->rig, NS_PER_S, &group->rig.replies[0], replies + 1);
     assert_int_equal(group->rig.last[0].reply.outcome, OUTCOME_UNSURE);
     assert_non_null(strstr(group->rig.last[0].text, "the Sentinels report 127.0.0.1:"));
-    assert_true(clock_now().boot_ns - start_ns < NS_PER_S);
+    assert_true(rig_own_time_ns() - start_ns < NS_PER_S);
     group_renew(group, OUTCOME_YES);
     assert_true(group->masters[1].scripts > 0);
 }

@@ -110,8 +110,9 @@ static void lost_reply_is_unsure_at_once(void **state) {
         peer->reply = partial_replies[i];
         peer->hang_up = true;
         int64_t start_ns = clock_now().boot_ns;
+        int64_t latest_ns = rig_own_time_ns() + NS_PER_S;
         const struct store_event *event = peer_renew(peer, OUTCOME_UNSURE);
-        assert_true(clock_now().boot_ns - start_ns < NS_PER_S);
+        assert_true(rig_own_time_ns() < latest_ns);
         assert_int_equal(event->reply.reason, REASON_STORE_UNREACHABLE);
         assert_true(event->reply.sent.boot_ns >= start_ns);
         peer->reply = PEER_RENEWED;

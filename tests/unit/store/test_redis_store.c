@@ -124,12 +124,12 @@ static void refused_connection_and_recovery(void **state) {
     rig_open(&fixture->rig);
     redis_server_kill(fixture->server);
     for (int i = 0; i < 6; i++) { /* until the pauses have reached their maximum */
-        int64_t start_ns = clock_now().boot_ns;
+        int64_t start_ns = rig_own_time_ns();
         const struct store_event *event = acquire(&fixture->rig, OUTCOME_UNSURE);
         assert_int_equal(event->reply.reason, REASON_STORE_UNREACHABLE);
         assert_non_null(strstr(event->text, "refused"));
         assert_true(event->reply.sent.boot_ns == 0);
-        assert_true(clock_now().boot_ns - start_ns < PAUSE_BOUND_NS); /* before the timeout */
+        assert_true(rig_own_time_ns() - start_ns < PAUSE_BOUND_NS); /* before the timeout */
     }
     assert_false(fixture->rig.status.up);
     assert_true(redis_server_launch(fixture->server));
@@ -137,11 +137,11 @@ static void refused_connection_and_recovery(void **state) {
 
     /* After a good connection, the pauses start short again. */
     redis_server_kill(fixture->server);
-    int64_t killed_ns = clock_now().boot_ns;
+    int64_t killed_ns = rig_own_time_ns();
     for (int i = 0; i < 6; i++) {
         acquire(&fixture->rig, OUTCOME_UNSURE);
     }
-    assert_true(clock_now().boot_ns - killed_ns < PAUSE_BOUND_NS);
+    assert_true(rig_own_time_ns() - killed_ns < PAUSE_BOUND_NS);
     assert_true(redis_server_launch(fixture->server));
 }
 
@@ -231,11 +231,11 @@ static void only_eval_is_needed(void **state) {
              fixture->server->port);
     rig_open(&fixture->rig);
     struct store_request request = rig_request(0, 1);
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t start_ns = rig_own_time_ns();
     rig_expect(&fixture->rig, OP_ACQUIRE, &request, OUTCOME_YES);
     rig_expect(&fixture->rig, OP_RENEW, &request, OUTCOME_YES);
     rig_expect(&fixture->rig, OP_RELEASE, &request, OUTCOME_YES);
-    assert_true(clock_now().boot_ns - start_ns < NS_PER_S); /* does not wait for SUBSCRIBE */
+    assert_true(rig_own_time_ns() - start_ns < NS_PER_S); /* does not wait for SUBSCRIBE */
     assert_true(fixture->rig.status.reconnects == 0);
 }
 

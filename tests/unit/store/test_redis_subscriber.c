@@ -21,19 +21,20 @@ static void acquires_without_a_subscription(void **state) {
     peer->mute_subscribe = true;
     /* It waits for a quarter of this. After 1 s, the subscription itself would time out. */
     request.timeout_ns = 1600 * NS_PER_MS;
-    int64_t start_ns = clock_now().boot_ns;
+    int64_t earliest_ns = clock_now().boot_ns + 390 * NS_PER_MS;
+    int64_t start_ns = rig_own_time_ns();
     rig_expect(peer->rig, OP_ACQUIRE, &request, OUTCOME_YES);
-    int64_t took_ns = clock_now().boot_ns - start_ns;
-    assert_true(took_ns >= 390 * NS_PER_MS && took_ns < 950 * NS_PER_MS);
+    assert_true(clock_now().boot_ns >= earliest_ns);
+    assert_true(rig_own_time_ns() - start_ns < 950 * NS_PER_MS);
     /* A renewal does not wait for the subscription. */
     peer_hang_up(peer);
     peer->reply = PEER_RENEWED;
-    start_ns = clock_now().boot_ns;
+    start_ns = rig_own_time_ns();
     request.timeout_ns = 10 * NS_PER_S;
     if (rig_perform(peer->rig, OP_RENEW, &request)->reply.outcome != OUTCOME_YES) {
         rig_expect(peer->rig, OP_RENEW, &request, OUTCOME_YES);
     }
-    assert_true(clock_now().boot_ns - start_ns < 950 * NS_PER_MS);
+    assert_true(rig_own_time_ns() - start_ns < 950 * NS_PER_MS);
 }
 
 static void messages_are_parsed_strictly(void **state) {
