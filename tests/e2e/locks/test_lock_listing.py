@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import pytest
 
+from e2e.support.levels import only_main_quick
 from e2e.support.replicas import Closing
 from kit.clock import wait_until
 from kit.locker import Locker
@@ -27,7 +28,8 @@ def ctl(sidecar: Sidecar, *arguments: str) -> str:
     return str(done.stdout)
 
 
-@pytest.mark.parametrize("kind", ["redis", "redlock", "local", *(["postgres", "etcd", "kubernetes"] * LONG)])
+@pytest.mark.parametrize("kind", only_main_quick(
+    ["redis", "redlock", "local", *(["postgres", "etcd", "kubernetes"] * LONG)]))
 def test_holders_and_waiters_are_listed(kind: str, start: Start, folder: str, closing: Closing) -> None:
     route = closing(STORES[kind](folder)).route() if kind != "local" else None
     place = {"store": route.url, "env": route.env} if route else {"store": f"local:{folder}"}
@@ -143,6 +145,7 @@ def test_a_shutdown_ends_listings_that_wait_for_the_store(start: Start, closing:
         assert a.stop() == 0
 
 
+@pytest.mark.full
 def test_two_holders_of_one_slot_on_redlock_are_both_listed(start: Start, folder: str, closing: Closing) -> None:
     """--mode efficiency risks that."""
     store = closing(RedlockStore(folder))

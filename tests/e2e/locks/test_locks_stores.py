@@ -8,6 +8,7 @@ import pytest
 
 from e2e.support.crew import PATIENCE_S, Crew
 from e2e.support.faults import requests
+from e2e.support.levels import only_main_quick
 from e2e.support.replicas import Closing
 from kit.builds import NEW, OLD, require
 from kit.clock import S, boottime_ns, wait_until
@@ -42,7 +43,7 @@ def count_up(locker: Locker, path: str, rounds: int) -> None:
         locker.unlock(grant.call)
 
 
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("store", only_main_quick(STORES))
 def test_a_counter_and_a_crash(store: str, folder: str, closing: Closing) -> None:
     """With the default mode, so the new table waits."""
     crew = crew_of(store, folder, closing, ttl_s=5)
@@ -83,7 +84,7 @@ def test_a_slow_store_costs_no_lock(store: str, folder: str, closing: Closing) -
     assert not locker.has(held.call, "lost") and pod.check().token == token
 
 
-@pytest.mark.parametrize("store", ["redis", "postgres", "etcd", "kubernetes"])
+@pytest.mark.parametrize("store", only_main_quick(["redis", "postgres", "etcd", "kubernetes"]))
 def test_a_silent_store_is_named(store: str, folder: str, closing: Closing) -> None:
     crew = crew_of(store, folder, closing, ttl_s=2)
     assert crew.store
@@ -96,7 +97,8 @@ def test_a_silent_store_is_named(store: str, folder: str, closing: Closing) -> N
     route.relays[0].thaw()
 
 
-@pytest.mark.parametrize("version", ["new", pytest.param("old", marks=pytest.mark.full)])
+@pytest.mark.full
+@pytest.mark.parametrize("version", ["new", "old"])
 def test_a_release_on_lock_files_wakes_only_the_next_waiter(version: str, folder: str, closing: Closing) -> None:
     build = OLD if version == "old" else NEW
     require(build)
@@ -118,6 +120,7 @@ def test_a_release_on_lock_files_wakes_only_the_next_waiter(version: str, folder
                PATIENCE_S, "no wake file is left")
 
 
+@pytest.mark.full
 def test_a_slow_writer_of_the_lock_file_gets_time_and_a_stopped_one_is_passed(folder: str, closing: Closing) -> None:
     locker = closing(Locker(crew_of("local", folder, closing, ttl_s=10).add("a", *AT_ONCE).socket_path))
     locker.lock("first")

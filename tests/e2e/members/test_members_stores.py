@@ -6,6 +6,7 @@ import time
 import pytest
 
 from e2e.support.crew import PATIENCE_S, Crew, ctl, ctl_ok, members_of, wait_change
+from e2e.support.levels import only_main_quick
 from e2e.support.replicas import Closing, seconds_since
 from kit.clock import boottime_ns, wait_until
 from kit.sampler import Sampler
@@ -19,7 +20,7 @@ STORES = ["redis", "redlock", "postgres", "local", "etcd", "kubernetes",
 TWELVE = [f"e{i}" for i in range(12)]
 
 
-@pytest.mark.parametrize("store", STORES)
+@pytest.mark.parametrize("store", only_main_quick(STORES))
 def test_transfer_reaches_its_target(store: str, folder: str, closing: Closing) -> None:
     """The command runs on the leader, the target and the third replica in turn."""
     crew = Crew(store, folder, closing)
@@ -55,7 +56,7 @@ def test_grace_includes_a_poll_if_not_all_elections_are_watched(folder: str, clo
     assert seconds_since(since_ns) >= 2 * (crew.ttl_s / 10 + crew.ttl_s / 3)
 
 
-@pytest.mark.parametrize("store", STORES if LONG else ["redis", "postgres", "etcd"])
+@pytest.mark.parametrize("store", only_main_quick(STORES if LONG else ["redis", "postgres", "etcd"]))
 def test_second_priority_follows_the_first(store: str, folder: str, closing: Closing) -> None:
     crew = Crew(store, folder, closing)
     first = crew.add("first", "--priority", "200")
@@ -79,6 +80,7 @@ def test_second_priority_follows_the_first(store: str, folder: str, closing: Clo
     assert not crew.pods["last"].event("state", to="leader")
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("store", STORES if LONG else ["redlock", "kubernetes"])
 def test_pause_outlasts_a_restart(store: str, folder: str, closing: Closing) -> None:
     crew = Crew(store, folder, closing)

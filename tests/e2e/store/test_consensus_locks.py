@@ -244,7 +244,6 @@ def test_tokens_rise_although_a_clock_is_behind(site: Site, folder: str) -> None
     assert tokens == sorted(set(tokens))
 
 
-@pytest.mark.quick
 @pytest.mark.parametrize("server", ["etcd", "fake_api"], indirect=True)
 def test_late_copies_bring_nothing_back(site: Site) -> None:
     pod = site.add()
@@ -262,7 +261,6 @@ def test_late_copies_bring_nothing_back(site: Site) -> None:
     assert site.items()["head/table"] == items["head/table"], "the same text, but another epoch"
 
 
-@pytest.mark.quick
 def test_a_dead_sidecar_leaves_nothing(site: Site) -> None:
     dead = site.add(ttl="3s")
     for call in dead.locker.ask_all(f"n{i}" for i in range(100)):
@@ -274,7 +272,6 @@ def test_a_dead_sidecar_leaves_nothing(site: Site) -> None:
     wait_until(lambda: site.kinds() in (["session"], ["bid", "session"]), 30, "only the heir is left", poll=0.1)
 
 
-@pytest.mark.quick
 def test_a_deleted_table_ends_its_locks_and_comes_back_closed(site: Site) -> None:
     pod, careful = site.add(), site.add(mode="correctness")
     grant = pod.locker.lock("x")

@@ -270,6 +270,7 @@ def test_role_settings_have_no_effect(pods, sample, postgres, timely):
     sampler.stop()
 
 
+@pytest.mark.quick
 def test_crash_loses_no_token(pods, sample, postgres):
     postgres.sql("ALTER ROLE app SET synchronous_commit = off")
     postgres.sql("ALTER SYSTEM SET wal_writer_delay = '10s'")
@@ -344,6 +345,7 @@ def test_lock_without_a_token_is_released(pods, postgres, closing):
 
 
 @pytest.mark.parametrize("lock", ["session", "transaction"])
+@pytest.mark.quick
 def test_failing_probes_do_not_renew(pods, postgres, lock):
     pod, = pods("a", "--pg-lock", lock)
     pod.wait_leader(60)

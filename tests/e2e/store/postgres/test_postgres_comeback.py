@@ -161,6 +161,7 @@ def test_stall_that_the_session_survives_needs_no_wait(rig: Rig, closing: Closin
     in_time(rig.postgres.row()["prior"] == "clean")
 
 
+@pytest.mark.quick
 def test_expired_grant_writes_no_mark_without_its_lock(rig: Rig) -> None:
     leader, follower = rig.elect()
     follower.stop()
@@ -227,6 +228,7 @@ def test_silence_in_one_election_says_nothing_about_another(rig: Rig) -> None:
     in_time(watched - frozen < 1.7 * TTL_MS * MS)
 
 
+@pytest.mark.quick
 def test_mint_that_is_still_committing_voids_the_free_note(rig: Rig, closing: Closing) -> None:
     leader, follower = rig.elect()
     sampler = closing(Sampler([leader, follower], ways=("socket",), every_ms=10))
@@ -250,6 +252,7 @@ def without_idle_timeout(_: str, data: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("build", [NEW, V0_3], ids=["new", "old"])
+@pytest.mark.quick
 def test_paused_machine_that_renews_voids_the_silent_note(rig: Rig, build: Build) -> None:
     require(build)
     clocks = ClockShim(rig.folder)

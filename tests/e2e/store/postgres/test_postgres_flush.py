@@ -129,6 +129,7 @@ def halt_between_commits(postgres: Postgres, load: Load, stack: contextlib.ExitS
 
 
 @pytest.mark.parametrize("rounds", [4, pytest.param(100, marks=pytest.mark.long)])
+@pytest.mark.quick
 def test_a_crash_loses_no_grant(sidecar, postgres, rounds: int) -> None:
     pods = [sidecar(f"pod-{i}") for i in range(SIDECARS)]
     tokens: list[int] = []

@@ -34,6 +34,7 @@ def relay(postgres, closing):
     return closing(Relay(postgres.port))
 
 
+@pytest.mark.quick
 def test_withheld_reply_does_not_renew(start, sample, postgres, relay):
     a = start("pod-a", "--ttl", "1s", store=url_through(relay))
     old = a.wait_leader(60)
@@ -53,6 +54,7 @@ def test_withheld_reply_does_not_renew(start, sample, postgres, relay):
     sampler.stop()
 
 
+@pytest.mark.quick
 def test_late_reply_shortens_the_lease(start, relay):
     pod = start("pod-a", "--ttl", "3s", "--valid-for", "3s", store=url_through(relay))
     pod.wait_leader(60)

@@ -93,6 +93,7 @@ def test_cancelled_probe_keeps_the_lock_once(pods: Pods, postgres: Postgres, ste
     assert "still there" not in leader.log()
 
 
+@pytest.mark.quick
 def test_probe_cancelled_after_its_unlock_ends_the_grant(pods: Pods, postgres: Postgres, closing: Closing,
                                                          sample: Sample) -> None:
     """The leader doesn't even get the error, so only the successor's wait keeps them apart."""
@@ -109,6 +110,7 @@ def test_probe_cancelled_after_its_unlock_ends_the_grant(pods: Pods, postgres: P
 
 
 @pytest.mark.parametrize("taken", [False, True], ids=["free", "taken"])
+@pytest.mark.quick
 def test_probe_does_not_bring_back_a_lost_lock(pods: Pods, postgres: Postgres, closing: Closing, taken: bool) -> None:
     """The relay resets the session as a pooler might. The row still names the leader."""
     relay = closing(Relay(postgres.port))

@@ -95,6 +95,7 @@ def url_through(relay):
     return f"postgres://app@127.0.0.1:{relay.port}/app"
 
 
+@pytest.mark.quick
 def test_address_leads_to_another_cluster(start, sample, two_clusters):
     here, there, relay = two_clusters
     # A clean mark on the second cluster would allow leading at once.

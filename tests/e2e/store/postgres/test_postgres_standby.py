@@ -22,6 +22,7 @@ def pair(folder, closing):
     return primary, standby
 
 
+@pytest.mark.quick
 def test_standby_never_has_a_leader(start, pair):
     primary, standby = pair
     pod = start("pod-a", "--ttl", "1s", store=primary.url)
@@ -89,6 +90,7 @@ def test_only_standbys_cause_the_warning(start, folder, closing, receive):
     wait_status(pod, warning="overlap-possible", failover_safety="asynchronous")
 
 
+@pytest.mark.quick
 def test_tokens_rise_after_a_failover_that_lost_the_last_grant(start, pair):
     primary, standby = pair
     pod = start("pod-a", "--ttl", "1s", "--drain", "none", store=primary.url, fixed_port=True)
@@ -139,6 +141,7 @@ def test_read_only_server_has_no_leader(start, pair):
     other.wait_leader(60)
 
 
+@pytest.mark.quick
 def test_writing_probes_stop_an_isolated_primary(start, sample, pair):
     primary, standby = pair
     pod = start("pod-a", "--ttl", "2s", "--pg-synchronous", store=primary.url)
@@ -172,7 +175,7 @@ def test_writing_probes_stop_an_isolated_primary(start, sample, pair):
     sampler.stop()
 
 
-@pytest.mark.parametrize("silent", ["", "role", "database", "url", "pooler"])
+@pytest.mark.parametrize("silent", ["", pytest.param("role", marks=pytest.mark.quick), "database", "url", "pooler"])
 def test_cancelled_wait_for_a_standby_is_not_a_commit(start, folder, closing, silent):
     """The server reports this only as a warning, which settings can suppress."""
     primary = closing(Postgres(folder + "/pg", ["synchronous_standby_names=nobody"]))

@@ -82,6 +82,7 @@ def test_server_clock_jumps_while_a_sidecar_leads(stepped, shim, start, observe,
     observer.check()
 
 
+@pytest.mark.quick
 def test_suspended_host_does_not_wake_up_as_leader(redis, relay, shim, start, sample):
     """CLOCK_MONOTONIC and all timers stood still. The first answer must be right before any timer
     has run."""
@@ -150,6 +151,7 @@ def wait_for_the_deadline(sidecar, sent):
     wait_stopped(over, 10, "the end of the lease")
 
 
+@pytest.mark.quick
 def test_lease_counts_from_the_request(redis, relay, start):
     """It does not count from the reply, because the server may have extended the lease long
     before."""

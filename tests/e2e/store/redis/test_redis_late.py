@@ -34,6 +34,7 @@ def hold_next(relay, script, timeout=10):
     wait_until(lambda: relay.holding, timeout, f"a held {script}")
 
 
+@pytest.mark.quick
 def test_late_renewal_does_not_recreate_the_key(redis, relay, monitor, start, sample):
     """Another replica has led and released the lock meanwhile, so there is no key."""
     a = start("pod-a", *TTL, store=relay.url)
@@ -57,6 +58,7 @@ def test_late_renewal_does_not_recreate_the_key(redis, relay, monitor, start, sa
     sampler.stop()
 
 
+@pytest.mark.quick
 def test_late_requests_of_an_old_grant_do_not_affect_the_next(
         redis, relay, monitor, closing, start, sample):
     """Without a reply, the sidecar repeats the request on another connection. The first copy

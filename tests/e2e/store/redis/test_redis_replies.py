@@ -159,6 +159,7 @@ def test_invalid_reply_is_not_taken_for_a_release(scripted_redis, start):
     a.wait_leader()
 
 
+@pytest.mark.quick
 def test_renewal_with_an_older_token_ends_the_grant(scripted_redis, start):
     """The server has lost data since the grant, so it cannot know who leads."""
     a = start("pod-a", "--ttl", "1s", "--mode", "efficiency", store=scripted_redis.url)

@@ -92,6 +92,7 @@ def test_client_certificates(redis, start, certs, protocol):
     assert stranger.state() == "unknown" and nobody.state() == "unknown"
 
 
+@pytest.mark.quick
 def test_names_and_chains(redis, start, certs):
     by_name = start("by-name", *FAST, "--tls-ca", certs.file,
                     store=f"rediss://localhost:{redis.tls_port}")

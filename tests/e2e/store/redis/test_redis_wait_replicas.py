@@ -13,6 +13,7 @@ def renewals(sidecar, result="unsure"):
     return sidecar.metrics()[f'gavel_store_requests_total{{op="renew",result="{result}"}}']
 
 
+@pytest.mark.quick
 def test_leader_on_an_isolated_master_stops_by_its_deadline(redis, replica, link, start, sample):
     """Its replica is promoted elsewhere. There are never two leaders."""
     a = start("pod-a", *TTL, "--redis-wait-replicas", "1", store=redis.url, fixed_port=True)
@@ -72,6 +73,7 @@ def test_slow_replica_keeps_the_leader(redis, replica, link, start, sample):
     assert [c for c in sampler.changes if not c.leader] == []
 
 
+@pytest.mark.quick
 def test_no_leader_before_the_replica_has_the_lease(redis, replica, link, start):
     """The grant exists, and is continued once the replica has it."""
     link.freeze()
