@@ -13,6 +13,7 @@
 
 #define RELEASED ":released"
 #define SCRIPT_ARGUMENTS_MAX 15
+#define REDIS_NODE_READ_ONLY 4U
 #define NUMBER_SIZE 24
 #define TTL_MAX_MS UINT64_C(3600000)
 /* Redis allows far more. With this limit, nanoseconds fit into 64 bits. */
@@ -122,31 +123,32 @@ static void add_head(struct call *call, const struct redis_script *script,
 }
 
 /* Only Redlock nodes get these arguments. */
-static void add_node(struct call *call, const struct redis_node *node) {
-    if (node != NULL) {
+static void add_node(struct call *call, const struct redis_shared *shared) {
+    if (shared->node_list != NULL) {
         add(call, call->token);
-        add(call, node->list);
-        add(call, node->id);
+        add(call, shared->node_list);
+        add(call, shared->node_id);
     }
 }
 
-struct redis_command redis_command_script(const struct store_setup *setup,
-                                          const struct redis_node *node,
-                                          const struct store_request *request, bool body) {
+static struct redis_command format_lease(const struct redis_shared *shared,
+                                         const struct store_call *lease, bool body) {
+    const struct store_request *request = &lease->request;
     struct call call = {.count = 0};
     struct redis_names names;
-    bool fits = redis_names_init(&names, setup->namespace_, setup->elections[request->election]);
+    bool fits = redis_names_init(&names, shared->setup->namespace_,
+                                 shared->setup->elections[request->election]);
     assert(fits);
-    prepare(&call, setup, request);
+    prepare(&call, shared->setup, request);
     if (request->op == OP_ACQUIRE) {
         add_head(&call, &redis_script_acquire, &names, body);
-        add(&call, setup->identity);
+        add(&call, shared->setup->identity);
         add(&call, call.ttl_ms);
         add(&call, call.seen);
         add(&call, call.floor);
         add_flag(&call, request->take);
         add(&call, call.wait_ms);
-        add_node(&call, node);
+        add_node(&call, shared);
     } else if (request->op == OP_RENEW) {
         add_head(&call, &redis_script_renew, &names, body);
         add(&call, call.ttl_ms);
@@ -154,7 +156,7 @@ struct redis_command redis_command_script(const struct store_setup *setup,
         add(&call, call.seen);
         add(&call, call.floor);
         add(&call, call.wait_ms);
-        add_node(&call, node);
+        add_node(&call, shared);
     } else {
         assert(request->op == OP_RELEASE);
         add_head(&call, &redis_script_release, &names, body);
@@ -396,7 +398,9 @@ bool redis_reply_parse(const redisReply *raw, enum store_op op, struct store_rep
     return valid;
 }
 
-bool redis_reply_take_lists_apart(redisReply *raw, unsigned char *apart) {
+/* A node ends its reply with one more member: how far its list of nodes is from ours, and whether
+ * it refuses writes. This removes that member from `raw`. */
+static bool take_node_state(struct redis_shared *shared, size_t election, redisReply *raw) {
     uint64_t number = 0;
     if (raw->type != REDIS_REPLY_ARRAY || raw->elements == 0) {
         return false;
@@ -406,10 +410,30 @@ bool redis_reply_take_lists_apart(redisReply *raw, unsigned char *apart) {
         !read_whole(last, LISTS_APART_MAX | REDIS_NODE_READ_ONLY, &number)) {
         return false;
     }
-    *apart = (unsigned char)number;
+    shared->lists_apart[election] = (unsigned char)(number & ~REDIS_NODE_READ_ONLY);
+    shared->refuses_leases = (number & REDIS_NODE_READ_ONLY) != 0;
     raw->elements--;
     return true;
 }
+
+static bool parse_lease(struct redis_shared *shared, const struct store_call *call,
+                        const redisReply *raw, struct store_event *event) {
+    redisReply copy = *raw;
+    if (shared->node_list != NULL) {
+        if (call->request.op == OP_RELEASE) {
+            shared->lists_apart[call->request.election] = 0; /* its reply does not say */
+        } else if (!take_node_state(shared, call->request.election, &copy)) {
+            return false;
+        }
+    }
+    return redis_reply_parse(&copy, call->request.op, &event->reply);
+}
+
+static bool grants_lease(const struct store_call *call) {
+    return call->request.op != OP_RELEASE;
+}
+
+const struct redis_codec redis_lease_codec = {format_lease, parse_lease, grants_lease};
 
 unsigned redis_reply_replicas(const redisReply *raw) {
     uint64_t replicas = 0;

@@ -1,8 +1,9 @@
 #ifndef GAVEL_STORE_REDIS_REQUESTS_H
 #define GAVEL_STORE_REDIS_REQUESTS_H
 
+#include "store/call.h"
+#include "store/lock_table.h"
 #include "store/redis/connection/protocol.h"
-#include "store/store.h"
 
 #include <hiredis/hiredis.h>
 #include <stdbool.h>
@@ -34,19 +35,35 @@ bool redis_names_init(struct redis_names *names, const char *namespace_, const c
 /* Formats only `space`, truncated to `size`. */
 void redis_names_space(char *text, size_t size, const char *namespace_, const char *election);
 
-/* What the scripts need to know on a node of Redlock. */
-struct redis_node {
-    const char *list; /* the names of all nodes */
-    /* Random, or empty. Names the server's data if the server hides its identity and its record has
+/* What the calls of one store share. */
+struct redis_shared {
+    const struct store_setup *setup;
+    struct lock_table tables[2]; /* of the last survey and the last listing of named locks */
+    bool refuses_leases;         /* by the server's last reply to an acquire or a renewal */
+
+    const char *node_list; /* the names of all nodes of Redlock; NULL: this is not one of them */
+    /* Random, or empty. Names the node's data if the server hides its identity and its record has
      * no name yet, so that two URLs of one server don't get two votes. */
-    char id[2 * REDIS_NODE_ID_BYTES + 1];
+    char node_id[2 * REDIS_NODE_ID_BYTES + 1];
+    unsigned char *lists_apart; /* of a node, by election; see redis_node_lists_apart() */
 };
 
-/* Formats the script call for a request. `body` sends the script's text instead of its SHA1.
- * `node`: for a node of Redlock, else NULL. */
-struct redis_command redis_command_script(const struct store_setup *setup,
-                                          const struct redis_node *node,
-                                          const struct store_request *request, bool body);
+/* The functions for one kind of call. */
+struct redis_codec {
+    /* `body` sends the script's text instead of its SHA1. */
+    struct redis_command (*format)(const struct redis_shared *shared, const struct store_call *call,
+                                   bool body);
+    /* Sets the event's reply, and the results in the call's batch or step. Returns false if
+     * anything is unexpected. */
+    bool (*parse)(struct redis_shared *shared, const struct store_call *call, const redisReply *raw,
+                  struct store_event *event);
+    /* Whether a YES promises something that must survive a failover. NULL for trials and for
+     * the work of a Redlock node, which never wait for replicas. */
+    bool (*needs_replicas)(const struct store_call *call);
+};
+
+/* Acquires, renews or releases an election's lock. The other codecs are in locks_records/. */
+extern const struct redis_codec redis_lease_codec;
 
 /*
  * Parses a script's reply: a flat array of strings, first a status word, with a fixed number of
@@ -55,12 +72,6 @@ struct redis_command redis_command_script(const struct store_setup *setup,
  * records.h.
  */
 bool redis_reply_parse(const redisReply *raw, enum store_op op, struct store_reply *reply);
-
-/* If the request had a node list, the last member of the reply compares it with the one in the
- * record, see redis_node_lists_apart(). Removes it from `raw`, which must be a copy of the
- * redisReply. Returns false if it is missing. */
-bool redis_reply_take_lists_apart(redisReply *raw, unsigned char *apart);
-#define REDIS_NODE_READ_ONLY 4U /* is set in *apart if the node refuses writes */
 
 /* Returns the number of attached replicas from a reply that redis_reply_parse() has accepted. */
 unsigned redis_reply_replicas(const redisReply *raw);

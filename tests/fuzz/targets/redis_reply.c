@@ -41,14 +41,19 @@ static void check_answer(const redisReply *answer, enum store_op type) {
     }
 }
 
+static const char *const elections[] = {"e"};
+static const struct store_setup setup = {.namespace_ = "n", .elections = elections};
+
 static void check_batch(const redisReply *answer) {
     struct store_record records[] = {{.name = "read"}, {.name = "replaced", .replace = true}};
     struct store_batch batch = {.records = records, .count = 2};
-    struct store_reply reply;
-    if (!redis_batch_parse(answer, &batch, &reply)) {
+    struct redis_shared shared = {.setup = &setup};
+    struct store_event event;
+    if (!redis_records_codec.parse(&shared, &(struct store_call){.batch = &batch}, answer,
+                                   &event)) {
         return;
     }
-    require(reply.outcome == OUTCOME_YES && records[0].result != RECORD_WRITTEN);
+    require(event.reply.outcome == OUTCOME_YES && records[0].result != RECORD_WRITTEN);
     char *texts = redis_batch_keep_texts(&batch);
     for (size_t i = 0; i < batch.count; i++) {
         const char *found = records[i].found;
@@ -64,25 +69,27 @@ static void check_locks(const redisReply *answer) {
     struct lock_change changes[] = {{.slots = 1}, {.slots = 3}};
     struct lock_step steps[] = {{.survey = true, .changes = changes, .change_count = 2},
                                 {.listing = true}};
-    struct lock_table table = {.epoch = 0};
-    struct store_reply reply;
+    struct redis_shared shared = {.setup = &setup};
+    struct store_event event;
     for (struct lock_step *step = steps; step < steps + 2; step++) {
-        if (!redis_locks_parse(answer, step, &table, &reply)) {
+        if (!redis_locks_codec.parse(&shared, &(struct store_call){.step = step}, answer, &event)) {
             continue;
         }
-        require(reply.outcome == OUTCOME_YES && step->result.token <= TOKEN_MAX);
+        require(event.reply.outcome == OUTCOME_YES && step->result.token <= TOKEN_MAX);
         require(step->listing || step->result.epoch != 0);
         require(step->result.table != NULL || step->result.verdict == LOCK_STEP_EPOCH);
         require(changes[1].result <= LOCK_DAMAGED && changes[1].other_slots <= LOCK_SLOTS_MAX);
-        require(table.session_count <= LOCK_SESSIONS_MAX);
-        LIST_EACH (session, &table.sessions, lock_session, link) {
+        const struct lock_table *table = &shared.tables[step->listing];
+        require(table->session_count <= LOCK_SESSIONS_MAX);
+        LIST_EACH (session, &table->sessions, lock_session, link) {
             require(session->id != 0 && session->lease_ms <= LOCK_LEASE_MAX_MS);
         }
-        LIST_EACH (entry, &table.entries, lock_entry, link) {
+        LIST_EACH (entry, &table->entries, lock_entry, link) {
             require(lock_name_is_valid(entry->name, strlen(entry->name)));
         }
     }
-    lock_table_finish(&table);
+    lock_table_finish(&shared.tables[0]);
+    lock_table_finish(&shared.tables[1]);
 }
 
 /* The same on a node of Redlock, and as the reply to a read of one cell. */
@@ -90,9 +97,11 @@ static void check_node_work(const redisReply *answer) {
     struct lock_change changes[] = {{.slots = 1}, {.slots = 3, .take = 1}};
     struct node_step steps[] = {{.step = {.changes = changes, .change_count = 2}},
                                 {.step.listing = true}};
-    struct store_reply reply;
+    struct redis_shared shared = {.setup = &setup};
+    struct store_event event;
     for (struct node_step *step = steps; step < steps + 2; step++) {
-        if (redis_votes_parse(answer, step, &reply)) {
+        if (redis_votes_codec.parse(&shared, &(struct store_call){.step = &step->step}, answer,
+                                    &event)) {
             require(step->step.listing || step->step.result.epoch != 0);
             require(changes[0].held == 0 && step->table.session_count <= LOCK_SESSIONS_MAX);
         }
@@ -102,8 +111,9 @@ static void check_node_work(const redisReply *answer) {
     struct node_cell texts = {.found = NULL};
     struct node_batch batch = {.batch = {.records = &record, .count = 1}, .cells = &texts};
     struct cell cell;
-    if (redis_cells_parse(answer, &batch, &reply) && texts.found != NULL &&
-        cell_parse(texts.found, &cell)) {
+    if (redis_cells_codec.parse(&shared, &(struct store_call){.batch = &batch.batch}, answer,
+                                &event) &&
+        texts.found != NULL && cell_parse(texts.found, &cell)) {
         char *again = cell_format(&cell);
         require(strcmp(again, texts.found) == 0);
         free(again);

@@ -38,6 +38,15 @@ static struct store_reply *post_reply(struct host *host, struct fan_request *req
     return &packet->reply.reply;
 }
 
+static const struct redis_codec *codec_of(const struct fan_request *request) {
+    return request->is_batch ? &redis_cells_codec : &redis_votes_codec;
+}
+
+static struct store_call call_of(struct fan_request *request) {
+    return request->is_batch ? (struct store_call){.batch = &request->records.batch}
+                             : (struct store_call){.step = &request->locks.step};
+}
+
 static void on_arrival(const struct event *event) {
     const struct packet *packet = event->data;
     struct fan_request *request = packet->request;
@@ -52,8 +61,10 @@ static void on_arrival(const struct event *event) {
         reply->reason = REASON_STORE_REFUSED;
         return;
     }
-    bool valid = request->is_batch ? redis_cells_parse(raw, &request->records, reply)
-                                   : redis_votes_parse(raw, &request->locks, reply);
+    struct store_call call = call_of(request);
+    struct store_event parsed = {0};
+    bool valid = codec_of(request)->parse(&(struct redis_shared){0}, &call, raw, &parsed);
+    *reply = parsed.reply;
     if (!valid) {
         violate("a reply of node %d is not valid", event->index);
     } else if (!request->is_batch) {
@@ -61,13 +72,12 @@ static void on_arrival(const struct event *event) {
     }
 }
 
-static struct packet *post_request(struct host *host, const struct fan_request *request,
-                                   int64_t at_ns) {
+static struct packet *post_request(struct host *host, struct fan_request *request, int64_t at_ns) {
     static const char *const elections[] = {"e"};
     struct store_setup setup = {.namespace_ = "n", .identity = host->name, .elections = elections};
-    struct redis_command command =
-        request->is_batch ? redis_cells_command(&setup, &request->records, false)
-                          : redis_votes_command(&setup, host->list.all, &request->locks, false);
+    struct redis_shared shared = {.setup = &setup, .node_list = host->list.all};
+    struct store_call call = call_of(request);
+    struct redis_command command = codec_of(request)->format(&shared, &call, false);
     struct packet *packet = memory_zeroed(1, sizeof *packet + command.size + 1);
     packet->host = host;
     packet->is_batch = request->is_batch;

@@ -20,7 +20,7 @@ struct kit {
     redisContext *context;
     struct redis_names names;
     const char *node_list; /* NULL: not a node of Redlock */
-    struct redis_node node;
+    struct redis_shared shared;
     const char *info[2]; /* what scripts get from INFO server and replication; NULL: the truth */
     struct store_setup setup;
     struct store_reply reply; /* of the last script */
@@ -124,11 +124,12 @@ static struct redis_command kit_pretend(const struct kit *kit, struct redis_comm
 /* Runs a script. Returns true with a valid reply in kit->reply, or false with an error in
  * kit->error. */
 static bool kit_run(struct kit *kit, enum store_op op, const struct store_request *request) {
-    struct store_request passed = *request;
-    passed.op = op;
-    const struct redis_node *node = kit->node_list != NULL ? &kit->node : NULL;
-    kit->node.list = kit->node_list;
-    struct redis_command command = redis_command_script(&kit->setup, node, &passed, true);
+    struct store_call call = {.request = *request};
+    call.request.op = op;
+    kit->shared.setup = &kit->setup;
+    kit->shared.node_list = kit->node_list;
+    kit->shared.lists_apart = &kit->apart;
+    struct redis_command command = redis_lease_codec.format(&kit->shared, &call, true);
     redisReply *reply = NULL;
     if (kit->info[0] != NULL) {
         command = kit_pretend(kit, command);
@@ -142,11 +143,9 @@ static bool kit_run(struct kit *kit, enum store_op op, const struct store_reques
     if (error) {
         snprintf(kit->error, sizeof kit->error, "%s", reply->str);
     } else {
-        redisReply head = *reply;
-        if (kit->node_list != NULL && op != OP_RELEASE) {
-            assert_true(redis_reply_take_lists_apart(&head, &kit->apart));
-        }
-        assert_true(redis_reply_parse(&head, op, &kit->reply));
+        struct store_event event = {0};
+        assert_true(redis_lease_codec.parse(&kit->shared, &call, reply, &event));
+        kit->reply = event.reply;
     }
     freeReplyObject(reply);
     return !error;
@@ -738,15 +737,15 @@ static void hidden_server_gets_an_id_as_a_node(void **state) {
     for (size_t i = 0; i < sizeof infos / sizeof infos[0]; i++) {
         memcpy(kit->info, infos[i], sizeof kit->info);
         kit->node_list = "a,b,c";
-        snprintf(kit->node.id, sizeof kit->node.id, "0a%zu", i);
+        snprintf(kit->shared.node_id, sizeof kit->shared.node_id, "0a%zu", i);
         struct store_request request = kit_acquire(kit, 1);
-        assert_string_equal(kit->reply.server, kit->node.id);
+        assert_string_equal(kit->reply.server, kit->shared.node_id);
         assert_int_equal(kit->reply.doubt, DOUBT_UNKNOWN_SERVER);
-        char id[sizeof kit->node.id];
-        memcpy(id, kit->node.id, sizeof id);
+        char id[sizeof kit->shared.node_id];
+        memcpy(id, kit->shared.node_id, sizeof id);
 
         /* Under another name it is the same server. */
-        snprintf(kit->node.id, sizeof kit->node.id, "0b%zu", i);
+        snprintf(kit->shared.node_id, sizeof kit->shared.node_id, "0b%zu", i);
         kit_expect(kit, OP_ACQUIRE, &request, OUTCOME_YES);
         assert_string_equal(kit->reply.server, id);
         kit_expect(kit, OP_RENEW, &request, OUTCOME_YES);

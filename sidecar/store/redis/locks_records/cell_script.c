@@ -28,8 +28,10 @@ static const char *or_empty(const char *text) {
     return text != NULL ? text : "";
 }
 
-struct redis_command redis_cells_command(const struct store_setup *setup,
-                                         const struct node_batch *request, bool body) {
+static struct redis_command format_cells(const struct redis_shared *shared,
+                                         const struct store_call *call, bool body) {
+    const struct store_setup *setup = shared->setup;
+    const struct node_batch *request = (const struct node_batch *)call->batch;
     const struct store_batch *batch = &request->batch;
     struct redis_names names;
     char key[REDIS_NAME_SIZE];
@@ -52,10 +54,12 @@ static char *copy_text(const redisReply *text) {
     return text->len > 0 ? memory_text_part(text->str, text->len) : NULL;
 }
 
-bool redis_cells_parse(const redisReply *raw, struct node_batch *request,
-                       struct store_reply *reply) {
+static bool parse_cells(struct redis_shared *shared, const struct store_call *call,
+                        const redisReply *raw, struct store_event *event) {
+    (void)shared;
+    struct node_batch *request = (struct node_batch *)call->batch;
     struct store_batch *batch = &request->batch;
-    if (!redis_reply_parse(raw, OP_RECORDS, reply) ||
+    if (!redis_reply_parse(raw, OP_RECORDS, &event->reply) ||
         raw->elements != REDIS_COMMON_MEMBERS + batch->count * CELL_MEMBERS) {
         return false;
     }
@@ -73,3 +77,5 @@ bool redis_cells_parse(const redisReply *raw, struct node_batch *request,
     }
     return true;
 }
+
+const struct redis_codec redis_cells_codec = {format_cells, parse_cells, NULL};

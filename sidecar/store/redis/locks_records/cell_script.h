@@ -10,12 +10,7 @@
 const char *redis_cells_key(const struct store_setup *setup, size_t election,
                             char key[REDIS_NAME_SIZE]);
 
-/* `body` sends the script's text instead of its SHA1. */
-struct redis_command redis_cells_command(const struct store_setup *setup,
-                                         const struct node_batch *request, bool body);
-
-/* Sets `reply` and the results. Returns false if anything is unexpected. */
-bool redis_cells_parse(const redisReply *raw, struct node_batch *request,
-                       struct store_reply *reply);
+/* The call's batch must be part of a struct node_batch. */
+extern const struct redis_codec redis_cells_codec;
 
 #endif

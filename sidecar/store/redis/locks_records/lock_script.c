@@ -147,8 +147,9 @@ static struct redis_command finish_command(const char **arguments, size_t count,
     return command;
 }
 
-struct redis_command redis_locks_command(const struct store_setup *setup,
-                                         const struct lock_step *step, bool body) {
+static struct redis_command format_locks(const struct redis_shared *shared,
+                                         const struct store_call *call, bool body) {
+    const struct lock_step *step = call->step;
     assert(step->change_count <= LOCK_CHANGES_MAX);
     struct head head = {.flags = ""};
     format_head(&head, step);
@@ -157,9 +158,9 @@ struct redis_command redis_locks_command(const struct store_setup *setup,
     arguments[count++] = body ? "EVAL" : "EVALSHA";
     arguments[count++] = body ? redis_script_locks.body : redis_script_locks.sha1;
     arguments[count++] = "1";
-    arguments[count++] = redis_locks_key(setup->namespace_, head.key);
+    arguments[count++] = redis_locks_key(shared->setup->namespace_, head.key);
     return finish_command(arguments, count, step, &head,
-                          step->confirmed == 0 ? setup->identity : "");
+                          step->confirmed == 0 ? shared->setup->identity : "");
 }
 
 /* Each beat stores the node list, so its names are shortened to digests. */
@@ -176,8 +177,9 @@ static void format_caller(char *text, size_t size, unsigned first_slot, const ch
     (void)snprintf(text + used, size - used, " %s", identity);
 }
 
-struct redis_command redis_votes_command(const struct store_setup *setup, const char *node_list,
-                                         const struct node_step *request, bool body) {
+static struct redis_command format_votes(const struct redis_shared *shared,
+                                         const struct store_call *call, bool body) {
+    const struct node_step *request = (const struct node_step *)call->step;
     const struct lock_step *step = &request->step;
     struct head head = {.flags = ""};
     char key[REDIS_NAME_SIZE];
@@ -186,15 +188,16 @@ struct redis_command redis_votes_command(const struct store_setup *setup, const 
     if (request->restores) {
         text_append(head.flags, sizeof head.flags, "r");
     }
-    format_caller(caller, sizeof caller, request->first_slot, node_list, setup->identity);
+    format_caller(caller, sizeof caller, request->first_slot, shared->node_list,
+                  shared->setup->identity);
     const char **arguments = (const char **)memory_grow(
         NULL, HEAD_ARGUMENTS + 1 + 2 * step->change_count, sizeof *arguments);
     size_t count = 0;
     arguments[count++] = body ? "EVAL" : "EVALSHA";
     arguments[count++] = body ? redis_script_votes.body : redis_script_votes.sha1;
     arguments[count++] = "2";
-    arguments[count++] = redis_votes_key(setup->namespace_, key);
-    arguments[count++] = redis_locks_key(setup->namespace_, head.key);
+    arguments[count++] = redis_votes_key(shared->setup->namespace_, key);
+    arguments[count++] = redis_locks_key(shared->setup->namespace_, head.key);
     struct redis_command command = finish_command(arguments, count, step, &head, caller);
     free((void *)arguments);
     return command;
@@ -259,9 +262,10 @@ static bool parse_head(const redisReply *raw, struct lock_step *step, struct sto
     return true;
 }
 
-bool redis_locks_parse(const redisReply *raw, struct lock_step *step, struct lock_table *table,
-                       struct store_reply *reply) {
-    if (!parse_head(raw, step, reply)) {
+static bool parse_locks(struct redis_shared *shared, const struct store_call *call,
+                        const redisReply *raw, struct store_event *event) {
+    struct lock_step *step = call->step;
+    if (!parse_head(raw, step, &event->reply)) {
         return false;
     }
     struct span results = part_of(raw, MEMBER_RESULTS);
@@ -273,6 +277,7 @@ bool redis_locks_parse(const redisReply *raw, struct lock_step *step, struct loc
     if (!step->listing && (!step->survey || step->result.verdict == LOCK_STEP_EPOCH)) {
         return true;
     }
+    struct lock_table *table = &shared->tables[step->listing];
     lock_table_finish(table);
     table->partial = span_is(part_of(raw, MEMBER_VERDICT), "partial");
     step->result.table = table;
@@ -325,10 +330,12 @@ static void parse_claims(struct lock_table *table, struct span lines) {
     }
 }
 
-bool redis_votes_parse(const redisReply *raw, struct node_step *request,
-                       struct store_reply *reply) {
+static bool parse_votes(struct redis_shared *shared, const struct store_call *call,
+                        const redisReply *raw, struct store_event *event) {
+    (void)shared;
+    struct node_step *request = (struct node_step *)call->step;
     struct lock_step *step = &request->step;
-    if (!parse_head(raw, step, reply)) {
+    if (!parse_head(raw, step, &event->reply)) {
         return false;
     }
     struct span results = part_of(raw, MEMBER_RESULTS);
@@ -347,6 +354,13 @@ bool redis_votes_parse(const redisReply *raw, struct node_step *request,
     }
     return lock_sessions_parse(&request->table, part_of(raw, MEMBER_SESSIONS));
 }
+
+static bool has_session(const struct store_call *call) {
+    return call->step->session != 0;
+}
+
+const struct redis_codec redis_locks_codec = {format_locks, parse_locks, has_session};
+const struct redis_codec redis_votes_codec = {format_votes, parse_votes, NULL};
 
 bool redis_locks_read_turn(const redisReply *text, uint64_t *session, const char **name) {
     struct span rest = {text->str, text->len};

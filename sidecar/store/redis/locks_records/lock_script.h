@@ -9,21 +9,12 @@
 
 /* The table's key, which is also its channel. Returns `key`. */
 const char *redis_locks_key(const char *namespace_, char key[REDIS_NAME_SIZE]);
+/* A survey or a listing replaces the contents of its table in struct redis_shared. */
+extern const struct redis_codec redis_locks_codec;
 
-/* `body` sends the script's text instead of its SHA1. */
-struct redis_command redis_locks_command(const struct store_setup *setup,
-                                         const struct lock_step *step, bool body);
-
-/* Sets the results. A survey or a listing replaces the contents of `table`. Returns false if
- * anything is unexpected. */
-bool redis_locks_parse(const redisReply *raw, struct lock_step *step, struct lock_table *table,
-                       struct store_reply *reply);
-
-/* The same for a node of Redlock. `node_list` is that of struct redis_node. */
+/* For a node of Redlock. The call's step must be part of a struct node_step. */
 const char *redis_votes_key(const char *namespace_, char key[REDIS_NAME_SIZE]);
-struct redis_command redis_votes_command(const struct store_setup *setup, const char *node_list,
-                                         const struct node_step *request, bool body);
-bool redis_votes_parse(const redisReply *raw, struct node_step *request, struct store_reply *reply);
+extern const struct redis_codec redis_votes_codec;
 
 /* Parses the text of a message on the channel, "ID NAME". *name points into it. */
 bool redis_locks_read_turn(const redisReply *text, uint64_t *session, const char **name);

@@ -25,8 +25,11 @@ static const char *mode_of(const struct store_record *record) {
     return record->replace ? changes[record->expected != NULL][record->text != NULL] : "read";
 }
 
-struct redis_command redis_trial_command(const struct store_setup *setup,
-                                         const struct store_batch *batch, bool on_node, bool body) {
+static struct redis_command format_trial(const struct redis_shared *shared,
+                                         const struct store_call *call, bool body) {
+    const struct store_setup *setup = shared->setup;
+    const struct store_batch *batch = call->batch;
+    bool on_node = shared->node_list != NULL;
     static_assert(TRIAL_ELECTION == 1 && TRIAL_LOCKS == 3, "the numbers in trial.lua");
     struct redis_names names;
     if (batch->trial != TRIAL_LOCKS) { /* which needs no election */
@@ -59,8 +62,10 @@ struct redis_command redis_trial_command(const struct store_setup *setup,
     return redis_command(count, arguments);
 }
 
-struct redis_command redis_batch_command(const struct store_setup *setup,
-                                         const struct store_batch *batch, bool body) {
+static struct redis_command format_records(const struct redis_shared *shared,
+                                           const struct store_call *call, bool body) {
+    const struct store_setup *setup = shared->setup;
+    const struct store_batch *batch = call->batch;
     assert(batch->count <= STORE_BATCH_MAX && batch->trial == TRIAL_NONE);
     struct redis_names names;
     bool fits = redis_names_init(&names, setup->namespace_, setup->elections[batch->election]);
@@ -100,17 +105,6 @@ static bool parse_record(const redisReply *result, const redisReply *text,
     }
 }
 
-bool redis_batch_parse(const redisReply *raw, struct store_batch *batch,
-                       struct store_reply *reply) {
-    bool valid = redis_reply_parse(raw, OP_RECORDS, reply) &&
-                 raw->elements == REDIS_COMMON_MEMBERS + batch->count * RECORD_MEMBERS;
-    for (size_t i = 0; valid && i < batch->count; i++) {
-        size_t at = REDIS_COMMON_MEMBERS + i * RECORD_MEMBERS;
-        valid = parse_record(raw->element[at], raw->element[at + 1], &batch->records[i]);
-    }
-    return valid;
-}
-
 static const struct store_record *first_with(const struct store_batch *batch,
                                              enum store_record_result result) {
     for (size_t i = 0; i < batch->count; i++) {
@@ -121,9 +115,34 @@ static const struct store_record *first_with(const struct store_batch *batch,
     return NULL;
 }
 
-bool redis_batch_has_written(const struct store_batch *batch) {
-    return first_with(batch, RECORD_WRITTEN) != NULL;
+/* If a record is damaged, the event's text names it and the cure. */
+static bool parse_records(struct redis_shared *shared, const struct store_call *call,
+                          const redisReply *raw, struct store_event *event) {
+    struct store_batch *batch = call->batch;
+    bool valid = redis_reply_parse(raw, OP_RECORDS, &event->reply) &&
+                 raw->elements == REDIS_COMMON_MEMBERS + batch->count * RECORD_MEMBERS;
+    for (size_t i = 0; valid && i < batch->count; i++) {
+        size_t at = REDIS_COMMON_MEMBERS + i * RECORD_MEMBERS;
+        valid = parse_record(raw->element[at], raw->element[at + 1], &batch->records[i]);
+    }
+    const struct store_record *damaged = first_with(batch, RECORD_DAMAGED);
+    if (damaged != NULL) {
+        char space[REDIS_NAME_SIZE];
+        redis_names_space(space, sizeof space, shared->setup->namespace_,
+                          shared->setup->elections[batch->election]);
+        snprintf(event->text, sizeof event->text,
+                 "field %.63s of %.190s:jobs was not written by gavel: delete it", damaged->name,
+                 space);
+    }
+    return valid;
 }
+
+static bool has_written(const struct store_call *call) {
+    return first_with(call->batch, RECORD_WRITTEN) != NULL;
+}
+
+const struct redis_codec redis_records_codec = {format_records, parse_records, has_written};
+const struct redis_codec redis_trial_codec = {format_trial, parse_records, NULL};
 
 char *redis_batch_keep_texts(struct store_batch *batch) {
     const size_t size = STORE_RECORD_TEXT_MAX + 1;
@@ -135,17 +154,4 @@ char *redis_batch_keep_texts(struct store_batch *batch) {
         }
     }
     return texts;
-}
-
-void redis_batch_explain(const struct store_setup *setup, const struct store_batch *batch,
-                         struct store_event *event) {
-    const struct store_record *damaged = first_with(batch, RECORD_DAMAGED);
-    if (damaged != NULL) {
-        char space[REDIS_NAME_SIZE];
-        redis_names_space(space, sizeof space, setup->namespace_,
-                          setup->elections[batch->election]);
-        snprintf(event->text, sizeof event->text,
-                 "field %.63s of %.190s:jobs was not written by gavel: delete it", damaged->name,
-                 space);
-    }
 }
