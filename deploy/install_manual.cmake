@@ -1,4 +1,4 @@
-# Run by cmake --install. Copies the manual to the folder `manual`, with every file that its links lead to.
+# Run by cmake --install. Copies the manual and the example to the folder `manual`, with every file that their links lead to.
 # The files keep their paths, so that the links work.
 cmake_policy(VERSION 3.20)
 get_filename_component(source "${CMAKE_CURRENT_LIST_DIR}" DIRECTORY)
@@ -6,12 +6,12 @@ if(NOT IS_ABSOLUTE "${manual}")
     set(manual "${CMAKE_INSTALL_PREFIX}/${manual}")
 endif()
 
-set(queue README.md deploy/docs deploy/helm/README.md deploy/kubernetes/README.md)
+set(queue README.md deploy/docs deploy/example deploy/helm/README.md deploy/kubernetes/README.md)
 set(seen LICENSE) # it belongs to the component gavel
 while(queue)
     list(POP_FRONT queue path)
     cmake_path(NORMAL_PATH path)
-    if(path IN_LIST seen OR NOT EXISTS "${source}/${path}")
+    if(path IN_LIST seen OR path MATCHES "__pycache__" OR NOT EXISTS "${source}/${path}")
         continue()
     endif()
     list(APPEND seen "${path}")

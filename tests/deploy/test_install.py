@@ -51,7 +51,18 @@ def test_installed_files(destination):
         assert name in files, name
     assert [f for f in files if f.endswith("libgavel_page.a")]
     assert not [f for f in files if f.startswith("/") or "test" in os.path.basename(f)
-                and f != "share/gavel/monitoring/alerts_test.yaml" and "/docs/guides/" not in f]
+                and f != "share/gavel/monitoring/alerts_test.yaml" and not re.search("/docs/guides/|/example/", f)]
+
+
+def test_the_installed_example_is_complete_and_starts(destination: str) -> None:
+    example = destination + "/share/doc/gavel/deploy/example"
+    assert set(os.listdir(example)) == set(os.listdir(f"{ROOT}/deploy/example")) - {"__pycache__"}
+    with subprocess.Popen(["sh", f"{example}/run.sh"], env={"PATH": f"{destination}/bin:/usr/bin:/bin"},
+                          stdout=subprocess.PIPE, text=True) as demo:
+        first_line = demo.stdout.readline()
+        demo.terminate()
+        demo.communicate()
+    assert "The replicas a and b are running" in first_line
 
 
 @pytest.mark.parametrize("prefix", ["/opt/gavel", "relative"])
