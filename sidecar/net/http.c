@@ -145,6 +145,10 @@ static void on_lookup(void *context, const struct addresses *addresses, const ch
 }
 
 static void look_up(struct server *server) {
+    if (server->lookup != NULL && lookup_is_stuck(server->lookup)) {
+        lookup_cancel(server->lookup);
+        server->lookup = NULL;
+    }
     if (server->lookup == NULL) {
         server->lookup = lookup_start(&server->resolver, on_lookup, server);
     }

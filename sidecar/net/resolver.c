@@ -24,11 +24,15 @@
 #define KEEP_UNUSED_NS (30 * NS_PER_S)
 #define KEEP_USED_NS NS_PER_S
 
+#define STUCK_NS (30 * NS_PER_S)
+#define THREADS_PER_NAME_MAX 32
+
 /* A name that a thread is looking up, and then its answer. A later lookup frees it. */
 struct query {
     struct list_link link;
     struct list lookups; /* empty: all were cancelled */
     char host[RESOLVER_HOST_MAX + 1];
+    int64_t stuck_ns;   /* BOOTTIME; from then on, new lookups don't join it */
     int64_t expires_ns; /* BOOTTIME; NEVER_NS: the thread is still running */
     struct addresses addresses;
 };
@@ -167,16 +171,26 @@ static bool start_thread(struct query *query) {
 /* Finds or starts the query for a name. Returns NULL if no thread can be started. Needs the
  * mutex. */
 static struct query *query_for(const char *host) {
+    int64_t now_ns = clock_now().boot_ns;
+    struct query *newest = NULL;
+    int threads = 0;
     LIST_EACH (query, &queries, query, link) {
-        if (query->expires_ns <= clock_now().boot_ns) {
+        if (query->expires_ns <= now_ns) {
             list_remove(&queries, &query->link);
             free(query);
         } else if (strcmp(query->host, host) == 0) {
-            return query;
+            if (query->expires_ns != NEVER_NS) {
+                return query;
+            }
+            newest = threads++ == 0 ? query : newest;
         }
+    }
+    if (newest != NULL && (now_ns < newest->stuck_ns || threads == THREADS_PER_NAME_MAX)) {
+        return newest;
     }
     struct query *query = memory_zeroed(1, sizeof *query);
     snprintf(query->host, sizeof query->host, "%s", host);
+    query->stuck_ns = now_ns + (threads + 1) * STUCK_NS; /* backs off in a long outage */
     query->expires_ns = NEVER_NS;
     if (!start_thread(query)) {
         free(query);
@@ -201,6 +215,13 @@ void lookup_cancel(struct lookup *lookup) {
     (void)pthread_mutex_unlock(&mutex);
     /* From here on, no thread knows the lookup. */
     uv_close((uv_handle_t *)&lookup->async, on_closed);
+}
+
+bool lookup_is_stuck(const struct lookup *lookup) {
+    (void)pthread_mutex_lock(&mutex);
+    bool stuck = lookup->query != NULL && lookup->query->stuck_ns <= clock_now().boot_ns;
+    (void)pthread_mutex_unlock(&mutex);
+    return stuck;
 }
 
 static void set_port(struct sockaddr_storage *address, uint16_t port) {

@@ -9,8 +9,10 @@
 /*
  * Looks up host names without blocking the loop. Each name that is being looked up has a thread of
  * its own, and everybody who waits for the name shares it. So a name whose server never replies
- * delays no other name, and there are at most as many threads as names. (libuv looks up only two
- * names at a time.)
+ * delays no other name. (libuv looks up only two names at a time.)
+ *
+ * Over TCP, glibc waits for a reply without a timeout. So a thread counts as stuck after 30 s, and
+ * the next lookup of its name starts another one.
  *
  * If the first name server is silent, each answer comes after 5 s, when the caller may have just
  * given up. Its retry would time out in the same way, so a slow answer is kept for it.
@@ -57,5 +59,7 @@ struct lookup *lookup_start(const struct resolver *resolver, lookup_done *done, 
 /* Stops waiting. The thread may go on, but `handles` is not kept waiting for it. Not allowed once
  * `done` has been called. */
 void lookup_cancel(struct lookup *lookup);
+/* Whether it may never end. A caller without a timeout should then cancel it and start another. */
+bool lookup_is_stuck(const struct lookup *lookup);
 
 #endif

@@ -13,6 +13,7 @@ target_link_libraries(net_tls_kit PUBLIC gavel_net PkgConfig::CMOCKA PkgConfig::
 gavel_unit_test(test_tls test_tls.c net_tls_kit)
 
 gavel_unit_test(test_http_client test_http_client.c net_names_kit net_tls_kit)
+target_link_options(test_http_client PRIVATE -Wl,--wrap=clock_now)
 target_sources(test_http_client PRIVATE
     ${CMAKE_SOURCE_DIR}/tests/kit/http_client.c ${CMAKE_SOURCE_DIR}/tests/kit/http_server.c)
 target_include_directories(test_http_client PRIVATE ${CMAKE_SOURCE_DIR}/tests)

@@ -272,6 +272,36 @@ static void a_hanging_lookup_blocks_nothing(void **state) {
     assert_int_equal(fixture->done, 0);
 }
 
+static _Atomic int64_t skipped_ns;
+
+struct instant __real_clock_now(void);
+struct instant __wrap_clock_now(void);
+
+struct instant __wrap_clock_now(void) {
+    struct instant now = __real_clock_now();
+    now.boot_ns += skipped_ns;
+    return now;
+}
+
+static void repeats_a_stuck_lookup_and_backs_off(void **state) {
+    static const unsigned threads[] = {1, 2, 2, 3};
+    struct fixture *fixture = *state;
+    names_kit_reset();
+    names_kit_hang("stuck");
+    set_url(fixture, "http://stuck.example", "/");
+    fixture->request.timeout_ms = 50;
+    for (size_t i = 0; i < sizeof threads / sizeof threads[0]; i++) {
+        expect_error(fixture, "timeout of the name lookup");
+        assert_true(names_kit_wait_running(threads[i]));
+        skipped_ns += 30 * NS_PER_S;
+    }
+    names_kit_hang(NULL);
+    fixture->request.timeout_ms = 5000;
+    ask(fixture);
+    assert_string_equal(fixture->error, "");
+    skipped_ns = 0;
+}
+
 static void finds_a_server_that_has_moved(void **state) {
     struct fixture *fixture = *state;
     names_kit_reset();
@@ -630,6 +660,7 @@ int main(void) {
         TEST(localhost_is_both_families),
         TEST(a_known_name_survives_its_name_server),
         TEST(a_hanging_lookup_blocks_nothing),
+        TEST(repeats_a_stuck_lookup_and_backs_off),
         TEST(finds_a_server_that_has_moved),
         TEST(tries_another_address_after_a_failure),
         TEST(refuses_invalid_requests),
