@@ -208,6 +208,16 @@ def test_job_keeps_its_result_through_an_outage(redis: Redis, spawn: Spawn, url:
     assert listing["jobs"][0]["exit_status"] == 7
 
 
+def test_command_that_deletes_the_socket_stays_live(url: str, closing: Closing, folder: str) -> None:
+    port = free_port()
+    command = closing(Command(["exec", "a", "--store", url, *AT_ONCE, "--health", f"127.0.0.1:{port}"],
+                              f'rm "$GAVEL_SOCKET" && echo deleted; {LOOP}', folder))
+    assert command.line() == "deleted"
+    probe = closing(http.client.HTTPConnection("127.0.0.1", port, timeout=PATIENCE_S))
+    probe.request("GET", "/livez")
+    assert probe.getresponse().status == 200
+
+
 def test_ports_and_log_on_request(url: str, folder: str) -> None:
     port = free_port()
     done = run(GAVEL, "exec", "--spread", "a", f"--store={url}", *AT_ONCE, "--health", f"127.0.0.1:{port}", "--socket",
