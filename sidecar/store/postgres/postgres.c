@@ -6,8 +6,10 @@
 #include "base/minmax.h"
 #include "base/parse.h"
 #include "base/random.h"
+#include "base/text.h"
 #include "store/call.h"
 #include "store/postgres/connection/address_search.h"
+#include "store/postgres/connection/commit.h"
 #include "store/postgres/connection/crowd.h"
 #include "store/postgres/election/acquire_and_probe.h"
 #include "store/postgres/election/lease_connection.h"
@@ -415,7 +417,7 @@ static void on_read_only(void *context) {
     }
 }
 
-static void on_connect_failed(void *context, const struct pg_route *route) {
+static void on_route_failed(void *context, const struct pg_route *route) {
     struct pg_store *store = context;
     for (size_t i = 0; i < store->session_count; i++) {
         const struct pg_session *session = &store->sessions[i];
@@ -724,15 +726,16 @@ static const struct pg_lease_events lock_events = {on_opened, on_failed,   on_lo
 /* Timeouts. */
 
 /* The most specific reason for a timeout. */
-static void explain_timeout(const struct pg_session *session, bool waits_for_pool,
+static void explain_timeout(const struct pg_session *session, bool waits_for_pool, bool writes,
                             char text[PG_TEXT_MAX]) {
     if (!session->connection.up) {
         pg_lease_why_down(&session->connection, text);
-    } else {
-        pg_route_blame(session->connection.base.route,
-                       waits_for_pool ? pg_pool_why_waiting(&session->store->pool)
-                                      : "the server did not reply in time",
+    } else if (waits_for_pool) {
+        pg_route_blame(session->connection.base.route, pg_pool_why_waiting(&session->store->pool),
                        text);
+    } else {
+        pg_route_blame(session->connection.base.route, "the server did not reply in time", text);
+        text_append(text, PG_TEXT_MAX, "%s", writes ? PG_LATE_WRITE_HINT : "");
     }
 }
 
@@ -743,7 +746,8 @@ static void expire_request(struct store_call *call) {
     const struct pg_session *session = session_for(store, i);
     bool in_row = op->stage == PG_STAGE_ROW_QUEUED || op->stage == PG_STAGE_ROW_SENT;
     char text[PG_TEXT_MAX];
-    explain_timeout(session, op->stage == PG_STAGE_ROW_QUEUED, text);
+    explain_timeout(session, op->stage == PG_STAGE_ROW_QUEUED,
+                    in_row && op->row_action != PG_ROW_READ, text);
     if (in_row && op->row_action == PG_ROW_MARK) {
         pg_request_mark_failed(&store->elections[i], text);
     }
@@ -764,7 +768,7 @@ static void expire_batch(struct store_call *call) {
     struct pg_store *store = postgres_store(call->store);
     const struct pg_session *session = session_for(store, call->request.election);
     char text[PG_TEXT_MAX];
-    explain_timeout(session, call != store->batches.running, text);
+    explain_timeout(session, call != store->batches.running, true, text);
     pg_batches_fail(&store->batches, call,
                     session->connection.refused ? PG_FAILURE_OTHER : PG_FAILURE_LOST, text);
     send_soon(store);
@@ -871,7 +875,7 @@ static void pool_init(struct pg_store *store) {
     store->pool = (struct pg_pool){.params = &store->params,
                                    .changed = on_changed,
                                    .read_only = on_read_only,
-                                   .connect_failed = on_connect_failed,
+                                   .route_failed = on_route_failed,
                                    .context = store};
     store->pool.clients[PG_CLIENT_ROWS] = (struct pg_pool_client){
         .replied = on_row_reply,

@@ -5,13 +5,17 @@ import http.server
 import json
 import os
 import threading
+from collections.abc import Callable
 
 import pytest
 
 from e2e.support.footprint import status_field
+from e2e.support.replicas import Closing
 from e2e.support.takeovers import wait_log, wait_status
 from kit.clock import wait_until
 from kit.json_http import connect, request
+from kit.postgres_server import Postgres
+from kit.sidecar import Sidecar
 from kit.stores import STORES
 
 QUICK = ("--ttl", "2s", "--mode", "efficiency", "--drain", "none")
@@ -28,6 +32,17 @@ def test_timeouts_name_host_and_port(folder, closing, start, kind) -> None:
     after = start("after", *QUICK, store=url)
     for pod in (before, after):
         wait_status(pod, reason="store-unreachable", detail=f"localhost:{relay.port}", timeout=60)
+
+
+def test_late_writes_name_the_standby(folder: str, closing: Closing, start: Callable[..., Sidecar]) -> None:
+    primary = closing(Postgres(folder + "/pg", ["synchronous_standby_names=nobody"]))
+    pod = start("a", *QUICK, "--http-jobs", "--http-locks", store=primary.url)
+    hint = "a synchronous standby may be missing"
+    wait_status(pod, detail=hint, timeout=30)  # it is creating its table
+    primary.sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+    wait_log(pod, "did not reply in time; if only writes hang, " + hint, timeout=30)
+    for path in ("/v1/locks/x?id=test&ttl=1m", "/v1/jobs/x?once_per=1m&ttl=1m&wait=2s"):
+        wait_until(lambda: hint.encode() in pod.request(path, "POST", timeout=30).body, 30, path)
 
 
 @pytest.mark.parametrize("path", ["/v3/kv/", "/v3/watch"])

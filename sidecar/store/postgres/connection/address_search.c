@@ -41,6 +41,7 @@ static void on_facts(void *context, const struct pg_reply *reply) {
     }
     char text[PG_TEXT_MAX];
     pg_connection_accept(&search->connection);
+    search->connection.route->pooled = !pg_link_is_direct(search->connection.link, facts);
     pg_link_close(search->connection.link);
     search->found = true;
     pg_route_blame_address(search->connection.route, "new connections use this address", text);

@@ -10,7 +10,8 @@
  * Suppose that the server's name moves to a new proxy, and the old proxy keeps its connections but
  * refuses new ones. The lease connection works, and closing it would release its locks. So when the
  * pool can't connect, we look the name up again, and log in at the URL's other addresses. The pool
- * gets the first one that leads to the lease connection's server and database.
+ * gets the first one that leads to the lease connection's server and database. We search again if
+ * the pool's address starts to lead to another server.
  */
 struct pg_address_search {
     struct pg_connection connection;

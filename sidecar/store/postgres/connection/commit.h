@@ -12,4 +12,7 @@ const char *pg_why_not_committed(const struct pg_reply *reply);
 bool pg_is_synchronous(const PGresult *written);
 extern const char pg_no_standby[]; /* the message if none does */
 
+/* Follows the report of a write that got no reply. */
+#define PG_LATE_WRITE_HINT "; if only writes hang, a synchronous standby may be missing"
+
 #endif

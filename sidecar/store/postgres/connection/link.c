@@ -397,6 +397,10 @@ bool pg_link_open(struct pg_link *link, const char *const *names, const char *co
     return true;
 }
 
+bool pg_link_is_direct(const struct pg_link *link, const PGresult *facts) {
+    return PQbackendPID(link->conn) == strtol(pg_value(facts, 0, "pid"), NULL, 10);
+}
+
 /* Without this comment, Pgpool sends a lone SELECT to a standby. */
 static bool send_to_primary(PGconn *conn, const char *sql) {
     static const char comment[] = "/*NO LOAD BALANCE*/";

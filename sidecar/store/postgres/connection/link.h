@@ -85,6 +85,8 @@ void pg_link_limit_backoff(const struct pg_link *link, int64_t max_ns);
 const char *pg_link_awaited(const struct pg_link *link);
 /* Ends the session without an event. Does nothing if the link is down. */
 void pg_link_close(struct pg_link *link);
+/* Whether the column `pid` has the backend that the login named. A pooler makes that number up. */
+bool pg_link_is_direct(const struct pg_link *link, const PGresult *facts);
 
 /* The value of a column. "" if it is NULL or missing. */
 const char *pg_value(const PGresult *result, int row, const char *column);

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/minmax.h"
 #include "store/postgres/connection/cancel.h"
+#include "store/postgres/connection/commit.h"
 #include "store/postgres/connection/crowd.h"
 
 #include <assert.h>
@@ -201,7 +202,7 @@ static void on_opened(void *context) {
 
 static void connecting_failed(const struct pg_pool_entry *entry, const struct pg_reply *reply) {
     struct pg_pool *pool = entry->pool;
-    pool->connect_failed(pool->context, entry->route);
+    pool->route_failed(pool->context, entry->route);
     if (!entry->advice) {
         pg_copy_line(pool->text, sizeof pool->text, reply->text);
     }
@@ -288,6 +289,9 @@ static void on_reply(void *context, const struct pg_reply *reply) {
     } else if (!usable || status != PQTRANS_IDLE) {
         pg_link_close(&entry->link);
     }
+    if (elsewhere) {
+        pool->route_failed(pool->context, entry->route);
+    }
     if (client != NULL) {
         client->waiting_since_ns = 0;
         client->replied(client->context, reply);
@@ -315,9 +319,10 @@ static void expire(struct pg_pool_entry *entry) {
     char text[PG_TEXT_MAX];
     (void)snprintf(what, sizeof what,
                    "the second connection (for the table) timed out: no reply to %s within %" PRId64
-                   " ms",
+                   " ms%s",
                    pg_link_awaited(&entry->link),
-                   (busy ? params->silence_ns : step_timeout_ns(entry->pool)) / NS_PER_MS);
+                   (busy ? params->silence_ns : step_timeout_ns(entry->pool)) / NS_PER_MS,
+                   busy && entry->message == PG_POOL_REQUEST ? PG_LATE_WRITE_HINT : "");
     pg_route_blame(entry->route, what, text);
     if (busy) {
         pg_link_cancel(&entry->link);
@@ -459,8 +464,11 @@ void pg_pool_warm_up(struct pg_pool *pool, const struct pg_route *route, struct 
 void pg_pool_hold(struct pg_pool *pool, const struct pg_route *route) {
     int64_t now_ns = clock_now().boot_ns;
     int64_t period_ns = pool->params->silence_ns;
-    /* A session pooler's limit cannot be seen. */
-    if (pool->params->options->session_pooler || now_ns < pool->no_room_until_ns) {
+    const struct pg_pool_entry *ready = find_entry(pool, PG_LINK_READY);
+    /* A pooler's limit cannot be seen, and it may pass our timeout on to its other clients. */
+    bool pooled =
+        pool->params->options->session_pooler || (ready != NULL ? ready->route : route)->pooled;
+    if (pooled || now_ns < pool->no_room_until_ns) {
         return;
     }
     if (now_ns < pool->held_until_ns) {
@@ -527,7 +535,7 @@ const char *pg_pool_why_waiting(const struct pg_pool *pool) {
     }
     bool busy =
         pool->entries[0].link.state == PG_LINK_BUSY || pool->entries[1].link.state == PG_LINK_BUSY;
-    return busy ? "the server did not reply in time to an earlier request"
+    return busy ? "the server did not reply in time to an earlier request" PG_LATE_WRITE_HINT
                 : "the second connection (for the table) is still being opened";
 }
 

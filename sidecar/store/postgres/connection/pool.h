@@ -73,7 +73,8 @@ struct pg_pool {
     struct pg_pool_client clients[PG_CLIENT_COUNT];
     void (*changed)(void *context);   /* waiting clients should call pg_pool_acquire() again */
     void (*read_only)(void *context); /* the server has refused a write for that reason */
-    void (*connect_failed)(void *context, const struct pg_route *route);
+    /* No connection could be opened there, or it led to another server. */
+    void (*route_failed)(void *context, const struct pg_route *route);
     void *context;
     int64_t round_trip_ns; /* of the lease connection; the owner keeps it up to date */
 
@@ -106,7 +107,7 @@ void pg_pool_warm_up(struct pg_pool *pool, const struct pg_route *route, struct 
 void pg_pool_keep(struct pg_pool *pool, int64_t keep_ns);
 /* Holds a place on the server: opens one connection, and keeps it open and in use for as long as
  * this is called at least twice per ttl. It sets a timeout for the whole session. It holds none if
- * that could keep other sidecars from connecting. */
+ * that could keep other sidecars from connecting, or behind a pooler. */
 void pg_pool_hold(struct pg_pool *pool, const struct pg_route *route);
 /* Keeps a connection that was last used for advice open for this long. */
 void pg_pool_keep_for_advice(struct pg_pool *pool, int64_t keep_ns);

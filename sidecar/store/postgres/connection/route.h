@@ -57,6 +57,7 @@ struct pg_route {
     size_t address_count, next_address;
     char addresses[PG_ADDRESSES_MAX][64];
     char address[64];        /* the current one; empty for a socket */
+    bool pooled;             /* address_search.c has found a pooler there */
     struct lookup *lookup;   /* NULL: none */
     char error[PG_TEXT_MAX]; /* of the last failed lookup; empty if none failed */
 };

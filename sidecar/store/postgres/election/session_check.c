@@ -1,6 +1,7 @@
 #include "store/postgres/election/session_check.h"
 
 #include "base/random.h"
+#include "store/postgres/connection/commit.h"
 #include "store/postgres/connection/table.h"
 
 #include <assert.h>
@@ -539,9 +540,10 @@ static void explain_timeout(void *context, int64_t timeout_ns, char text[PG_TEXT
     bool pooler = check->proxied || options->transaction || options->session_pooler;
     char what[PG_TEXT_MAX];
     (void)snprintf(what, sizeof what,
-                   "connecting timed out: no reply to %s within %" PRId64 " ms%s",
+                   "connecting timed out: no reply to %s within %" PRId64 " ms%s%s",
                    pg_connection_awaited(connection), timeout_ns / NS_PER_MS,
-                   first_query && pooler ? " (a pooler may have no free session)" : "");
+                   first_query && pooler ? " (a pooler may have no free session)" : "",
+                   check->step == PG_CHECK_CREATE ? PG_LATE_WRITE_HINT : "");
     pg_route_blame(connection->new_route, what, text);
 }
 

@@ -433,8 +433,7 @@ static void reject_address(void *context, enum pg_failure failure, const char *w
 static void use_new_connection(struct pg_named_locks *named, const PGresult *facts) {
     disconnect(named);
     pg_connection_accept(&named->connection);
-    bool direct =
-        PQbackendPID(named->connection.link->conn) == strtol(pg_value(facts, 0, "pid"), NULL, 10);
+    bool direct = pg_link_is_direct(named->connection.link, facts);
     named->peer =
         (struct pg_named_peer){.dedicated = direct || named->params->options->session_pooler,
                                .has_standbys = pg_value(facts, 0, "standby_names")[0] != '\0'};
@@ -525,7 +524,8 @@ static void expire(struct store_call *call) {
                        pg_connection_awaited(&named->connection));
         pg_route_blame(named->connection.new_route, what, text);
     } else {
-        pg_route_blame(named->connection.route, "the server did not reply in time", text);
+        pg_route_blame(named->connection.route,
+                       "the server did not reply in time" PG_LATE_WRITE_HINT, text);
     }
     if (named->running == request || named->running == NULL) {
         named->running = NULL;

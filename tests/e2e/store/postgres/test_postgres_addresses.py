@@ -1,6 +1,7 @@
 """A leader on PostgreSQL whose lease connection works, while its other connections can't open."""
 
 import socket
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -10,7 +11,8 @@ from e2e.support.replicas import Closing
 from e2e.support.ways import NEW_ADDRESS, OLD_ADDRESS, PostgresWay
 from kit.clock import wait_until
 from kit.http_jobs import post, verdict
-from kit.postgres_server import Postgres, standby_of
+from kit.pgbouncer import PgBouncer
+from kit.postgres_server import Postgres, Session, standby_of
 from kit.relay import Relay
 from kit.sidecar import Sidecar
 
@@ -97,6 +99,31 @@ def test_name_moves_away_from_a_silent_proxy_and_back(way: PostgresWay, pod: Sid
     way.new_proxies[0].refuse()
     assert verdict(post(pod, "back")) == "200"
     assert pod.check().token == token
+
+
+def test_found_address_is_left_when_it_leads_elsewhere(way: PostgresWay, pod: Sidecar, closing: Closing) -> None:
+    other = closing(Postgres(way.folder / "other"))
+    token = pod.wait_leader(60).token
+    way.names.resolve_to(OLD_ADDRESS, NEW_ADDRESS)
+    way.old_proxies[0].drain()
+    close_until_logged(way.close_side_connections, pod, "new connections use this address")
+    way.old_proxies[0].accept_again()
+    way.new_proxies[0].switch(other.port)
+    assert verdict(post(pod, wait="20s")) == "200"
+    assert pod.check().token == token
+
+
+def test_found_pooler_keeps_its_settings(folder: str, closing: Closing, start: Callable[..., Sidecar]) -> None:
+    postgres = closing(Postgres(folder + "/pg"))
+    proxy, pooler = closing(Relay(postgres.port)), closing(PgBouncer(folder + "/pooler", postgres, size=1))
+    pod = start("pod-a", "--ttl", "2s", "--mode", "efficiency", "--http-jobs",
+                store=f"postgres://app@127.0.0.1:{proxy.port},127.0.0.1:{pooler.port}/app")
+    pod.wait_leader(60)
+    proxy.drain()
+    close_until_logged(postgres.terminate_lockless_backends, pod, "new connections use this address")
+    assert verdict(post(pod)) == "200"
+    time.sleep(3)  # a held connection gets its timeout once per ttl
+    assert closing(Session(pooler.port, "app", "app")).ask("SHOW idle_session_timeout") == ["0"]
 
 
 def test_lock_without_a_wait_outlasts_a_slow_lookup(way: PostgresWay, start: Callable[..., Sidecar]) -> None:
