@@ -204,8 +204,7 @@ class Replica:
                 self._critical_section("job", int(token))
                 self.in_long_job = False
 
-    def close(self) -> None:
-        """Like a pod: first the application ends, and then its sidecar."""
+    def stop_application(self) -> None:
         if self._stopping.is_set():
             return
         self._stopping.set()
@@ -213,5 +212,9 @@ class Replica:
         for loop in self._loops:
             loop.result()
         self._release_library()
+
+    def close(self) -> None:
+        """Like a pod: first the application ends, and then its sidecar."""
+        self.stop_application()
         if self._sidecar:
             self.stop_sidecar()

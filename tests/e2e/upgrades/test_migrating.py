@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from deploy.strict import KUBECTL
+from e2e.support.checkup import WIDE_MARGIN, Server, assert_as_good_as_before, install_guard
 from e2e.support.replicas import Closing
 from e2e.upgrades.migrants import AdvisoryLibrary, Journal, RedisLibrary, Replica
 from kit.clock import wait_until
@@ -41,6 +42,7 @@ class Site:
     """A store, with the sidecars' login and an administrator's shell."""
     cut_off = removal = ""  # words that identify its blocks on the page
     namespace = "shop"
+    servers: Sequence[Server]
 
     def __init__(self, url: str, *shells: str) -> None:
         """Each of `shells` points the page's commands to one server."""
@@ -72,6 +74,7 @@ def add_redis_user(server: Redis, name: str) -> None:
 class RedisSite(Site):
     cut_off, removal = "ACL SETUSER", "redis-cli -c DEL"
     nodes = 1
+    servers: list[Redis]
 
     def __init__(self, rig: "Rig") -> None:
         url, self.servers = self.start_servers(rig)
@@ -119,7 +122,7 @@ class SameServerSite(Site):
     def __init__(self, old: RedisSite, namespace: str) -> None:
         add_redis_user(old.servers[0], self.user)
         super().__init__(old.servers[0].url)
-        self.namespace = namespace
+        self.namespace, self.servers = namespace, old.servers[:1]
 
     def env(self, namespace: str) -> dict[str, str]:
         return {"GAVEL_STORE_USER": self.user, "GAVEL_STORE_PASSWORD": "PASSWORD"}
@@ -157,7 +160,9 @@ class PostgresSite(Site):
 
     def __init__(self, rig: "Rig") -> None:
         self.server = rig.fixture("postgres")
+        self.servers = [self.server]
         self.server.sql("CREATE ROLE gavel LOGIN IN ROLE app")
+        install_guard(self.server)
         admin_url = self.server.url_of("super")
         super().__init__(self.server.url_of("gavel"), psql_shell(admin_url))
         self.admin_url = admin_url
@@ -201,6 +206,7 @@ class EtcdSite(Site):
 
     def __init__(self, rig: "Rig") -> None:
         self.server = rig.fixture("etcd")
+        self.servers = [self.server]
         self.server.enable_auth()
         super().__init__(self.server.url, f"export ETCDCTL_ENDPOINTS={self.server.endpoints[0]} ETCDCTL_USER=root:root")
         self.admin_url = f"etcd://root:root@127.0.0.1:{self.server.port}"
@@ -217,6 +223,7 @@ class KubernetesSite(Site):
     def __init__(self, rig: "Rig") -> None:
         kubectl = shutil.which(KUBECTL) or shutil.which("kubectl") or pytest.skip("kubectl is not installed")
         self.server = rig.fixture("real_api")
+        self.servers = [self.server]
         self.server.write_kubeconfig(f"{rig.folder}/kubeconfig")
         self.accounts = {name: self.server.account("billing-gavel", namespace=name)
                          for name in ("default", "shop", "shop-eu")}
@@ -403,14 +410,20 @@ def leave(rig: Rig, site: Site, replicas: list[Replica], without: str = "") -> N
 
 
 def start_two(rig: Rig, site: Site, *options: str) -> list[Replica]:
-    return [rig.busy_replica(rig.sidecar(site, *options, ttl_s=TTL_S)) for _ in range(2)]
+    return [rig.busy_replica(rig.sidecar(site, *WIDE_MARGIN, *options, ttl_s=TTL_S)) for _ in range(2)]
 
 
-def faults_at_the_end(rig: Rig, replicas: list[Replica]) -> set[str]:
+def check_the_end(rig: Rig, site: Site, replicas: list[Replica]) -> None:
     rig.wait_for_all_work(replicas)
     for replica in replicas:
-        replica.close()
-    return rig.journal.faults()
+        replica.stop_application()
+    assert rig.journal.faults() == set()
+    sidecars = [replica.sidecar for replica in replicas]
+    if AT_ONCE[1] in sidecars[0].options:  # these never wait, so the check needs others
+        sidecars = [rig.sidecar(site, *WIDE_MARGIN, ttl_s=TTL_S) for _ in range(2)]
+        for replica in replicas:
+            replica.close()
+    assert_as_good_as_before(sidecars, *site.servers)
 
 
 def begin_move(rig: Rig, source: Site, target: Site, without: str = "",
@@ -438,15 +451,14 @@ def begin_move(rig: Rig, source: Site, target: Site, without: str = "",
         ("sentinel", "cluster", 0), ("cluster", "sentinel", 0), ("pgpool", "redis", 0),
         ("postgres", "redis", 10**13)])])
 def test_to_another_store(rig: Rig, source: str, target: str, floor: int) -> None:
-    site = rig.site(source)
-    old, new = begin_move(rig, site, rig.site(target), floor=floor)
+    site, new_site = rig.site(source), rig.site(target)
+    old, new = begin_move(rig, site, new_site, floor=floor)
     wait_until(lambda: old[-1].sidecar.status()["reason"] == "store-refused", 60, "the replacement is refused")
     rig.wait_for_all_work(new)
     for replica in old:
         assert [replica.sidecar.probe(path).status for path in ("/livez", "/readyz")] == [200, 200]
         replica.close()
-    new[0].close()
-    assert rig.journal.faults() == set()
+    check_the_end(rig, new_site, new)
     if isinstance(site, PgpoolSite):
         assert "degeneration" not in site.pool.log()  # its word for detaching a server
     if not floor:
@@ -474,7 +486,7 @@ def test_giving_up_the_move_to_another_store(rig: Rig, store: type[RedisSite | P
     wait_until(lambda: all(replica.sidecar.status()["reason"] == "store-refused" for replica in replicas), 60,
                "both are refused")
     site.restore_login()
-    assert faults_at_the_end(rig, replicas) == set()
+    check_the_end(rig, site, replicas)
 
 
 @long
@@ -483,7 +495,7 @@ def test_going_back_from_another_store_while_old_replicas_run(rig: Rig) -> None:
     leave(rig, source, start_two(rig, source))
     way_back = SameServerSite(source, source.namespace)
     leave(rig, target, start_two(rig, target, *AT_ONCE))
-    assert faults_at_the_end(rig, start_two(rig, way_back, *AT_ONCE)) == set()
+    check_the_end(rig, way_back, start_two(rig, way_back, *AT_ONCE))
 
 
 @long
@@ -497,7 +509,7 @@ def test_a_new_namespace_as_another_store(rig: Rig, edited: bool) -> None:
         source.write_secret(target.user)
         wait_until(lambda: "leader overlap" in rig.journal.faults(), 60, "an old replica leads again", poll=1)
     else:
-        assert faults_at_the_end(rig, new) == set()
+        check_the_end(rig, target, new)
 
 
 @long
@@ -505,14 +517,16 @@ def test_a_server_of_redlock_as_another_store(rig: Rig) -> None:
     source = RedlockSite(rig)
     leave(rig, source, start_two(rig, source))
     source.follow(source.removal)
-    assert faults_at_the_end(rig, start_two(rig, SameServerSite(source, source.namespace), *AT_ONCE)) == set()
+    target = SameServerSite(source, source.namespace)
+    check_the_end(rig, target, start_two(rig, target, *AT_ONCE))
 
 
 @long
 def test_to_another_store_from_one_without_a_login(rig: Rig) -> None:
     source = LocalSite(rig)
     leave(rig, source, start_two(rig, source))
-    assert faults_at_the_end(rig, start_two(rig, RedisSite(rig), *AT_ONCE)) == set()
+    target = RedisSite(rig)
+    check_the_end(rig, target, start_two(rig, target, *AT_ONCE))
 
 
 # --- Removing gavel's data

@@ -7,12 +7,13 @@ from collections.abc import Callable
 
 import pytest
 
+from e2e.support.checkup import WIDE_MARGIN, assert_as_good_as_before, install_guard
 from e2e.support.replicas import Closing
 from e2e.support.takeovers import wait_log, wait_settled, wait_status
 from kit import http_jobs, readme
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.postgres_server import Postgres, postgres_bin
-from kit.sidecar import GAVEL, Sidecar, run
+from kit.sidecar import GAVEL, LONG, Sidecar, run
 from kit.violation import has_risen
 
 Pods = Callable[..., list[Sidecar]]
@@ -30,17 +31,39 @@ def test_all_leave_a_server_that_becomes_read_only(pods: Pods, postgres: Postgre
     wait_until(lambda: postgres.locks() == [])
 
 
-def test_the_cutover_query_ends_all_other_sessions(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+@pytest.fixture
+def new(folder: str, closing: Closing) -> Postgres:
+    """Another server, with the roles but without the database."""
+    server = closing(Postgres(folder + "/new", cluster=1))
+    server.sql("DROP DATABASE app", database="postgres")
+    return server
+
+
+def start_and_copy(pods: Pods, old: Postgres, new: Postgres, folder: str, ttl: str) -> list[Sidecar]:
+    """Returns the leader and its follower, which go to the new server once the old one refuses them."""
+    old.sql("GRANT CREATE ON DATABASE app TO app")
+    install_guard(old)
+    url = f"postgres://app@127.0.0.1:{old.port},127.0.0.1:{new.port}/app"
+    replicas = wait_settled(pods("ab", "--pg-schema", "gavel", "--http-jobs", *WIDE_MARGIN, ttl=ttl, store=url))
+    wait_until(lambda: old.sql("SELECT to_regclass('gavel.gavel_job')"), 30)
+    run_from_manual("pg_dump", old, folder)
+    run_from_manual("pg_restore --create", new, folder)
+    return list(replicas)
+
+
+def test_the_cutover_query_ends_all_other_sessions(pods: Pods, postgres: Postgres, new: Postgres, folder: str,
+                                                   closing: Closing) -> None:
     """The operator has the sidecars' role."""
     operator = closing(postgres.session("app"))
-    pod, = pods("a", "--mode", "efficiency", ttl="3s")
-    pod.wait_leader(30)
+    replicas = start_and_copy(pods, postgres, new, folder, "3s")
+    token = replicas[0].wait_leader(30).token
     terminate, count = readme.sql("cutover").splitlines()
     assert operator.ask(count) != ["0"]
-    postgres.sql("ALTER ROLE app NOLOGIN")  # new connections would go to the new server
+    postgres.sql("ALTER ROLE app NOLOGIN")  # new connections go to the new server
     wait_until(lambda: operator.ask(terminate) == [])
     assert operator.ask(count) == ["0"]
-    wait_stopped(lambda: not pod.leads(), 5)
+    wait_stopped(lambda: replicas[0].check().token != token, 5)
+    assert_as_good_as_before(replicas, new, login=new.url)
 
 
 def test_leader_leaves_after_a_refused_write(pods: Pods, postgres: Postgres) -> None:
@@ -122,13 +145,13 @@ def run_from_manual(start: str, server: Postgres, folder: str) -> None:
 @pytest.mark.parametrize("schema, guard_schema", [("gavel", "public"), ("gavel", "gavel"), ("public", "public")])
 def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postgres, folder: str, schema: str,
                                                      guard_schema: str) -> None:
-    postgres.sql(f"ALTER ROLE super SET search_path = {guard_schema}")
+    postgres.sql(f"ALTER ROLE ALL SET search_path = {guard_schema}")
     postgres.sql("GRANT CREATE ON DATABASE app TO app")
-    pod, = pods("a", "--pg-schema", schema, "--mode", "efficiency", ttl="10s")
+    pod, follower = wait_settled(pods("ab", "--pg-schema", schema, *WIDE_MARGIN, ttl="5s"))
     token = pod.wait_leader(30).token
     assert run(GAVEL, "lock", "--socket", pod.socket_path, "x", "--", "true").returncode == 0
     wait_until(lambda: postgres.sql(f"SELECT to_regclass('{schema}.gavel_job')"), 30)
-    postgres.sql(readme.text_of("sidecar/clients/guards/postgres.sql"))
+    install_guard(postgres)
     postgres.sql(f"BEGIN; CALL gavel_guard('a', {token}); COMMIT")
     table_ids = "SELECT oid FROM pg_class WHERE relname ~ '^gavel_(election|job|lock)$' ORDER BY oid"
     before = postgres.sql(table_ids)
@@ -140,24 +163,20 @@ def test_the_manuals_dump_is_restored_under_a_leader(pods: Pods, postgres: Postg
     assert postgres.sql("SELECT count(*) FROM gavel_fence") == "1"
     assert postgres.sql(table_ids) == before
     assert pod.wait_leader(30).token == token
+    if LONG or schema != guard_schema:
+        assert_as_good_as_before([pod, follower], postgres)
 
 
-def test_a_backup_is_restored_on_another_server(pods: Pods, postgres: Postgres, folder: str, closing: Closing) -> None:
+def test_a_backup_is_restored_on_another_server(pods: Pods, postgres: Postgres, new: Postgres, folder: str) -> None:
     """The job runs after the dump, and a late caller must not run it again."""
-    postgres.sql("GRANT CREATE ON DATABASE app TO app")
-    new = closing(Postgres(folder + "/new", cluster=1))
-    new.sql("DROP DATABASE app", database="postgres")
-    url = f"postgres://app@127.0.0.1:{postgres.port},127.0.0.1:{new.port}/app"
-    replicas = wait_settled(pods("ab", "--pg-schema", "gavel", "--http-jobs", ttl="5s", store=url))
-    wait_until(lambda: postgres.sql("SELECT to_regclass('gavel.gavel_job')"), 30)
-    run_from_manual("pg_dump", postgres, folder)
-    run_from_manual("pg_restore --create", new, folder)
+    replicas = start_and_copy(pods, postgres, new, folder, "5s")
     assert http_jobs.delete(replicas[0], http_jobs.post(replicas[0]), status=0) == 204
 
     token = wait_until(lambda: max(pod.check().token for pod in replicas), 30)
     postgres.stop()
     assert http_jobs.verdict(http_jobs.post(replicas[1])) == "409 done"
     wait_until(lambda: any(has_risen(pod.check().token, token) for pod in replicas), 30)
+    assert_as_good_as_before(replicas, new)
 
 
 @pytest.mark.parametrize("table", ["gavel_election", "gavel_job"])
