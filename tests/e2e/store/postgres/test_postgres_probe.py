@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from e2e.support.takeovers import wait_log, wait_lost, wait_status
-from kit.builds import NEW, OLD, require
+from kit.builds import NEW, V0_6, require
 from kit.clock import wait_until
 from kit.pg_wire import PgWire
 from kit.pgbouncer import PgBouncer
@@ -159,10 +159,10 @@ def test_waiter_gets_the_lock_only_at_the_release(pods: Pods, postgres: Postgres
     assert "still there" not in leader.log()
 
 
-@pytest.mark.parametrize("version", ["this", "previous"])
+@pytest.mark.parametrize("version", ["this", "before the probe"])
 def test_follower_sees_no_gap_in_a_probe(pods: Pods, postgres: Postgres, closing: Closing, version: str) -> None:
     """It starts while the probe has unlocked, so it both reads pg_locks and polls then."""
-    build = NEW if version == "this" else OLD
+    build = NEW if version == "this" else V0_6
     require(build)
     point, relay = Breakpoint(postgres, STEPS[1]), closing(Relay(postgres.port))
     polls: list[bool] = []
