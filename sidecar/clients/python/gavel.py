@@ -70,6 +70,7 @@ _RELEASE_S = 1.0      # how long to wait until the store has a release
 _CATCH_UP_NAPS = 250  # of 1 ms each: how long work waits for the reading thread after a stall
 _JUMP_NS = 50_000_000  # if the wall clock gains more than this, the machine may have been paused
 _LOCK_IDLE_S = 1.0    # how long the connection stays open without locks
+_SIGNAL_S = 1.0       # limits the waits that close() in a signal handler could make endless
 _LEADER = re.compile(rb"leader ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19})")
 _LEASE = re.compile(rb"lease ([0-9]{1,15}) ([0-9]{1,10}) ([0-9]{1,19}) ([0-9]{1,10})")
 _REVOKE = re.compile(rb"revoke ([0-9]{1,15}) [0-9]{1,10}")
@@ -420,6 +421,26 @@ def _new_thread(function: Callable[[], object]) -> threading.Thread:
     return threading.Thread(target=run, name="gavel", daemon=True)
 
 
+class _Latch:
+    """An event that stays set. Unlike threading.Event, it takes no lock to set, so a signal handler may do that."""
+
+    def __init__(self) -> None:
+        self._is_set, self._barrier = False, threading.Lock()
+        self._barrier.acquire()
+
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def set(self) -> None:
+        self._is_set = True
+        with contextlib.suppress(RuntimeError):  # it was set before
+            self._barrier.release()
+
+    def wait(self, seconds: float | None = None) -> None:
+        if not self._is_set and self._barrier.acquire(timeout=-1 if seconds is None else max(seconds, 0)):
+            self.set()  # for the next thread that waits
+
+
 class _JobCall:
     """One call of job(). Its thread talks to the sidecar, also while the work runs."""
 
@@ -722,19 +743,18 @@ class Leadership(_Leased):
 
     def __init__(self, gavel: Gavel, lease: _Validity, grace_ns: int) -> None:
         self.token, self._gavel, self._grace_ns = lease.token, gavel, grace_ns
-        self._cancelled = threading.Event()
+        self._cancelled = _Latch()
 
     def cancelled(self) -> bool:
         """True: stop now. The lease ends a tenth to a fifth of the ttl later."""
         return self._is_cancelled()
 
     def _current_lease(self) -> _Validity | None:
-        lease = self._gavel._lease
+        lease = None if self._gavel._closed else self._gavel._lease
         return lease if lease and lease.token == self.token and not self._cancelled.is_set() else None
 
     def _expire(self) -> None:
-        if not self._cancelled.is_set():
-            self._cancelled.set()
+        self._cancelled.set()
 
     def require(self) -> int:
         """Returns the token; call it before each effect. Raises NotLeader once the work is cancelled.
@@ -856,7 +876,7 @@ class Lock(_LockCall):
 
     def __init__(self, gavel: Gavel, name: str, wait: timedelta | float | None, slots: int) -> None:
         super().__init__(gavel, name, wait, slots)
-        self._decided, self._over = threading.Event(), threading.Event()
+        self._decided, self._over = _Latch(), _Latch()
 
     def __enter__(self) -> Lock:
         self._start(threading.current_thread())
@@ -871,7 +891,7 @@ class Lock(_LockCall):
         return self
 
     def __exit__(self, kind: object, error: object = None, *_: object) -> None:
-        released = threading.Event()
+        released = _Latch()
         loss = self._end(released.set)
         released.wait(_RELEASE_S)
         if loss and _exit_status(error) == 0:
@@ -998,11 +1018,11 @@ class _Locks:
 
     def take(self, call: _LockCall) -> None:
         with self.mutex:
+            self._calls[call] = None  # first, so that close() in a signal handler cannot miss it
             if self._gavel._closed:
                 call._fail(LockError(call._name, "closed", "the client was closed"))
             if call._error:
                 return
-            self._calls[call] = None
             if self._link:
                 self._send(call, self._link)
             elif not self._serving:
@@ -1029,13 +1049,14 @@ class _Locks:
                 released()
 
     def close(self) -> None:
-        """Ends the waits and cancels the work. Each lock is released when its block ends."""
+        """Ends the waits and cancels the work. Each caller then withdraws or releases its own lock, because a
+        signal handler may have interrupted a write to the connection."""
         with self.mutex:
             for call in list(self._calls):
                 if call.token:
                     call._lose("the client was closed")
                 else:
-                    self._refuse(call, "closed", "the client was closed")
+                    call._fail(LockError(call._name, "closed", "the client was closed"))
 
     def _refuse_if_held_above(self, call: _LockCall, link: _LockLink) -> bool:
         held = link.table != "" and not call.token and call._needs_its_holder_to_end() and \
@@ -1460,8 +1481,8 @@ class Gavel:
                 revoker.start()
                 self._revoker = revoker
             if not attached:
-                assert self._attacher
-                self._attacher.start()
+                assert self._last_attacher
+                self._last_attacher.start()
         except BaseException:
             if not attached:
                 self._attacher, self._last_attacher = None, last
@@ -1471,8 +1492,8 @@ class Gavel:
     def detach(self) -> None:
         """Ends the attachment and releases leadership at once, so all work must have stopped. If
         run() or on_revoke() is still active, this happens when it returns; detach() does not wait."""
-        if attacher := self._start_detach():
-            attacher.join()
+        if (attacher := self._start_detach()) and attacher.is_alive():
+            attacher.join(_SIGNAL_S)  # it may need a lock that the interrupted code holds
 
     def _start_detach(self) -> threading.Thread | None:
         """Returns the thread to wait for, if any."""
@@ -1487,7 +1508,7 @@ class Gavel:
         return None if busy or attacher is threading.current_thread() else attacher
 
     def close(self) -> None:
-        """Ends everything. Running work is cancelled; run() then returns None."""
+        """Ends everything. Running work is cancelled; run() then returns None. A signal handler may call this."""
         if self._start_close():
             self.detach()
 
@@ -1570,7 +1591,7 @@ class Gavel:
             while self._is_active(this_run):
                 if leadership := self._try_to_lead():
                     return leadership
-                self._condition.wait()
+                self._condition.wait(_SIGNAL_S)  # a signal handler may have notified us just before
             return None
 
     def _work_stopped(self) -> None:
