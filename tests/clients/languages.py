@@ -8,6 +8,7 @@
     run       -> started N NS; when cancelled: cancelled N NS; then waits for finish
     job       -> working N; then waits for finish; job true|false, job failed (with FAILS=1), or
                  job undecided WHY (after $JOB_TIMEOUT_MS)
+    close     -> closed; Go cancels its context instead, and C makes a job's cancel_fd readable
     schedule  -> called true|false, after a call of a job in each second; each run appends the second
                  in which it was due, and its token, to the file $RUNS
     finish    -> stopped N NS when work returns; returned when run() returns; refused when it fails, as

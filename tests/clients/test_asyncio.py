@@ -203,6 +203,19 @@ async def test_a_job_that_does_not_succeed(fake: FakeSidecar, gavel: client.Asyn
 
 
 @in_loop
+async def test_a_run_that_is_granted_during_close_fails(fake: FakeSidecar, gavel: client.AsyncGavel) -> None:
+    work, fake.job_reply = Work(), b"run 7\n"
+    job = asyncio.create_task(gavel.job("import", 60, work))
+    await asyncio.sleep(0)
+    call, = gavel._gavel._jobs
+    assert call.decision.result(20) == 7  # this blocks the loop, so the work cannot start yet
+    await gavel.close()
+    with pytest.raises(client.Undecided, match="closed"):
+        await job
+    assert not work.started.is_set() and [status for _, status in fake.ended] == [b"1"]
+
+
+@in_loop
 async def test_a_busy_executor_delays_nothing(fake: FakeSidecar, gavel: client.AsyncGavel) -> None:
     loop, free = asyncio.get_running_loop(), threading.Event()
     loop.set_default_executor(ThreadPoolExecutor(1))

@@ -85,6 +85,24 @@ def test_a_job_waits_for_its_sidecar(callers):
         assert caller.end() == (["true"], [b"0"]), caller.language
 
 
+def test_closing_withdraws_a_waiting_call_but_not_a_run(callers: Callable[..., list[Caller]]) -> None:
+    for caller in callers(b"run 7\n", ATTACHES):
+        fake, program = caller.fake, caller.program
+        program.wait_for("working", "7")
+        fake.job_reply = b"wait the store is away\n"
+        program.send("job")
+        waiting, _ = wait_until(lambda: fake.jobs[1:], 20, f"{caller.language} calls again")[0]
+        program.send("close")
+        program.wait_for("closed")
+        program.wait_for("job", "undecided", timeout=10)
+        wait_until(lambda: fake.ended_connections == [waiting], 10, f"{caller.language} withdraws that call")
+        program.send("job")
+        program.wait_for("job", "undecided", count=2, timeout=10)
+        program.send("finish")
+        program.wait_for("job", "true")
+        assert len(fake.jobs) == 2 and fake.ended == [(fake.jobs[0][1], b"0")], caller.language
+
+
 def test_each_new_reason_to_wait_is_logged(callers: Callable[..., list[Caller]]) -> None:
     reply = b"wait the last run may still be going on\n" + b"wait the store is away\n" * 2
     assert '"the last run may still be going on"' in text_of("sidecar/jobs/claim.h")

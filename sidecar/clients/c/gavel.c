@@ -1017,8 +1017,9 @@ struct job_call {
     bool has_thread;
     char request[352]; /* the same on each connection, so that a restarted sidecar knows the call */
     int ended;         /* eventfd: the run has ended */
+    int changed;       /* eventfd: there is news, or a decision */
+    bool cancelled;    /* by job->cancel_fd; only for the caller */
     pthread_mutex_t mutex;
-    pthread_cond_t changed;
     char news[sizeof((struct gavel_job *)0)->why]; /* for on_wait; "": there is none */
     bool decided;
     uint64_t token;    /* 0: it does not run here */
@@ -1038,7 +1039,7 @@ static void decide_job(struct job_call *call, uint64_t token, int error) {
         call->token = token;
         call->error = error;
         call->decided = true;
-        (void)pthread_cond_signal(&call->changed);
+        wake_up(call->changed);
     }
     (void)pthread_mutex_unlock(&call->mutex);
     call->over = token == 0;
@@ -1049,7 +1050,7 @@ static void explain_job_wait(struct job_call *call, const char *why) {
     if (strcmp(why, call->job->why) != 0 && strcmp(why, RELEASED_LAST_RUN) != 0) {
         (void)pthread_mutex_lock(&call->mutex);
         (void)snprintf(call->news, sizeof call->news, "%s", why);
-        (void)pthread_cond_signal(&call->changed);
+        wake_up(call->changed);
         (void)pthread_mutex_unlock(&call->mutex);
     }
 }
@@ -1188,16 +1189,36 @@ static bool prepare_job_call(struct job_call *call) {
                    job->name, id, at_ms, job->once_per_ns / NS_PER_MS, job->now,
                    job->overlap ? ",overlap" : "", overdue);
     call->ended = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    return call->ended >= 0;
+    call->changed = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (call->ended < 0 || call->changed < 0) {
+        (void)close(call->ended);
+        (void)close(call->changed);
+        errno = EMFILE;
+        return false;
+    }
+    return true;
 }
 
-static void wait_for_decision(struct job_call *call) {
+static int cancel_fd_of(const struct gavel_job *job) {
+    return job->cancel_fd > 0 ? job->cancel_fd : -1;
+}
+
+static int fail_as_cancelled(struct gavel_job *job) {
+    (void)snprintf(job->why, sizeof job->why, "the wait was cancelled");
+    errno = ECANCELED;
+    return -1;
+}
+
+/* Returns false if the call is cancelled. */
+static bool wait_for_decision(struct job_call *call) {
     char news[sizeof call->news];
     for (bool decided = false; !decided;) {
-        (void)pthread_mutex_lock(&call->mutex);
-        while (!call->decided && call->news[0] == '\0') {
-            wait_cancellably(&call->changed, &call->mutex);
+        eventfd_t count;
+        if (gavel_wait(call->changed, cancel_fd_of(call->job), NEVER_NS) == GAVEL_STOPPED) {
+            return false;
         }
+        (void)eventfd_read(call->changed, &count);
+        (void)pthread_mutex_lock(&call->mutex);
         decided = call->decided;
         memcpy(news, call->news, sizeof news);
         call->news[0] = '\0';
@@ -1206,12 +1227,13 @@ static void wait_for_decision(struct job_call *call) {
             call->job->on_wait(news, call->context);
         }
     }
+    return !sleep_or_wake(cancel_fd_of(call->job), 0);
 }
 
 static void work_if_due(void *context) {
     struct job_call *call = context;
-    wait_for_decision(call);
-    if (call->token != 0) {
+    call->cancelled = !wait_for_decision(call);
+    if (!call->cancelled && call->token != 0) {
         call->job->result = call->work(call->token, call->context);
         atomic_store(&call->status, call->job->result != 0);
     }
@@ -1230,8 +1252,8 @@ static void end_job_call(void *context) {
         (void)pthread_join(call->thread, NULL);
     }
     (void)close(call->ended);
+    (void)close(call->changed);
     (void)pthread_mutex_destroy(&call->mutex);
-    (void)pthread_cond_destroy(&call->changed);
     restore_cancel(state);
 }
 
@@ -1247,17 +1269,22 @@ int gavel_job(struct gavel *gavel, struct gavel_job *job,
         errno = ECHILD;
         return -1;
     }
+    if (sleep_or_wake(cancel_fd_of(job), 0)) {
+        return fail_as_cancelled(job);
+    }
     if (!prepare_job_call(&call)) {
         return -1;
     }
     (void)pthread_mutex_init(&call.mutex, NULL);
-    (void)pthread_cond_init(&call.changed, NULL);
     int error = pthread_create(&call.thread, NULL, run_job_call, &call);
     call.has_thread = error == 0;
     if (call.has_thread) {
         call_guarded(work_if_due, end_job_call, &call);
     }
     end_job_call(&call);
+    if (call.cancelled) {
+        return fail_as_cancelled(job);
+    }
     if (error != 0 || call.error != 0) {
         errno = error != 0 ? error : call.error;
         return -1;

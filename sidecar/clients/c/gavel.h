@@ -138,7 +138,8 @@ void gavel_detach(struct gavel *gavel);
  */
 int gavel_run(struct gavel *gavel, int (*work)(struct gavel_leadership *leadership, void *context),
               void *context);
-/* Cancels the work and makes gavel_run() return, now and in all later calls. */
+/* Cancels the work and makes gavel_run() return, now and in all later calls. It locks a mutex, so
+ * call it from a thread that waits in sigwait(), and not from a signal handler. */
 void gavel_stop(struct gavel *gavel);
 
 /* For use in work: the token, whether to stop now, a descriptor for poll(2) that becomes readable
@@ -162,6 +163,7 @@ struct gavel_job {
     /* For your log: called in the caller's thread with each new reason why the call waits, unless
      * that is the last run. `context` is that of the work. May be NULL. */
     void (*on_wait)(const char *why, void *context);
+    int cancel_fd; /* withdraws the call if it is readable before the work starts; 0: none */
 };
 
 /*
@@ -171,7 +173,8 @@ struct gavel_job {
  *
  * Returns 1 if the work ran here, and 0 if it was not needed: the job runs or has run elsewhere, or
  * its last run is still going on. Returns -1 with errno if the job didn't run: ETIMEDOUT or EPROTO
- * (nobody can tell whether it is due, see job->why), EINVAL (a name), EAGAIN or EMFILE.
+ * (nobody can tell whether it is due, see job->why), ECANCELED (by `cancel_fd`), EINVAL (a name),
+ * EAGAIN or EMFILE.
  */
 int gavel_job(struct gavel *gavel, struct gavel_job *job,
               int (*work)(uint64_t token, void *context), void *context);

@@ -905,6 +905,15 @@ func explainRefusal(text string) string {
 // oncePer is the shortest time between two due times. If work fails, the run is recorded as failed, and its
 // error returned. The error wraps ErrUndecided if nobody can tell within the timeout whether the job is due.
 func (g *Gavel) Job(name string, oncePer time.Duration, work func(token uint64) error, options ...JobOptions) (ran bool, err error) {
+	return g.JobContext(context.Background(), name, oncePer, work, options...)
+}
+
+// JobContext is like Job. If ctx is done before the work starts, it withdraws the call, so that another replica
+// can run the job, and returns the error of ctx. Work that has started goes on, and its result is recorded.
+func (g *Gavel) JobContext(ctx context.Context, name string, oncePer time.Duration, work func(token uint64) error, options ...JobOptions) (ran bool, err error) {
+	if ctx.Err() != nil {
+		return false, ctx.Err()
+	}
 	at := time.Now().UnixMilli()
 	chosen := JobOptions{}
 	if len(options) > 0 {
@@ -937,8 +946,16 @@ func (g *Gavel) Job(name string, oncePer time.Duration, work func(token uint64) 
 		ended:    make(chan struct{}),
 		status:   -1,
 	}
-	go call.talk()
-	<-call.decided
+	talking, hangUp := context.WithCancel(context.Background())
+	defer hangUp()
+	go call.talk(talking)
+	select {
+	case <-call.decided:
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil { // a run that was granted meanwhile is recorded as interrupted
+		return false, ctx.Err()
+	}
 	if call.token == 0 {
 		return false, call.err
 	}
@@ -965,7 +982,6 @@ type jobCall struct {
 	mutex    sync.Mutex    // guards the rest
 	conn     net.Conn      // not nil: the sidecar waits for the end of the run
 	status   int           // of the run; -1: it has not ended
-	gaveUp   bool
 }
 
 // end waits until the sidecar knows the end of the run.
@@ -979,12 +995,6 @@ func (c *jobCall) end(status int) {
 	select {
 	case <-c.ended:
 	case <-timer.C:
-		c.mutex.Lock()
-		defer c.mutex.Unlock()
-		c.gaveUp = true
-		if c.conn != nil {
-			c.conn.Close()
-		}
 	}
 }
 
@@ -996,11 +1006,15 @@ func (c *jobCall) sendEnd() {
 }
 
 // talk sends the same request on each connection, so that a restarted sidecar knows the call.
-func (c *jobCall) talk() {
+func (c *jobCall) talk(ctx context.Context) {
 	defer close(c.ended)
 	noted := false
-	for over := false; !over; {
+	for over := false; !over && ctx.Err() == nil; {
 		conn, reader, err := c.gavel.open(c.request)
+		var disconnect func()
+		if err == nil {
+			disconnect = closeOnDone(ctx, conn)
+		}
 		for err == nil && !over {
 			var line string
 			if !c.running {
@@ -1016,10 +1030,9 @@ func (c *jobCall) talk() {
 		}
 		c.mutex.Lock()
 		c.conn = nil
-		over = over || c.gaveUp
 		c.mutex.Unlock()
 		if conn != nil {
-			conn.Close()
+			disconnect()
 		} else if !over {
 			noted = true
 			c.why = c.gavel.describe(readError(err), err)
@@ -1676,8 +1689,15 @@ func (g *Gavel) Detach() {
 // because it cannot be killed (`gavelctl exec` can do that). When work returns on its own, leadership
 // is released, and Run returns its error. An error of cancelled work is only logged, and Run goes on.
 //
-// When ctx is done, the work is cancelled and Run returns. It fails with ErrRuns while another Run is
-// active, and with a *Problem if this is not Linux.
+// A timer cancels that context, which is too late if the process was frozen. So before each effect, also
+// check that Token returns the work's token. If it does not, skip the effect, but return only once the
+// context is done: the lease may have been extended meanwhile.
+//
+// When ctx is done, Run cancels the work, waits for it, and returns its result, which may be nil. If no work
+// is running, as on a follower, Run returns the error of ctx. So at a shutdown, both nil and context.Canceled
+// mean success.
+//
+// Run fails with ErrRuns while another Run is active, and with a *Problem if this is not Linux.
 func (g *Gavel) Run(ctx context.Context, work func(ctx context.Context, token uint64) error) error {
 	if g.lacksLinux() {
 		return &Problem{NeedsLinux, needsLinux}

@@ -31,6 +31,7 @@ import java.util.OptionalLong;
 import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.function.LongConsumer;
@@ -127,6 +128,7 @@ public class Gavel implements Closeable {
     private final long timeoutNs;
     private final long marginNs;
     private final Locks locks = new Locks();
+    private final Set<JobCall> jobs = ConcurrentHashMap.newKeySet();
     private volatile boolean closed;
     private Connection watching; // used by onChange(); close() shuts it down
     // The attachment. Guarded by this, like all fields below.
@@ -668,7 +670,8 @@ public class Gavel implements Closeable {
      *
      * @param oncePer the shortest time between two due times
      * @param now runs it whatever the last run was, but never beside it
-     * @throws Undecided if nobody can tell within the timeout whether the job is due
+     * @throws Undecided if nobody can tell within the timeout whether the job is due, or if the
+     *     client is closed before the work starts
      */
     public boolean job(String name, Duration oncePer, JobWork work, boolean now, String election,
         Duration timeout) throws Exception {
@@ -740,16 +743,22 @@ public class Gavel implements Closeable {
             System.nanoTime() + options.timeout.toNanos());
         int status = 1;
         try {
+            jobs.add(call);
+            call.withdrawIfClosed();
             OptionalLong token = call.decision.get();
             if (call.error != null) {
                 throw new Undecided(call.error);
             }
             if (token.isPresent()) {
+                if (closed) {
+                    throw new Undecided(call.explain("the client was closed"));
+                }
                 work.run(token.getAsLong());
             }
             status = 0;
             return token.isPresent();
         } finally {
+            jobs.remove(call);
             call.end(status);
         }
     }
@@ -773,6 +782,7 @@ public class Gavel implements Closeable {
             this.name = name;
             this.request = request;
             this.deadline = deadline;
+            withdrawIfClosed();
             thread.start();
         }
 
@@ -788,14 +798,23 @@ public class Gavel implements Closeable {
             } catch (InterruptedException e) {
                 interrupted = true;
             }
-            over = true;
-            synchronized (this) {
-                if (connection != null) {
-                    connection.shutDown();
-                }
-            }
+            hangUp();
             if (interrupted) {
                 Thread.currentThread().interrupt();
+            }
+        }
+
+        void withdrawIfClosed() {
+            if (closed && !decision.isDone()) {
+                fail("the client was closed");
+                hangUp();
+            }
+        }
+
+        private synchronized void hangUp() {
+            over = true;
+            if (connection != null) {
+                connection.shutDown();
             }
         }
 
@@ -882,8 +901,12 @@ public class Gavel implements Closeable {
             }
         }
 
+        private String explain(String reason) {
+            return "nobody can tell whether job " + name + " is due: " + reason;
+        }
+
         private void fail(String reason) {
-            error = "nobody can tell whether job " + name + " is due: " + reason;
+            error = explain(reason);
             over = true;
             decision.complete(OptionalLong.empty());
         }
@@ -1483,7 +1506,10 @@ public class Gavel implements Closeable {
         }
     }
 
-    /** Ends everything. Running work is cancelled; run() then returns. */
+    /**
+     * Ends all waits, and cancels the work of run() and lock(). It does not wait for that work:
+     * run() returns when it has ended.
+     */
     @Override
     public void close() {
         boolean running;
@@ -1497,6 +1523,7 @@ public class Gavel implements Closeable {
             notifyAll();
         }
         locks.close();
+        jobs.forEach(JobCall::withdrawIfClosed);
         if (!running) { // otherwise run() detaches when the work has stopped
             detach();
         }

@@ -144,7 +144,7 @@ export class Gavel {
   /** Ends the attachment and releases leadership, so all work must have stopped. */
   detach (): Promise<void>
 
-  /** Ends everything, and cancels the work of run() and lock(). */
+  /** Ends all waits, and cancels the work of run() and lock(). To wait for that work, await those calls. */
   close (): Promise<void>
 
   /**

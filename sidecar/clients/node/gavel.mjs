@@ -910,6 +910,7 @@ export class Gavel {
   #waiters = [] // resolved when one of the fields above changes
   #problem = null
   #locks = null // made by the first lock()
+  #waitingJobs = new Set() // for each undecided call of job(), the function that fails it
 
   /** The election is optional if the sidecar has only one. */
   constructor ({ path = '', election = '', timeoutMs = 1000, marginMs = 20 } = {}) {
@@ -1078,7 +1079,8 @@ export class Gavel {
    * the job is overdue after that time without success.
    *
    * If work fails, the run is recorded as failed, and this rejects with the same error. It rejects with
-   * Undecided if nobody can tell within timeoutMs whether the job is due.
+   * Undecided if nobody can tell within timeoutMs whether the job is due, or if the client is closed before
+   * the work starts.
    */
   async job (name, oncePerMs, work, {
     now = false, election = this.#election, timeoutMs = 120_000, overlap = false, overdueAfterMs = 0
@@ -1088,6 +1090,10 @@ export class Gavel {
         'its name is not valid; use 1 to 200 bytes of UTF-8 without spaces, control characters or a leading -')
     }
     if (this.#unsupported()) throw new Undecided(name, this.#unsupported())
+    const refuseIfClosed = () => {
+      if (this.#closed.signal.aborted) throw new Undecided(name, 'the client was closed')
+    }
+    refuseIfClosed()
     const options = (overlap ? ',overlap' : '') + (overdueAfterMs ? `,overdue=${Math.round(overdueAfterMs)}` : '')
     const id = randomBytes(16).toString('hex')
     const call = this.#callJob(name, timeoutMs,
@@ -1096,6 +1102,7 @@ export class Gavel {
     if (token === null) return false
     let status = 1
     try {
+      refuseIfClosed()
       await work({ token })
       status = 0
       return true
@@ -1130,6 +1137,7 @@ export class Gavel {
       noted = false
       if (/^run [0-9]{1,15}$/.test(line)) {
         running = wantsEnd = true
+        this.#waitingJobs.delete(fail) // at once, because close() must not hang up on work that has started
         decide(Number(text))
         sendEnd()
       } else if (['done', 'busy', 'ok'].includes(word)) { // after a run: the sidecar knows its end
@@ -1160,7 +1168,11 @@ export class Gavel {
     }
     over.signal.addEventListener('abort', () => socket.destroy())
     const timer = setTimeout(() => fail(why), timeoutMs)
-    decision.catch(() => {}).then(() => clearTimeout(timer))
+    this.#waitingJobs.add(fail)
+    decision.catch(() => {}).then(() => {
+      clearTimeout(timer)
+      this.#waitingJobs.delete(fail)
+    })
     const talking = talk()
     const end = async (result) => {
       status = result
@@ -1251,9 +1263,13 @@ export class Gavel {
     if (attachment && !this.#leadership && !this.#revoking) await this.#attachmentEnded
   }
 
-  /** Ends everything. Running work is cancelled; run() then resolves to undefined. */
+  /**
+   * Ends all waits, and cancels the work of run() and lock(). It does not wait for that work, so await run()
+   * before you exit. That resolves to undefined.
+   */
   async close () {
     this.#closed.abort()
+    for (const fail of this.#waitingJobs) fail('the client was closed')
     this.#locks?.close()
     this.#leadership?.abort.abort()
     this.#notify()

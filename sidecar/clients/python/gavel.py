@@ -453,9 +453,10 @@ class _JobCall:
         self._lock = threading.Lock()
         self._wants_end = False          # the sidecar waits for the end of the run
         self._status: int | None = None  # of the run, once it has ended
-        self._over = False
+        self._granted = self._over = False
         self._pid = os.getpid()
         self._thread = _new_thread(self._serve)
+        gavel._jobs.add(self)
         try:
             self._thread.start()
         except BaseException:  # after KeyboardInterrupt or a gevent timeout, the thread still runs
@@ -475,7 +476,25 @@ class _JobCall:
         finally:
             self._hang_up()
 
+    def withdraw(self) -> None:
+        """For close(). Wakes the thread, which then fails a call that is not decided."""
+        connection = self.connection
+        if connection and not self._granted:
+            connection.shut_down()
+
+    def accept(self, token: int | None) -> int | None:
+        """Takes the decision. A run that was granted while the client was being closed must not start."""
+        if token is not None and self._gavel._closed:
+            raise self._undecided("the client was closed")
+        return token
+
+    def _goes_on(self) -> bool:
+        if self._gavel._closed and not self.decision.done():
+            self._decide("the client was closed")
+        return not self._over
+
     def _hang_up(self) -> None:
+        self._gavel._jobs.discard(self)
         self._over = True
         connection = self.connection
         if connection:
@@ -498,12 +517,12 @@ class _JobCall:
     def _talk(self) -> None:
         """Sends the same line on each connection, so that a restarted sidecar knows the call."""
         noted = False
-        while not self._over and os.getpid() == self._pid:  # a green thread survives fork()
+        while os.getpid() == self._pid and self._goes_on():  # a green thread survives fork()
             connection = None
             try:
                 with self._gavel._connect() as connection:
                     self.connection = connection
-                    if not self._over:
+                    if self._goes_on():
                         connection.send(self._line)
                     while not self._over:
                         left = None if self.decision.done() else self._end - time.monotonic()
@@ -531,7 +550,7 @@ class _JobCall:
         word, _, text = line.decode("latin-1").partition(" ")
         if run:
             with self._lock:
-                self._wants_end = True
+                self._granted = self._wants_end = True
                 self._send_end()
             if not self.decision.done():
                 self.decision.set_result(int(run[1]))
@@ -549,11 +568,14 @@ class _JobCall:
             self._why = text or "unexpected reply"
             raise ConnectionError(self._why)
 
+    def _undecided(self, why: str) -> Undecided:
+        name = self._line.split(" ")[1]
+        return Undecided(f"nobody can tell whether job {name} is due: {why}")
+
     def _decide(self, error: str | None = None) -> None:
         self._over = True
         if error is not None:
-            name = self._line.split(" ")[1]
-            self.decision.set_exception(Undecided(f"nobody can tell whether job {name} is due: {error}"))
+            self.decision.set_exception(self._undecided(error))
         elif not self.decision.done():
             self.decision.set_result(None)
 
@@ -1230,6 +1252,7 @@ class Gavel:
         self._closed = False
         self.problem: Problem | None = None  # None: the sidecar's last answer was clear
         self._watches: list[_Watch] = []
+        self._jobs: set[_JobCall] = set()
         self._checking: Future[_Validity | None] | None = None  # the latest request of AsyncGavel
         self._asking_holder: Future[Holder | None] | None = None
         self._locks: _Locks | None = None                    # made by the first lock()
@@ -1399,12 +1422,12 @@ class Gavel:
 
         If work raises an exception, the run is recorded as failed, and the exception goes on. With
         sys.exit(), the run gets that status. Raises Undecided if nobody can tell within the timeout, in
-        seconds, whether the job is due.
+        seconds, whether the job is due, or if the client is closed before the work starts.
         """
         call = self._start_job(name, once_per, now, election, timeout, overlap, overdue_after)
         status, token = 1, None
         try:
-            token = call.decision.result()
+            token = call.accept(call.decision.result())
             if token is not None:
                 _refuse_coroutine(work(token))
             status = 0
@@ -1508,13 +1531,16 @@ class Gavel:
         return None if busy or attacher is threading.current_thread() else attacher
 
     def close(self) -> None:
-        """Ends everything. Running work is cancelled; run() then returns None. A signal handler may call this."""
+        """Ends all waits, and cancels the work of run() and lock(). It does not wait for that work: run() returns
+        None when it has ended. A signal handler may call this."""
         if self._start_close():
             self.detach()
 
     def _start_close(self) -> bool:
         """Returns whether the caller must detach. Otherwise run() does, when the work has stopped."""
         self._closed = True
+        for call in self._jobs.copy():
+            call.withdraw()
         if self._locks:
             self._locks.close()
         with self._condition:
@@ -1791,6 +1817,7 @@ class Gavel:
         self._attached = self._connection = self._lease = self._last_lease = self._leadership = None
         self._current_run, self._revoking, self._revoked, self._promised = None, 0, 0, False
         self._wake = lambda: None
+        self._jobs = set()
 
 
 def _call_in_loop(loop: asyncio.AbstractEventLoop, function: Callable[..., object], *arguments: object) -> None:
@@ -1902,7 +1929,7 @@ class AsyncGavel:
         call = self._gavel._start_job(name, once_per, now, election, timeout, overlap, overdue_after)
         status, token = 1, None
         try:
-            token = await asyncio.shield(asyncio.wrap_future(call.decision))
+            token = call.accept(await asyncio.shield(asyncio.wrap_future(call.decision)))
             if token is not None:
                 await work(token)
             status = 0

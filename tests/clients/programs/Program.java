@@ -149,6 +149,10 @@ public final class Program {
                     gavel.detach();
                     say("detached");
                 }
+                case "close" -> {
+                    gavel.close();
+                    say("closed");
+                }
                 case "run" -> {
                     Thread thread = new Thread(() -> run(gavel));
                     thread.setDaemon(true);

@@ -15,6 +15,7 @@
 
 static struct gavel *client;
 static int finish; /* eventfd */
+static int closed; /* eventfd: withdraws calls of jobs */
 static int go;     /* eventfd: lets on_revoke return */
 
 static int64_t now_ns(void) {
@@ -179,6 +180,7 @@ static void *run_job(void *context) {
         job.overdue_after_ns = INT64_C(345600000000000);
     }
     job.on_wait = log_wait;
+    job.cancel_fd = closed;
     int result = gavel_job(client, &job, work_on_job, NULL);
     if (result < 0) {
         (void)printf("job undecided %s\n", job.why);
@@ -306,6 +308,9 @@ static void execute(const char *verb) {
         (void)pthread_detach(thread);
     } else if (strcmp(verb, "cancel") == 0) {
         (void)pthread_cancel(thread);
+    } else if (strcmp(verb, "close") == 0) {
+        (void)eventfd_write(closed, 1);
+        (void)printf("closed\n");
     } else if (strcmp(verb, "finish") == 0) {
         (void)eventfd_write(finish, 1);
     } else if (strcmp(verb, "go") == 0) {
@@ -321,6 +326,7 @@ static void execute(const char *verb) {
 int main(int argc, char **argv) {
     char line[64];
     finish = eventfd(0, EFD_CLOEXEC);
+    closed = eventfd(0, EFD_CLOEXEC);
     go = eventfd(0, EFD_CLOEXEC);
     client = gavel_create(argv[1], argc > 2 ? argv[2] : "");
     if (client == NULL) {

@@ -81,7 +81,7 @@ func work(ctx context.Context, token uint64) error {
 
 var errFails = errors.New("as the test wants")
 
-func runJob(g *gavel.Gavel) {
+func runJob(ctx context.Context, g *gavel.Gavel) {
 	timeout, err := time.ParseDuration(os.Getenv("JOB_TIMEOUT_MS") + "ms")
 	if err != nil {
 		timeout = time.Minute
@@ -93,7 +93,7 @@ func runJob(g *gavel.Gavel) {
 	if os.Getenv("JOB_OPTIONS") != "" {
 		options.Overlap, options.OverdueAfter = true, 96*time.Hour
 	}
-	ran, err := g.Job(name, time.Minute, func(token uint64) error {
+	ran, err := g.JobContext(ctx, name, time.Minute, func(token uint64) error {
 		fmt.Println("working", token)
 		exitIf("EXITS")
 		<-finish
@@ -102,7 +102,7 @@ func runJob(g *gavel.Gavel) {
 		}
 		return nil
 	}, options)
-	if errors.Is(err, gavel.ErrUndecided) {
+	if errors.Is(err, gavel.ErrUndecided) || errors.Is(err, context.Canceled) {
 		fmt.Println("job undecided", err)
 	} else if ran && err == errFails {
 		fmt.Println("job failed")
@@ -135,7 +135,8 @@ func schedule(g *gavel.Gavel) {
 
 func main() {
 	g := gavel.New(gavel.Options{Socket: os.Args[1], Election: os.Args[2]})
-	ctx := context.Background()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	lines := bufio.NewScanner(os.Stdin)
 	for lines.Scan() {
 		switch lines.Text() {
@@ -176,6 +177,9 @@ func main() {
 		case "detach":
 			g.Detach()
 			fmt.Println("detached")
+		case "close":
+			cancel()
+			fmt.Println("closed")
 		case "run":
 			go func() {
 				if err := g.Run(ctx, work); err != nil {
@@ -185,7 +189,7 @@ func main() {
 				}
 			}()
 		case "job":
-			go runJob(g)
+			go runJob(ctx, g)
 		case "schedule":
 			go schedule(g)
 		case "finish":

@@ -74,6 +74,7 @@ const verbs = {
   }),
   attach_only: () => gavel.attach(),
   detach: async () => { await gavel.detach(); say('detached') },
+  close: async () => { await gavel.close(); say('closed') },
   run: () => gavel.run(work).then((result) => say(result ?? 'refused'), () => say('refused')),
   job: runJob,
   schedule,

@@ -143,6 +143,9 @@ for line in sys.stdin:
     elif verb == "detach":
         gavel.detach()
         say("detached")
+    elif verb == "close":
+        gavel.close()
+        say("closed")
     elif verb == "run":
         threading.Thread(target=run, daemon=True).start()
     elif verb == "job":
