@@ -1,13 +1,16 @@
 """Tests of the Python client that need it in the test's own process."""
 
 import asyncio
+import contextlib
 import importlib.util
+import itertools
 import os
 import select
 import signal
 import subprocess
 import sys
 import threading
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -168,6 +171,53 @@ def test_there_is_one_run_at_a_time(folder, closing):
     assert not ended and not fake.detached  # the first is not affected
     gavel.close()
     wait_until(lambda: ended == [None], 10, "the first has ended")
+
+
+def lead_until_cancelled(gavel: FakeGavel) -> None:
+    gavel.lead()
+    gavel.run(lambda leadership: leadership.wait(None))
+
+
+def hold_until_cancelled(gavel: FakeGavel) -> None:
+    with contextlib.suppress(client.LockError), gavel.lock("x") as lock:
+        lock.wait(None)
+
+
+def attach_and_ask(gavel: FakeGavel) -> None:
+    gavel.attach()
+    gavel.token()
+    gavel.detach()
+
+
+def wait_to_lead(gavel: FakeGavel) -> None:
+    gavel.run(print)
+
+
+@pytest.mark.parametrize("use", [lead_until_cancelled, hold_until_cancelled, attach_and_ask, wait_to_lead])
+def test_close_in_a_signal_handler(use: Callable[[FakeGavel], None], monkeypatch: pytest.MonkeyPatch) -> None:
+    """A handler can run between any two lines of its thread. A trace function tries each of these places."""
+    monkeypatch.setattr(client, "_SIGNAL_S", 0.005)
+
+    def close_at(gavel: FakeGavel, place: int) -> None:
+        events = itertools.count()
+
+        def trace(*_: object) -> Any:
+            if next(events) == place:
+                gavel.close()
+            return trace
+        sys.settrace(trace)
+        use(gavel)
+
+    for place in range(600):  # enough to reach the wait; that for leadership repeats itself
+        gavel = FakeGavel()
+        ended = start_in_thread(close_at, gavel, place)
+        give_up = time.monotonic() + 0.5
+        wait_until(lambda: gavel._closed or ended or time.monotonic() > give_up, poll=0.001)
+        if not gavel._closed:  # it sleeps or has ended, so there are no more places
+            gavel.close()
+            break
+        wait_until(lambda: ended, 10, f"the call returns after close() at place {place}", poll=0.001)
+    assert place > 50
 
 
 def test_setting_the_wall_clock_back_does_not_revive_a_lease(folder, closing, monkeypatch):
