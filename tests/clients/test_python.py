@@ -208,7 +208,7 @@ def test_close_in_a_signal_handler(use: Callable[[FakeGavel], None], monkeypatch
         sys.settrace(trace)
         use(gavel)
 
-    for place in range(600):  # enough to reach the wait; that for leadership repeats itself
+    for place in range(300 if use is wait_to_lead else 5000):  # that wait is a loop, so its places never end
         gavel = FakeGavel()
         ended = start_in_thread(close_at, gavel, place)
         give_up = time.monotonic() + 0.5

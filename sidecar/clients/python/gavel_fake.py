@@ -39,7 +39,7 @@ class _Link(_LockLink):
     """A connection without a socket. Each request is handled in the thread that sends it."""
 
     def __init__(self, fake: FakeGavel) -> None:
-        self.answered = self.closed_by_peer = self.has_worked = self.confirms = False
+        self.answered = self.closed_by_peer = self.has_worked = self.confirms = self._shut_down = False
         self.calls, self.releases = {}, {}
         self.replies: queue.Queue[str] = queue.Queue()  # "" ends the connection
         self._fake = fake
@@ -68,7 +68,9 @@ class _Link(_LockLink):
         self.replies.put("")
 
     def shut_down(self) -> None:
-        self.close()
+        if not self._shut_down:  # a signal handler may have interrupted the first call
+            self._shut_down = True
+            self.close()
 
 
 class _Claim(NamedTuple):
