@@ -2,17 +2,18 @@
 clients run in that version's test programs. All languages go through a scenario together."""
 
 import functools
+import itertools
 import json
 import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from clients.languages import BUILT, JAVA, LANGUAGES, Program, build, build_go, build_java
+from clients.languages import ATTACHES, BUILT, JAVA, LANGUAGES, Program, build, build_go, build_java
 from e2e.support.crew import PATIENCE_S, Crew
 from e2e.support.replicas import Closing
 from e2e.upgrades.mixed_members import wait_member
@@ -191,6 +192,52 @@ def test_no_client_leads_during_a_long_handover(pairing: Pairing, closing: Closi
     assert a.wait() == 0 and not a.event("left-to-lapse")
     assert [len(program.lines("started")) for program in programs] == [1] * len(programs)
     assert [word for word in command.log().split() if word in ("started", "stopped")] == ["started", "stopped"]
+
+
+def test_stuck_work_is_noticed_only_after_a_promise(start: Callable[..., Sidecar], folder: str,
+                                                    closing: Closing) -> None:
+    """The clients of 0.9.0 make none, and neither does `attach`. No program here answers its revoke."""
+    require(OLD)
+    commands = {version: commands_of(version, "program", compiled=True) for version in (OLD, NEW)}
+
+    def start_pod(name: str, elections: Sequence[str]) -> Sidecar:
+        os.mkdir(f"{folder}/{name}-state")
+        return start(name, "--ttl", "3s", "--drain", "3s", "--mode", "efficiency", elections=elections,
+                     store=f"local:{folder}/{name}-state", http="off", health="off")
+
+    def revoke(pod: Sidecar, version: Build, language: str, verb: str) -> Program:
+        env = {"GAVEL_CLIENTS": f"{version.source}/sidecar/clients"}
+        program = closing(Program(language, pod.socket_path, language, env, command=commands[version][language]))
+        program.send(verb)
+        if verb == "run":
+            program.wait_for("started")
+        else:
+            wait_answer(program, "is_leader", "true")
+        with pod.connection(PATIENCE_S) as connection:
+            connection.sendall(f"resign {language}\n".encode())
+            wait_until(lambda: pod.event("revoked", election=language), PATIENCE_S, f"{language} is revoked")
+        return program
+
+    def warns(pod: Sidecar, election: str) -> bool:
+        return "work-stuck" in pod.status(election)["warnings"]
+
+    old, attaching = start_pod("old", ATTACHES), start_pod("attaching", ATTACHES)
+    for language in ATTACHES:  # first, so that these deadlines pass before those below
+        revoke(old, OLD, language, "run")
+        revoke(attaching, NEW, language, "attach_only")
+    pods = {language: start_pod(language, [language]) for language in ATTACHES}
+    programs = {language: revoke(pod, NEW, language, "run") for language, pod in pods.items()}
+    for language, pod in pods.items():
+        wait_member(pod, pod, "condition reason", "unready", "work-stuck")
+        assert warns(pod, language), language
+    for language, pod in pods.items():
+        programs[language].send("finish")
+        programs[language].wait_for("started", count=2)
+        wait_member(pod, pod, "condition", "ready")
+        assert not warns(pod, language), language
+    for pod, language in itertools.product((old, attaching), ATTACHES):
+        wait_member(pod, pod, "condition", "ready", election=language)
+        assert not warns(pod, language), (pod.identity, language)
 
 
 @pytest.mark.parametrize("case", CURRENT)
