@@ -207,6 +207,10 @@ def test_the_examples(language, start, folder, closing):
     first.terminate()
     token = second.wait_leader().token
     other.wait_for(f"write with {token}\n")
+    for stopped in example, other:  # a follower and a leader
+        stopped.process.terminate()
+        # The JVM and `gavelctl exec` may report the signal, even after a clean shutdown.
+        assert stopped.process.wait(20) in ((0, 143) if language in ("java", "sh") else (0,))
 
 
 def test_the_other_python_examples(start, folder, closing) -> None:
@@ -215,7 +219,10 @@ def test_the_other_python_examples(start, folder, closing) -> None:
     output = subprocess.check_output([sys.executable, CLIENTS + "/python/example_run.py"], text=True, timeout=60,
                                      env=example_env(sidecar))
     assert output == f"write with {token}\n"
-    closing(Example([sys.executable, CLIENTS + "/python/example_asyncio.py"], folder, sidecar)).wait_for("write with")
+    example = closing(Example([sys.executable, CLIENTS + "/python/example_asyncio.py"], folder, sidecar))
+    example.wait_for("write with")
+    example.process.terminate()
+    assert example.process.wait(20) == 0
 
 
 def test_the_example_of_a_fake() -> None:

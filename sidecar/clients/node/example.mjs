@@ -5,7 +5,10 @@ async function save (token) {
   console.log('write with', token)
 }
 
-await new Gavel().run(async ({ signal, require }) => {
+const gavel = new Gavel()
+process.once('SIGTERM', () => gavel.close()) // cancels the work, but doesn't wait for it
+
+await gavel.run(async ({ signal, require }) => {
   while (!signal.aborted) { // aborted: stop now, because the lease ends soon
     try {
       await save(require()) // ask before each effect
@@ -15,3 +18,4 @@ await new Gavel().run(async ({ signal, require }) => {
     await sleep(1000, null, { signal })
   }
 })
+// The work has ended. Close your database here.

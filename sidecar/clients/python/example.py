@@ -1,4 +1,5 @@
 import logging
+import signal
 from gavel import Gavel
 
 def save(token):
@@ -11,7 +12,9 @@ def work(leadership):
         except Exception:
             logging.exception("saving failed; trying again")
 
+gavel = Gavel()
+signal.signal(signal.SIGTERM, lambda *_: gavel.close())   # cancels the work
 try:
-    Gavel().run(work)
+    gavel.run(work)                      # after close(), returns when the work has ended
 except KeyboardInterrupt:                # Ctrl-C; run() has released leadership
     pass

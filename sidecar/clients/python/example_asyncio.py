@@ -1,4 +1,5 @@
 import asyncio
+import signal
 from gavel import AsyncGavel, Leadership
 
 
@@ -10,10 +11,12 @@ async def work(leadership: Leadership) -> None:
 
 async def main() -> None:
     async with AsyncGavel() as gavel:
-        await gavel.run(work)
+        running = asyncio.create_task(gavel.run(work))
+        asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, running.cancel)
+        await running    # even if it is cancelled, run() waits for the work to end
 
 
 try:
     asyncio.run(main())
-except KeyboardInterrupt:
+except (KeyboardInterrupt, asyncio.CancelledError):
     pass

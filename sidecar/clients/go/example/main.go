@@ -2,11 +2,16 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"gavel"
 	"log"
+	"os/signal"
+	"syscall"
 	"time"
 )
+
+var g = gavel.New(gavel.Options{})
 
 func save(token uint64) error {
 	_, err := fmt.Println("write with", token)
@@ -15,8 +20,10 @@ func save(token uint64) error {
 
 func work(ctx context.Context, token uint64) error {
 	for ctx.Err() == nil { // otherwise stop now, because the lease ends soon
-		if err := save(token); err != nil {
-			log.Print("saving failed; trying again: ", err)
+		if g.Token() == token { // ask before each effect: after a freeze, ctx is cancelled too late
+			if err := save(token); err != nil {
+				log.Print("saving failed; trying again: ", err)
+			}
 		}
 		select {
 		case <-ctx.Done():
@@ -27,5 +34,10 @@ func work(ctx context.Context, token uint64) error {
 }
 
 func main() {
-	log.Fatal(gavel.New(gavel.Options{}).Run(context.Background(), work))
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
+	defer stop()
+	// At SIGTERM, Run waits for the work and returns its result. On a follower, it returns context.Canceled.
+	if err := g.Run(ctx, work); err != nil && !errors.Is(err, context.Canceled) {
+		log.Fatal(err)
+	}
 }
