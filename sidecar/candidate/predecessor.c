@@ -52,7 +52,7 @@ const char *predecessor_holder(const struct predecessor *predecessor, const char
 }
 
 const char *predecessor_lease(const struct store_reply *grant, const struct view *view) {
-    if (view->doubt == DOUBT_COMEBACK) {
+    if (view->why_wait == DOUBT_COMEBACK) {
         return "comeback";
     }
     if (grant->prior == PRIOR_NONE && !grant->prior_expired) {

@@ -11,7 +11,7 @@
 struct view {
     enum election_state state;
     enum election_reason reason;
-    enum prior_doubt doubt; /* why the grant has or had to wait */
+    enum prior_doubt why_wait; /* why the grant has or had to wait */
     enum sit_out sit_out;
     uint64_t token; /* the grant's; only shown while it leads */
     struct lease lease;

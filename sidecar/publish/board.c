@@ -166,7 +166,7 @@ static const char *const sit_out_details[SIT_OUT_COUNT] = {
 };
 
 static void pending_detail(const struct view *view, char *text, size_t size) {
-    const char *why = prior_doubt_text(view->doubt);
+    const char *why = prior_doubt_text(view->why_wait);
     int64_t left_ns = view->wait_until_ns - clock_now().boot_ns;
     if (left_ns > 0) {
         snprintf(text, size, "waiting for another %.1f s: %s", (double)left_ns / (double)NS_PER_S,
@@ -191,7 +191,7 @@ static const char *explain(const struct board_entry *entry, const struct answer 
     if (answer->state == STATE_RESIGNING) {
         return "keeping the lease until all answers given as leader have expired";
     }
-    if (answer->leader && entry->problem == NULL && entry->view.doubt == DOUBT_COMEBACK) {
+    if (answer->leader && entry->problem == NULL && entry->view.why_wait == DOUBT_COMEBACK) {
         return "made a comeback, and leads again with a new token";
     }
     if (answer->leader) {

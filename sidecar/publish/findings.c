@@ -493,7 +493,7 @@ static void examine_host(const struct scope *scope) {
 
 static void examine_warnings(const struct scope *scope, uint32_t warnings) {
     for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
-        if (((warnings & ~(uint32_t)WARNINGS_HARMLESS) >> bit & 1U) != 0) {
+        if (((warnings & ~(uint32_t)WARNINGS_AS_NOTICES) >> bit & 1U) != 0) {
             char text[WARNING_TEXT_SIZE];
             add(scope, LEVEL_WARNING, "warning", warning_name(bit), "%s (%s)",
                 warning_explain(scope->board, bit, text), warning_name(bit));

@@ -19,8 +19,8 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-outlive-a-change', NOTES, '*seen = (struct row_notes){.row = reply->row};', 'seen->row = reply->row;'),
     ('notes-used-twice', NOTES, 'memset(notes, 0, sizeof *notes);', ''),
     ('notes-own-ttl', 'grant.c', '&grant->notes, reply, wait_ns,', '&grant->notes, reply, grant->config->ttl_ns,'),
-    ('notes-no-raise', 'grant.c', 'if (doubt != DOUBT_NONE ||',
-     'if ((doubt != DOUBT_NONE && shortcut.wait_end_ns > now_ns) ||'),
+    ('notes-no-raise', 'grant.c', 'if (why_wait != DOUBT_NONE ||',
+     'if ((why_wait != DOUBT_NONE && shortcut.wait_end_ns > now_ns) ||'),
     ('notes-row-not-locked', 'session_server.c', 'commit_row(world, request, record, &before);',
      'if (result->granted && request->waited_on != 0) result->reply.row = model_session_row(&world->commit.before);\n'
      'commit_row(world, request, record, &before);'),
@@ -90,7 +90,7 @@ CHANGES: list[tuple[str, ...]] = [
 # Only `sim --lasting` finds these.
 IN_LASTING: list[tuple[str, ...]] = [
     ('late-mark-never', 'grant.c', '(!late || may_be_late)', '!late'),
-    ('losses-endless-comeback', 'election.c', 'election->view.doubt == DOUBT_COMEBACK && turn_hands_over(election)',
+    ('losses-endless-comeback', 'election.c', 'election->view.why_wait == DOUBT_COMEBACK && turn_hands_over(election)',
      'false'),
     ('losses-goes-first', 'turn.c', 'if (turn_hands_over(election)) {', 'if (false) {'),
     ('losses-soon-forgotten', 'turn.c', '(300 * NS_PER_S)', '0'),

@@ -148,7 +148,7 @@ static void test_detail(void **state) {
     struct board_entry *entry = &fixture->entries[0];
     entry->view.state = STATE_PENDING;
     entry->view.reason = REASON_WAITING_FOR_OLD_LEASE;
-    entry->view.doubt = DOUBT_NO_RECORD;
+    entry->view.why_wait = DOUBT_NO_RECORD;
     entry->view.wait_until_ns = clock_now().boot_ns + 8340 * NS_PER_MS;
     expect_detail(fixture, entry, "waiting for another 8.3 s: ", prior_doubt_text(DOUBT_NO_RECORD));
     entry->view.wait_until_ns = clock_now().boot_ns;

@@ -185,8 +185,8 @@ static struct redis_command format_request(void *context, const struct redis_op 
     return owner->format_request(owner->context, op, body);
 }
 
-static enum redis_pipeline_verdict on_reply(void *context, struct redis_op *op,
-                                            const redisReply *reply) {
+static enum redis_pipeline_verdict forward_reply(void *context, struct redis_op *op,
+                                                 const redisReply *reply) {
     const struct redis_pipeline_setup *owner = &((struct link *)context)->cluster->setup.pipeline;
     return owner->on_reply(owner->context, op, reply);
 }
@@ -262,7 +262,7 @@ static struct link *open_link(struct redis_cluster *cluster, const struct redis_
     setup.connector.slots_context = cluster;
     setup.timing = &link->timing;
     setup.format_request = format_request;
-    setup.on_reply = on_reply;
+    setup.on_reply = forward_reply;
     setup.on_outcome = on_outcome;
     setup.on_redirect = on_redirect;
     setup.on_open = on_open;

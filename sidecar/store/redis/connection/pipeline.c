@@ -296,7 +296,7 @@ static void on_down(void *context, const char *why) {
     settle(context);
 }
 
-static void on_reply(void *context, const redisReply *reply) {
+static void on_stream_reply(void *context, const redisReply *reply) {
     struct redis_pipeline *pipeline = context;
     struct redis_op *op = LIST_ITEM(pipeline->sent.first, redis_op, link);
     if (op == NULL) {
@@ -331,7 +331,8 @@ static void on_reply(void *context, const redisReply *reply) {
 /* --- Connecting ------------------------------------------------------------------------------- */
 
 static void use_stream(struct redis_pipeline *pipeline, struct redis_stream *stream) {
-    static const struct redis_stream_events events = {.on_reply = on_reply, .on_down = on_down};
+    static const struct redis_stream_events events = {.on_reply = on_stream_reply,
+                                                      .on_down = on_down};
     const struct redis_attempt *winner = pipeline->dialer.winner;
     const struct redis_connector *connector = &winner->route.connector;
     pipeline->connection = (struct redis_connection){.stream = stream,
