@@ -78,7 +78,7 @@ static inline bool grant_aims_at_lock(const struct grant *grant) {
 }
 
 static inline bool grant_takes_notes(const struct grant *grant) {
-    return grant->config->notes && !grant->config->efficiency;
+    return grant->config->session_lock && !grant->config->efficiency;
 }
 
 /* A doubt has made us revoke the application's token, and it has not confirmed that yet. */

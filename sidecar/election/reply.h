@@ -88,7 +88,7 @@ struct store_reply {
     /* YES to an acquire: as this request's mint found it. NO: as it is, if the store has notes. */
     struct lock_row row;
 
-    /* Only from stores with election_config.notes. */
+    /* Only from stores with election_config.session_lock. */
     int64_t activity;     /* NO: changes with each message on the holder's connection; 0: unknown */
     struct instant wrote; /* YES: read before this request's write to the row was sent */
     uint32_t revision;    /* YES: of the row, after our last write that the server has confirmed */

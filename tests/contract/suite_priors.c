@@ -47,7 +47,7 @@ static void standalone_server_reports_the_last_write(void **state) {
         assert_int_equal(row->token, last.token);
         assert_memory_equal(row->nonce, ended.nonce, NONCE_BYTES);
         assert_int_equal(row->revision, last.revision);
-        assert_int_equal(row->revision != 0, contract_subject.type->notes);
+        assert_int_equal(row->revision != 0, contract_subject.type->session_lock);
     }
 }
 

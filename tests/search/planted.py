@@ -43,7 +43,7 @@ RESUMES_BEFORE_DONE: list[Change] = [
 ]
 
 PROBE_CLEARS_DOUBT: list[Change] = [
-    (GRANT, "grant->config->notes && grant->lease.latched_ns != 0;", "false;"),
+    (GRANT, "grant->config->session_lock && grant->lease.latched_ns != 0;", "false;"),
     (NOTES, "    if (lease_remaining_ns(lease, now) > 0) {", "    {"),
 ]
 

@@ -162,7 +162,7 @@ struct store_model {
     uint32_t faults; /* that it can play */
     int nodes, links;
     size_t client_size;
-    bool notes, takes_once; /* as in struct store_type */
+    bool session_lock, takes_once; /* as in struct store_type */
     bool may_be_standalone;
 
     void (*start_servers)(struct world *world);

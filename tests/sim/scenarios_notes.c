@@ -120,7 +120,8 @@ static void start_watched(struct world *world, struct host *leader) {
     int64_t time_ns = scenario_ttl_share(world, 50, 250);
     session_spare(world, leader->seat.session, time_ns);
     pause_host(world, leader, time_ns);
-    doom(world, leader->config.notes && rng_chance(&world->rng, 600) ? STAGE_TOUCH : STAGE_PROBE);
+    doom(world,
+         leader->config.session_lock && rng_chance(&world->rng, 600) ? STAGE_TOUCH : STAGE_PROBE);
     scenario_done(world);
 }
 

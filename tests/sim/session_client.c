@@ -115,7 +115,7 @@ void session_send(struct world *world, struct host *host) {
     host->op_row = (struct lock_row){.token = 0};
     if (host->seat.session != 0) {
         send_stage(world, host,
-                   seat_first_stage(&host->seat, &host->op_request, host->config.notes));
+                   seat_first_stage(&host->seat, &host->op_request, host->config.session_lock));
     }
 }
 
@@ -123,7 +123,8 @@ void session_send(struct world *world, struct host *host) {
 static void wait_for_row(struct world *world, struct message message) {
     struct lock_request *request = &message.body.request;
     const struct lock_key *key = &world->store.key;
-    bool locks_first = request->stage == STAGE_MINT && world->hosts[request->host].config.notes;
+    bool locks_first =
+        request->stage == STAGE_MINT && world->hosts[request->host].config.session_lock;
     request->saw_lock = !locks_first && key->present && key->session == request->session;
     request->waited_on = world->servers;
     message.at_ns = world->commit.at_ns;

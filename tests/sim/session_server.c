@@ -43,7 +43,7 @@ unsigned session_open(struct world *world, const struct host *host) {
         id = ++world->session_count;
     }
     struct sim_session *session = &world->sessions[id % SESSIONS_MAX];
-    *session = (struct sim_session){.id = id, .marked = host->config.notes};
+    *session = (struct sim_session){.id = id, .marked = host->config.session_lock};
     heard_of(world, session, host->config.ttl_ns, host->config.margin_ns);
     return id;
 }

@@ -986,7 +986,7 @@ const struct store_type postgres_store_type = {
     .url_form = "postgres://USER@HOST:PORT/DATABASE",
     .poll_ns = PG_POLL_NS,
     .batches = true,
-    .notes = true,
+    .session_lock = true,
     .on_exit = STORE_EXIT_WAITS,
     .no_tls =
         "does not apply to PostgreSQL; use sslmode, sslrootcert, sslcert and sslkey in the URL",

@@ -145,7 +145,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('no-stand-back', 'election.c', 'if (now_ns < election->sit_out_until_ns) {', 'if (false) {'),
     ('no-mark-check', 'grant.c', ' && !grant->no_mark', ''),
     ('mark-of-waiting-grant', 'grant.c', 'may_be_late) && grant_wait_is_over(grant, now.boot_ns)', 'may_be_late)'),
-    ('mark-after-lease', 'grant.c', 'may_be_late = grant->config->notes &&', 'may_be_late ='),
+    ('mark-after-lease', 'grant.c', 'may_be_late = grant->config->session_lock &&', 'may_be_late ='),
     # timing of requests
     ('pace-of-ttl', 'pace.c', 'int64_t pace_ns = election->config->ttl_ns / 3;',
      'int64_t pace_ns = election->config->ttl_ns;'),

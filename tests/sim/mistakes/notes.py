@@ -55,14 +55,14 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-other-holder', 'session_server.c', 'find(world, record->session)', 'find(world, record->session - 1)'),
     # the holder's promise
     ('notes-no-promise', NOTES, RUNS, 'if (true) {',
-     'grant.c', 'touch = grant->config->notes', 'touch = false'),
+     'grant.c', 'touch = grant->config->session_lock', 'touch = false'),
     ('notes-probe-starts-lease', NOTES, RUNS, 'if (true) {'),
     ('notes-lease-from-late-probe', NOTES, 'lease_extend(lease, first,', 'lease_extend(lease, reply->sent,'),
-    ('notes-no-touch', 'grant.c', 'touch = grant->config->notes', 'touch = false'),
+    ('notes-no-touch', 'grant.c', 'touch = grant->config->session_lock', 'touch = false'),
     # the late mark
     ('late-mark-without-lock', 'grant.c', 'request->late = late;', ''),
     ('late-mark-lock-not-checked', 'model_session.c', 'request->late && !work->own', 'false'),
-    ('late-mark-app-ignored', 'grant.c', 'notes && app->token == 0;', 'notes;'),
+    ('late-mark-app-ignored', 'grant.c', 'session_lock && app->token == 0;', 'session_lock;'),
     # repeated losses
     ('losses-alone-ignored', 'turn.c', 'too_slow) && !election->advice.alone', 'too_slow)'),
     ('losses-never-forgotten', 'turn.c', ' && now_ns - lost_ns[0] < memory_ns', ''),
@@ -84,7 +84,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('notes-courtesy-when-silent', 'turn.c', 'notes_holder_was_silent(seen, grant_wait_ns(&election->grant))', 'false'),
     ('notes-courtesy-when-behind', 'turn.c', 'reply->row.token < grant->seen_token', 'false'),
     ('notes-courtesy-in-efficiency', 'turn.c', 'if (!turn_looks_first(election) || ',
-     'if ((!turn_looks_first(election) && !election->config->notes) || '),
+     'if ((!turn_looks_first(election) && !election->config->session_lock) || '),
 ]
 
 # Only `sim --lasting` finds these.

@@ -76,7 +76,7 @@ static void follower_that_takes_notes_polls_twice_in_a_margin(void **state) {
     driver_config(&driver);
     driver.config.poll_ns = 250 * MS;
     driver.config.margin_ns = 100 * MS;
-    driver.config.notes = true;
+    driver.config.session_lock = true;
     driver_follow(&driver, -1);
     assert_in_range(slept_ns(&driver), 43 * MS, 50 * MS);
 }
