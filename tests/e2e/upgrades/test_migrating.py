@@ -25,7 +25,7 @@ from kit.locker import Locker
 from kit.pg_wire import PgWire
 from kit.pgpool import Pgpool
 from kit.postgres_server import psql_program, standby_of
-from kit.readme import commands, guides, text_of
+from kit.readme import commands, guides, prose_of, text_of
 from kit.redis_cluster import RedisCluster
 from kit.redis_server import Redis
 from kit.sentinel import SentinelSetup
@@ -387,7 +387,7 @@ def cut_off(site: Site, replicas: list[Replica], without: str) -> None:
 
 
 def running_jobs(site: Site) -> str:
-    (command,) = re.findall("`gavel (jobs --store .*?)`", text_of(*PAGES))
+    (command,) = re.findall("`gavel (jobs --store .*?)`", prose_of(*PAGES))
     values = {"OLD_URL": site.admin_url, "NS": site.namespace, "NAME": "billing"}
     return str(run(GAVEL, *(values.get(word, word) for word in command.split())).stdout)
 
