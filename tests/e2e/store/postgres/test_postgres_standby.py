@@ -2,6 +2,7 @@
 
 import re
 import subprocess
+import time
 from collections.abc import Callable
 
 import pytest
@@ -35,6 +36,7 @@ def test_standby_never_has_a_leader(start, pair):
     until = boottime_ns() + 2 * S
     while boottime_ns() < until:
         assert not other.leads()
+        time.sleep(0.005)
     assert standby.locks() == []
     # With both in the URL, the standby is skipped.
     both = f"postgres://app@127.0.0.1:{standby.port},127.0.0.1:{primary.port}/app"
@@ -124,6 +126,7 @@ def test_read_only_server_has_no_leader(start, pair):
     until = boottime_ns() + 2 * S
     while boottime_ns() < until:
         assert not pod.leads()
+        time.sleep(0.005)
     primary.psql("ALTER DATABASE app RESET default_transaction_read_only",
                  database="postgres")
     pod.wait_leader(60)
@@ -158,6 +161,7 @@ def test_writing_probes_stop_an_isolated_primary(start, sample, pair):
     until = boottime_ns() + 3 * S
     while boottime_ns() < until:
         assert not pod.leads()
+        time.sleep(0.005)
     count = int(primary.sql("SELECT count(*) FROM pg_stat_activity WHERE usename = 'app'"))
     assert count <= 5, "statements that wait for the standby pile up"
     standby.thaw()
