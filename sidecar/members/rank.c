@@ -39,14 +39,23 @@ static int64_t rank_of(const struct candidacy *candidacy, const struct member_re
            (candidacy->assigned == hash ? PRIORITY_SPAN : 0) + record->priority + PRIORITY_MAX;
 }
 
-static enum condition condition_of(const struct member_record *record) {
+static enum condition condition_of(const struct group *group, const struct candidacy *candidacy,
+                                   const struct member_record *record) {
+    if (record->cause == CAUSE_WORK_STUCK && !stuck_counts(group, candidacy, record)) {
+        return CONDITION_READY;
+    }
     return member_cause_condition(record->cause);
+}
+
+static int64_t current_rank(const struct group *group, const struct candidacy *candidacy,
+                            const struct member_record *record, uint64_t hash) {
+    return rank_of(candidacy, record, hash, condition_of(group, candidacy, record));
 }
 
 static bool outranks_us(const struct group *group, const struct candidacy *candidacy,
                         const struct member *member) {
-    return rank_of(candidacy, &member->record, member->hash, condition_of(&member->record)) >
-           rank_of(candidacy, &group->self, group->hash, condition_of(&group->self));
+    return current_rank(group, candidacy, &member->record, member->hash) >
+           current_rank(group, candidacy, &group->self, group->hash);
 }
 
 bool rank_reported_state(const struct group *group, const struct candidacy *candidacy,
@@ -86,8 +95,8 @@ bool rank_is_rival(const struct group *group, const struct candidacy *candidacy,
                    const struct member *member) {
     struct member_state state;
     return competes(group, candidacy, member, &state) &&
-           rank_of(candidacy, &member->record, member->hash, condition_of(&member->record)) >=
-               rank_of(candidacy, &group->self, group->hash, condition_of(&group->self));
+           current_rank(group, candidacy, &member->record, member->hash) >=
+               current_rank(group, candidacy, &group->self, group->hash);
 }
 
 /* --- Transfers -------------------------------------------------------------------------------- */
@@ -160,7 +169,8 @@ static enum condition condition_in_race(const struct group *group,
                                         struct member_state state, struct field field) {
     bool waits = (field.attached && state.app == MEMBER_APP_NEVER_SEEN) ||
                  (field.untried && led_unready(group, candidacy, record));
-    return record->cause == CAUSE_NONE && waits ? CONDITION_UNREADY : condition_of(record);
+    return record->cause == CAUSE_NONE && waits ? CONDITION_UNREADY
+                                                : condition_of(group, candidacy, record);
 }
 
 /* Whether its application may be starting or dead. */
@@ -247,7 +257,7 @@ static bool could_replace_us(const struct group *group, const struct candidacy *
     if (!group->readies_alone && record->cause == CAUSE_POD_NOT_READY) {
         return true; /* our pods may become ready only by leading */
     }
-    return condition_of(record) <= condition_of(&group->self);
+    return condition_of(group, candidacy, record) <= condition_of(group, candidacy, &group->self);
 }
 
 /* Whether a takeover would cut into announced work, or go to a member that can't work. The records
@@ -364,8 +374,9 @@ static bool replaces_silent_app(struct group *group, struct candidacy *candidacy
     due_ns = max_i64(due_ns, member->same_since_ns + UNREADY_NS);
     /* With a long ttl or a slow store, its record is late to show a stall. */
     due_ns = max_i64(due_ns, group->cause_since_ns + TOGETHER_NS + beat_urgent_delay_ns(group));
-    if (group->self.cause == CAUSE_WORK_STUCK) {
-        due_ns = max_i64(due_ns, stuck_step_down_ns(group, candidacy));
+    if (candidacy->stuck) {
+        /* Without a `done`, a handover takes about three ttls, so slow work gets time to end. */
+        due_ns = max_i64(due_ns, candidacy->leads_since_ns + group_ttl_ns(group));
     }
     bool suitable = !member->record.asked_briefly || accepts_brief_asks(group, member);
     if (suitable) {
@@ -383,13 +394,14 @@ static bool replaces_silent_app(struct group *group, struct candidacy *candidacy
 
 static bool replaces_unfit(struct group *group, struct candidacy *candidacy,
                            const struct member *member) {
-    bool leaving = condition_of(&group->self) == CONDITION_LEAVING;
+    enum condition own = condition_of(group, candidacy, &group->self);
+    bool leaving = own == CONDITION_LEAVING;
     /* Our predecessor may be dead. If it has released the lock, its record would show that. */
     bool alive = member->hash != candidacy->predecessor ||
                  has_beaten_in_our_grant(candidacy, member) ||
                  (!leaving && candidacy->after_release &&
                   group->roster.read_ns >= candidacy->leads_since_ns);
-    if (condition_of(&member->record) >= condition_of(&group->self) || !alive) {
+    if (condition_of(group, candidacy, &member->record) >= own || !alive) {
         return false;
     }
     if (leaving) {
@@ -426,7 +438,7 @@ static bool is_due_share(struct group *group, const struct candidacy *candidacy,
                          const struct member *member) {
     int64_t ttl_ns = group_ttl_ns(group);
     int64_t wait_ns = max_i64(SPREAD_TTLS * ttl_ns, time_to_be_known_ns(group) + ttl_ns);
-    return group->config.spread && candidacy->assigned == member->hash &&
+    return group->config.spread && candidacy->assigned == member->hash && !stuck_anywhere(group) &&
            group_reached(group, candidacy->assigned_ns + wait_ns) &&
            steady_has_lasted(group, candidacy, member, wait_ns);
 }
@@ -434,17 +446,18 @@ static bool is_due_share(struct group *group, const struct candidacy *candidacy,
 /* Whether we step down for a member that outranks us, and why. */
 static bool gives_way(struct group *group, struct candidacy *candidacy, const struct member *member,
                       struct member_state state, enum election_reason *reason) {
+    enum condition own = condition_of(group, candidacy, &group->self);
     if (replaces_unfit(group, candidacy, member)) {
-        *reason = condition_of(&group->self) == CONDITION_LEAVING ? REASON_LEAVING : REASON_UNREADY;
+        *reason = own == CONDITION_LEAVING ? REASON_LEAVING : REASON_UNREADY;
         return true;
     }
-    if (condition_of(&group->self) == CONDITION_LEAVING) {
+    if (own == CONDITION_LEAVING) {
         return false; /* all that are leaving wait equally long, so we might win again */
     }
     /* The other reasons are not urgent, so they need more proof that the member can work. */
     bool lacks_app = candidacy->state.app == MEMBER_APP_SEEN && state.app == MEMBER_APP_NEVER_SEEN;
     if (candidacy->pinned || lacks_app || !has_beaten_in_our_grant(candidacy, member) ||
-        condition_of(&member->record) != condition_of(&group->self)) {
+        condition_of(group, candidacy, &member->record) != own) {
         return false;
     }
     bool share = is_due_share(group, candidacy, member);
@@ -571,7 +584,7 @@ struct sharers {
 
 static int64_t sharer_rank(const struct member_record *record) {
     static const struct candidacy unassigned;
-    return rank_of(&unassigned, record, 1, condition_of(record));
+    return rank_of(&unassigned, record, 1, member_cause_condition(record->cause));
 }
 
 /* A sidecar of 0.3.0 knows no claims. It would hand an election that it gets straight back. */

@@ -20,9 +20,24 @@ void stuck_step(struct group *group, struct candidacy *candidacy) {
     }
 }
 
-/* The cause is that of the whole sidecar, but the work of its other elections may go on. And a
- * handover takes up to a ttl, so work that is only slow gets that long to end. */
-int64_t stuck_step_down_ns(const struct group *group, const struct candidacy *candidacy) {
-    assert(candidacy->leads);
-    return candidacy->stuck ? candidacy->leads_since_ns + group_ttl_ns(group) : NEVER_NS;
+/* A record doesn't say which election's work is stuck. If we are unready for another cause, a
+ * member that may be able to work in this one is the better choice. */
+bool stuck_counts(const struct group *group, const struct candidacy *candidacy,
+                  const struct member_record *record) {
+    assert(record->cause == CAUSE_WORK_STUCK);
+    if (record == &group->self) {
+        return candidacy->stuck;
+    }
+    bool has_only_this_election = record->elections == candidacy->hash;
+    return has_only_this_election || group->self.cause == CAUSE_NONE ||
+           group->self.cause == CAUSE_WORK_STUCK;
+}
+
+bool stuck_anywhere(const struct group *group) {
+    for (size_t i = 0; i < group->known; i++) {
+        if (group->roster.others[i]->record.cause == CAUSE_WORK_STUCK) {
+            return true;
+        }
+    }
+    return group->stuck_count > 0;
 }

@@ -8,13 +8,17 @@
  * overdue, this replica can't work, even if it leads. It is then unready, with CAUSE_WORK_STUCK.
  *
  * This can't pass leadership round. Only a revoke makes a replica stuck, and the rule ends only
- * the grants of a replica that is stuck already.
+ * the grants of a replica that is stuck already. --spread would move healthy leaders too, since an
+ * unready member has no share, so it waits while any member is stuck.
  */
 
 /* Updates `stuck` in the candidacy, and wakes the group if that changes. */
 void stuck_step(struct group *group, struct candidacy *candidacy);
 
-/* The earliest time at which a leader steps down for CAUSE_WORK_STUCK; NEVER_NS: it doesn't. */
-int64_t stuck_step_down_ns(const struct group *group, const struct candidacy *candidacy);
+/* Whether this record's CAUSE_WORK_STUCK lowers its rank in this election. */
+bool stuck_counts(const struct group *group, const struct candidacy *candidacy,
+                  const struct member_record *record);
+/* Whether our work or that of any member is stuck. */
+bool stuck_anywhere(const struct group *group);
 
 #endif
