@@ -45,6 +45,7 @@ struct access {
     struct log_limit failed_limit;
 
     bool refused;          /* the store has refused a login, and the secrets are yet to be read */
+    bool maybe_refused;    /* the same, but the error may have another cause */
     size_t form;           /* of the password in use, see password_forms(); 0: as written */
     char *other_password;  /* that form; NULL: as written, or nothing is left */
     int64_t forms_next_ns; /* BOOTTIME until which it stays as written */
@@ -315,7 +316,7 @@ static void on_read(uv_work_t *work, int status) {
     config_secrets_finish(&reading.secrets);
     access->all = access->again;
     access->again = false;
-    if (access->all || access->refused || access->tls_changed) {
+    if (access->all || access->refused || access->maybe_refused || access->tls_changed) {
         start(access);
     }
 }
@@ -326,8 +327,9 @@ static void start(struct access *access) {
         return;
     }
     access->running = true;
-    access->reading.wants_secrets = access->all || access->refused;
+    access->reading.wants_secrets = access->all || access->refused || access->maybe_refused;
     access->reading.wants_tls = access->all || access->tls_changed;
+    access->maybe_refused = false;
     access->tls_changed = false;
     access->work.data = access;
     int status = uv_queue_work(access->loop, &access->work, on_work, on_read);
@@ -352,6 +354,13 @@ bool access_refused(struct access *access) {
         start(access);
     }
     return true;
+}
+
+void access_maybe_refused(struct access *access) {
+    access->maybe_refused = config_has_secret_files(access->config);
+    if (access->maybe_refused && !access->running) {
+        start(access);
+    }
 }
 
 /* --- Create and free -------------------------------------------------------------------------- */

@@ -28,6 +28,8 @@ void access_reload(struct access *access);
  * the password has blanks, line ends or quotes around it, the store gets it without them. Returns
  * false if there is nothing else to try. */
 bool access_refused(struct access *access);
+/* Only reads them again. The password in use may be right, so it keeps its form. */
+void access_maybe_refused(struct access *access);
 
 /* The store gets no more values. Free the rest when the loop has ended and the store is closed. */
 void access_close(struct access *access);

@@ -10,12 +10,14 @@ from kit.postgres_server import chown_to_nobody, psql_program, run_as_nobody
 
 
 class PgBouncer(Daemon):
-    def __init__(self, folder, postgres, mode="transaction", size=5, options=()):
+    def __init__(self, folder, postgres, mode="transaction", size=5, options=(), passwords=None):
+        """`passwords` has the roles that may connect, each with its password for the server."""
         self.folder = str(folder)
         self.port = free_port()
         os.makedirs(self.folder, exist_ok=True)
         with open(self.folder + "/users", "w", encoding="ascii") as f:
-            f.write('"app" ""\n"super" ""\n')
+            for role, password in {"app": "", "super": "", **(passwords or {})}.items():
+                f.write(f'"{role}" "{password}"\n')
         with open(self.folder + "/ini", "w", encoding="ascii") as f:
             f.write("[databases]\n"
                     f"* = host=127.0.0.1 port={postgres.port}\n"

@@ -59,9 +59,7 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     struct pg_address_search *search = context;
     const struct store_setup *setup = search->connection.params->setup;
     uint64_t suppressed = 0;
-    if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL) {
-        (void)setup->on_refused(setup->context);
-    }
+    (void)pg_report_refusal(setup, failure);
     if (text[0] != '\0' && log_allow(&search->log_limit, LOG_EVERY_MS, &suppressed)) {
         log_event(LOG_WARN, "store-other-address", LOG_TEXT("text", text),
                   LOG_NUMBER("suppressed", suppressed));

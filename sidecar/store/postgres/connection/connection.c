@@ -213,6 +213,15 @@ bool pg_connection_reload(struct pg_connection *connection) {
     return opening;
 }
 
+bool pg_report_refusal(const struct store_setup *setup, enum pg_failure failure) {
+    /* A pooler may accept the login itself, and report the server's refusal in its own words. */
+    if (failure == PG_FAILURE_OTHER && setup->on_maybe_refused != NULL) {
+        setup->on_maybe_refused(setup->context);
+    }
+    return failure == PG_FAILURE_CONFIG && setup->on_refused != NULL &&
+           setup->on_refused(setup->context);
+}
+
 const char *pg_connection_awaited(const struct pg_connection *connection) {
     if (connection->opening != PG_OPENING_ADDRESS) {
         return "the look-up of the host name";

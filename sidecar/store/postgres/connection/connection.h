@@ -73,6 +73,10 @@ bool pg_connection_reload(struct pg_connection *connection);
 const char *pg_connection_awaited(const struct pg_connection *connection);
 void pg_connection_close(struct pg_connection *connection);
 
+/* Asks for a new login if a connection may have failed because of the current one. Returns true if
+ * the server has clearly refused the connection, and another login may follow. */
+bool pg_report_refusal(const struct store_setup *setup, enum pg_failure failure);
+
 /* For the check. `link` is the new link, or one of the check's own. The first two restart the
  * timeout, and reject the address if they fail. pg_connection_query() frees the text. */
 void pg_connection_connect(struct pg_connection *connection, struct pg_link *link);

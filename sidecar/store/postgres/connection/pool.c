@@ -4,6 +4,7 @@
 #include "base/minmax.h"
 #include "store/postgres/connection/cancel.h"
 #include "store/postgres/connection/commit.h"
+#include "store/postgres/connection/connection.h"
 #include "store/postgres/connection/crowd.h"
 
 #include <assert.h>
@@ -230,9 +231,7 @@ static void on_down(void *context, enum pg_failure failure, const char *text) {
     entry->client = NULL;
     entry->error.failed = false;
     /* The lease connection may stay open for long after its password has changed. */
-    if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL) {
-        (void)setup->on_refused(setup->context);
-    }
+    (void)pg_report_refusal(setup, failure);
     if (client != NULL) {
         client->waiting_since_ns = 0;
         client->replied(client->context, &reply);

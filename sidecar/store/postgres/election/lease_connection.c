@@ -146,9 +146,7 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     schedule(connection, clock_now().boot_ns + backoff_ns(connection, failure),
              connection->give_up_at_ns);
     store_status_connect_failed(setup->status, text);
-    if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL) {
-        (void)setup->on_refused(setup->context);
-    }
+    (void)pg_report_refusal(setup, failure);
     if (connection->up) {
         return; /* the reply may still come */
     }

@@ -494,8 +494,7 @@ static void on_failed(void *context, enum pg_failure failure, const char *text) 
     }
     char copy[PG_TEXT_MAX];
     pg_copy_line(copy, sizeof copy, text);
-    if (failure == PG_FAILURE_CONFIG && setup->on_refused != NULL &&
-        setup->on_refused(setup->context)) {
+    if (pg_report_refusal(setup, failure)) {
         failure = PG_FAILURE_OTHER; /* the files may have a new password, so waiters stay */
     }
     /* If one is still up, its reply may yet come. */
