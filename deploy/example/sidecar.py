@@ -14,8 +14,11 @@ from uuid import uuid4
 
 def call(method: str, path: str, accept: list[int], timeout: float) -> Any:
     with closing(HTTPConnection(os.getenv("GAVEL_HTTP", "localhost:4040"), timeout=timeout)) as sidecar:
-        sidecar.request(method, path)
-        reply = sidecar.getresponse()
+        try:
+            sidecar.request(method, path)
+            reply = sidecar.getresponse()
+        except OSError as error:
+            raise ConnectionError(f"no answer from gavel at {sidecar.host}:{sidecar.port}: {error}") from error
         body = json.loads(reply.read() or "{}")
     if reply.status not in accept:
         raise RuntimeError(f"gavel: {body['detail']} ({body.get('code', reply.status)})")
