@@ -251,8 +251,7 @@ def without_idle_timeout(_: str, data: bytes) -> bytes:
     return b"Q" + struct.pack("!I", len(query) + 4) + query
 
 
-@pytest.mark.parametrize("build", [NEW, V0_3], ids=["new", "old"])
-@pytest.mark.quick
+@pytest.mark.parametrize("build", [pytest.param(NEW, marks=pytest.mark.quick), V0_3], ids=["new", "old"])
 def test_paused_machine_that_renews_voids_the_silent_note(rig: Rig, build: Build) -> None:
     require(build)
     clocks = ClockShim(rig.folder)
