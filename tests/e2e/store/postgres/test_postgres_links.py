@@ -17,7 +17,7 @@ from kit.clock import MS, S, boottime_ns, wait_stopped, wait_until
 from kit.netns import Network, can_make_networks, can_mount_privately
 from kit.postgres_server import Postgres
 from kit.ports import free_port
-from kit.relay import Relay
+from kit.relay import REPLY, Relay
 from kit.sidecar import GAVEL, LONG, TIMING, Sidecar, run
 from kit.violation import in_time
 
@@ -36,19 +36,31 @@ def relay(postgres, closing):
 
 @pytest.mark.quick
 def test_withheld_reply_does_not_renew(start, sample, postgres, relay):
+    """The successor's wait counts from the last answered renewal, because it may have watched the silence since."""
+    asked_ns = renewed_ns = 0
+
+    def note_renewal(direction: str, data: bytes, arrived_ns: int) -> None:
+        nonlocal asked_ns, renewed_ns
+        if direction == REPLY:
+            renewed_ns = asked_ns
+        elif b"/* watchable */" in data:
+            asked_ns = arrived_ns
+
+    relay.tap = note_renewal
     a = start("pod-a", "--ttl", "1s", store=url_through(relay))
     old = a.wait_leader(60)
     b = start("pod-b", "--ttl", "1s", store=postgres.url)
     sampler = sample([a, b])
     b.wait_state("follower", 60)
+    since = renewed_ns
+    assert since > 0
     relay.freeze()
-    since = boottime_ns()
     pid = int(postgres.row()["backend"])
     postgres.terminate_backend(pid)
     wait_stopped(lambda: not a.leads(), 5)
     change = sampler.wait_for_leader(since, besides=("pod-a",))
     assert change.token > old.token
-    assert change.receive - since >= 1 * S, "the old leader's answers were still valid"
+    assert change.receive - since >= 1 * S, "the old leader's lease may still have been valid"
     relay.thaw()
     a.wait_state("follower", 60)
     sampler.stop()
