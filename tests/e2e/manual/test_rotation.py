@@ -49,9 +49,10 @@ class OnPostgres(Deployment):
     def __init__(self, folder: str, closing: Closing, way: str = "direct") -> None:
         """`way` can also be a mode of PgBouncer."""
         rules = Path(folder, "hba.conf")
-        rules.write_text("host all super all trust\nhost all all all md5\n")  # SCRAM is slow with sanitizers
+        rules.write_text("host all super,admin all trust\nhost all all all md5\n")  # SCRAM is slow with sanitizers
         self.server = closing(Postgres(folder + "/pg", [f"hba_file={rules}", "password_encryption=md5"]))
         self.server.sql(f"ALTER ROLE app PASSWORD '{PASSWORDS['app']}'; GRANT CREATE ON DATABASE app TO app")
+        self.server.sql("CREATE ROLE admin LOGIN CREATEROLE; GRANT app TO admin WITH ADMIN OPTION")  # no superuser
         install_guard(self.server)
         self._port, options = self.server.port, ["--pg-schema", "gavel"]
         if way != "direct":
@@ -63,13 +64,13 @@ class OnPostgres(Deployment):
         return f"postgres://{role}:{PASSWORDS[role]}@127.0.0.1:{self._port}/app"
 
     def switch_to(self, role: str, statements: str) -> None:
-        self.server.sql(statements.replace("NEW_PASSWORD", PASSWORDS[role]))
+        self.server.sql(statements.replace("NEW_PASSWORD", PASSWORDS[role]), role="admin")
         self.set_url(self.url_of(role))
 
     def retire(self, role: str) -> None:
         refuse, terminate = readme.sql("retire-role").replace("app", role).splitlines()
-        self.server.sql(refuse)
-        wait_until(lambda: not self.server.sql(terminate), 30, f"{role} has no session")
+        self.server.sql(refuse, role="admin")
+        wait_until(lambda: not self.server.sql(terminate, role="admin"), 30, f"{role} has no session")
 
     def check(self) -> None:
         assert_as_good_as_before(self.pods, self.server, login=self.url)
