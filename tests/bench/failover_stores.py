@@ -23,6 +23,7 @@ from kit.workers import Repeater
 PATIENCE_S = 120
 DOWN_S = 3  # of a Redis server that restarts
 NEXT_NODE_S = 12  # between two restarts; a Sentinel looks at the replicas every 10 s
+PING_S = 10  # by then, the nodes of a Cluster have pinged a peer that no longer replies
 
 
 class Writer(Repeater):
@@ -86,6 +87,9 @@ class Store:
     def namespaces(self) -> Iterator[str]:
         """Those whose election and locks are on the first primary."""
         return (f"n{i}" for i in itertools.count())
+
+    def prepare_cut(self, network: zone.Zone) -> None:
+        """Arranges a bad timing for a cut that follows at once."""
 
     def switch_over(self) -> None:
         raise NotImplementedError
@@ -153,14 +157,15 @@ class SentinelStore(Store):
 class ClusterStore(Store):
     """Three masters with a replica each. All events affect the first pair."""
     env = LOGIN
+    replicas = 1
 
     def __init__(self, testbed: Testbed) -> None:
         groups = iter([zone.GROUP])
         self._cluster = cluster = testbed.closing(RedisCluster(
-            testbed.folder, node_timeout_ms=15_000,
+            testbed.folder, replicas=self.replicas, node_timeout_ms=15_000,
             start=lambda folder, options: Redis(folder, options, group=next(groups, None))))
         self._old, self._new = cluster.nodes[0], cluster.replica_of(cluster.nodes[0])
-        writers = [testbed.closing(RedisWriter(node.port)) for node in (self._old, self._new)]
+        writers = [testbed.closing(RedisWriter(node.port)) for node in cluster.nodes[::3]]  # the first shard
         self.setups = [Setup("Cluster", cluster.url, writers)]
         self.primary, self.replica, self.zone_ports = [self._old], [self._new], [self._old.port]
 
@@ -185,4 +190,22 @@ class ClusterStore(Store):
         self._restart(self._old)
 
 
+class CutClusterStore(ClusterStore):
+    """Each master has two replicas, which the advice against two leaders in a cut needs."""
+    replicas = 2
+
+    def __init__(self, testbed: Testbed) -> None:
+        super().__init__(testbed)
+        url, writers = self._cluster.url, self.setups[0].writers
+        self.setups = [Setup("Cluster, --redis-wait-replicas 1", url, writers, ("--redis-wait-replicas", "1")),
+                       Setup("Cluster, defaults", url, writers, advised=False)]
+
+    def prepare_cut(self, network: zone.Zone) -> None:
+        """A node's timeout starts with its first unanswered ping. The pings to the master get lost first, so it
+        notices the cut last."""
+        network.cut_port(int(self._old.cli("CONFIG", "GET", "cluster-port")[1]))
+        time.sleep(PING_S)
+
+
 STORES = {"patroni": PatroniStore, "sentinel": SentinelStore, "cluster": ClusterStore}
+CUT_STORES = {**STORES, "cluster": CutClusterStore}

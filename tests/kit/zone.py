@@ -47,5 +47,9 @@ class Zone:
     def cut(self) -> None:
         _nft("add rule ip zone cut ct mark 3 drop")
 
+    def cut_port(self, port: int) -> None:
+        """Cuts only the connections to this port."""
+        _nft(f"add rule ip zone cut tcp dport {port} drop")
+
     def heal(self) -> None:
         _nft("flush chain ip zone cut")
