@@ -1,10 +1,14 @@
 #ifndef GAVEL_BASE_ERROR_H
 #define GAVEL_BASE_ERROR_H
 
+/* Has room for the advice after several Kubernetes names. Each layer that passes an error on needs
+ * this much. */
+#define ERROR_TEXT_SIZE 512
+
 /* An error message for users. Never contains a secret. Functions that take one set it only when
  * they fail. */
 struct error {
-    char text[512];
+    char text[ERROR_TEXT_SIZE];
 };
 
 void error_set(struct error *error, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -140,6 +140,13 @@ void text_copy_printable(char *out, size_t size, const char *text, size_t length
     out[used] = '\0';
 }
 
+void text_format(char *text, size_t size, const char *format, ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(text, size, format, arguments);
+    va_end(arguments);
+}
+
 void text_append(char *text, size_t size, const char *format, ...) {
     size_t used = strlen(text);
     assert(used < size);

@@ -31,6 +31,10 @@ bool text_is_plain(const char *text, size_t length);
 /* Copies as much of an untrusted text as fits, with '?' for all but printable ASCII. */
 void text_copy_printable(char *out, size_t size, const char *text, size_t length);
 
+/* Writes as much as fits into `size` bytes. Compilers warn if snprintf() is used for that. */
+void text_format(char *text, size_t size, const char *format, ...)
+    __attribute__((format(printf, 3, 4)));
+
 /* Appends to the string in `text`, as much as fits into `size` bytes. */
 void text_append(char *text, size_t size, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

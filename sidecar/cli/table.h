@@ -9,7 +9,7 @@ struct json_t;
 /* Prints JSON objects as aligned rows. Control characters are escaped, because they could change
  * the terminal. */
 
-#define CELL_SIZE 256
+#define CELL_SIZE 768
 #define COLUMNS_MAX 11
 
 struct column {

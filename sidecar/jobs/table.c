@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "base/minmax.h"
+#include "base/text.h"
 #include "jobs/calls.h"
 #include "jobs/details.h"
 #include "jobs/step.h"
@@ -145,8 +146,8 @@ static void tidy(struct job_set *set) {
 static void failed(struct table *table) {
     const struct store_event *result = &table->exchange.result;
     char why[JOBS_LINE_SIZE], error[JOBS_LINE_SIZE];
-    (void)snprintf(why, sizeof why, "the store does not answer: %s", result->text);
-    (void)snprintf(error, sizeof error, "error store-unavailable %s", result->text);
+    text_format(why, sizeof why, "the store does not answer: %s", result->text);
+    text_format(error, sizeof error, "error store-unavailable %s", result->text);
     for (size_t i = 0; i < table->set.count; i++) {
         struct job *job = table->set.all[i];
         job_no_answer(&job->memory);

@@ -24,7 +24,6 @@
 #define INPUT_WITHOUT_DATA_MAX 262144
 #define HOST_NAME_SIZE_MAX 255
 #define NOT_AN_ADDRESS (-2) /* from X509_check_ip_asc() */
-#define NAME_FORMAT "%.40s"
 
 struct tls {
     SSL_CTX *context;
@@ -43,9 +42,9 @@ struct tls_session {
     bool certificate_requested; /* the server has requested a client certificate */
     bool data_received;         /* has received data */
     size_t input_without_data;  /* input since the last data, in bytes */
-    char host[64];
+    char host[HOST_NAME_SIZE_MAX + 1];
     char other_host[HOST_NAME_SIZE_MAX + 1]; /* see tls_accept_also() */
-    struct error problem;                    /* empty: none; at most TLS_TEXT bytes */
+    struct error problem;                    /* empty: none */
 };
 
 /* --- The files -------------------------------------------------------------------------------- */
@@ -323,7 +322,7 @@ static void explain_certificate(struct tls_session *session) {
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
         error_set(&session->problem,
-                  "the server's certificate is not for " NAME_FORMAT "; use a name that it has, "
+                  "the server's certificate is not for %s; use a name that it has, "
                   "or --tls-verify ca",
                   session->host);
         break;
@@ -380,8 +379,7 @@ static void explain_alert(struct tls_session *session, int alert) {
     } else if (alert == SSL_AD_PROTOCOL_VERSION) {
         error_set(&session->problem, "%s", no_version);
     } else if (alert == SSL_AD_UNRECOGNIZED_NAME) {
-        error_set(&session->problem,
-                  "the server does not recognize the name " NAME_FORMAT "; use another one",
+        error_set(&session->problem, "the server does not recognize the name %s; use another one",
                   session->host);
     } else {
         error_set(&session->problem, "the server rejected the TLS handshake (%s); see its log",

@@ -102,9 +102,7 @@ void tls_close(struct tls_session *session);
 size_t tls_pending(const struct tls_session *session);
 void tls_read_pending(struct tls_session *session, char *bytes, size_t size);
 
-/* A readable message of at most TLS_TEXT bytes, valid until the next call for this
- * session. */
-#define TLS_TEXT 128
+/* A readable message, valid until the next call for this session. */
 const char *tls_problem(const struct tls_session *session);
 /* The same for a connection lost because of `why`, with the likely cause at this point. */
 const char *tls_ended(struct tls_session *session, const char *why);

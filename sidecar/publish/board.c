@@ -286,7 +286,7 @@ static void put_standing(struct json_writer *json, const struct board *board,
 void board_json(const struct board *board, const struct board_entry *entry,
                 const struct answer *answer, struct json_writer *json) {
     char lock_space[512] = "";
-    char detail[512];
+    char detail[BOARD_PROBLEM_MAX + 256];
     if (board->lock_space != NULL) {
         board->lock_space(board->context, index_of(board, entry), lock_space, sizeof lock_space);
     }

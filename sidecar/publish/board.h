@@ -2,6 +2,7 @@
 #define GAVEL_PUBLISH_BOARD_H
 
 #include "base/counters.h"
+#include "base/error.h"
 #include "base/json.h"
 #include "base/list.h"
 #include "base/released.h"
@@ -15,7 +16,7 @@
 #include <stddef.h>
 
 #define ELECTION_NAME_MAX 100
-#define BOARD_PROBLEM_MAX 319 /* bytes; longer texts are truncated */
+#define BOARD_PROBLEM_MAX (ERROR_TEXT_SIZE - 1) /* bytes; longer texts are truncated */
 
 /* Explains SIT_OUT_NO_APP, here and in the log. The manual quotes it. */
 #define BOARD_LACKS_APP_TEXT                                                                       \

@@ -1,6 +1,7 @@
 #ifndef GAVEL_PUBLISH_FINDINGS_H
 #define GAVEL_PUBLISH_FINDINGS_H
 
+#include "base/error.h"
 #include "publish/board.h"
 
 /* What is wrong or unusual, from the elections, members, jobs and locks and from the process. If a
@@ -8,7 +9,7 @@
 
 #define FINDINGS_MAX 24
 #define FINDING_SUBJECT_SIZE 201 /* the name of a job is the longest */
-#define FINDING_TEXT_SIZE 512
+#define FINDING_TEXT_SIZE (ERROR_TEXT_SIZE + 192)
 
 /* The worst last. The names are a stable interface. */
 enum level { LEVEL_OK, LEVEL_NOTICE, LEVEL_WARNING, LEVEL_CRITICAL };

@@ -1,11 +1,12 @@
 #ifndef GAVEL_PUBLISH_WARNINGS_H
 #define GAVEL_PUBLISH_WARNINGS_H
 
+#include "base/error.h"
 #include "publish/board.h"
 
 /* What the status and the log say about each code of enum warning. */
 
-#define WARNING_TEXT_SIZE 448
+#define WARNING_TEXT_SIZE (ERROR_TEXT_SIZE + 128)
 
 #define WARNINGS_OF_REPLICATION (WARNING_STORE_REPLICATED_ASYNC | WARNING_OVERLAP_POSSIBLE)
 /* These describe healthy stores too, so they are only notices. GavelWarning leaves them out. */

@@ -2,17 +2,18 @@
 #define GAVEL_STORE_STATUS_H
 
 #include "base/counters.h"
+#include "base/error.h"
 #include "base/log.h"
 
 /* How a store is doing, for metrics, `gavel status` and the log. The store's caller owns it and
  * zeroes it at the start. The store updates it through the functions below. */
 struct store_status {
-    bool up;              /* it answers; a refusal alone does not set this */
-    uint64_t reconnects;  /* connections after the first one */
-    uint64_t clock_steps; /* steps of the store's clock relative to ours */
-    char version[48];     /* of the server, e.g. "redis 7.0.15"; empty if unknown */
-    char nodes[2048];     /* with several servers, one line about each; else empty */
-    char problem[320];    /* the last problem, readable, without secrets; empty if none */
+    bool up;                       /* it answers; a refusal alone does not set this */
+    uint64_t reconnects;           /* connections after the first one */
+    uint64_t clock_steps;          /* steps of the store's clock relative to ours */
+    char version[48];              /* of the server, e.g. "redis 7.0.15"; empty if unknown */
+    char nodes[2048];              /* with several servers, one line about each; else empty */
+    char problem[ERROR_TEXT_SIZE]; /* the last one, readable, without secrets; empty if none */
     struct node_counters node_counts;
 
     size_t problem_about; /* private, like the rest */

@@ -1,5 +1,5 @@
-/* Preloaded into the sidecar to resolve the name redis.test. Names that start with "hanging" never
- * get an answer.
+/* Preloaded into the sidecar to resolve names that start with "redis.test". Those that start with
+ * "hanging" never get an answer.
  *
  * NAMESHIM_FILE holds one line of addresses. An empty line means that the name is unknown, and
  * while it contains "hang", look-ups block. NAMESHIM_LOG gets a "+" when a look-up starts and a "-"
@@ -69,7 +69,7 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
     while (node != NULL && strncmp(node, "hanging", strlen("hanging")) == 0) {
         pause();
     }
-    if (node == NULL || strcmp(node, "redis.test") != 0) {
+    if (node == NULL || strncmp(node, "redis.test", strlen("redis.test")) != 0) {
         struct addrinfo numeric = *hints;
         numeric.ai_flags |= AI_NUMERICHOST;
         return real(node, service, getenv("NAMESHIM_ALONE") ? &numeric : hints, result);

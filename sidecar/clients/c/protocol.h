@@ -112,7 +112,7 @@ enum gavel_line_kind {
 };
 
 #define GAVEL_WORD_MAX 161 /* "IDENTITY~NONCE" */
-#define GAVEL_TEXT_MAX 300
+#define GAVEL_TEXT_MAX 399
 
 struct gavel_line {
     enum gavel_line_kind kind;

@@ -7,7 +7,7 @@
 
 /* Describes a failed file operation; fits store_event.text. */
 struct problem {
-    char text[160];
+    char text[ERROR_TEXT_SIZE];
 };
 
 /* "cannot write /var/lib/gavel/default/a.record: disk quota exceeded". A path that is too long is

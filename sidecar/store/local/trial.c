@@ -1,5 +1,6 @@
 #include "store/local/trial.h"
 
+#include "base/text.h"
 #include "store/local/table_file.h"
 
 #include <errno.h>
@@ -38,7 +39,7 @@ bool trial_run(const struct directory *directory, const char *election, enum sto
     if (files.fd < 0) {
         bool creates = errno == ENOENT && directory_may_create(directory, text);
         if (creates) {
-            (void)snprintf(text->text, sizeof text->text, "it would create %.140s", files.folder);
+            text_format(text->text, sizeof text->text, "it would create %s", files.folder);
         }
         return creates;
     }

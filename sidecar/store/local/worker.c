@@ -1,5 +1,7 @@
 #include "store/local/worker.h"
 
+#include "base/text.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -46,9 +48,9 @@ static void expire(struct store_call *call) {
     struct local_worker *worker = call->context;
     struct store_event event = {
         .reply = {.reason = REASON_STORE_UNREACHABLE, .sent = call->called}};
-    (void)snprintf(event.text, sizeof event.text,
-                   "no response from the disk within %" PRId64 " ms: %.100s",
-                   call->request.timeout_ns / NS_PER_MS, worker->directory->folder);
+    text_format(event.text, sizeof event.text,
+                "no response from the disk within %" PRId64 " ms: %s",
+                call->request.timeout_ns / NS_PER_MS, worker->directory->folder);
     if (worker->running == call) {
         local_worker_abandon(worker);
     }

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/memory.h"
+#include "base/text.h"
 #include "store/redis/locks_records/records.h"
 #include "store/redlock/fan.h"
 #include "store/redlock/tally.h"
@@ -129,9 +130,9 @@ static void succeed(struct ballot *ballot) {
 static void fail(struct ballot *ballot) {
     struct store_event event = {
         .reply = {.outcome = OUTCOME_UNSURE, .reason = ballot->failure.reply.reason}};
-    (void)snprintf(event.text, sizeof event.text, "%zu of %zu nodes fail; %.60s: %.200s",
-                   parts_in(ballot, PART_ENDED), node_count(ballot),
-                   ballot->batches->list->names[ballot->failed_node], ballot->failure.text);
+    text_format(event.text, sizeof event.text, "%zu of %zu nodes fail; %s: %s",
+                parts_in(ballot, PART_ENDED), node_count(ballot),
+                ballot->batches->list->names[ballot->failed_node], ballot->failure.text);
     answer(ballot, &event);
 }
 

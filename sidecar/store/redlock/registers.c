@@ -319,8 +319,8 @@ static void report_damage(struct run *run, struct plan *plan, unsigned damaged) 
         plan->record->result = RECORD_DAMAGED;
         run->success.text[0] = '\0';
         text_append(run->success.text, sizeof run->success.text,
-                    "field %s of %s on %.50s was not written by gavel: delete it",
-                    plan->record->name, run->key, run->task.fan->list->names[fan_next(damaged, 0)]);
+                    "field %s of %s on %s was not written by gavel: delete it", plan->record->name,
+                    run->key, run->task.fan->list->names[fan_next(damaged, 0)]);
     }
 }
 

@@ -437,7 +437,7 @@ static void yield_to_strangers(struct vote *vote, unsigned nodes) {
     struct store_event event = {
         .reply = {.outcome = OUTCOME_UNSURE, .reason = REASON_STORE_REFUSED}};
     text_append(event.text, sizeof event.text,
-                "other sidecars keep locks on %.100s alone, or with a node list that differs from "
+                "other sidecars keep locks on %s alone, or with a node list that differs from "
                 "ours by more than one; stop them, or use another --namespace",
                 vote->task.fan->list->names[fan_next(nodes, 0)]);
     if (vote->round != VOTERS_LOOK && step->holds && step->renewed != NULL) {

@@ -81,7 +81,6 @@ static void tls_test_broken(const char *word) {
     if (strstr(problem, word) == NULL) {
         fail_msg("\"%s\" is not in: %s", word, problem);
     }
-    assert_true(strlen(problem) < TLS_TEXT - 1); /* not truncated */
     assert_false(tls_write(tls_pair.session, "x", 1));
     size_t pending = tls_pending(tls_pair.session); /* maybe an alert */
     tls_close(tls_pair.session);

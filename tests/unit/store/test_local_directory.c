@@ -208,7 +208,7 @@ static void file_systems_are_classified(void **state) {
 
 static void long_path_never_hides_the_reason(void **state) {
     (void)state;
-    char folder[400];
+    char folder[2 * ERROR_TEXT_SIZE];
     struct problem problem;
     memset(folder, 'x', sizeof folder);
     folder[sizeof folder - 1] = '\0';

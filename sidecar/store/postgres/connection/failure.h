@@ -1,6 +1,7 @@
 #ifndef GAVEL_STORE_POSTGRES_CONNECTION_FAILURE_H
 #define GAVEL_STORE_POSTGRES_CONNECTION_FAILURE_H
 
+#include "base/error.h"
 #include "election/reply.h"
 
 #include <stdbool.h>
@@ -23,8 +24,8 @@ static inline enum election_reason pg_failure_reason(enum pg_failure failure) {
     return failure == PG_FAILURE_LOST ? REASON_STORE_UNREACHABLE : REASON_STORE_REFUSED;
 }
 
-#define PG_SQLSTATE_MAX 6 /* with its NUL */
-#define PG_TEXT_MAX 256   /* of an error message; longer ones are truncated */
+#define PG_SQLSTATE_MAX 6           /* with its NUL */
+#define PG_TEXT_MAX ERROR_TEXT_SIZE /* of an error message; longer ones are truncated */
 
 /* The cure for a feature that the static gavel's libpq lacks. */
 #define PG_NEEDS_DYNAMIC "needs gavel's Debian package, or the image's target dynamic"

@@ -3,6 +3,7 @@
 #include "base/authority.h"
 #include "base/memory.h"
 #include "base/parse.h"
+#include "base/text.h"
 #include "net/trust.h"
 #include "store/postgres/sql/sql.h"
 #include "store/postgres/url.h"
@@ -386,10 +387,10 @@ static bool check_passfile(const char *path, char text[PG_TEXT_MAX]) {
         return true;
     }
     if (!S_ISREG(status.st_mode) || (status.st_mode & (S_IRWXG | S_IRWXO)) != 0) {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "passfile %.80s: libpq requires a regular file that others cannot "
-                       "access: chmod 0600",
-                       path);
+        text_format(text, PG_TEXT_MAX,
+                    "passfile %s: libpq requires a regular file that others cannot "
+                    "access: chmod 0600",
+                    path);
         return false;
     }
     return true;
@@ -494,8 +495,8 @@ static void on_resolved(void *context, const struct addresses *addresses, const 
     size_t count = addresses != NULL ? addresses->count : 0;
     route->lookup = NULL;
     if (addresses == NULL) {
-        (void)snprintf(route->error, sizeof route->error, "looking up %.60s failed: %s",
-                       printable_host(route), why);
+        text_format(route->error, sizeof route->error, "looking up %s failed: %s",
+                    printable_host(route), why);
     }
     for (size_t i = 0; i < count && route->address_count < PG_ADDRESSES_MAX; i++) {
         address_format_ip(&addresses->list[i], route->addresses[route->address_count++],
@@ -594,11 +595,11 @@ void pg_route_blame_address(const struct pg_route *route, const char *what,
     const char *host = printable_host(route);
     char whole[2 * PG_TEXT_MAX];
     if (route->target.ambiguous) {
-        (void)snprintf(whole, sizeof whole, "%.80s: %.200s", host, what);
+        text_format(whole, sizeof whole, "%s: %s", host, what);
     } else {
-        (void)snprintf(whole, sizeof whole, "%.60s:%.7s: %.200s",
-                       route->address[0] != '\0' ? route->address : host,
-                       route->target.hosts[route->host].port, what);
+        text_format(whole, sizeof whole, "%s:%s: %s",
+                    route->address[0] != '\0' ? route->address : host,
+                    route->target.hosts[route->host].port, what);
     }
     pg_copy_line(text, PG_TEXT_MAX, whole);
 }
@@ -607,13 +608,13 @@ void pg_route_blame(const struct pg_route *route, const char *what, char text[PG
     const char *host = printable_host(route);
     const char *port = route->target.hosts[route->host].port;
     if (route->target.ambiguous || host[0] == '\0') {
-        (void)snprintf(text, PG_TEXT_MAX, "%.80s%s%.110s", host, host[0] != '\0' ? ": " : "", what);
+        text_format(text, PG_TEXT_MAX, "%s%s%s", host, host[0] != '\0' ? ": " : "", what);
         return;
     }
     bool ipv6 = strchr(host, ':') != NULL;
     char whole[2 * PG_TEXT_MAX];
-    (void)snprintf(whole, sizeof whole, "%s%.80s%s:%.7s: %.200s", ipv6 ? "[" : "", host,
-                   ipv6 ? "]" : "", port, what);
+    text_format(whole, sizeof whole, "%s%s%s:%s: %s", ipv6 ? "[" : "", host, ipv6 ? "]" : "", port,
+                what);
     pg_copy_line(text, PG_TEXT_MAX, whole);
 }
 

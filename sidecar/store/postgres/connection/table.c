@@ -1,6 +1,7 @@
 #include "store/postgres/connection/table.h"
 
 #include "base/clock.h"
+#include "base/text.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -23,16 +24,16 @@ static void explain_missing(const struct pg_table *table, const struct pg_params
     /* Another schema would split an election that is already running. */
     bool may_move = table->id == PG_ELECTION_TABLE || !params->history->elects;
     if (own[0] != '\0' && may_move) {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "table %.24s.%s is missing: run deploy/sql/%s.sql "
-                       "and grants.sql%s, or give all replicas --pg-schema %s",
-                       schema, table->name, table->name, schema_hint(schema), own);
+        text_format(text, PG_TEXT_MAX,
+                    "table %s.%s is missing: run deploy/sql/%s.sql "
+                    "and grants.sql%s, or give all replicas --pg-schema %s",
+                    schema, table->name, table->name, schema_hint(schema), own);
         return;
     }
-    (void)snprintf(text, PG_TEXT_MAX,
-                   "table %.24s.%s is missing, and role %.24s may not create it: grant CREATE "
-                   "on the schema, or run deploy/sql/%s.sql and grants.sql%s",
-                   schema, table->name, role, table->name, schema_hint(schema));
+    text_format(text, PG_TEXT_MAX,
+                "table %s.%s is missing, and role %s may not create it: grant CREATE "
+                "on the schema, or run deploy/sql/%s.sql and grants.sql%s",
+                schema, table->name, role, table->name, schema_hint(schema));
 }
 
 enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg_params *params,
@@ -42,32 +43,32 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
     const PGresult *found = pg_find_result(reply, "kind");
     bool creates = pg_is_true(pg_value(found, 0, "creates"));
     if (PQntuples(found) == 0 || pg_table_creation(reply).schema) {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "schema %.40s does not exist: create it, grant CREATE on the database to "
-                       "role %.30s, or change --pg-schema",
-                       schema, role);
+        text_format(text, PG_TEXT_MAX,
+                    "schema %s does not exist: create it, grant CREATE on the database to "
+                    "role %s, or change --pg-schema",
+                    schema, role);
         bool reserved = strncmp(schema, "pg_", strlen("pg_")) == 0; /* nobody can create it */
         return creates && !reserved ? PG_TABLE_MISSING : PG_TABLE_UNUSABLE;
     }
     const char *kind = pg_value(found, 0, "kind");
     if (!pg_is_true(pg_value(found, 0, "usage"))) {
-        (void)snprintf(text, PG_TEXT_MAX, "role %.30s has no USAGE on schema %.30s: " GRANT_CURE,
-                       role, schema, schema_hint(schema));
+        text_format(text, PG_TEXT_MAX, "role %s has no USAGE on schema %s: " GRANT_CURE, role,
+                    schema, schema_hint(schema));
     } else if (kind[0] == '\0') {
         explain_missing(table, params, role, found, text);
         return creates ? PG_TABLE_MISSING : PG_TABLE_DENIED;
     } else if (kind[0] != 'r' || pg_value(found, 0, "persistence")[0] != 'p') {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "%.30s.%s must be a permanent table: ALTER TABLE ... SET LOGGED, or "
-                       "recreate it with deploy/sql/%s.sql%s",
-                       schema, table->name, table->name, schema_hint(schema));
+        text_format(text, PG_TEXT_MAX,
+                    "%s.%s must be a permanent table: ALTER TABLE ... SET LOGGED, or "
+                    "recreate it with deploy/sql/%s.sql%s",
+                    schema, table->name, table->name, schema_hint(schema));
     } else if (strcmp(pg_value(found, 0, "columns"), table->columns) != 0) {
-        (void)snprintf(text, PG_TEXT_MAX,
-                       "the columns of %.30s.%s differ from deploy/sql/%s.sql: recreate the table",
-                       schema, table->name, table->name);
+        text_format(text, PG_TEXT_MAX,
+                    "the columns of %s.%s differ from deploy/sql/%s.sql: recreate the table",
+                    schema, table->name, table->name);
     } else if (!pg_is_true(pg_value(found, 0, "granted"))) {
-        (void)snprintf(text, PG_TEXT_MAX, "role %.24s needs %s on %.24s.%s: " GRANT_CURE, role,
-                       table->privileges, schema, table->name, schema_hint(schema));
+        text_format(text, PG_TEXT_MAX, "role %s needs %s on %s.%s: " GRANT_CURE, role,
+                    table->privileges, schema, table->name, schema_hint(schema));
     } else {
         return PG_TABLE_GOOD;
     }
@@ -124,10 +125,10 @@ bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *pa
     if (now_ns >= history->create_after_ns) {
         return false;
     }
-    (void)snprintf(text, PG_TEXT_MAX,
-                   "table %.24s.%s is missing: gavel creates it within %g s, unless a restore "
-                   "brings it back",
-                   pg_schema(params), table->name, (double)wait_ns / NS_PER_S);
+    text_format(text, PG_TEXT_MAX,
+                "table %s.%s is missing: gavel creates it within %g s, unless a restore "
+                "brings it back",
+                pg_schema(params), table->name, (double)wait_ns / NS_PER_S);
     return true;
 }
 

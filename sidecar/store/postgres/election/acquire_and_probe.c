@@ -4,6 +4,7 @@
 #include "base/log.h"
 #include "base/minmax.h"
 #include "base/parse.h"
+#include "base/text.h"
 #include "store/postgres/connection/commit.h"
 #include "store/postgres/election/sighting.h"
 
@@ -293,10 +294,10 @@ static bool row_matches_name(const struct pg_election *election, const PGresult 
 static struct pg_decision key_collision(const struct pg_election *election, const char *namespace_,
                                         const char *name) {
     char text[PG_TEXT_MAX];
-    (void)snprintf(text, sizeof text,
-                   "advisory lock %s already belongs to %.30s/%.60s in the table: use another "
-                   "name or --pg-key",
-                   election->name.key.text, namespace_, name);
+    text_format(text, sizeof text,
+                "advisory lock %s already belongs to %s/%s in the table: use another "
+                "name or --pg-key",
+                election->name.key.text, namespace_, name);
     return reply_unsure(REASON_STORE_REFUSED, text);
 }
 
@@ -325,11 +326,11 @@ static void report_foreign_holder(struct pg_election *election, int pid, const c
     }
     event->reply.reason = REASON_FOREIGN_VALUE;
     name_session(&event->reply, pid);
-    (void)snprintf(event->text, sizeof event->text,
-                   "advisory lock %s is held by backend %d (%.16s), not a sidecar of this "
-                   "election: SELECT pg_terminate_backend(%d); if you use Pgpool, only through it",
-                   election->name.key.text, pid, application[0] != '\0' ? application : "unknown",
-                   pid);
+    text_format(event->text, sizeof event->text,
+                "advisory lock %s is held by backend %d (%s), not a sidecar of this "
+                "election: SELECT pg_terminate_backend(%d); if you use Pgpool, only through it",
+                election->name.key.text, pid, application[0] != '\0' ? application : "unknown",
+                pid);
 }
 
 /* Reports the holder of the lock, and what the record says. */
@@ -597,11 +598,11 @@ static struct pg_decision reply_not_committed(const struct pg_reply *reply) {
 /* Also a raise gives up the lock, because its wait has to start again after the other's grant. */
 static struct pg_decision refuse_other_key(struct pg_election *election, const PGresult *other) {
     char text[PG_TEXT_MAX];
-    (void)snprintf(text, sizeof text,
-                   "%.40s holds this election with the key %.24s, but this replica uses %.24s: "
-                   "give all replicas the same --pg-key",
-                   pg_value(other, 0, "holder"), pg_value(other, 0, "other_key"),
-                   election->name.key.text);
+    text_format(text, sizeof text,
+                "%s holds this election with the key %s, but this replica uses %s: "
+                "give all replicas the same --pg-key",
+                pg_value(other, 0, "holder"), pg_value(other, 0, "other_key"),
+                election->name.key.text);
     return unlock_and_fail(&election->op, text);
 }
 

@@ -1,6 +1,7 @@
 #include "store/postgres/election/session_check.h"
 
 #include "base/random.h"
+#include "base/text.h"
 #include "store/postgres/connection/commit.h"
 #include "store/postgres/connection/table.h"
 
@@ -199,23 +200,23 @@ static bool check_sequence(struct pg_session_check *check, const struct pg_reply
         return true;
     }
     if (sequence == NULL || strcmp(pg_value(sequence, 0, "sequence"), "S") != 0) {
-        (void)snprintf(text, sizeof text,
-                       "sequence %.60s does not exist: create it, or change --pg-token",
-                       check->params->options->sequence);
+        text_format(text, sizeof text,
+                    "sequence %s does not exist: create it, or change --pg-token",
+                    check->params->options->sequence);
         return reject(check, PG_FAILURE_CONFIG, text);
     }
     if (strcmp(pg_value(sequence, 0, "cache"), "1") != 0 ||
         strtol(pg_value(sequence, 0, "step"), NULL, 10) <= 0 ||
         pg_is_true(pg_value(sequence, 0, "cycle")) ||
         strcmp(pg_value(sequence, 0, "persistence"), "p") != 0) {
-        (void)snprintf(text, sizeof text,
-                       "sequence %.40s does not guarantee increasing tokens: it must be logged, "
-                       "with CACHE 1 INCREMENT 1 NO CYCLE (ALTER SEQUENCE)",
-                       check->params->options->sequence);
+        text_format(text, sizeof text,
+                    "sequence %s does not guarantee increasing tokens: it must be logged, "
+                    "with CACHE 1 INCREMENT 1 NO CYCLE (ALTER SEQUENCE)",
+                    check->params->options->sequence);
         return reject(check, PG_FAILURE_CONFIG, text);
     }
-    (void)snprintf(text, sizeof text, "role %.30s needs USAGE on sequence %.60s: use GRANT",
-                   check->role, check->params->options->sequence);
+    text_format(text, sizeof text, "role %s needs USAGE on sequence %s: use GRANT", check->role,
+                check->params->options->sequence);
     return pg_is_true(pg_value(sequence, 0, "granted")) || reject(check, PG_FAILURE_CONFIG, text);
 }
 
@@ -394,18 +395,18 @@ static bool check_settings(struct pg_session_check *check, const struct pg_reply
         char text[PG_TEXT_MAX];
         (void)snprintf(number, sizeof number, "%" PRId64, wanted[i].value);
         if (strcmp(setting(settings, wanted[i].name), number) != 0) {
-            (void)snprintf(text, sizeof text, "%s was set to %s ms, but is %.20s", wanted[i].name,
-                           number, setting(settings, wanted[i].name));
+            text_format(text, sizeof text, "%s was set to %s ms, but is %s", wanted[i].name, number,
+                        setting(settings, wanted[i].name));
             return reject(check, PG_FAILURE_CONFIG, text);
         }
     }
     const char *limit = setting(settings, "transaction_timeout"); /* "" before PostgreSQL 17 */
     if (params->options->transaction && limit[0] != '\0' && strcmp(limit, "0") != 0) {
         char text[2 * PG_TEXT_MAX];
-        (void)snprintf(text, sizeof text,
-                       "transaction_timeout is %.20s ms and would end the lease's transaction: "
-                       "ALTER ROLE %.60s SET transaction_timeout = 0",
-                       limit, check->role);
+        text_format(text, sizeof text,
+                    "transaction_timeout is %s ms and would end the lease's transaction: "
+                    "ALTER ROLE %s SET transaction_timeout = 0",
+                    limit, check->role);
         return reject(check, PG_FAILURE_CONFIG, text);
     }
     return strcmp(setting(settings, "search_path"), "pg_catalog") == 0 || reject_format(check);

@@ -2,6 +2,7 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/text.h"
 #include "store/redis/cluster/scout.h"
 
 #include <assert.h>
@@ -68,7 +69,7 @@ static void postpone(struct redis_cluster *cluster, struct redis_op *op) {
 
 static void refuse(struct redis_cluster *cluster, struct redis_op *op, const char *why) {
     char text[REDIS_OP_TEXT];
-    snprintf(text, sizeof text, "Redis Cluster: slot %u %.125s", op->slot, why);
+    text_format(text, sizeof text, "Redis Cluster: slot %u %s", op->slot, why);
     redis_op_set_unsure(op, REASON_STORE_REFUSED, text);
     postpone(cluster, op);
 }
@@ -295,8 +296,8 @@ static bool review_link(struct redis_cluster *cluster, struct link *link) {
         return true;
     }
     char why[REDIS_OP_TEXT];
-    snprintf(why, sizeof why, "Redis Cluster: %.80s:%u does not answer, and has been replaced",
-             link->node.host, (unsigned)link->node.port);
+    text_format(why, sizeof why, "Redis Cluster: %s:%u does not answer, and has been replaced",
+                link->node.host, (unsigned)link->node.port);
     redis_pipeline_take_all(&link->pipeline, why, &cluster->waiting);
     close_link(link);
     return false;

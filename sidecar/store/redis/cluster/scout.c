@@ -45,7 +45,7 @@ static struct redis_slots *read_map(struct redis_handshake *handshake, const red
         }
         return map;
     }
-    char shown[100];
+    char shown[256];
     text_copy_printable(shown, sizeof shown, reply->str, reply->len);
     bool lacks_right = strncmp(shown, "NOPERM", strlen("NOPERM")) == 0;
     snprintf(refusal, REDIS_CONNECTOR_TEXT, "CLUSTER SLOTS was refused%s: %s",

@@ -46,10 +46,10 @@ void redis_connector_name(const struct redis_connector_setup *setup, char name[R
     unsigned port = known ? setup->resolver->port : url->sentinels[0].port;
     bool ipv6 = strchr(host, ':') != NULL;
     if (url->local) {
-        (void)snprintf(name, REDIS_STREAM_NAME, "%.90s", url->path);
+        text_format(name, REDIS_STREAM_NAME, "%s", url->path);
     } else {
-        (void)snprintf(name, REDIS_STREAM_NAME, "%s%.80s%s:%u", ipv6 ? "[" : "", host,
-                       ipv6 ? "]" : "", port);
+        text_format(name, REDIS_STREAM_NAME, "%s%s%s:%u", ipv6 ? "[" : "", host, ipv6 ? "]" : "",
+                    port);
     }
 }
 
@@ -85,14 +85,14 @@ static void format_address(struct redis_connector *connector) {
 
 static void record_address_failure(struct redis_connector *connector,
                                    enum redis_connect_failure failure, const char *why) {
-    char text[REDIS_CONNECTOR_ADDRESS + REDIS_CONNECTOR_TEXT];
+    char text[REDIS_CONNECTOR_TEXT];
     char name[REDIS_STREAM_NAME];
     const char *kind = connector->setup.sentinel ? "Sentinel " : "";
     redis_connector_name(&connector->setup, name);
     if (failure == REDIS_CONNECTOR_TIMEOUT && strcmp(name, connector->address) != 0) {
-        snprintf(text, sizeof text, "%s%s: %.70s (at %.60s)", kind, name, why, connector->address);
+        text_format(text, sizeof text, "%s%s: %s (at %s)", kind, name, why, connector->address);
     } else {
-        snprintf(text, sizeof text, "%s%.100s: %s", kind, connector->address, why);
+        text_format(text, sizeof text, "%s%s: %s", kind, connector->address, why);
     }
     record_failure(connector, failure, text);
 }
@@ -259,7 +259,7 @@ static void on_resolved(void *context, const struct addresses *addresses, const 
     connector->lookup = NULL;
     if (addresses == NULL) {
         char text[REDIS_CONNECTOR_TEXT];
-        snprintf(text, sizeof text, "looking up %.100s: %s", connector->setup.resolver->host, why);
+        text_format(text, sizeof text, "looking up %s: %s", connector->setup.resolver->host, why);
         record_failure(connector, REDIS_CONNECTOR_UNREACHABLE, text);
         fail(connector);
         return;
@@ -287,8 +287,7 @@ static void on_timer(struct timer *timer) {
         resolve(connector);
     } else if (connector->state == REDIS_CONNECTOR_RESOLVING) {
         char text[REDIS_CONNECTOR_TEXT];
-        snprintf(text, sizeof text, "looking up %.100s: timed out",
-                 connector->setup.resolver->host);
+        text_format(text, sizeof text, "looking up %s: timed out", connector->setup.resolver->host);
         record_failure(connector, REDIS_CONNECTOR_TIMEOUT, text);
         fail(connector);
     } else if (connector->state == REDIS_CONNECTOR_NEEDS_LOGIN) {

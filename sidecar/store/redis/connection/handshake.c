@@ -61,9 +61,9 @@ static enum redis_handshake_result fail_without_login(struct redis_handshake *ha
                                                       const redisReply *error) {
     char text[REDIS_HANDSHAKE_TEXT];
     char *shown = copy_error(handshake, error->str);
-    snprintf(text, sizeof text, "%.60s (%s)", shown,
-             handshake->setup.sentinel ? "set GAVEL_SENTINEL_PASSWORD"
-                                       : "set GAVEL_STORE_PASSWORD or --store-password-file");
+    text_format(text, sizeof text, "%s (%s)", shown,
+                handshake->setup.sentinel ? "set GAVEL_SENTINEL_PASSWORD"
+                                          : "set GAVEL_STORE_PASSWORD or --store-password-file");
     memory_free_secret(shown);
     return fail(handshake, REDIS_CONNECTOR_AUTH, text);
 }
@@ -277,9 +277,9 @@ static enum redis_handshake_result fail_sentinel(struct redis_handshake *handsha
     const char *name = names != NULL ? element_text(names, 0) : NULL;
     const char *host = setup->host[0] != '\0' ? setup->host : "HOST";
     bool ipv6 = strchr(host, ':') != NULL;
-    snprintf(text, sizeof text, "this is a Sentinel; use %s://%s%.60s%s:%u/%.40s",
-             setup->access->url.tls ? "rediss+sentinel" : "redis+sentinel", ipv6 ? "[" : "", host,
-             ipv6 ? "]" : "", (unsigned)setup->port, name != NULL ? name : "MASTER");
+    text_format(text, sizeof text, "this is a Sentinel; use %s://%s%s%s:%u/%s",
+                setup->access->url.tls ? "rediss+sentinel" : "redis+sentinel", ipv6 ? "[" : "",
+                host, ipv6 ? "]" : "", (unsigned)setup->port, name != NULL ? name : "MASTER");
     return fail(handshake, REDIS_CONNECTOR_REFUSED, text);
 }
 
@@ -290,11 +290,11 @@ static enum redis_handshake_result fail_replica(struct redis_handshake *handshak
     long long port = reply->elements > 2 && reply->element[2]->type == REDIS_REPLY_INTEGER
                          ? reply->element[2]->integer
                          : 0;
-    snprintf(text, sizeof text, "not a master but a replica of %.40s:%lld; %s",
-             host != NULL ? host : "?", port,
-             handshake->setup.access->url.sentinel
-                 ? "a failover is in progress"
-                 : "use that server, or Sentinel (redis+sentinel://)");
+    text_format(text, sizeof text, "not a master but a replica of %s:%lld; %s",
+                host != NULL ? host : "?", port,
+                handshake->setup.access->url.sentinel
+                    ? "a failover is in progress"
+                    : "use that server, or Sentinel (redis+sentinel://)");
     return fail(handshake, REDIS_CONNECTOR_REFUSED, text);
 }
 
@@ -417,9 +417,9 @@ static enum redis_handshake_result check_master(struct redis_handshake *handshak
         return REDIS_HANDSHAKE_DONE;
     }
     if (reply->type == REDIS_REPLY_NIL) {
-        snprintf(text, sizeof text,
-                 "unknown master %.60s; the URL must name one that this Sentinel monitors",
-                 handshake->setup.access->url.master);
+        text_format(text, sizeof text,
+                    "unknown master %s; the URL must name one that this Sentinel monitors",
+                    handshake->setup.access->url.master);
         return fail(handshake, REDIS_CONNECTOR_REFUSED, text);
     }
     if (reply->type != REDIS_REPLY_ERROR) {

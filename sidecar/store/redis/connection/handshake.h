@@ -1,6 +1,7 @@
 #ifndef GAVEL_STORE_REDIS_CONNECTION_HANDSHAKE_H
 #define GAVEL_STORE_REDIS_CONNECTION_HANDSHAKE_H
 
+#include "base/error.h"
 #include "net/tls.h"
 #include "store/redis/connection/sentinel.h"
 #include "store/redis/connection/stream.h"
@@ -8,7 +9,7 @@
 /*
  * Checks a new connection before it is used. All commands are sent at once. Allocates nothing.
  */
-#define REDIS_HANDSHAKE_TEXT 160
+#define REDIS_HANDSHAKE_TEXT ERROR_TEXT_SIZE
 #define REDIS_HANDSHAKE_COMMANDS 6
 #define REDIS_VERSION_TEXT 40
 #define REDIS_RUN_ID_TEXT 41

@@ -24,8 +24,7 @@ static void fail(struct redis_route *route) {
     if (route->master_tried || count == 1) {
         snprintf(text, sizeof text, "%s", why);
     } else {
-        snprintf(text, sizeof text, "no master from any of %zu Sentinels; last: %.117s", count,
-                 why);
+        text_format(text, sizeof text, "no master from any of %zu Sentinels; last: %s", count, why);
     }
     route->setup.on_failed(route->setup.context, route->failure, text);
 }
@@ -127,8 +126,8 @@ static void on_failed(void *context, enum redis_connect_failure failure, const c
     const struct redis_endpoint *source = &route->sentinels->url->sentinels[route->source];
     if (!route->master_tried || failure >= route->failure) {
         route->failure = failure;
-        snprintf(route->text, sizeof route->text, "%.95s (master from Sentinel %.30s:%u)", text,
-                 source->host, (unsigned)source->port);
+        text_format(route->text, sizeof route->text, "%s (master from Sentinel %s:%u)", text,
+                    source->host, (unsigned)source->port);
     }
     route->master_tried = true;
     if (failure == REDIS_CONNECTOR_AUTH) {

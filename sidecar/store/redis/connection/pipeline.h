@@ -1,6 +1,7 @@
 #ifndef GAVEL_STORE_REDIS_CONNECTION_PIPELINE_H
 #define GAVEL_STORE_REDIS_CONNECTION_PIPELINE_H
 
+#include "base/error.h"
 #include "store/call.h"
 #include "store/redis/connection/dialer.h"
 #include "store/redis/connection/peer.h"
@@ -16,7 +17,7 @@
  *
  * Batches of advice only ride along. Whatever happens to them has no effect on the connection.
  */
-#define REDIS_OP_TEXT 160
+#define REDIS_OP_TEXT ERROR_TEXT_SIZE
 
 /* One request. The pipeline frees it, with `event` and `texts`. */
 struct redis_op {

@@ -200,7 +200,7 @@ bool redis_failure_is_lasting(const char *text) {
 
 void redis_failure_explain(char *out, size_t size, const char *text) {
     static const char refused[] = "GAVELREFUSED "; /* before the name of a script's command */
-    char shown[96];
+    char shown[256];
     const char *command = strstr(text, refused);
     if (command != NULL) {
         command += strlen(refused);
