@@ -80,6 +80,18 @@ def test_an_answer_is_not_lost_in_a_full_buffer(attached: Start) -> None:  # noq
         client.wait_received(b"done 7\n")
 
 
+def test_a_new_lease_repeats_the_answer(attached: Start) -> None:  # noqa: F811
+    """That lease may come before the next beat. Node needs no repeat, because it drops no answer."""
+    for client in attached("run", languages=("c", "python", "go", "java")):
+        client.wait_received(b"done 0\n")
+        client.revoke(7)
+        client.wait_received(b"done 7\n")
+        client.fake.received.clear()  # as if it had been dropped
+        client.lease(8)
+        client.wait_received(b"done 7\n")
+        client.program.wait_for("started", "8")
+
+
 def test_a_callback_that_is_added_later_and_fails_withdraws_the_promise(attached: Start) -> None:  # noqa: F811
     clients = attached("run", env={"THROWS": "1"})
     for client in clients:

@@ -369,10 +369,11 @@ static bool has_broken_promise(const struct gavel *gavel) {
     return gavel->promised && gavel->revoke_failed != 0;
 }
 
-static void send_beat(struct gavel *gavel) {
-    gavel_send(gavel->fd, "beat");
+/* A "done" is dropped if unread beats fill the buffer. So we repeat it with each beat, and for the
+ * last time before we take a new lease. */
+static void repeat_done(struct gavel *gavel) {
     if (gavel->promised && gavel->lease.token == 0) {
-        send_done(gavel); /* again, because it is dropped if unread beats fill the buffer */
+        send_done(gavel);
     }
 }
 
@@ -625,6 +626,7 @@ static void handle_revoke(struct gavel *gavel, uint64_t token) {
 /* `beat_ns` receives the interval of beats; 0: none are needed. */
 static void handle_line(struct gavel *gavel, const struct gavel_line *line, int64_t *beat_ns) {
     if (line->kind == GAVEL_LINE_LEASE && line->token != gavel->revoked) {
+        repeat_done(gavel);
         handle_lease(gavel, line);
     } else if (line->kind == GAVEL_LINE_REVOKE) {
         handle_revoke(gavel, line->token);
@@ -689,7 +691,8 @@ static enum gavel_result stay_attached(struct gavel *gavel, struct gavel_connect
         doubted_ns = left_ns == 0 ? deadline_ns : 0;
         if (beat_ns > 0 && now_ns >= beat_at_ns) {
             beat_at_ns = now_ns + beat_ns;
-            send_beat(gavel);
+            gavel_send(gavel->fd, "beat");
+            repeat_done(gavel);
         }
         /* While we sleep, work may start, or on_revoke may fail. */
         if (gavel->lease.token != 0 || gavel->revoking) {

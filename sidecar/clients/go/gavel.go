@@ -1847,6 +1847,14 @@ func (g *Gavel) promiseDone() {
 	}
 }
 
+// repeatDone is needed because a `done` is dropped if unread beats fill the buffer. We repeat it with each
+// beat, and for the last time before we take a new lease. The caller holds the mutex.
+func (g *Gavel) repeatDone() {
+	if g.promised && g.lease.token == 0 {
+		g.sendDone()
+	}
+}
+
 // send writes one line to the attachment, without blocking. When the buffer is full, the line is
 // dropped: the sidecar has hundreds of lines left to read, and closing the connection would report that
 // all work has stopped. The caller holds the mutex.
@@ -1983,9 +1991,7 @@ func (g *Gavel) sendBeats(ctx context.Context, interval time.Duration) {
 		if g.conn != nil {
 			g.send("beat")
 		}
-		if g.promised && g.lease.token == 0 {
-			g.sendDone() // again, because it is dropped if unread beats fill the buffer
-		}
+		g.repeatDone()
 		g.mutex.Unlock()
 		pause(ctx, interval)
 	}
@@ -1994,6 +2000,7 @@ func (g *Gavel) sendBeats(ctx context.Context, interval time.Duration) {
 // handleLine takes a line of the attachment. The caller holds the mutex.
 func (g *Gavel) handleLine(line string) {
 	if n := parseNumbers(line, "lease", 4); n != nil && n[0] != g.revoked {
+		g.repeatDone()
 		g.lease = parsePushed(n)
 		g.lastLease = g.lease
 		g.grace = graceFor(n[3])

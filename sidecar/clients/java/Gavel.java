@@ -1696,6 +1696,16 @@ public class Gavel implements Closeable {
         }
     }
 
+    /**
+     * A `done` is dropped if unread beats fill the buffer. So we repeat it with each beat, and for
+     * the last time before we take a new lease.
+     */
+    private void repeatDone() {
+        if (promised && lease == null) {
+            sendDone();
+        }
+    }
+
     private void keepAttached(Thread previous) {
         Thread me = Thread.currentThread();
         join(previous); // work may still rely on its lease
@@ -1815,9 +1825,7 @@ public class Gavel implements Closeable {
                 nextBeat = System.nanoTime() + beatIntervalNs;
                 synchronized (this) {
                     connection.trySend("beat");
-                    if (promised && lease == null) {
-                        sendDone(); // again, because it is dropped if unread beats fill the buffer
-                    }
+                    repeatDone();
                 }
             }
         }
@@ -1857,6 +1865,7 @@ public class Gavel implements Closeable {
             return;
         }
         if (leaseMatch.matches() && number(leaseMatch, 1) != revoked) {
+            repeatDone();
             lease = lastLease = parsePushed(leaseMatch);
             graceNs = graceFor(number(leaseMatch, 4));
             if (leadership != null && leadership.token != number(leaseMatch, 1)) {

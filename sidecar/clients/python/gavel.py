@@ -1650,6 +1650,12 @@ class Gavel:
             with contextlib.suppress(OSError):
                 self._attached.send("done 0")
 
+    def _repeat_done(self) -> None:
+        """A `done` is dropped if unread beats fill the buffer. So we repeat it with each beat, and for the last
+        time before we take a new lease."""
+        if self._promised and not self._lease:
+            self._send_done()
+
     def _has_broken_promise(self) -> bool:
         """An on_revoke() that was added during run() has failed. Only a new connection withdraws the promise."""
         return self._promised and self._revoke_failed != 0
@@ -1734,8 +1740,7 @@ class Gavel:
                 next_beat = time.monotonic() + beat_interval
                 with self._condition:
                     connection.send("beat")
-                    if self._promised and not self._lease:
-                        self._send_done()  # again, because it is dropped if unread beats fill the buffer
+                    self._repeat_done()
 
     def _ask_to_attach(self, connection: _Connection, me: threading.Thread) -> bytes:
         """While another process is attached, this asks again on the same connection: its end shows at
@@ -1766,6 +1771,7 @@ class Gavel:
             if self._attacher is not me:
                 return
             if lease and int(lease[1]) != self._revoked:
+                self._repeat_done()
                 self._lease = self._last_lease = _parse_pushed(*map(int, lease.groups()[:3]))
                 self._grace_ns = _grace_for(int(lease[4]))
                 if self._leadership and self._leadership.token != int(lease[1]):
