@@ -434,6 +434,7 @@ static bool preempts(struct group *group, const struct candidacy *candidacy,
            steady_has_lasted(group, candidacy, member, wait_ns);
 }
 
+/* A sidecar of 0.9.0 gives a stuck member no share, so it might hand the election straight back. */
 static bool is_due_share(struct group *group, const struct candidacy *candidacy,
                          const struct member *member) {
     int64_t ttl_ns = group_ttl_ns(group);
@@ -582,9 +583,12 @@ struct sharers {
     uint64_t claims; /* a digest */
 };
 
+/* A stuck member keeps its share. Slow work gets stuck in each handover, and if that changed the
+ * shares, the wrong member would win and have to hand over again. */
 static int64_t sharer_rank(const struct member_record *record) {
     static const struct candidacy unassigned;
-    return rank_of(&unassigned, record, 1, member_cause_condition(record->cause));
+    enum member_cause cause = record->cause == CAUSE_WORK_STUCK ? CAUSE_NONE : record->cause;
+    return rank_of(&unassigned, record, 1, member_cause_condition(cause));
 }
 
 /* A sidecar of 0.3.0 knows no claims. It would hand an election that it gets straight back. */

@@ -8,8 +8,7 @@
  * overdue, this replica can't work, even if it leads. It is then unready, with CAUSE_WORK_STUCK.
  *
  * This can't pass leadership round. Only a revoke makes a replica stuck, and the rule ends only
- * the grants of a replica that is stuck already. --spread would move healthy leaders too, since an
- * unready member has no share, so it waits while any member is stuck.
+ * the grants of a replica that is stuck already. Nor does it change the shares of --spread.
  */
 
 /* Updates `stuck` in the candidacy, and wakes the group if that changes. */

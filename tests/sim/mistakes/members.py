@@ -145,7 +145,8 @@ BY_UNIT: list[tuple[str, ...]] = [
     ('stuck-in-announced-work', 'members-stuck.c', 'work_deadline_ns(group, candidacy)', '0'),
     ('stuck-moves-other-elections', 'members-stuck.c', 'return candidacy->stuck;', 'return true;'),
     ('stuck-replaces-nobody', 'members-stuck.c', 'record->elections == candidacy->hash', 'true'),
-    ('stuck-changes-shares', RANK, '!stuck_anywhere(group)', 'true'),
+    ('stuck-changes-shares', RANK, 'record->cause == CAUSE_WORK_STUCK ? CAUSE_NONE : ', ''),
+    ('stuck-beside-spread', RANK, '!stuck_anywhere(group)', 'true'),
     ('stuck-steps-down-early', RANK, 'if (candidacy->stuck) {', 'if (false) {'),
     ('stuck-counts-as-warm-up', RANK, 'return candidacy->stuck;', 'return false;'),
     ('stuck-hides-a-transfer', 'members-history.c', 'candidacy->stuck && !stepped_down', 'candidacy->stuck'),
@@ -201,7 +202,7 @@ CHANGES: list[tuple[str, ...]] = [
     # --spread
     ('rank-spread-at-once', RANK, 'candidacy->assigned_ns + wait_ns', 'candidacy->assigned_ns'),
     ('rank-spread-not-first', RANK, 'candidacy->assigned == hash ? PRIORITY_SPAN : 0', '0'),
-    ('rank-spread-among-all', RANK, 'rank_of(&unassigned, record, 1, member_cause_condition(record->cause));', '1;'),
+    ('rank-spread-among-all', RANK, 'rank_of(&unassigned, record, 1, member_cause_condition(cause));', '1;'),
     ('spread-no-limit', 'members-spread.c', 'sharing->share + (sharing->extras > 0);', 'sharing->share + 2;'),
     ('steady-first-restart-counts', STEADY, ' - (restarts > 0)', ''),
     # our own state

@@ -132,7 +132,16 @@ static void stuck_member_replaces_a_dead_application_if_it_has_other_elections(v
     }
 }
 
-/* Each move could leave slow work stuck on one more member, which would change the shares again. */
+static void stuck_member_keeps_its_share(void **state) {
+    (void)state;
+    struct rig *rig = lead(2);
+    struct member_record stuck = {.cause = CAUSE_WORK_STUCK, .spread = true};
+    rig->group.config.spread = rig->group.self.spread = true;
+    assert_int_equal(seconds_to_step_down(rig, 0, stuck), NEVER);
+    assert_int_not_equal(rig->group.candidacies[0].assigned, rig->group.candidacies[1].assigned);
+    finish(rig);
+}
+
 static void spread_waits_while_work_is_stuck(void **state) {
     (void)state;
     struct member_record better = ready;
@@ -180,6 +189,7 @@ int main(void) {
         cmocka_unit_test(stuck_winner_stays_alone_or_beside_a_stuck_member),
         cmocka_unit_test(election_whose_work_goes_on_keeps_its_leader),
         cmocka_unit_test(stuck_member_replaces_a_dead_application_if_it_has_other_elections),
+        cmocka_unit_test(stuck_member_keeps_its_share),
         cmocka_unit_test(spread_waits_while_work_is_stuck),
         cmocka_unit_test(history_names_stuck_work_unless_we_left_for_another_reason),
     };
