@@ -12,8 +12,9 @@ const char *redis_locks_key(const char *namespace_, char key[REDIS_NAME_SIZE]);
 /* A survey or a listing replaces the contents of its table in struct redis_shared. */
 extern const struct redis_codec redis_locks_codec;
 
-/* For a node of Redlock. The call's step must be part of a struct node_step. */
+/* For a node of Redlock. */
 const char *redis_votes_key(const char *namespace_, char key[REDIS_NAME_SIZE]);
+/* The call's step must be part of a struct node_step. */
 extern const struct redis_codec redis_votes_codec;
 
 /* Parses the text of a message on the channel, "ID NAME". *name points into it. */
