@@ -27,6 +27,7 @@ gavel_contract(redis_replicas subject_redis_replicas.c gavel_store_redis)
 gavel_contract(redis_cluster subject_redis_cluster.c gavel_store_redis)
 gavel_contract(redis_tls subject_redis_tls.c gavel_store_redis net_tls_kit)
 gavel_contract(postgres subject_postgres.c gavel_store_postgres)
+gavel_contract(postgres_leases postgres_leases.c gavel_store_postgres) # has a main() of its own
 gavel_contract(postgres_records postgres_records.c gavel_store_postgres) # has a main() of its own
 gavel_contract(redlock subject_redlock.c gavel_store_redlock)
 gavel_contract(redlock_records redlock_records.c gavel_store_redlock) # has a main() of its own

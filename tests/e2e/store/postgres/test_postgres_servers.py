@@ -2,14 +2,18 @@
 statements that reach different servers."""
 
 import json
+import re
+from collections.abc import Callable
 
 import pytest
 
+from e2e.support.replicas import Closing
 from e2e.support.takeovers import wait_log, wait_status, wait_takeover
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.fake_postgres import COPY_IN, COPY_OUT, READY, FakePostgres, error
 from kit.postgres_server import Postgres
 from kit.relay import Relay
+from kit.sidecar import Sidecar
 
 # Replaces a built-in function. The original is renamed.
 REPLACE = ("ALTER FUNCTION pg_catalog.{0}(bigint) RENAME TO {0}_real; CREATE FUNCTION "
@@ -123,6 +127,17 @@ def test_address_leads_to_another_cluster(start, sample, two_clusters):
     third = wait_takeover(sampler, second.token, 60)
     assert third.receive - since >= 1 * S
     sampler.stop()
+
+
+def test_reply_to_another_request_does_not_renew(start: Callable[..., Sidecar], postgres: Postgres,
+                                                 closing: Closing) -> None:
+    """A proxy may answer from its cache. Such a reply has the nonce of an earlier request."""
+    relay = closing(Relay(postgres.port))
+    pod = start("pod-a", "--ttl", "2s", "--mode", "efficiency", store=url_through(relay))
+    pod.wait_leader(60)
+    relay.edit = lambda _, data: re.sub(rb"[0-9a-f]{32}(?=' AS fact)", b"0" * 32, data)
+    wait_stopped(lambda: not pod.leads(), 10)
+    wait_log(pod, "it does not match the request", timeout=30)
 
 
 def test_rows_on_another_cluster_are_not_used(start, two_clusters):

@@ -1,0 +1,193 @@
+/* The decisions about an election's requests, for replies that a real server rarely sends. */
+
+/* cmocka.h needs these before it. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include <cmocka.h>
+
+#include "store/postgres/election/acquire_and_probe.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#define NONCE "00000000000000000000000000000000"
+#define OTHER_NONCE "11111111111111111111111111111111"
+#define COLUMNS_MAX 8
+#define RESULT(...) make_result((const char *const[]){__VA_ARGS__, NULL})
+
+static struct pg_options options;
+static const struct store_setup setup = {.ttl_ns = 600 * NS_PER_S};
+static const struct pg_params params = {.setup = &setup, .options = &options};
+static struct pg_election election;
+static PGresult *results[64];
+static size_t result_count;
+
+/* libpq has no function that sets a result's status. */
+char *__wrap_PQcmdStatus(PGresult *result);
+char *__wrap_PQcmdStatus(PGresult *result) {
+    static char status[] = "COMMIT";
+    (void)result;
+    return status;
+}
+
+/* One row. `pairs` has each column's name and then its value. */
+static const PGresult *make_result(const char *const *pairs) {
+    PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
+    PGresAttDesc columns[COLUMNS_MAX] = {{0}};
+    size_t count = 0;
+    for (; pairs[2 * count] != NULL; count++) {
+        assert_true(count < COLUMNS_MAX);
+        columns[count].name = (char *)(uintptr_t)pairs[2 * count];
+    }
+    assert_true(PQsetResultAttrs(result, (int)count, columns));
+    for (size_t i = 0; i < count; i++) {
+        const char *value = pairs[2 * i + 1];
+        assert_true(PQsetvalue(result, 0, (int)i, (char *)(uintptr_t)value, (int)strlen(value)));
+    }
+    assert_true(result_count < sizeof results / sizeof results[0]);
+    results[result_count++] = result;
+    return result;
+}
+
+static int tear_down(void **state) {
+    (void)state;
+    while (result_count > 0) {
+        PQclear(results[--result_count]);
+    }
+    options = (struct pg_options){.synchronous = false};
+    return 0;
+}
+
+static struct instant second(int64_t number) {
+    return (struct instant){.boot_ns = number * NS_PER_S, .real_ns = number * NS_PER_S};
+}
+
+/* The grant has token 7 and NONCE. */
+static void begin(struct store_request request, bool held) {
+    election = (struct pg_election){.params = &params,
+                                    .name = {.namespace_ = "ns", .name = "a"},
+                                    .grant = {.held = held, .minted = true, .token = 7},
+                                    .op = {.request = request, .called = second(1)}};
+    pg_request_begin(&election);
+}
+
+static const PGresult *key_row(const char *own, const char *nonce, const char *token) {
+    return RESULT("own", own, "namespace", "ns", "name", "a", "nonce", nonce, "token", token);
+}
+
+static struct pg_decision exchange_lock(struct instant sent, const PGresult *keys) {
+    struct pg_lock_job job = pg_request_send_lock(&election, sent);
+    return pg_request_lock_replied(&election, &job, "", keys, 0);
+}
+
+static struct pg_decision exchange_row(struct instant sent, bool has_standby, bool warned) {
+    (void)pg_request_send_row(&election, sent, 0);
+    enum pg_row_action action = election.op.row_action;
+    struct pg_reply reply = {
+        .results = {RESULT("path", "pg_catalog", "messages", PG_MESSAGES),
+                    RESULT(action == PG_ROW_RAISE ? "raised" : "beaten", "8", "commit", "on",
+                           "standbys", has_standby ? "t" : "f"),
+                    RESULT("row", "ns", "nonce", NONCE, "token", "7", "held", "t", "here", "t")},
+        .count = 3,
+        .warned = warned};
+    return pg_request_row_replied(&election, action, &reply);
+}
+
+static bool is_yes(struct pg_decision decision) {
+    return decision.next == PG_NEXT_REPLY && decision.event.reply.outcome == OUTCOME_YES;
+}
+
+static void probe_needs_the_lock_the_nonce_and_the_token(void **state) {
+    (void)state;
+    const PGresult *rows[] = {key_row("1", NONCE, "7"), key_row("0", NONCE, "7"),
+                              key_row("1", OTHER_NONCE, "7"), key_row("1", NONCE, "6")};
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        begin((struct store_request){.op = OP_RENEW}, true);
+        assert_int_equal(is_yes(exchange_lock(second(2), rows[i])), i == 0);
+        begin((struct store_request){.op = OP_RENEW}, true);
+        assert_int_equal(is_yes(pg_request_extra_probe_replied(&election, second(1), rows[i], 0)),
+                         i == 0);
+    }
+}
+
+static void write_needs_its_probe(void **state) {
+    (void)state;
+    begin((struct store_request){.op = OP_RENEW, .touch = true}, true);
+    assert_int_equal(exchange_row(second(2), true, false).next, PG_NEXT_WAIT);
+    assert_false(is_yes(exchange_lock(second(3), key_row("0", NONCE, "7"))));
+}
+
+/* The standby may have been promoted before the probe. */
+static void synchronous_lease_counts_from_the_earlier_write(void **state) {
+    (void)state;
+    options.synchronous = true;
+    begin((struct store_request){.op = OP_RENEW}, true);
+    (void)exchange_row(second(2), true, false);
+    struct pg_decision decision = exchange_lock(second(3), key_row("1", NONCE, "7"));
+    assert_true(is_yes(decision));
+    assert_int_equal(decision.event.reply.sent.boot_ns, second(2).boot_ns);
+    assert_int_equal(decision.event.reply.wrote.boot_ns, second(2).boot_ns);
+}
+
+static bool is_raised(bool has_standby, bool warned) {
+    begin((struct store_request){.op = OP_RENEW, .raise_token = true}, true);
+    assert_int_equal(exchange_lock(second(2), key_row("1", NONCE, "7")).next, PG_NEXT_WAIT);
+    return is_yes(exchange_row(second(2), has_standby, warned));
+}
+
+static void synchronous_raise_needs_a_standby_that_confirms_it(void **state) {
+    (void)state;
+    options.synchronous = true;
+    assert_true(is_raised(true, false));
+    assert_false(is_raised(false, false));
+    assert_false(is_raised(true, true));
+}
+
+static bool marks_without_the_lock(bool clean, bool late) {
+    begin((struct store_request){.op = OP_RELEASE, .token = 7, .clean = clean, .late = late},
+          false);
+    (void)exchange_lock(second(2), key_row("0", NONCE, "7"));
+    return election.op.stage == PG_STAGE_ROW_QUEUED && election.op.row_action == PG_ROW_MARK;
+}
+
+static void lost_lock_gets_a_mark_only_from_a_clean_release_in_time(void **state) {
+    (void)state;
+    assert_true(marks_without_the_lock(true, false));
+    assert_false(marks_without_the_lock(false, false));
+    assert_false(marks_without_the_lock(true, true));
+}
+
+static bool is_answer_repeated(bool held, const char *version, const char *revision) {
+    struct pg_poll_cache cache = {.released = false};
+    struct store_event answer = {.reply = {.held = held, .token = 7, .row.revision = 40}};
+    pg_poll_remember(&cache, &answer, RESULT("version", "7f"), 0, NS_PER_S);
+    struct pg_reply reply = {
+        .results = {RESULT("free", held ? "f" : "t", "version", version, "stamp", revision)},
+        .count = 1};
+    return pg_poll_confirms(&cache, PG_DEPTH_ROW, &reply, 0, NS_PER_S);
+}
+
+static void poll_repeats_no_answer_after_a_write_by_another_holder(void **state) {
+    (void)state;
+    assert_true(is_answer_repeated(true, "7f", "41"));
+    assert_false(is_answer_repeated(true, "8f", "41"));
+    assert_true(is_answer_repeated(false, "7f", "40"));
+    assert_false(is_answer_repeated(false, "7f", "41"));
+}
+
+#define TEST(function) cmocka_unit_test_teardown(function, tear_down)
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        TEST(probe_needs_the_lock_the_nonce_and_the_token),
+        TEST(write_needs_its_probe),
+        TEST(synchronous_lease_counts_from_the_earlier_write),
+        TEST(synchronous_raise_needs_a_standby_that_confirms_it),
+        TEST(lost_lock_gets_a_mark_only_from_a_clean_release_in_time),
+        TEST(poll_repeats_no_answer_after_a_write_by_another_holder),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
