@@ -373,7 +373,9 @@ static inline void peer_on_connection(uv_stream_t *listener, int status) {
     uv_read_start((uv_stream_t *)&connection->tcp, peer_on_allocate, peer_on_read);
 }
 
-static inline void peer_start(struct peer *peer, struct rig *rig) {
+/* Port 0 is any free one. Sets the rig's URL. */
+static inline void peer_start_at(struct peer *peer, struct rig *rig, const char *host,
+                                 unsigned port) {
     struct sockaddr_storage address;
     int size = sizeof address;
     memset(peer, 0, sizeof *peer);
@@ -382,12 +384,16 @@ static inline void peer_start(struct peer *peer, struct rig *rig) {
     uv_tcp_init(&rig->loop, &peer->listener);
     peer->listener.data = peer;
     struct sockaddr_in any;
-    uv_ip4_addr("127.0.0.1", 0, &any);
+    uv_ip4_addr(host, (int)port, &any);
     assert_int_equal(uv_tcp_bind(&peer->listener, (struct sockaddr *)&any, 0), 0);
     assert_int_equal(uv_listen((uv_stream_t *)&peer->listener, 128, peer_on_connection), 0);
     uv_tcp_getsockname(&peer->listener, (struct sockaddr *)&address, &size);
     peer->port = ntohs(((struct sockaddr_in *)&address)->sin_port);
-    snprintf(rig->url, sizeof rig->url, "redis://127.0.0.1:%u", peer->port);
+    snprintf(rig->url, sizeof rig->url, "redis://%s:%u", host, peer->port);
+}
+
+static inline void peer_start(struct peer *peer, struct rig *rig) {
+    peer_start_at(peer, rig, "127.0.0.1", 0);
 }
 
 static inline void peer_hang_up(struct peer *peer) {

@@ -341,6 +341,16 @@ static void sentinels_report_replicas(void **state) {
     assert_int_equal(group_renew(group, OUTCOME_YES)->reply.warnings, WARNING_OVERLAP_POSSIBLE);
 }
 
+static void reload_refuses_another_master_name(void **state) {
+    struct group *group = *state;
+    char url[sizeof group->rig.url + 8];
+    struct error error = {""};
+    rig_open(&group->rig);
+    snprintf(url, sizeof url, "%s-other", group->rig.url);
+    assert_false(store_reload(group->rig.store, &(struct store_access){.url = url}, &error));
+    assert_non_null(strstr(error.text, "another master"));
+}
+
 static void closes_in_any_state(void **state) {
     struct group *group = *state;
     unsigned files = 0;
@@ -577,6 +587,20 @@ static void only_a_newer_epoch_causes_a_move(void **state) {
     group_renew(group, OUTCOME_YES);
 }
 
+/* They may have missed the last failover. */
+static void some_sentinels_without_an_epoch_cause_no_move(void **state) {
+    struct group *group = *state;
+    connect_to_first_master(group);
+    sentinel_set_master(&group->sentinels[0], &group->masters[1], 0);
+    sentinel_set_master(&group->sentinels[1], &group->masters[1], 0);
+    for (int i = 0; i < SENTINELS; i++) {
+        switch_sentinel(group);
+    }
+    group_renew(group, OUTCOME_YES);
+    assert_int_equal(group->masters[1].accepted, 0);
+    assert_int_equal(group->rig.status.reconnects, 0);
+}
+
 /* After a reset, Sentinels count epochs from 0. If all agree, the epoch does not matter. */
 static void agreement_of_all_sentinels_causes_a_move(void **state) {
     struct group *group = *state;
@@ -609,6 +633,7 @@ int main(void) {
         GROUP_TEST(sentinel_may_ignore_the_password),
         GROUP_TEST(master_may_have_a_host_name),
         GROUP_TEST(sentinels_report_replicas),
+        GROUP_TEST(reload_refuses_another_master_name),
         GROUP_TEST(closes_in_any_state),
         GROUP_TEST(moves_to_a_new_master),
         GROUP_TEST(requests_in_flight_are_unsure_after_a_move),
@@ -616,6 +641,7 @@ int main(void) {
         GROUP_TEST(promotion_causes_a_query),
         GROUP_TEST(other_messages_are_ignored),
         GROUP_TEST(only_a_newer_epoch_causes_a_move),
+        GROUP_TEST(some_sentinels_without_an_epoch_cause_no_move),
         GROUP_TEST(agreement_of_all_sentinels_causes_a_move),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

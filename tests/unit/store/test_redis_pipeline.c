@@ -286,6 +286,42 @@ static void lost_connections_leak_nothing(void **state) {
     assert_true(peer->rig->status.reconnects >= 200);
 }
 
+static void reloads_never_lead_to_another_server(void **state) {
+    static struct peer others[2];
+    struct peer *peer = *state;
+    peer_renew(peer, OUTCOME_YES);
+    /* Only the host differs at first. The second reload comes before that server is checked. */
+    for (size_t i = 0; i < 2; i++) {
+        peer_start_at(&others[i], peer->rig, "127.0.0.2", i == 0 ? peer->port : 0);
+        rig_login(peer->rig, NULL, NULL);
+    }
+    peer_renew_until_yes(peer);
+    peer_stop(&others[0]);
+    peer_stop(&others[1]);
+    assert_int_equal(others[0].scripts + others[1].scripts, 0);
+}
+
+static bool answer_as_cluster_node(struct peer_connection *connection, const redisReply *request) {
+    const char *name = request->element[0]->str;
+    if (strcmp(name, "INFO") == 0) {
+        peer_send(connection, "$33\r\n\nredis_mode:cluster\nexecutable:/r\r\n");
+    } else if (strcmp(name, "CLUSTER") == 0) {
+        peer_send(connection, "-ERR unknown command\r\n");
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Its slot may move to another node, and back. */
+static void cluster_node_without_replicas_is_not_standalone(void **state) {
+    struct peer *peer = *state;
+    peer->before = answer_as_cluster_node;
+    peer_renew_until_yes(peer);
+    assert_int_equal(peer->rig->last[0].reply.safety, FAILOVER_NONE);
+    assert_false(peer->rig->last[0].reply.standalone);
+}
+
 /* --- Replicas: acknowledgements and warnings -------------------------------------------------- */
 
 static struct {
@@ -652,6 +688,8 @@ int main(void) {
         PEER_TEST(eval_replaces_evalsha),
         PEER_TEST(closes_in_any_state),
         PEER_TEST(lost_connections_leak_nothing),
+        PEER_TEST(reloads_never_lead_to_another_server),
+        PEER_TEST(cluster_node_without_replicas_is_not_standalone),
         WAIT_TEST(yes_needs_the_replicas),
         WAIT_TEST(yes_needs_each_required_replica),
         WAIT_TEST(acquire_needs_the_replicas_too),

@@ -1,6 +1,8 @@
 /* The store with a real server, which restarts, is demoted or misconfigured. */
 #include "redis_store_kit.h"
 
+#include "store/lock_step.h"
+
 /* Pauses between attempts are at most 1 s. The rest is for stalls. */
 #define PAUSE_BOUND_NS (1900 * NS_PER_MS)
 
@@ -330,6 +332,29 @@ static void foreign_value_is_reported(void **state) {
     assert_string_equal(fixture->rig.status.problem, "");
 }
 
+static void on_step_done(struct lock_step *step, const struct store_event *event) {
+    struct rig *rig = step->context;
+    rig->last[0] = *event;
+    rig->replies[0]++;
+}
+
+static void named_locks_need_the_replicas(void **state) {
+    struct rig *rig = &((struct fixture *)*state)->rig;
+    struct lock_step step = {.timeout_ns = RIG_TIMEOUT_NS,
+                             .patience_ns = NS_PER_S,
+                             .done = on_step_done,
+                             .context = rig,
+                             .session = 1,
+                             .attempt = 1,
+                             .lease_ms = 10000};
+    rig->options.wait_replicas = 1; /* the server has none */
+    rig_open(rig);
+    store_submit_lock_step(rig->store, &step);
+    rig_run(rig, 10 * RIG_TIMEOUT_NS, &rig->replies[0], 1);
+    assert_int_equal(rig->replies[0], 1);
+    assert_int_equal(rig->last[0].reply.outcome, OUTCOME_UNSURE);
+}
+
 static void busy_server_is_retried(void **state) {
     struct fixture *fixture = *state;
     struct store_request request = rig_request(0, 1);
@@ -373,6 +398,7 @@ int main(void) {
         STORE_TEST(demotion_is_detected),
         STORE_TEST(eviction_policy_causes_a_warning),
         STORE_TEST(foreign_value_is_reported),
+        STORE_TEST(named_locks_need_the_replicas),
         STORE_TEST(busy_server_is_retried),
     };
     return cmocka_run_group_tests(tests, start_server, stop_server);
