@@ -165,6 +165,21 @@ static void clearing_is_limited_by_the_lease(void **state) {
     assert_int_equal(fixture->entries[0].handouts.until_ns, view.lease.boot_deadline_ns);
 }
 
+/* The page's validity is short beside an attached application. */
+static void short_validity_does_not_replace_a_longer_one(void **state) {
+    struct page_fixture *fixture = *state;
+    struct board_entry *entry = &fixture->entries[0];
+    struct view view = page_leader_view(PAGE_GOOD_FOR_NS);
+    int64_t until_ns = view.lease.boot_deadline_ns;
+    page_publish(fixture, &view);
+    entry->attached = true;
+    page_publish(fixture, &view);
+    assert_int_equal(entry->handouts.until_ns, until_ns);
+    assert_int_equal(board_handouts(&fixture->board, entry, clock_now()).until_ns, until_ns);
+    page_publish_state(fixture, STATE_RESIGNING, "");
+    assert_int_equal(entry->handouts.until_ns, until_ns);
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
 #define PAGE_TEST(test)                                                                            \
@@ -179,6 +194,7 @@ int main(void) {
         PAGE_TEST(latched_lease),
         PAGE_TEST(clearing_counts_as_reading),
         PAGE_TEST(clearing_is_limited_by_the_lease),
+        PAGE_TEST(short_validity_does_not_replace_a_longer_one),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

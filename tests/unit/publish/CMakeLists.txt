@@ -8,6 +8,7 @@ gavel_unit_test(test_verdict test_verdict.c gavel_publish)
 foreach(part socket socket_attach socket_limits socket_file socket_job socket_resign socket_watch)
     gavel_unit_test(test_${part} test_${part}.c publish_socket_kit)
 endforeach()
+target_link_options(test_socket_attach PRIVATE -Wl,--wrap=getsockopt)
 target_link_libraries(test_socket_job PRIVATE gavel_job_dialogue)
 
 add_library(publish_http_kit STATIC http_kit.c ${CMAKE_SOURCE_DIR}/tests/kit/http_client.c)

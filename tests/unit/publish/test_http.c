@@ -131,6 +131,28 @@ static void test_lease_expires_between_requests_at_once(void **state) {
     assert_int_equal(leading, 1);
 }
 
+static void shorten_validity(void *context, size_t election, char *text, size_t size) {
+    struct http_fixture *fixture = context;
+    snprintf(text, size, "here");
+    fixture->entries[election].view.valid_for_ns = NS_PER_S;
+}
+
+static void test_validity_shrinks_between_requests_at_once(void **state) {
+    struct http_fixture *fixture = *state;
+    const char *const requests[] = {CHECK_BILLING, CHECK_BILLING, CHECK_BILLING};
+    struct reply replies[AT_ONCE];
+    int longer = 0;
+    http_set_leader(&fixture->entries[0], 60 * NS_PER_S);
+    fixture->board.lock_space = shorten_validity;
+    fixture->board.context = fixture;
+    ask_at_once(fixture, requests, replies);
+    for (size_t i = 0; i < AT_ONCE; i++) {
+        longer += strstr(replies[i].body, "\"valid_for_ms\":2000") != NULL;
+        reply_free(&replies[i]);
+    }
+    assert_int_equal(longer, 1);
+}
+
 /* The view still says leader, but its lease has expired. */
 static void test_expired_lease(void **state) {
     struct http_fixture *fixture = *state;
@@ -350,6 +372,7 @@ int main(void) {
         TEST(test_expired_lease),
         TEST(test_requests_at_once),
         TEST(test_lease_expires_between_requests_at_once),
+        TEST(test_validity_shrinks_between_requests_at_once),
         TEST(test_leader_routes),
         TEST(test_head_has_no_body),
         TEST(test_options),

@@ -142,6 +142,34 @@ static void test_separate_record_of_validity(void **state) {
     peer_close(other);
 }
 
+static bool in_other_container;
+
+int __real_getsockopt(int fd, int level, int name, void *value, socklen_t *size);
+int __wrap_getsockopt(int fd, int level, int name, void *value, socklen_t *size);
+
+int __wrap_getsockopt(int fd, int level, int name, void *value, socklen_t *size) {
+    int result = __real_getsockopt(fd, level, name, value, size);
+    if (in_other_container && level == SOL_SOCKET && name == SO_PEERCRED) {
+        ((struct ucred *)value)->pid = 0;
+    }
+    return result;
+}
+
+/* All processes of other containers have the pid 0, so the reader may outlive the application. */
+static void test_unknown_process_is_not_the_application(void **state) {
+    struct rig *rig = *state;
+    in_other_container = true;
+    struct peer *peer = attach(rig);
+    struct peer *reader = peer_connect(rig);
+    rig_lead(rig, 0, 5, 60 * NS_PER_S, true);
+    peer_send(reader, "check\n");
+    struct leader_line line = peer_expect_leader(rig, reader);
+    in_other_container = false;
+    assert_int_equal(rig->entries[0].handouts.until_ns, line.deadline_ns);
+    peer_close(peer);
+    peer_close(reader);
+}
+
 static void test_half_closed_is_not_gone(void **state) {
     struct rig *rig = *state;
     struct peer *peer = attach(rig);
@@ -178,6 +206,31 @@ static void test_lease(void **state) {
     rig_follow(rig, 0, "pod-b");
     socket_lease(rig->server, 0, 0);
     rig_run_for(rig, 20);
+    assert_false(peer_has_line(peer));
+    peer_close(peer);
+}
+
+static void test_check_does_not_shorten_the_recorded_lease(void **state) {
+    struct rig *rig = *state;
+    struct peer *peer = attach(rig);
+    rig_lead(rig, 0, 5, 60 * NS_PER_S, true);
+    peer_send(peer, "lease\n");
+    peer_expect_prefix(rig, peer, "lease 5 ");
+    int64_t until_ns = rig->entries[0].handouts.app_until_ns;
+    assert_true(board_answer_app(&rig->board, &rig->entries[0]).leader);
+    assert_int_equal(rig->entries[0].handouts.app_until_ns, until_ns);
+    peer_close(peer);
+}
+
+/* A check has seen the wall clock past the lease, and the clock was set back since. */
+static void test_no_lease_in_doubt(void **state) {
+    struct rig *rig = *state;
+    struct peer *peer = attach(rig);
+    rig_lead(rig, 0, 5, 60 * NS_PER_S, true);
+    rig->entries[0].handouts.doubted_ns = clock_now().boot_ns;
+    peer_send(peer, "lease\nbeat\n");
+    RIG_UNTIL(rig, rig->events[0][APP_BEATS] == 1);
+    rig_turn(rig);
     assert_false(peer_has_line(peer));
     peer_close(peer);
 }
@@ -290,8 +343,11 @@ int main(void) {
         RIG_TEST(test_invalid_lines),
         RIG_TEST(test_revoke),
         RIG_TEST(test_separate_record_of_validity),
+        RIG_TEST(test_unknown_process_is_not_the_application),
         RIG_TEST(test_half_closed_is_not_gone),
         RIG_TEST(test_lease),
+        RIG_TEST(test_check_does_not_shorten_the_recorded_lease),
+        RIG_TEST(test_no_lease_in_doubt),
         RIG_TEST(test_extension_ends_with_the_lease_or_the_first_limit),
         RIG_TEST(test_no_extension_without_a_second_request),
         RIG_TEST(test_no_extension_for_a_late_first_request),
