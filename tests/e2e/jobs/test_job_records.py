@@ -214,6 +214,7 @@ def test_the_success_of_an_overlapped_run_counts(start: Start) -> None:
     assert shown["state"] == "failed" and shown["last_success"] is not None
 
 
+@pytest.mark.quick
 @pytest.mark.usefixtures("replica")
 def test_no_run_on_a_claim_that_no_replica_has(redis: Redis, link: Relay, start: Start) -> None:
     pod = start("pod-a", "--ttl", "1s", "--redis-wait-replicas", "1")
