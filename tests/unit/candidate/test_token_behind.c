@@ -57,17 +57,18 @@ static void a_token_that_never_led_does_not_count(void **state) {
 
 static void it_ends_after_three_ttls_without_another_sidecar_s_token(void **state) {
     (void)state;
-    struct store_reply replies[] = {held_with(90), held_with(90), held_with(90), held_with(90),
-                                    held_with(0)};
-    replies[0].outcome = OUTCOME_UNSURE;
-    replies[1].held = false;
-    replies[2].holder_nonce_known = false;
-    replies[3].holder_nonce[0] = 'a';
+    struct store_reply unsure = held_with(90), vacant = unsure, unknown = unsure, ours = unsure;
+    struct store_reply no_token = held_with(0);
+    unsure.outcome = OUTCOME_UNSURE;
+    vacant.held = false;
+    unknown.holder_nonce_known = false;
+    ours.holder_nonce[0] = 'a';
+    const struct store_reply *replies[] = {&unsure, &vacant, &unknown, &ours, &no_token};
     for (size_t i = 0; i < sizeof replies / sizeof replies[0]; i++) {
         struct token_behind behind = warning_at_11_s();
-        assert_true(warns_after(&behind, replies[i], 30));
-        assert_true(warns_after(&behind, replies[i], 40));
-        assert_false(warns_after(&behind, replies[i], 41));
+        assert_true(warns_after(&behind, *replies[i], 30));
+        assert_true(warns_after(&behind, *replies[i], 40));
+        assert_false(warns_after(&behind, *replies[i], 41));
     }
 }
 
