@@ -221,12 +221,17 @@ def unit_file(destination, tmp_path):
     return path
 
 
+def complaints_in(stderr: str) -> str:
+    """systemd-analyze also loads the machine's own units, and warns of a line in Debian's pgpool2.service."""
+    return re.sub(r"(?m)^(/usr)?/lib/systemd/system/(?!gavel)\S+:\d+: .*$", "", stderr).strip()
+
+
 @needs_systemd
 def test_the_unit_is_valid(unit_file):
     done = subprocess.run(["systemd-analyze", "verify", "--man=no",
                            str(unit_file).replace("@.", "@billing.")],
                           capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0 and not done.stderr.strip(), done.stderr
+    assert done.returncode == 0 and not complaints_in(done.stderr), done.stderr
 
 
 @needs_systemd
@@ -234,7 +239,7 @@ def test_systemd_finds_the_program_under_an_unusual_prefix(tmp_path):
     prefix = tmp_path / "my %n programs"
     subprocess.run(["cmake", "--install", BIN, "--prefix", prefix], check=True, capture_output=True, timeout=60)
     done = run("systemd-analyze", "verify", "--man=no", f"{prefix}/lib/systemd/system/gavel@billing.service")
-    assert done.returncode == 0 and not done.stderr.strip(), done.stderr
+    assert done.returncode == 0 and not complaints_in(done.stderr), done.stderr
 
 
 @needs_systemd
@@ -243,7 +248,7 @@ def test_an_invalid_unit_is_reported(unit_file):
     done = subprocess.run(["systemd-analyze", "verify", "--man=no",
                            str(unit_file).replace("@.", "@billing.")],
                           capture_output=True, text=True, timeout=60)
-    assert "Failed to parse" in done.stderr
+    assert "Failed to parse" in complaints_in(done.stderr)
 
 
 @needs_systemd
