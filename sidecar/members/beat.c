@@ -55,6 +55,7 @@ void beat_lock_took(struct group *group, int64_t took_ns) {
 
 /* The members don't all beat at once. The last holder goes first, since others may wait for it. */
 void beat_lock_recovered(struct group *group) {
+    group->beat.refusals = 0; /* they may have been part of the outage */
     if (group->beat.failures > 0) {
         bool held_last = group->candidacies[group->config.home].holder == group->hash;
         int64_t range_ns = held_last ? group_ttl_ns(group) / 20 : beat_interval_ns(group);
@@ -351,7 +352,7 @@ void beat_succeeded(struct group *group) {
     roster_succeeded(&group->roster, group->now.boot_ns,
                      beat->failures > 0 ? group->now.boot_ns - beat->failing_since_ns : 0);
     beat->read_all = beat->read_all || (group->roster.reshaped && !first);
-    beat->failures = 0;
+    beat->failures = beat->refusals = 0;
     beat->refused = false;
     beat->problem.text[0] = '\0';
     if (!group->config.guest) {
@@ -380,12 +381,15 @@ void beat_failed(struct group *group, bool refused, const char *problem) {
     pause_ns <<= beat->failures < DOUBLINGS_MAX ? beat->failures : DOUBLINGS_MAX;
     int64_t max_ns = beat_interval_ns(group) * (beat->full ? FULL_INTERVALS : 1);
     if (refused && may_lack_rights(group)) {
-        max_ns = max_i64(REFUSED_RETRY_MAX_NS, max_ns);
+        /* Only repeated refusals point to missing rights, since an outage often ends with one. */
+        int64_t long_ns = min_i64(group_ttl_ns(group) << beat->refusals, REFUSED_RETRY_MAX_NS);
+        max_ns = max_i64(long_ns, max_ns);
     }
     pause_ns = min_i64(pause_ns, max_ns);
     beat->retry_ns = group->now.boot_ns + pause_ns - group_jitter_ns(group, pause_ns / 4);
     beat->failures += beat->failures <= DOUBLINGS_MAX;
     beat->refused = refused;
+    beat->refusals += refused && beat->refusals < DOUBLINGS_MAX;
     beat->read_all = true;
     if (beat->sent) {
         beat->due_ns = group->now.boot_ns;

@@ -70,9 +70,11 @@ void put(struct rig *rig, const char *name, const char *text) {
 }
 
 static void answer(struct rig *rig) {
-    struct store_event event = {.reply = {.outcome = rig->refuses ? OUTCOME_UNSURE : OUTCOME_YES,
-                                          .reason = REASON_STORE_REFUSED}};
-    for (size_t i = 0; i < rig->batch.count && !rig->refuses; i++) {
+    bool fails = rig->refuses || rig->down;
+    struct store_event event = {
+        .reply = {.outcome = fails ? OUTCOME_UNSURE : OUTCOME_YES,
+                  .reason = rig->down ? REASON_STORE_UNREACHABLE : REASON_STORE_REFUSED}};
+    for (size_t i = 0; i < rig->batch.count && !fails; i++) {
         struct store_record *record = &rig->batch.records[i];
         const char *text = stored_text(rig, record->name);
         record->result = RECORD_FOUND;
