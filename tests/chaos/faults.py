@@ -347,6 +347,7 @@ def _(fault):
 # Sentinel.
 @kind("master killed", "server", ("sentinel",), weight=3)
 def _(fault):
+    fault.testbed.wait_failover_ended()
     old = fault.testbed.master()
     old.kill()
     failed_over = fault.testbed.wait_failover(old)

@@ -228,17 +228,26 @@ class Sentinels(RedisLocks):
     def targets(self):
         return self.sentinel_setup.servers
 
-    def _named(self):
-        """The port of the master according to each Sentinel that answers."""
-        ports = []
+    def _ask(self, question: str) -> list[list[str]]:
+        """The reply of each Sentinel that answers."""
+        replies = []
         for sentinel in self.sentinel_setup.sentinels:
             try:
                 with Resp(sentinel.port, timeout=1) as client:
-                    ports.append(int(client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME",
-                                                 "mymaster")[1]))
+                    replies.append(client.call("SENTINEL", question, "mymaster"))
             except (OSError, RespError):
                 pass  # this Sentinel has a fault itself
-        return ports
+        return replies
+
+    def _named(self):
+        """The port of the master according to each Sentinel that answers."""
+        return [int(port) for _, port in self._ask("GET-MASTER-ADDR-BY-NAME")]
+
+    def wait_failover_ended(self) -> None:
+        """A Sentinel names the new master before it has moved the other replicas there. If that master dies in
+        between, this Sentinel can keep naming it, although the others choose another one."""
+        wait_until(lambda: not any("reconf_slaves" in reply for reply in self._ask("MASTER")), 60,
+                   "the last failover has ended")
 
     def master(self):
         def majority():
