@@ -125,7 +125,7 @@ struct beat {
 
     unsigned failures; /* in a row */
     bool refused;      /* the last one is not just an outage */
-    unsigned refusals; /* among them, since the lock last recovered */
+    unsigned refusals; /* since the last success, or since the lock last recovered */
     int64_t failing_since_ns, retry_ns;
     struct error problem;
 
