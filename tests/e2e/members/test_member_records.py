@@ -92,6 +92,8 @@ def test_a_beat_is_one_request(server: FakeKubernetes, replicas: Replicas) -> No
     leader, follower = replicas.leader(), replicas.follower()
     wait_members(leader, 2)
     wait_members(follower, 2)
+    # Creating a record takes two requests. After a slow grant, the leader waits two ttls with this one.
+    wait_until(lambda: "gavel/leader.0" in json.dumps(server.lease(RECORDS)), 20, "the history has the leader")
     wait_renewed(leader)
     server.server.requests.clear()
     wait_until(lambda: len(server.requests(verb="patch", name=RECORDS, status=200)) >= 2, 20, "beats")
