@@ -113,7 +113,8 @@ STORE_STEPS = {
     "start/hosts.md": "GAVEL_STORE=", "guides/install.md": "example.env", "guides/compose.md": "GAVEL_STORE",
     "guides/add-to-a-deployment.md": "create secret", "guides/annotations.md": "gavel/store-secret",
     "guides/helm.md": "urlSecret", "guides/own-helm-chart.md": "urlSecret", "guides/kustomize.md": "create secret",
-    "guides/cronjob.md": "GAVEL_STORE", "guides/single-worker.md": "your own store"}
+    "guides/cronjob.md": "GAVEL_STORE", "guides/single-worker.md": "your own store",
+    "guides/scheduled-jobs.md": "--store redis"}
 
 
 def test_every_way_to_deploy_leads_to_the_settings_for_replicas() -> None:
@@ -124,6 +125,14 @@ def test_every_way_to_deploy_leads_to_the_settings_for_replicas() -> None:
     for page, words in STORE_STEPS.items():
         steps = [step for step in text_of(f"deploy/docs/{page}").split("\n##") if words in step]
         assert steps and all("replicated-stores.md" in step for step in steps), page
+
+
+def test_a_guide_that_starts_gavel_on_redis_or_postgres_leads_there_too() -> None:
+    start = re.compile(r"gavel (?:run|exec|job|lock) .*--store (?:redis|postgres)")
+    guides = {os.path.basename(page): text_of(page) for page in PAGES if page.startswith("deploy/docs/guides/")}
+    without_link = {name for name, text in guides.items() if start.search(text) and "replicated-stores.md" not in text}
+    about_an_option = {"fast-takeover.md", "watch-the-application.md", "replicated-stores.md"}
+    assert without_link == about_an_option
 
 
 def test_no_guide_calls_a_program_in_the_build_folder() -> None:
