@@ -34,8 +34,9 @@ def build_with(changes: list[Change], build: pathlib.Path, folder: pathlib.Path)
         if text.count(old) != 1:
             sys.exit(f"planted.py: expected once in {file}, found {text.count(old)} times: {old}")
         texts[file] = text.replace(old, new)
-    sources = [folder / pathlib.Path(file).name for file in texts]
+    sources = [folder / file for file in texts]
     for source, text in zip(sources, texts.values()):
+        source.parent.mkdir(parents=True, exist_ok=True)
         source.write_text(text)
     compiler = shlex.split((build / "compiler").read_text())
     program = folder / "search"
