@@ -1,10 +1,10 @@
-"""lint/grant.py finds each way to change a grant, and allows reading."""
+"""lint/owners.py finds each way to change a grant or the turn, and allows reading."""
 
 import pathlib
 
 import pytest
 
-from lint import grant
+from lint import owners
 
 
 @pytest.mark.parametrize("statement,allowed", [
@@ -18,9 +18,12 @@ from lint import grant
     ("notes_give_up((struct notes *)&e->grant.notes)", False),
     ("e[0].grant = e[1].grant", False),
     ("memset(&e->grant, 0, sizeof e->grant)", False),
+    ("e->next_op_ns = e->turn.expiry_ns", True),
+    ("e->turn.gave_way = true", False),
+    ("memset(&e->turn, 0, sizeof e->turn)", False),
 ])
 def test_statement(statement: str, allowed: bool, tmp_path: pathlib.Path) -> None:
     source = tmp_path / "other.c"
     source.write_text('#include "election/election.h"\n#include <string.h>\n'
                       f"void f(struct election *e) {{ {statement}; }}\n")
-    assert (grant.errors(source) == "") == allowed
+    assert all(owners.errors(source, field) == "" for field in owners.TYPES) == allowed
