@@ -82,8 +82,11 @@ struct tls_identity tls_kit_issue(const struct tls_identity *ca, const struct tl
     ASN1_INTEGER_set(X509_get_serialNumber(certificate), serial++);
     X509_gmtime_adj(X509_getm_notBefore(certificate), plan->from_s != 0 ? plan->from_s : -DAY_S);
     X509_gmtime_adj(X509_getm_notAfter(certificate), plan->till_s != 0 ? plan->till_s : DAY_S);
-    X509_NAME_add_entry_by_txt(X509_get_subject_name(certificate), "CN", MBSTRING_ASC,
-                               (const unsigned char *)plan->file, -1, -1, 0);
+    X509_NAME *subject = X509_NAME_new();
+    X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_ASC, (const unsigned char *)plan->file, -1,
+                               -1, 0);
+    X509_set_subject_name(certificate, subject);
+    X509_NAME_free(subject);
     X509_set_issuer_name(certificate,
                          X509_get_subject_name(ca != NULL ? ca->certificate : certificate));
     X509_set_pubkey(certificate, identity.key);
