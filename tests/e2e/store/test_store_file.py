@@ -4,10 +4,12 @@ import os
 import signal
 import socket
 import time
+from collections.abc import Callable
 
 import pytest
 
 from e2e.support.faults import assert_within
+from e2e.support.replicas import Closing
 from kit.certificates import Authority
 from kit.clock import boottime_ns, wait_until
 from kit.nameshim import NameShim
@@ -17,6 +19,7 @@ from kit.redis_server import Redis
 from kit.redlock import PASSWORD, Nodes
 from kit.relay import Relay
 from kit.resp import Resp
+from kit.sidecar import Sidecar
 from kit.tls_redis import TlsRedis
 
 FAST = ("--ttl", "1s", "--mode", "efficiency")
@@ -193,6 +196,23 @@ def test_another_server_is_refused_while_the_old_one_cannot_be_reached(folder, c
     write(folder + "/url", redis.url)  # the same server
     a.signal(signal.SIGHUP)
     a.wait_leader()
+
+
+@pytest.mark.parametrize("hiding", [("old",), ("new",), ("old", "new")], ids="-".join)
+def test_a_hidden_identity_prevents_a_move(folder: str, closing: Closing, with_url: Callable[..., Sidecar],
+                                           hiding: tuple[str, ...]) -> None:
+    """Two hidden identities look the same, although each server could have a leader."""
+    servers = {name: closing(Redis(f"{folder}/{name}")) for name in ("old", "new")}
+    for name in hiding:
+        servers[name].cli("ACL", "SETUSER", "default", "-info")
+    a = with_url(servers["old"].url, "--ttl", "10s", "--mode", "efficiency")
+    token = a.wait_leader().token
+    write(folder + "/url", servers["new"].url)
+    a.signal(signal.SIGHUP)
+    wait_until(lambda: a.event("reload-failed") or servers["new"].lease(), 15)
+    assert servers["new"].lease() is None
+    assert "another server" in a.event("reload-failed")[0]["error"]
+    assert a.check().token == token
 
 
 def test_sighup_tries_a_url_again_that_did_not_work(folder, closing, with_url, redis):
