@@ -8,7 +8,7 @@
 /* From the columns token, nonce, clean and stamp. Its token is 0 if one of them is unusable. */
 struct lock_row pg_sighting_row(const PGresult *result, int row);
 
-/* The column stamp, which pg_sql_stamp() writes. Zero means "not known". */
+/* The column stamp, from statements/common.sql. Zero means "not known". */
 struct pg_stamp {
     uint32_t revision;
     int64_t activity;
