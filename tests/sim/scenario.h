@@ -33,5 +33,6 @@ void scenario_slow_grant(struct world *world, const struct message *message);
 void scenario_short_grant(struct world *world, const struct message *message);
 void scenario_revival(struct world *world, const struct message *message);
 void scenario_notes(struct world *world, const struct message *message);
+void scenario_stall(struct world *world, const struct message *message);
 
 #endif

@@ -68,6 +68,10 @@ void scenarios_start(struct world *world, int kind) {
         world_call(world, 0, scenario_notes, 0, 0);
         return;
     }
+    if (world->plan.notes && rng_chance(&world->rng, 300)) {
+        world_call(world, 0, scenario_stall, 0, 0);
+        return;
+    }
     bool needs_key = starts[kind] == scenario_fall_back || starts[kind] == scenario_slow_grant ||
                      starts[kind] == scenario_revival;
     if (world->plan.kind == KIND_CAS && needs_key) {

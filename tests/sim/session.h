@@ -12,6 +12,10 @@
  * a separate connection. The lock may be gone before its holder knows, and may outlive its holder.
  * A write may commit late, and other elections may use the same connection.
  * The polls of followers are left out: they only repeat the NO of an earlier try.
+ *
+ * Commits may hang while reads go on. A primary that is replaced in that state keeps its sessions
+ * and its lock, so two servers answer. The search for its successor is left out: to the election,
+ * a move is just a lost connection.
  */
 
 /* --- Server ----------------------------------------------------------------------------------- */
@@ -31,7 +35,23 @@ static inline int64_t session_in_order(int stage, int64_t *last_ns, int64_t at_n
 
 /* Closes the connection, which releases its lock. */
 void session_end(struct world *world, unsigned session);
-void session_end_all(struct world *world);
+void session_end_all(struct world *world); /* except those on a replaced primary */
+
+/* When the session's commit ends. In the past: it has none. NEVER_NS: it never ends. */
+int64_t session_hangs_until(struct world *world, unsigned session);
+
+/* When a commit that begins now on this session's server would end. */
+int64_t session_commit_ends(struct world *world, unsigned session);
+
+/* Whether the statement's reply waits for a commit. */
+bool session_needs_commit(const struct world *world, const struct lock_request *request);
+
+/* Call this before the stalled primary is replaced. It goes on answering its sessions. */
+void session_keep_old_primary(struct world *world);
+void session_stop_old_primary(struct world *world);
+
+/* The data and the lock that this session sees. */
+struct model_store *session_store(struct world *world, unsigned session);
 
 /* A message of another election arrives on the host's connection. */
 void session_use(struct world *world, const struct host *host);

@@ -5,6 +5,8 @@
 #include "network.h"
 #include "past.h"
 
+#include <string.h>
+
 /* Closes the connection. The server notices unless the host is cut off. */
 static void hang_up(struct world *world, struct host *host,
                     void (*end)(struct world *world, const struct message *)) {
@@ -20,8 +22,21 @@ static void hang_up(struct world *world, struct host *host,
     host->seat = (struct sim_seat){.session = 0};
 }
 
+/* Delivers the message again at that time, unless it never comes. */
+static void postpone(struct world *world, struct message message, int64_t at_ns) {
+    message.at_ns = at_ns;
+    if (at_ns != NEVER_NS) {
+        world_push(world, &message);
+    }
+}
+
 static void ended(struct world *world, const struct message *message) {
-    session_end(world, (unsigned)message->number);
+    int64_t hangs_ns = session_hangs_until(world, (unsigned)message->number);
+    if (hangs_ns > world->now_ns) {
+        postpone(world, *message, hangs_ns);
+    } else {
+        session_end(world, (unsigned)message->number);
+    }
 }
 
 void session_host_stops(struct world *world, struct host *host) {
@@ -45,11 +60,17 @@ void session_lost(struct world *world, struct host *host) {
     }
 }
 
-/* The lease counts from this probe. */
-static void send_confirm(struct world *world, struct host *host) {
-    int stage = host->op_request.stage;
+static void start_lease(const struct world *world, struct host *host) {
     host->op_sent = host_now(world, host);
     host->op_sent_at_ns = world->now_ns;
+}
+
+/* This probe only reads. So if renewals commit, the lease counts from before the write. */
+static void send_confirm(struct world *world, struct host *host) {
+    int stage = host->op_request.stage;
+    if (!host->commits) {
+        start_lease(world, host);
+    }
     host->op_request.stage = STAGE_CONFIRM;
     network_send(world, host);
     host->op_request.stage = stage;
@@ -93,6 +114,7 @@ static void send_stage(struct world *world, struct host *host, enum session_stag
         host->op_wrote = host_now(world, host);
     }
     if (seat_needs_confirm(stage, slow)) {
+        start_lease(world, host);
         request->stage = STAGE_CONFIRM;
         if (world->plan.shared_sessions && rng_chance(&world->rng, 300)) {
             world_call(world, rng_between(&world->rng, 1, host->config.ttl_ns / 5), confirm_late,
@@ -131,9 +153,43 @@ static void wait_for_row(struct world *world, struct message message) {
     world_push(world, &message);
 }
 
+/* A server that was replaced or restarted in the meantime confirms nothing. */
+static void commit_ends(struct world *world, const struct message *message) {
+    char server[SERVER_ID_MAX];
+    struct message back = *message;
+    model_store_name_server(&world->store, server);
+    if (strcmp(server, back.body.reply.server) == 0) {
+        back.type = MESSAGE_REPLY;
+        network_reply(world, &back);
+    }
+}
+
+static void send_reply(struct world *world, const struct lock_request *request,
+                       struct message back) {
+    int64_t commit_ns = session_commit_ends(world, request->session);
+    if (commit_ns == world->now_ns || back.flag || !session_needs_commit(world, request)) {
+        network_reply(world, &back);
+        return;
+    }
+    world_count(world, STAT_COMMITS_HANG);
+    world_trace(world, "  store: that commit hangs");
+    back.type = MESSAGE_CALL;
+    back.call = commit_ends;
+    postpone(world, back, commit_ns);
+}
+
 void session_request(struct world *world, const struct message *message) {
     const struct lock_request *request = &message->body.request;
+    const struct model_store *store = session_store(world, request->session);
+    int64_t hangs_ns = session_hangs_until(world, request->session);
     if (request->waited_on != 0 && request->waited_on != world->servers) {
+        return;
+    }
+    if (session_is_of_row(request->stage) && store != &world->store) {
+        return; /* nobody ever sees a write on a replaced primary */
+    }
+    if (!session_is_of_row(request->stage) && hangs_ns > world->now_ns) {
+        postpone(world, *message, hangs_ns);
         return;
     }
     if (session_is_of_row(request->stage) && session_is_committing(world)) {
@@ -162,13 +218,13 @@ void session_request(struct world *world, const struct message *message) {
             network_publish(world, result.clean);
         }
     }
-    const struct lock_key *key = &world->store.key;
+    const struct lock_key *key = &store->key;
     unsigned session = message->body.request.session;
     back.life = key->present && key->session == session
                     ? session
                     : 0; /* whether this session holds the lock */
     back.body.reply = result.reply;
-    network_reply(world, &back);
+    send_reply(world, request, back);
     if (request->stage == world->doomed_stage && request->stage != STAGE_OVER) {
         world->doomed_stage = STAGE_OVER;
         world_call(world, rng_between(&world->rng, 1, 20 * NS_PER_MS), ended, message->host,
