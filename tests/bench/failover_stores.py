@@ -99,16 +99,19 @@ class Store:
 
 
 class PatroniStore(Store):
+    name, synchronous = "Patroni", False
+
     def __init__(self, testbed: Testbed) -> None:
-        self._patroni = patroni = testbed.closing(Patroni(testbed.folder, nodes=3, first_group=zone.GROUP))
+        self._patroni = patroni = testbed.closing(
+            Patroni(testbed.folder, nodes=3, first_group=zone.GROUP, synchronous=self.synchronous))
         first, second, _ = patroni.nodes
         query(first.port, "CREATE TABLE writes ()")
         proxied, *direct = (testbed.closing(PostgresWriter(server.port)) for server in (patroni, *patroni.nodes))
         zone_proxy = free_port()  # otherwise a cut would also part the leaders from their primary
         testbed.closing(patroni.start_haproxy(zone_proxy, zone.GROUP))
         hosts = url_for(*(node.port for node in patroni.nodes))
-        self.setups = [Setup("Patroni, HAProxy", patroni.url, [proxied], zone_url=url_for(zone_proxy)),
-                       Setup("Patroni, several hosts", hosts, direct, advised=False)]
+        self.setups = [Setup(f"{self.name}, HAProxy", patroni.url, [proxied], zone_url=url_for(zone_proxy)),
+                       Setup(f"{self.name}, several hosts", hosts, direct, advised=self.synchronous)]
         self.primary, self.replica, self.zone_ports = [first], [second], [first.port, first.api_port]
 
     def switch_over(self) -> None:
@@ -119,6 +122,11 @@ class PatroniStore(Store):
         for node in reversed(self._patroni.nodes):
             node.restart_postgres()
             self._patroni.wait_whole()
+
+
+class SynchronousPatroniStore(PatroniStore):
+    """The replica that the events affect is the synchronous standby."""
+    name, synchronous = "synchronous Patroni", True
 
 
 class SentinelStore(Store):
@@ -207,5 +215,6 @@ class CutClusterStore(ClusterStore):
         time.sleep(PING_S)
 
 
-STORES = {"patroni": PatroniStore, "sentinel": SentinelStore, "cluster": ClusterStore}
+STORES = {"patroni": PatroniStore, "synchronous": SynchronousPatroniStore, "sentinel": SentinelStore,
+          "cluster": ClusterStore}
 CUT_STORES = {**STORES, "cluster": CutClusterStore}

@@ -16,7 +16,7 @@ from kit.patroni import HAPROXY
 from kit.sidecar import clean_env
 
 # The stores take turns, because a crowd that reconnects to PostgreSQL can starve a Redis beside it.
-AT_ONCE = {"patroni": 2, "sentinel": 5, "cluster": 6}
+AT_ONCE = {"patroni": 2, "synchronous": 2, "sentinel": 5, "cluster": 6}
 LATER_S = 1.5
 MOVED_PERCENT = 100 * 2 / 60
 ROUNDS = {("patroni", "switchover"): 5, ("sentinel", "dead-primary"): 5}  # for 60 leaders in announced work
@@ -89,7 +89,7 @@ def measure_failovers(options: argparse.Namespace, testbed: Testbed) -> Iterator
     if not can_make_networks():
         raise Skipped("needs root and network namespaces")
     need("nft", "nftables")
-    if selected["patroni"]:
+    if selected["patroni"] or selected["synchronous"]:
         need("patroni", "patroni")
         need(HAPROXY, "haproxy")
     clean_env()  # creates its folder here, because a process of the pool wouldn't remove it

@@ -32,11 +32,11 @@ def url_for(*ports: int) -> str:
 class Node(Daemon):
     """One Patroni and its PostgreSQL."""
 
-    def __init__(self, folder: str, etcd: Etcd, group: int | None) -> None:
+    def __init__(self, folder: str, etcd: Etcd, group: int | None, synchronous: bool) -> None:
         self.name, self.data = os.path.basename(folder), os.path.realpath(folder + "/data")
         self.port, self.api_port = free_port(), free_port()
         os.mkdir(folder)
-        Path(folder, "patroni.yml").write_text(json.dumps(self._settings(etcd)))
+        Path(folder, "patroni.yml").write_text(json.dumps(self._settings(etcd, synchronous)))
         chown_to_nobody(folder)
         user = run_as_nobody()
         if group is not None:
@@ -44,7 +44,7 @@ class Node(Daemon):
         super().__init__(["patroni", "patroni.yml"], folder + "/patroni.log", cwd=folder,
                          env={"PATH": os.defpath, "HOME": folder, "LANG": "C.UTF-8"}, **user)
 
-    def _settings(self, etcd: Etcd) -> Json:
+    def _settings(self, etcd: Etcd, synchronous: bool) -> Json:
         api, address = f"127.0.0.1:{self.api_port}", f"127.0.0.1:{self.port}"
         return {
             "scope": "gavel", "name": self.name,
@@ -52,7 +52,8 @@ class Node(Daemon):
             "watchdog": {"mode": "off"},
             "restapi": {"listen": api, "connect_address": api},
             "bootstrap": {"initdb": ["no-sync", {"auth": "trust"}],
-                          "dcs": {"postgresql": {"use_pg_rewind": True, "parameters": {"max_connections": 200}}}},
+                          "dcs": {"synchronous_mode": synchronous,
+                                  "postgresql": {"use_pg_rewind": True, "parameters": {"max_connections": 200}}}},
             "postgresql": {
                 "listen": address, "connect_address": address, "bin_dir": postgres_bin(), "data_dir": self.data,
                 "authentication": {"superuser": {"username": "super"}, "replication": {"username": "standby"}},
@@ -60,7 +61,7 @@ class Node(Daemon):
                 "parameters": {"unix_socket_directories": "", "fsync": "off", "shared_buffers": "16MB"}}}
 
     def has_role(self, role: str) -> bool:
-        """`role`: primary or replica."""
+        """`role`: primary, replica, or sync for the synchronous standby."""
         try:
             return request(connect(self.api_port, None, 2), "GET", "/" + role, None, {})[0] == 200
         except UNREACHABLE:
@@ -95,17 +96,18 @@ class Node(Daemon):
 class Patroni:
     """`nodes[0]` is the first primary. HAProxy listens on `port`. The role `app` owns the database `app`."""
 
-    def __init__(self, folder: str, nodes: int = 2, rise: int = 2, first_group: int | None = None) -> None:
+    def __init__(self, folder: str, nodes: int = 2, rise: int = 2, first_group: int | None = None,
+                 synchronous: bool = False) -> None:
         """HAProxy checks every 3 s, and uses a new primary after `rise` checks. The first node runs in the Unix
-        group `first_group`."""
+        group `first_group`. If `synchronous`, `nodes[1]` is the first synchronous standby."""
         self.port = free_port()
         self.nodes: list[Node] = []
-        self._folder, self._rise = folder, rise
+        self._folder, self._rise, self._synchronous = folder, rise, synchronous
         os.chmod(folder, 0o755)
         with contextlib.ExitStack() as stack:
             etcd = stack.enter_context(contextlib.closing(Etcd(folder + "/etcd")))
             for i in range(nodes):
-                self.nodes.append(Node(f"{folder}/db{i}", etcd, first_group if i == 0 else None))
+                self.nodes.append(Node(f"{folder}/db{i}", etcd, first_group if i == 0 else None, synchronous))
                 stack.callback(self.nodes[i].close)
                 self.nodes[0].wait_ready(lambda: self.nodes[0].has_role("primary"), PATIENCE_S, poll=0.3)
             query(self.nodes[0].port, "CREATE ROLE app LOGIN")
@@ -113,6 +115,8 @@ class Patroni:
             self.haproxy = self.start_haproxy(self.port)
             stack.callback(self.haproxy.close)
             self.wait_whole()
+            if synchronous:
+                self.nodes[1:] = sorted(self.nodes[1:], key=lambda node: not node.has_role("sync"))
             self._stack = stack.pop_all()
 
     def start_haproxy(self, port: int, group: int | None = None, replaces: Daemon | None = None) -> Daemon:
@@ -138,7 +142,8 @@ class Patroni:
         standbys = len(self.nodes) - 1
         try:
             return all(query(self.port, streaming) == str(standbys) for _ in self.nodes) \
-                and sum(node.has_role("replica") for node in self.nodes) == standbys
+                and sum(node.has_role("replica") for node in self.nodes) == standbys \
+                and any(node.has_role("sync") for node in self.nodes) == self._synchronous
         except (OSError, PgError):
             return False
 
