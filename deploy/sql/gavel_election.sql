@@ -21,7 +21,7 @@ CREATE TABLE IF NOT EXISTS public.gavel_election (
     ttl_ms         bigint      NOT NULL,
     longest_ttl_ms bigint      NOT NULL, -- the longest ttl since the last clean release
     granted        timestamptz NOT NULL, -- the time of the grant
-    seen           timestamptz NOT NULL, -- the last probe that wrote, as with --pg-synchronous
+    seen           timestamptz NOT NULL, -- the last grant, or probe that wrote
     clean          boolean     NOT NULL, -- the clean mark: the holder has stopped
     prior          text        NOT NULL, -- how the previous grant ended
     server         text        NOT NULL, -- system identifier, timeline and start time

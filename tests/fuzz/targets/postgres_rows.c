@@ -2,6 +2,7 @@
  * one cell per line. The columns are known ones in any order, with any values. A request may only
  * succeed if the lock is ours and has a token. */
 #include "base/log.h"
+#include "store/postgres/connection/commit.h"
 #include "store/postgres/election/acquire_and_probe.h"
 
 #include <stdint.h>
@@ -147,7 +148,8 @@ static void play(struct pg_election *election, struct input *input) {
         if (locks && reply.failed) {
             decision = pg_request_lock_failed(election, &job, returned[flags >> 4 & 3], &reply);
         } else if (locks) {
-            decision = pg_request_lock_replied(election, &job, returned[flags >> 4 & 3], result, 0);
+            struct pg_key_reply key = {result, 0, pg_why_not_renewed(&reply, election->params)};
+            decision = pg_request_lock_replied(election, &job, returned[flags >> 4 & 3], key);
         } else {
             decision = pg_request_row_replied(election, election->op.row_action, &reply);
         }

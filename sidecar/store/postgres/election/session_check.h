@@ -38,6 +38,8 @@ struct pg_session_check {
     struct pg_connection *connection;
     void (*passed)(void *context); /* it must call pg_connection_accept() */
     void *context;
+    char
+        replaces[SERVER_ID_MAX]; /* accept only a later primary than this one; empty: any primary */
 
     struct pg_peer peer;           /* these two are the result */
     char refused[2 * PG_TEXT_MAX]; /* the refused features, with the server's messages */
