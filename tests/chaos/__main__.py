@@ -35,6 +35,7 @@ ROUND_S = 6
 CHECK_S = 30  # interval for checking the history during the run
 ROUNDS_MIN = 2
 LOCK_ROUNDS_MAX = 7  # of a short run that proves nothing about locks
+COMMIT_ROUNDS_MAX = 20  # of a short run in which only the sidecar whose renewals read has led
 STRAIN_EVERY = 20  # rounds
 
 
@@ -215,6 +216,8 @@ class Chaos:
 
     def _needs_round(self, number: int) -> bool:
         """If the host was too slow in all rounds, or the table of locks was lost at once, one more may succeed."""
+        if self.testbed.commits_unseen and number < COMMIT_ROUNDS_MAX:
+            return True
         if self.lasting:
             return number < len(self.lasting.faults)
         if self.locks and number < LOCK_ROUNDS_MAX:
@@ -238,6 +241,7 @@ class Chaos:
             if not (self.lasting or self.locks or self.rounds).run_round(number, length):
                 break
             number += 1
+            self.testbed.look_for_commits()
             if number % STRAIN_EVERY == 0:
                 self._strain(after_faults=True)
             if renew_at < boottime_ns() < end:
@@ -258,7 +262,8 @@ class Chaos:
             "mode": self.options.mode, "locks": self.locks and self.locks.numbers(),
             "lasted_s": (boottime_ns() - self.began) / S, "began_ns": self.began,
             "settings": [str(s) for s in self.settings], "skipped": self.skipped, "old": self.options.old,
-            "lasting": self.lasting and self.lasting.took_s, "pgbouncer": self.options.pgbouncer})
+            "lasting": self.lasting and self.lasting.took_s, "pgbouncer": self.options.pgbouncer,
+            "commits_unseen": self.testbed.commits_unseen})
         text = report.as_text(found, self.history)
         report.write(self.options.out, found, text, self.history, [p.name for p in self.pods])
         print(text)

@@ -22,7 +22,8 @@ from kit.postgres_server import Postgres
 from kit.sidecar import GAVEL
 from kit.violation import Violation
 
-OPTIONS = ("--ttl", "1500ms", "--ask-timeout", "2s")
+TTL_MS = 1500
+OPTIONS = ("--ttl", f"{TTL_MS}ms", "--ask-timeout", "2s")
 ROUND_S = 8
 FAULT_S = (0.2, 4)
 WAIT_S = 90  # for each step. Other tests check how fast a takeover is
@@ -77,6 +78,7 @@ class Billing(Rounds):
         database = closing(Postgres(f"{folder}/ledger"))
         self.ledger = closing(Ledger(database))
         testbed = closing(TESTBEDS[store](folder, history, folder))
+        testbed.ttl_ms = TTL_MS
         spec = {"module": "chaos.billing_application", "seed": seed, "database": database.port, "folder": folder,
                 "guarded": guarded, "way": "http", "poll_s": 0.05}
         pods = [closing(Pod(testbed, number, OPTIONS, spec, GAVEL)) for number in range(PODS)]
@@ -144,10 +146,12 @@ class Billing(Rounds):
         interrupted = len(attempts)
         self._freeze_until_replaced(name, token, point, with_sidecar)
         self._wait(lambda: len(attempts) > interrupted, f"{name} ends its attempt")
+        self.testbed.look_for_commits()
         return str(attempts[interrupted])
 
     def finish(self) -> None:
         """Waits until the remaining invoices are charged."""
+        assert not self.testbed.commits_unseen, "no renewal was seen to commit"
         self.ledger.stop_issuing()
         self._wait(lambda: self.ledger.count("open_invoice") == 0, "no invoice is left open")
         for pod in self.pods:

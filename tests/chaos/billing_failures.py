@@ -9,6 +9,7 @@ from pathlib import Path
 from chaos.billing import BillingHistory
 from chaos.billing_ledger import Ledger
 from chaos.history import Application
+from chaos.testbeds import COMMITS
 from e2e.monitoring.alerts.times import PATIENCE_S, duration, scaled, scaled_rule
 from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
@@ -37,7 +38,7 @@ class Replica:
         self.to_store = chain.closing(Relay(chain.store.port))
         self.to_database = chain.closing(Relay(chain.database.port))
         url = chain.store.url.replace(f":{chain.store.port}", f":{self.to_store.port}")
-        self.sidecar = chain.closing(Sidecar(chain.folder, url, name, ["billing"], pod_options()))
+        self.sidecar = chain.closing(Sidecar(chain.folder, url, name, ["billing"], pod_options(), env=chain.env))
         spec = {**chain.spec, "replica": name, "database": self.to_database.port, "http": self.sidecar.http_port,
                 "socket": self.sidecar.socket_path}
         self.app = chain.closing(Application(chain.history, name, 0, spec))
@@ -57,11 +58,13 @@ class Chain:
         advice = block_with("tcp_user_timeout", *guides("watch-the-application"))
         self.spec = {"module": "chaos.billing_service", "folder": folder, "guarded": True, "way": way,
                      "poll_s": scaled(1), "connect": advice if deadlines else "psycopg2.connect(url)"}
+        self.env = COMMITS if store == "postgres" and not LONG else {}
         self.leader = Replica("pod-a", self)
         self._wait_for_attempts(self.leader, "charged", 1)
         self.follower = Replica("pod-b", self)
         wait_until(lambda: self.leader.sidecar.metrics().get('gavel_standbys{election="billing"}') == 1, PATIENCE_S,
                    "the follower is ready", poll=0.2)
+        assert store != "postgres" or self.database.sees_renewals_commit(PATIENCE_S)
 
     def _start_redis(self) -> tuple[Redis, Redis]:
         master = self.closing(Redis(f"{self.folder}/master", ["--repl-diskless-sync-delay", "0"]))

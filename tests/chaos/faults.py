@@ -426,6 +426,19 @@ def _(fault):
         standby.thaw()
 
 
+@kind("commits hang", "server", ("postgres",), weight=2)
+def _(fault: "Fault") -> None:
+    """They wait for a standby that doesn't exist. Reads go on."""
+    server = fault.testbed.primary
+    server.sql("ALTER SYSTEM SET synchronous_standby_names = 'missing'")
+    server.sql("SELECT pg_reload_conf()")
+    try:
+        fault.wait(fault.seconds)
+    finally:
+        server.sql("ALTER SYSTEM RESET synchronous_standby_names")
+        server.sql("SELECT pg_reload_conf()")
+
+
 @kind("standby promoted", "server", ("postgres",), weight=2)
 def _(fault):
     if not fault.testbed.has_standby:

@@ -65,6 +65,8 @@ def gaps(found):
     missing = [text for key, text in required.items() if not found[key]]
     if found["lasted_s"] < found["asked_s"] and not found["violations"]:
         missing.append(f"it ended after {found['lasted_s']:.0f} of {found['asked_s']:g} s")
+    if found.get("commits_unseen"):
+        missing.append("no renewal was seen to commit")
     if undecided > max(1, rounds // 4):
         missing.append(f"after {undecided} of {undecided + rounds} rounds the host was too slow to "
                        "tell whether a candidate leads again")

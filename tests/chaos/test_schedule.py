@@ -119,7 +119,7 @@ GOOD_RUN = {"violations": [], "harness_failures": [], "leader_answers": 1, "writ
     ({}, 0), ({"rounds": 12, "healing_not_judged": 3}, 0), ({"rounds": 0}, 2), ({"faults": 0}, 2),
     ({"rounds": 12, "healing_not_judged": 4}, 2), ({"healing_not_judged": 2}, 2), ({"lasted_s": 59}, 2),
     ({"leader_answers": 0}, 2), ({"writes_accepted": 0}, 2), ({"harness_failures": ["x"]}, 2),
-    ({"violations": ["x"], "harness_failures": ["x"], "rounds": 0}, 1)])
+    ({"commits_unseen": True}, 2), ({"violations": ["x"], "harness_failures": ["x"], "rounds": 0}, 1)])
 def test_the_exit_status(change, expected):
     assert status({**GOOD_RUN, **change}) == expected
 

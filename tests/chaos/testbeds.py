@@ -23,6 +23,7 @@ from kit.resp import Resp, RespError
 from kit.sentinel import SentinelSetup
 
 POOL_MODES = {"session": {"GAVEL_PG_POOLER": "session"}, "transaction": {"GAVEL_PG_LOCK": "transaction"}}
+COMMITS = {"GAVEL_PG_SYNCHRONOUS": "commit"}  # by default, renewals with a short ttl only read
 
 
 class Testbed:
@@ -32,6 +33,7 @@ class Testbed:
     locks = False        # the run has named locks
     independent = False  # servers are independent, so several may have faults at a time
     shared_network = False  # all pods share one network connection to the servers
+    commits_unseen = False  # renewals should commit, but look_for_commits() hasn't seen that yet
 
     def __init__(self, folder, history, out):
         self.folder, self.history, self.out = folder, history, out
@@ -87,6 +89,9 @@ class Testbed:
 
     def settle(self):
         """Called after all faults of a round. Waits until the store works normally."""
+
+    def look_for_commits(self) -> None:
+        """Call this while there is a leader and no fault."""
 
     def close(self):
         for server in self.servers:
@@ -351,9 +356,11 @@ class Shards(RedisLocks):
 
 
 class Standby(Testbed):
-    """PostgreSQL with a streaming standby. A replaced primary never returns."""
+    """PostgreSQL with a streaming standby. A replaced primary never returns. The first pod's renewals only read, and
+    those of the others commit. So the first may also be of 0.10.0, which refuses that setting."""
 
     has_standby = True
+    commits_unseen = True
     pool_mode = None  # of a PgBouncer in front of each server
 
     def __init__(self, folder, history, out):
@@ -375,8 +382,11 @@ class Standby(Testbed):
                                               ["server_login_retry = 0.2"])
         return self._poolers[server].port
 
-    def env(self, _: object) -> dict[str, str]:
-        return POOL_MODES.get(self.pool_mode, {})
+    def env(self, pod: Pod) -> dict[str, str]:
+        return {**POOL_MODES.get(self.pool_mode, {}), **(COMMITS if pod.number > 0 else {})}
+
+    def look_for_commits(self) -> None:
+        self.commits_unseen = self.commits_unseen and not self.primary.sees_renewals_commit(2 * self.ttl_ms / 1000)
 
     def close(self) -> None:
         for pooler in self._poolers.values():

@@ -2,6 +2,7 @@
 template cluster that is created once."""
 
 import atexit
+import collections
 import contextlib
 import fcntl
 import functools
@@ -15,6 +16,7 @@ import tempfile
 from kit.clock import wait_until
 from kit.daemon import Daemon
 from kit.ports import free_port
+from kit.violation import TooSlow
 
 
 @functools.cache
@@ -140,6 +142,22 @@ class Postgres(Daemon):
         out = self.sql(f"SELECT {', '.join(columns)} FROM gavel_election WHERE name = "
                        f"'{election}' AND namespace = '{namespace}'")
         return dict(zip(columns, out.split("|"))) if out else None
+
+    def sees_renewals_commit(self, seconds: float) -> bool:
+        """Whether a leader's renewals commit within this time. Each then locks the same version of the election's row,
+        under a new transaction id."""
+        lockers: dict[str, set[str]] = collections.defaultdict(set)
+
+        def has_three() -> bool:
+            rows = self.sql("SELECT xmin, xmax FROM gavel_election WHERE xmax <> 0", check=False)
+            for version, locker in (row.split("|") for row in rows.splitlines()):
+                lockers[version].add(locker)
+            return any(len(each) >= 3 for each in lockers.values())  # the writes before and after it may be two
+
+        try:
+            return bool(wait_until(has_three, seconds, poll=0.2))
+        except TooSlow:
+            return False
 
     def terminate_backend(self, pid):
         self.sql(f"SELECT pg_terminate_backend({pid})")
