@@ -50,6 +50,8 @@ struct pg_session_check {
     enum pg_feature next_feature; /* 0: the server has refused nothing yet */
     bool marked;                  /* both connections have a mark, see pg_link.mark */
     bool proxied;                 /* the backends are not those that the startup messages reached */
+    bool other_primary;           /* the helper has reached another server that accepts writes */
+    bool saw_primaries;           /* two at one address, since the last session that passed */
     bool table_missing;           /* and must be created */
     struct pg_creation creation;
     unsigned creations; /* attempts at this address */

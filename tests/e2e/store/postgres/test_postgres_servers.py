@@ -11,7 +11,7 @@ from e2e.support.replicas import Closing
 from e2e.support.takeovers import wait_log, wait_status, wait_takeover
 from kit.clock import S, boottime_ns, wait_stopped, wait_until
 from kit.fake_postgres import COPY_IN, COPY_OUT, READY, FakePostgres, error
-from kit.postgres_server import Postgres
+from kit.postgres_server import Postgres, standby_of
 from kit.relay import Relay
 from kit.sidecar import Sidecar
 
@@ -127,6 +127,45 @@ def test_address_leads_to_another_cluster(start, sample, two_clusters):
     third = wait_takeover(sampler, second.token, 60)
     assert third.receive - since >= 1 * S
     sampler.stop()
+
+
+class Balancer(Relay):
+    """Sends its first connections to these ports, and all others to the first of them."""
+
+    def __init__(self, *ports: int) -> None:
+        self._ports = iter(ports)
+        super().__init__(ports[0])
+
+    @property
+    def backend_port(self) -> int:
+        return next(self._ports, self._usual_port)
+
+    @backend_port.setter
+    def backend_port(self, port: int) -> None:
+        self._usual_port = port
+
+
+@pytest.mark.parametrize("lock", ["session", "transaction"])
+def test_two_primaries_behind_a_balancer_are_reported(start: Callable[..., Sidecar], folder: str, closing: Closing,
+                                                      lock: str) -> None:
+    first = closing(Postgres(folder + "/first"))
+    second = closing(standby_of(first, folder + "/second"))
+
+    def connect(name: str) -> tuple[Sidecar, Relay]:
+        balancer = closing(Balancer(first.port, second.port))
+        pod = start(name, "--pg-lock", lock, "--mode", "efficiency", "--members", "off", store=url_through(balancer),
+                    elections=(name,))
+        pod.wait_leader(60, election=name)
+        assert "reached different servers" in pod.log()
+        return pod, balancer
+
+    pod, _ = connect("beside-a-standby")
+    assert "several-primaries" not in pod.status()["warnings"]
+    second.promote()
+    pod, balancer = connect("beside-a-primary")
+    wait_status(pod, warning="several-primaries")
+    balancer.cut()
+    wait_until(lambda: pod.leads() and "several-primaries" not in pod.status()["warnings"], 60, "the warning ends")
 
 
 def test_reply_to_another_request_does_not_renew(start: Callable[..., Sidecar], postgres: Postgres,
