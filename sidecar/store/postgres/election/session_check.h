@@ -38,8 +38,11 @@ struct pg_session_check {
     struct pg_connection *connection;
     void (*passed)(void *context); /* it must call pg_connection_accept() */
     void *context;
-    char
-        replaces[SERVER_ID_MAX]; /* accept only a later primary than this one; empty: any primary */
+    /* Accept only a later primary than this one. Empty: any primary. */
+    char replaces[SERVER_ID_MAX];
+    /* We have given up on a commit of this server. While its host answers, accept only the same
+     * server or a later primary. Empty: any primary. */
+    char abandoned[SERVER_ID_MAX];
 
     struct pg_peer peer;           /* these two are the result */
     char refused[2 * PG_TEXT_MAX]; /* the refused features, with the server's messages */
