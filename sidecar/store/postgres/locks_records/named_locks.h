@@ -67,6 +67,8 @@ void pg_named_locks_init(struct pg_named_locks *named, const struct pg_params *p
 void pg_named_locks_start(struct pg_named_locks *named, struct store_call *call);
 /* Uses the setup's URL and login from now on. */
 void pg_named_locks_reload(struct pg_named_locks *named);
+/* Reconnects, beginning with this host of the URL. A message in flight is sent again. */
+void pg_named_locks_move(struct pg_named_locks *named, size_t host);
 void pg_named_locks_close(struct pg_named_locks *named);
 
 #endif
