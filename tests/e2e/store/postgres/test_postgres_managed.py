@@ -27,6 +27,13 @@ NO_TCP_SETTING = NO_SETTING.replace("= 'client_connection_check_interval'", "LIK
 IGNORED_SETTING = NO_SETTING.replace(
     "RAISE EXCEPTION USING ERRCODE = '22023', MESSAGE = 'must be set to 0 on this platform'",
     "RETURN '0'")
+HIDDEN_SETTING = """ALTER FUNCTION pg_catalog.current_setting(text) RENAME TO real_setting;
+CREATE FUNCTION pg_catalog.current_setting(name text) RETURNS text LANGUAGE plpgsql AS $$ BEGIN
+  IF name = 'synchronous_standby_names' THEN
+    RAISE EXCEPTION USING ERRCODE = '42501', MESSAGE = 'permission denied to examine this setting';
+  END IF;
+  RETURN pg_catalog.real_setting(name);
+END $$"""
 # Refused function or setting by database, and whether the server can still prove its identity.
 REFUSALS = {
     "aurora": (AURORA, True),
@@ -74,6 +81,16 @@ def test_optional_functions_may_be_refused(start, refusing, postgres, lock):
         waits = [e["detail"] for e in pod.event("state", to="pending")]
         unknown = any("hides its identity" in detail for detail in waits)
         assert unknown == (not REFUSALS[name][1]), f"{name}: {waits}"
+
+
+@pytest.mark.parametrize("lock", ["session", "transaction"])
+def test_renewals_commit_on_a_server_that_hides_its_standbys(start, refusing, lock: str) -> None:
+    refusals = {"names": HIDDEN_SETTING, "senders": REFUSALS["senders"][0], "activity": REFUSALS["activity"][0]}
+    pods = [start(name, "--ttl", "3s", "--pg-synchronous", "commit", "--pg-lock", lock, store=refusing(name, sql))
+            for name, sql in refusals.items()]
+    for pod in pods:
+        pod.wait_leader(60)
+        wait_log(pod, "store-limited")
 
 
 def test_takeover_on_aurora_waits_a_full_ttl_and_reports_why(start, sample, refusing):
