@@ -71,7 +71,7 @@ void step_acquire_soon(struct step *step) {
         election->release_seen = true;
         election->release_clean = false;
     } else if (election->grant.phase == GRANT_NONE) {
-        step_send_by(step, pace_after_release_ns(election, step->event, false));
+        step_send_by(step, pace_soon_ns(step->event));
     }
 }
 

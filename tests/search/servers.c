@@ -46,7 +46,7 @@ const char *servers_describe(const struct lock_request *request, const struct ke
         return "granted, after a clean mark";
     }
     if (result->granted) {
-        return reply->prior == PRIOR_END ? "granted, with the end of the last lease"
+        return reply->prior == PRIOR_END ? "granted, in place of the last lease"
                                          : "granted, without a proof";
     }
     return request->op == OP_RELEASE && result->clean ? "yes, with the clean mark" : "yes";
