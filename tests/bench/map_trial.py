@@ -11,7 +11,7 @@ from bench.map_relay import Relay
 from bench.map_replica import Pace, Replica, now
 from kit.violation import TooSlow
 
-WARM_UP_S = 13  # a standby needs a ttl to trust the store's clock
+WARM_UP_S = 13  # until the leader's first wait is over, and the standbys poll in step with it
 STEADY_S = 6  # of work without a pause ends the trial
 GIVE_UP_S = 60  # after the end of the fault
 PHASE_ERROR_S = 0.15

@@ -58,7 +58,7 @@ def candidates(testbed):
         while len(sidecars) < count:
             sidecars.append(testbed.sidecar("--ttl", f"{TTL_S}s", "--members", "off"))
         wait_until(lambda: any(s.leads() for s in sidecars), 30)
-        time.sleep(2 * TTL_S)  # until all have checked the server's clock
+        time.sleep(2 * TTL_S)  # until all poll in step with the renewals
         each = scripts_per_candidate(testbed, count, TTL_S * testbed.rounds(2, 1))
         yield at_most(f"{count} candidates, scripts each in a ttl/3", number(each), "one", each, 1.05)
         if count > rounds:

@@ -117,7 +117,7 @@ def takeover(testbed):
     sidecars = [testbed.sidecar("--ttl", "300ms") for _ in range(4)]
     late = []
     for _ in range(testbed.rounds(100, 15)):
-        # After two ttls a sidecar has checked the server's clock.
+        # After two ttls a sidecar polls in step with the renewals.
         ms = kill_leader(testbed, sidecars, wait_settled(sidecars, 2 * TTL_S))
         late += [] if ms is None else [ms]
     yield from takeover_rows(late)

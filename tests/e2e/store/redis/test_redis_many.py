@@ -76,7 +76,7 @@ def crowd():
 
 @pytest.fixture
 def many(crowd):
-    """(Redis, leader, followers). The followers can vouch for the server's clock."""
+    """(Redis, leader, followers). The followers have seen the leader's last stamp."""
     redis, pods = crowd
     pods = [p for p in pods if p.process.poll() is None]
     leader = wait_until(lambda: next((p for p in pods if p.leads()), None), 20, "one leads")
@@ -89,7 +89,7 @@ def many(crowd):
 
 @pytest.mark.parametrize("ending", ["kill -9", "SIGTERM"])
 def test_takeover_among_fifty(many, sample, closing, timely, ending):
-    """One sidecar takes over in time, and none sends more than three requests for the lock in any second."""
+    """One sidecar takes over in time, and none sends more than four requests for the lock in any second."""
     redis, leader, followers = many
     sampler = sample([leader, *followers], ways=("socket",), every_ms=20)
     token = sampler.wait_for_leader(0).token
@@ -109,8 +109,9 @@ def test_takeover_among_fifty(many, sample, closing, timely, ending):
     busiest = monitor.busiest_second(since)
     print(f"\n{ending} among {len(followers) + 1}: taken over after {took // MS} ms; "
           f"{len(busiest)} connections asked {max(busiest.values())} times a second at most")
-    # One request when the lease ends or is released, then one per ttl/3. The new leader sends more.
-    assert len([n for n in busiest.values() if n > 3]) <= 1 and max(busiest.values()) <= 5
+    # One request when the lease ends or is released, then one per ttl/3. The new leader sends more. Followers also
+    # look for a late or missing renewal, at growing intervals.
+    assert len([n for n in busiest.values() if n > 4]) <= 1 and max(busiest.values()) <= 5
     # The new leader reads the members and writes the history. A follower may be due for its beat.
     busiest = monitor.busiest_second(since, records=True)
     assert len([n for n in busiest.values() if n > 2]) <= 1 and max(busiest.values(), default=0) <= 5

@@ -234,11 +234,11 @@ def test_twenty_lost_acquire_replies(redis, relay, start, sample, timely):
 
 def test_takeover_needs_no_keyspace_notifications(redis, start, sample, timely):
     """It is not delayed by 20,000 other keys that expire in the same second, either. The follower
-    leads at once only if the grant's round trip is under margin/4. That must be more than a host that
+    leads at once only if it sees the last stamp within ttl/20 + margin/2. That must be more than a host that
     is still timely may add."""
     redis.cli("CONFIG", "SET", "notify-keyspace-events", "")
     leader, follower = start_pair(start, ttl="3s", env={"GAVEL_MARGIN": "1s"})
-    pause(1.5)  # it has watched the leader's first wait, and can vouch now
+    pause(2.5)  # until the renewals are regular, and the follower polls just after each
     sampler = sample([leader, follower], every_ms=2)
     leader.kill9()
     since = boottime_ns()

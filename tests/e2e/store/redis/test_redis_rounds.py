@@ -18,9 +18,8 @@ ROUNDS = 48 * SOAK if LONG else 12
 SEED = int(os.environ.get("GAVEL_SEED", "20261201"))
 
 
-# Round trips of margin/4 (50 ms) or more do not count as measurements of the server's clock. Each
-# contains two wake-ups, so nobody can vouch for the clock if the host is late by more than half of
-# that.
+# A follower must see the last stamp within ttl/20 (50 ms), or its takeover is later. That takes two
+# wake-ups, so the host may be late by half of that time.
 LATE_HOST_NS = 25 * MS
 # If the host is sometimes this late, any number of rounds may be slow.
 BUSY_HOST_NS = 100 * MS
@@ -38,7 +37,7 @@ class Rounds:
     def others(self, pod):
         return [p for p in self.pods if p is not pod]
 
-    def can_vouch(self, pod):
+    def has_watched(self, pod):
         """The sidecar has run for W without a pause, plus some time to start."""
         return boottime_ns() - self.up_since[pod] > 2 * TTL_NS
 
@@ -51,7 +50,7 @@ class Rounds:
         def settled():
             leaders = [p for p in self.pods if p.leads()]
             return leaders if len(leaders) == 1 and \
-                any(self.can_vouch(p) for p in self.others(leaders[0])) else None
+                any(self.has_watched(p) for p in self.others(leaders[0])) else None
         return wait_until(settled, 20, "one leader, and a follower up for W")[0]
 
     def wait_takeover(self, kind, old, since, bound_ms):
@@ -60,7 +59,7 @@ class Rounds:
         bound_ms += SLACK_MS
         self.took.append((kind, took // MS, bound_ms))
         if took > bound_ms * MS:
-            # A host that was late before the kill may have prevented clock measurements too.
+            # A host that was late before the kill may have delayed the sight of the last stamp.
             host = self.latency.worst_ns(since - 2 * TTL_NS, change.receive)
             self.excused += host > LATE_HOST_NS
             print(f"late: {kind} of {old.identity} taken over after {took // MS} ms; the host was "

@@ -100,6 +100,6 @@ def test_new_leader_knows_how_the_last_lease_ended(folder: str, closing: Closing
     assert a.stop() == 0
     assert predecessor(b) == ("pod-a", "released")
     c = join("pod-c")
-    wait_until(lambda: requests(c, "acquire", "no") > 6, 10, "it has watched the servers' clocks for long enough")
+    wait_until(lambda: requests(c, "acquire", "no") > 6, 10, "it has watched the leader's stamps")
     b.kill9()
     assert predecessor(c) == ("pod-b", "expired")

@@ -78,7 +78,7 @@ def test_any_two_of_five_nodes_may_fail(nodes, start_pods, sample, timely):
     pairs = [(0, 1), (2, 3), (4, 0), (1, 3)]
     for kind, pair in zip(("frozen", "slow", "unreachable", "down"), pairs):
         pair = [five[i] for i in pair]
-        wait_since(boottime_ns(), 2.5 * TTL_NS)  # until all nodes count and followers can vouch
+        wait_since(boottime_ns(), 2.5 * TTL_NS)  # until all nodes count and followers watch their stamps
         leader = wait_one_leader(pods)
         token = leader.check().token
         broken = boottime_ns()
@@ -90,7 +90,7 @@ def test_any_two_of_five_nodes_may_fail(nodes, start_pods, sample, timely):
         change = sampler.wait_for_leader(killed, besides=(leader.identity,))
         took = change.receive - killed - sampler.stalled_ns(killed, change.receive)
         assert change.token > token
-        # A sidecar that wakes up late cannot vouch for the servers' clocks and has to wait.
+        # A sidecar that wakes up late sees the last stamp late, and has to wait longer.
         late = timely.worst_ns(broken - 2 * TTL_NS, change.receive)
         print(f"{kind}: taken over after {took / MS:.0f} ms; the host was late by "
               f"{late / MS:.0f} ms")
