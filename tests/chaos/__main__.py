@@ -155,10 +155,12 @@ class Chaos:
 
     def _draw(self):
         last = self.settings[-1] if self.settings else None
-        setting = draw(self.options.seed, len(self.settings), self.options.store, self.options.mode, last)
+        setting = draw(self.options.seed, len(self.settings), self.options.store, self.options.mode, last,
+                       self.options.old)
         if self.options.lasting:
             ttl_ms = TTL_S * 1000  # with the defaults' proportions, which leave time for a comeback
-            setting = dataclasses.replace(setting, ttls_ms=(ttl_ms,) * PODS, wait_ms=ttl_ms, valid_for_ms=ttl_ms // 5)
+            setting = dataclasses.replace(setting, ttls_ms=(ttl_ms,) * PODS, wait_ms=ttl_ms, valid_for_ms=ttl_ms // 5,
+                                          margins_differ=False)
         self.settings.append(setting)
         self.testbed.ttl_ms, self.testbed.min_ttl_ms = setting.wait_ms, min(setting.ttls_ms)
         return setting

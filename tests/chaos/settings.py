@@ -15,6 +15,7 @@ DRAIN_MS = (1000, 3000)
 ATTACHED = 0.6      # probability that an application attaches
 REQUIRES = 0.5      # probability of --require-app if it does
 MIXED = 0.3         # probability that one sidecar has a ttl 1.5 times as long
+MARGINS = 0.5       # probability that the margins differ, on stores whose clock steps
 WAIT_REPLICAS = (0, 0, 1)  # one of two replicas is a majority with the master
 
 
@@ -28,17 +29,16 @@ class Setting:
     requires: tuple
     wait_replicas: int
     mode: str
+    margins_differ: bool
 
-    @property
-    def margin_ms(self) -> int:
-        """All sidecars have the same margin even if their ttls differ; otherwise a step of a server's clock
-        may go unnoticed."""
-        return max(self.ttls_ms) // 5
+    def margin_ms(self, number: int) -> int:
+        """If they differ, the pods have one, two and three tenths of their ttl."""
+        return self.ttls_ms[number] * (number + 1) // 10 if self.margins_differ else max(self.ttls_ms) // 5
 
     def options(self, number):
         options = [
             "--ttl", f"{self.ttls_ms[number]}ms", "--wait", f"{self.wait_ms}ms",
-            "--margin", f"{self.margin_ms}ms", "--valid-for", f"{self.valid_for_ms}ms",
+            "--margin", f"{self.margin_ms(number)}ms", "--valid-for", f"{self.valid_for_ms}ms",
             "--drain", f"{self.drain_ms}ms", "--mode", self.mode]
         if self.requires[number]:
             options.append("--require-app")
@@ -49,13 +49,15 @@ class Setting:
     def __str__(self):
         ttls = "/".join(str(t) for t in sorted(set(self.ttls_ms)))
         replicas = f", waits for {self.wait_replicas} replica" if self.wait_replicas else ""
+        margins = ", different margins" if self.margins_differ else ""
         return (f"{len(self.ttls_ms)} sidecars, mode {self.mode}, ttl {ttls} ms, wait "
                 f"{self.wait_ms} ms, valid-for {self.valid_for_ms} ms, drain {self.drain_ms} ms, "
-                f"{sum(self.attached)} attached, {sum(self.requires)} with --require-app{replicas}")
+                f"{sum(self.attached)} attached, {sum(self.requires)} with --require-app{replicas}{margins}")
 
 
-def draw(seed, number, store, mode, before=None):
-    """The setting with this number. `before` is the previous one."""
+def draw(seed, number, store, mode, before=None, old=False):
+    """The setting with this number. `before` is the previous one. An `old` sidecar trusts the server's clock, so it
+    can miss a step that exceeds the leader's smaller margin."""
     rng = random.Random(f"{seed}/setting {number}")
     ttl = rng.choice(TTLS_MS[store])
     ttls = [ttl] * PODS
@@ -70,4 +72,5 @@ def draw(seed, number, store, mode, before=None):
         ttls_ms=tuple(ttls), wait_ms=max(*ttls, *(before.ttls_ms if before else ())),
         valid_for_ms=valid_for, drain_ms=drain, attached=attached,
         requires=tuple(a and rng.random() < REQUIRES for a in attached),
-        wait_replicas=rng.choice(WAIT_REPLICAS) if store in ("sentinel", "cluster") else 0, mode=mode)
+        wait_replicas=rng.choice(WAIT_REPLICAS) if store in ("sentinel", "cluster") else 0, mode=mode,
+        margins_differ=store in ("redis", "redlock") and not old and rng.random() < MARGINS)

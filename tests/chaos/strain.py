@@ -29,12 +29,13 @@ class Strain:
         self.rounds, self.history, self.pods = rounds, rounds.history, rounds.pods
         self.ttl_ns = max(setting.ttls_ms) * MS
         # What is left of the shortest lease after the slowest renewal; ttl/6 if all ttls are the same.
-        ttl_ms = min(setting.ttls_ms)
-        slack_ms = (ttl_ms - setting.margin_ms) * (1 - ROUND_TRIP * (1 + SPREAD)) - ttl_ms / 3
+        leases_ms = [ttl_ms - setting.margin_ms(pod) for pod, ttl_ms in enumerate(setting.ttls_ms)]
+        slack_ms = min(lease_ms * (1 - ROUND_TRIP * (1 + SPREAD)) - ttl_ms / 3
+                       for lease_ms, ttl_ms in zip(leases_ms, setting.ttls_ms))
         self.late_ns = int(0.4 * slack_ms * MS)  # a renewal can be delayed more than once
         self.slow_probes: list[Span] = []
         self.late_trips: list[Span] = []
-        self.leases_s = [(ttl_ms - setting.margin_ms) / 1000 for ttl_ms in setting.ttls_ms]  # by pod
+        self.leases_s = [lease_ms / 1000 for lease_ms in leases_ms]  # by pod
         self.relays = [(name, relay) for pod in self.pods for name, relay in pod.relays.items()]
 
     def run(self, after_faults: bool) -> None:

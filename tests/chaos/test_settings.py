@@ -26,9 +26,11 @@ def test_settings_depend_on_the_seed_and_vary(store):
     assert any(len(set(s.ttls_ms)) > 1 for s in settings), "mixed ttls"
     assert any(any(s.requires) for s in settings)
     assert any(s.wait_replicas for s in settings) == (store in ("sentinel", "cluster"))
+    assert any(s.margins_differ for s in settings) == (store in ("redis", "redlock"))
+    assert not any(draw("7", number, store, "correctness", old=True).margins_differ for number in range(20))
     for s in settings:
         assert all(a or not r for a, r in zip(s.attached, s.requires)), "--require-app without an application"
-        assert len({s.options(i)[s.options(i).index("--margin") + 1] for i in range(3)}) == 1
+        assert (len({s.options(i)[s.options(i).index("--margin") + 1] for i in range(3)}) > 1) == s.margins_differ
     for before, after in zip(settings, settings[1:]):
         assert after.wait_ms >= max(before.ttls_ms + after.ttls_ms), "waits for the previous leases"
 
@@ -39,7 +41,7 @@ def test_sidecars_accept_the_settings(store, tmp_path):
     distinct = {}
     for s in draw_many(store):
         for i in range(3):
-            distinct[tuple(s.ttls_ms), s.valid_for_ms, s.drain_ms, s.wait_replicas] = s.options(i)
+            distinct[tuple(s.ttls_ms), s.valid_for_ms, s.drain_ms, s.wait_replicas, s.margins_differ] = s.options(i)
     assert {s.drain_ms for s in draw_many(store)} >= {max(DRAIN_MS)}
     for options in list(distinct.values())[:6]:
         done = run(GAVEL, "config", "--store", url, "--election", "a", "--identity", "x", "--socket",
