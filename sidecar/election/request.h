@@ -47,8 +47,8 @@ struct store_request {
     bool late;      /* release: the lease is over, so the mark also needs the lock, see notes.c */
     uint64_t token; /* release: the grant's token. Redlock nodes also use it for acquire (the
                      * token of the lease being recreated) and renew (the minimum). 0: none */
-    /* Release: the server that last confirmed the grant (reply.server). Another server writes
-     * no mark, because its record may be older than grants made in between. */
+    /* Release, renew: the server that last confirmed the grant (reply.server). Another server
+     * writes no mark, because its record may be older than grants made in between. */
     char server[SERVER_ID_MAX];
 };
 

@@ -42,6 +42,13 @@ class Group:
             before = self.new.record()
             wait_until(lambda: self.new.record() != before, 10, "a write on the new master")
 
+    def write_and_die(self, writes: int) -> None:
+        """A candidate takes the lock on the new master. Each further write is a retry."""
+        candidate = self.pod("candidate", self.new)
+        wait_until(lambda: (self.new.lease() or "").endswith("candidate"), 10)
+        self.wait_for_writes(writes - 1)
+        candidate.kill9()
+
     def move_voter(self) -> None:
         """Returns once the new master gets acknowledgements."""
         self.voter.cli("REPLICAOF", "127.0.0.1", self.new.port)
@@ -79,9 +86,7 @@ def test_grant_that_nobody_acknowledged_proves_nothing(group: Group, writes: int
     leader.wait_leader()
     group.promote()
     watcher = group.pod("watcher", group.new, "--require-app")
-    candidate = group.pod("candidate", group.new)
-    group.wait_for_writes(writes)
-    candidate.kill9()
+    group.write_and_die(writes)
     group.expect_full_wait(leader, watcher)
 
 
@@ -100,3 +105,16 @@ def test_renewal_that_nobody_acknowledged_proves_nothing(group: Group, closing: 
     first.kill9()
     assert group.new.record()["nonce"] == nonce
     group.expect_full_wait(second, watcher)
+
+
+def test_clean_mark_of_the_old_master_proves_nothing(group: Group) -> None:
+    """The new master has that mark, but not the grant after it. A candidate replaces it there, and dies."""
+    first = group.pod("first", group.old)
+    first.wait_leader()
+    assert first.stop() == 0
+    group.promote()
+    assert group.new.record()["clean"] == "1"
+    leader = group.pod("leader", group.old)
+    watcher = group.pod("watcher", group.new, "--require-app")
+    group.write_and_die(1)
+    group.expect_full_wait(leader, watcher)
