@@ -14,7 +14,8 @@
 #define DENIED_PAUSE_NS (60 * NS_PER_S)
 #define AUTH_PAUSE_NS (2 * NS_PER_S)
 #define CHECK_EVERY_NS (10 * NS_PER_S)
-#define CHECK_EARLY_NS (3300 * NS_PER_MS) /* just under the default time between requests */
+/* Just under the default time between requests, which varies by 0.1 s for a follower. */
+#define CHECK_EARLY_NS (3100 * NS_PER_MS)
 
 bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber) {
     return subscriber->state != REDIS_SUBSCRIBER_CONNECTING &&
