@@ -16,15 +16,36 @@ PAGES = ("README.md", *sorted(str(page.relative_to(ROOT)) for page in Path(ROOT,
 
 
 def guides(*names: str) -> tuple[str, ...]:
-    return tuple(f"deploy/docs/guides/{name}.md" for name in names)
+    """A name may end with #ANCHOR."""
+    return tuple("deploy/docs/guides/{}.md{}{}".format(*name.partition("#")) for name in names)
 
 
 FENCING = (*guides("guard-postgres", "guard-in-your-code", "guard-mysql", "guard-other-data", "guard-jobs-and-locks",
                    "repair-a-fence"), "deploy/docs/reference/guards.md")
 
 
+def anchor_of(heading: str) -> str:
+    """As GitHub makes it."""
+    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
+
+
+def section_in(text: str, anchor: str) -> str:
+    """From the heading with this anchor to the next one of the same or a higher level."""
+    block_or_heading = re.finditer(r"^```.*?^```|^(#+) ([^\n]*)", text, re.DOTALL | re.MULTILINE)
+    headings = [found for found in block_or_heading if found[1]]
+    (start,) = [found for found in headings if anchor_of(found[2]) == anchor]
+    ends = [found.start() for found in headings if found.start() > start.start() and len(found[1]) <= len(start[1])]
+    return text[start.start():min(ends, default=len(text))]
+
+
 def text_of(*pages: str) -> str:
-    return "".join(Path(ROOT, page).read_text(encoding="utf-8") for page in pages)
+    """Here and below, PAGE#ANCHOR stands for one section of a page."""
+    parts = []
+    for page in pages:
+        path, _, anchor = str(page).partition("#")
+        text = Path(ROOT, path).read_text(encoding="utf-8")
+        parts.append(section_in(text, anchor) if anchor else text)
+    return "".join(parts)
 
 
 def prose_of(*pages: str) -> str:
