@@ -15,7 +15,7 @@ from clients.fake_sidecar import FakeSidecar
 from clients.languages import ATTACHES, CLIENTS, LANGUAGES
 from clients.test_clients import built  # noqa: F401
 from kit.clock import wait_until
-from kit.readme import text_of
+from kit.readme import block_with, text_of
 from kit.sidecar import clean_env
 
 LINE = re.compile(rb"job import [0-9a-f]{32} [0-9]{13} 60000 0 a\n")
@@ -199,7 +199,7 @@ class Gunicorn:
     def __init__(self, folder, pod, runs):
         self.path = f"{folder}/{pod.identity}"
         os.mkdir(self.path)
-        text = re.search("```python\n(.*?)```", text_of("deploy/docs/guides/jobs-in-a-program.md"), re.DOTALL)[1]
+        text = block_with("apscheduler", "deploy/docs/guides/scheduled-jobs.md#with-a-client-library")
         for old, new in (('minute="*/5"', 'second="*"'), ("300", "1"), ("    ...\n", "    record(token)\n")):
             assert text.count(old) == 1, old
             text = text.replace(old, new)

@@ -75,8 +75,9 @@ def test_it_has_a_mounted_url_the_ask_timeout_a_schema_and_requests(name: str, s
 
 
 def test_only_a_cronjob_takes_the_url_from_a_variable() -> None:
-    pages = [page for page in PAGES if re.search(r"GAVEL_STORE(_PASSWORD)?,?\s+valueFrom", text_of(page))]
-    assert pages == list(guides("cronjob"))
+    variable = re.compile(r"GAVEL_STORE(?:_PASSWORD)?,?\s+valueFrom")
+    assert len(variable.findall(text_of(*PAGES))) == 1
+    assert variable.search(text_of(*guides("scheduled-jobs#in-a-kubernetes-cronjob")))
 
 
 def test_the_defaults_have_neither_option(tmp_path: Path) -> None:

@@ -5,7 +5,7 @@ from urllib.parse import quote, urlencode
 
 from kit.sidecar import Reply, Sidecar
 
-GUIDE = "deploy/docs/guides/http-jobs.md"
+GUIDE = "deploy/docs/guides/scheduled-jobs.md#over-http"
 WAITING_MAX = 1024  # requests
 PATIENCE_S = 100
 

@@ -18,7 +18,7 @@ from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.http_jobs import GUIDE, PATIENCE_S, begin_post, delete, fill_up, post, verdict
 from kit.many_jobs import LIMIT, run_all
-from kit.readme import block_with, prose_of, text_of, with_example
+from kit.readme import block_with, guides, prose_of, text_of, with_example
 from kit.redis_server import Redis
 from kit.relay import Relay
 from kit.sidecar import GAVELCTL, Reply, Sidecar, run
@@ -363,7 +363,7 @@ def test_the_guide_s_function_only_logs_a_late_or_failed_delete(a: Sidecar, lang
 @pytest.mark.full
 def test_the_guide_s_signal_handler_lets_a_run_finish(a: Sidecar) -> None:
     pytest.importorskip("apscheduler")
-    (handler,) = re.findall(r"`(signal\.signal.*?)`", prose_of(GUIDE))
+    (handler,) = re.findall(r"`(signal\.signal.*?)`", prose_of(*guides("scheduled-jobs#check-your-scheduler")))
     schedule = with_example(block_with("apscheduler", GUIDE)).replace("4040", str(a.http_port))
     done = run(sys.executable, "-c", "\n".join([
         "import os, signal, sys, time", handler,
