@@ -1,5 +1,6 @@
 # Makes the API server add gavel to each new pod that has the annotation gavel/election. It needs Kubernetes 1.36 or
-# later, and no webhook. See deploy/docs/guides/annotations.md. base/deployment.yaml gives the reasons for the settings.
+# later, and no webhook. See "With annotations" in deploy/docs/guides/add-to-a-deployment.md.
+# base/deployment.yaml gives the reasons for the settings.
 apiVersion: admissionregistration.k8s.io/v1
 kind: MutatingAdmissionPolicy
 metadata:
