@@ -77,7 +77,7 @@ def _annotations(folder: Path, store: str) -> list[Json]:
 
 
 def _chart(folder: Path, store: str) -> list[Json]:
-    values = for_store(block_with("storePorts: [5432", "deploy/docs/guides/helm.md"), store)
+    values = for_store(block_with("storePorts: [5432", "deploy/docs/guides/helm.md#use-gavels-chart"), store)
     text = own_chart.helm(folder, "template", "billing", CHART, "--values", "-", text=values)
     return [found for found in yaml.safe_load_all(text) if found]
 

@@ -12,7 +12,7 @@ from kit.daemon import find_program
 from kit.json_http import Json
 from kit.readme import ROOT, block_with
 
-PAGE = "deploy/docs/guides/own-helm-chart.md"
+PAGE = "deploy/docs/guides/helm.md#add-the-sidecar-to-your-own-chart"
 LIBRARY = Path(ROOT, "deploy/helm/gavel/charts/gavel-sidecar")
 
 
