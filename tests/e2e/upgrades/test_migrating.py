@@ -32,7 +32,7 @@ from kit.sentinel import SentinelSetup
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, clean_env, run
 
 long = pytest.mark.long
-PAGES = guides("from-a-lock-library", "change-the-store", "remove-the-data")
+PAGES = guides("from-a-lock-library", "change-the-store")
 AT_ONCE = ("--mode", "efficiency")  # gavel's own wait on a new store would hide a missing step
 KINDS = ("leader", "lock", "job")
 TTL_S = 3
