@@ -118,7 +118,8 @@ def test_the_commands_of_the_page(stack: ExitStack, tmp_path: Path) -> None:
     cluster.write_kubeconfig(f"{tmp_path}/config")
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path), "KUBECONFIG": f"{tmp_path}/config",
            "STORE": "kubernetes"}
-    page = [block_with(words, *PAGES, *guides("use-a-lease", "leader-service")) for words in (
+    pages = (*PAGES, "deploy/docs/stores/kubernetes.md", *guides("leader-service#point-a-service-at-the-leader"))
+    page = [block_with(words, *pages) for words in (
         "overlays/lease", "RoleBinding", SECRET_COMMANDS["redis"], "sidecar-patch", "FOLLOW_POD", "fsGroup",
         "LEADER_LABEL")]
     for text in ("kubectl create deployment billing --image billing:1", *page):
