@@ -1,4 +1,4 @@
-"""Two pods with the README's options that run billing_service.py, and the ways in which their leader can fail to
+"""Two pods with the patch's options that run billing_service.py, and the ways in which their leader can fail to
 work. If the store is PostgreSQL, it is the application's own database. Without GAVEL_LONG, all times are shortened."""
 
 import re
@@ -14,7 +14,7 @@ from e2e.monitoring.alerts.times import PATIENCE_S, duration, scaled, scaled_rul
 from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
 from kit.postgres_server import Postgres, standby_of
-from kit.readme import ROOT, block_with, guides, text_of
+from kit.readme import PATCH, ROOT, block_with, guides, text_of
 from kit.redis_server import Redis
 from kit.relay import Relay
 from kit.sidecar import GAVELCTL, LONG, Sidecar, run
@@ -26,7 +26,7 @@ ALERT = "GavelTokenBehind"
 
 
 def pod_options() -> list[str]:
-    (arguments,) = re.findall(r"args: \[run, --election, billing, (.*)\]", block_with("initContainers", "README.md"))
+    (arguments,) = re.findall(r"args: \[run, --election, billing, (.*)\]", text_of(PATCH))
     if LONG:
         return str(arguments).split(", ")
     return [*scaled_rule(arguments).split(", "), "--ttl", duration(10)]

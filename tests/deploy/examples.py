@@ -63,10 +63,6 @@ def _deployment(addition: Json) -> list[Json]:
              "spec": {"replicas": 3, "selector": {"matchLabels": labels}, "template": template}}]
 
 
-def _readme(folder: Path, store: str) -> list[Json]:
-    return _deployment({"spec": yaml.safe_load(block_with("initContainers", "README.md"))})
-
-
 def _patch(folder: Path, store: str) -> list[Json]:
     return _deployment(sidecar_patch())
 
@@ -100,5 +96,4 @@ def _kustomize(folder: Path, store: str) -> list[Json]:
 
 # Each takes an empty folder and the kind of store.
 EXAMPLES: dict[str, Callable[[Path, str], list[Json]]] = {
-    "readme": _readme, "patch": _patch, "annotations": _annotations, "chart": _chart, "library": _library,
-    "kustomize": _kustomize}
+    "patch": _patch, "annotations": _annotations, "chart": _chart, "library": _library, "kustomize": _kustomize}

@@ -28,7 +28,7 @@ NAMESPACE = "/api/v1/namespaces/default"
 CHARGE_S = 20  # longer than a handover and --ask-timeout
 
 
-def test_its_sidecar_is_the_readme_s_with_the_example_s_options() -> None:
+def test_its_sidecar_is_the_patch_s_with_the_example_s_options() -> None:
     patch = sidecar_patch()["spec"]
     (ours,), (theirs,) = POD["initContainers"], patch["initContainers"]
     assert {key for key in ours | theirs if ours.get(key) != theirs.get(key)} == {"args", "securityContext"}

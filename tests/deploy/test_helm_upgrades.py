@@ -13,12 +13,12 @@ import pytest
 import yaml
 
 from deploy import own_chart
+from deploy.injection import sidecar_patch
 from deploy.own_chart import LIBRARY, Refused, helm
 from deploy.test_helm import CHART, HELM, pod_of
 from kit.builds import OLD, require
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
-from kit.readme import block_with
 
 REDIS = "store.url=redis://redis"
 NUMBERS = itertools.count()
@@ -270,13 +270,13 @@ def test_a_change_from_annotations_to_the_library_is_checked(namespace: Namespac
 
 
 @pytest.mark.long
-def test_a_change_from_the_readmes_block_to_the_library_keeps_the_schema(namespace: Namespace, tmp_path: Path) -> None:
+def test_a_change_from_the_patch_to_the_library_keeps_the_schema(namespace: Namespace, tmp_path: Path) -> None:
     namespace.server.apply(namespace.path + "/secrets", "billing-gavel",
                            {"stringData": {"url": "postgres://db/app", "pg-schema": "gavel"}})
     old = tmp_path / "old"
     helm(tmp_path, "create", old)
     with open(old / "templates/deployment.yaml", "a") as deployment:
-        deployment.write(textwrap.indent(block_with("initContainers", "README.md"), 6 * " "))
+        deployment.write(textwrap.indent(yaml.safe_dump(sidecar_patch()["spec"]), 6 * " "))
     namespace.deploy("nameOverride=billing", chart=old)
     chart, store = own_chart.create(tmp_path), "gavel-sidecar.store.urlSecret=billing-gavel"
     with pytest.raises(Refused, match='--pg-schema from "gavel" to "public"'):

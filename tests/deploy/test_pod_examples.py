@@ -32,7 +32,7 @@ from kit.sidecar import GAVEL, run
 ASK_TIMEOUT_S, TAKEOVER_S = 10, 15
 ON_POSTGRES = [(name, "postgres") for name in EXAMPLES]
 ON_REDIS = [(name, "redis") for name in EXAMPLES if name != "kustomize"]
-IN_A_CLUSTER = [*ON_POSTGRES, ("readme", "redis")]
+IN_A_CLUSTER = [*ON_POSTGRES, ("patch", "redis")]
 ROTATION_PAGES = ("deploy/docs/reference/connections.md#rotate-a-password", "deploy/docs/reference/kubernetes.md")
 LOGIN_CHECK = "status --standalone"
 SKIP_REASON = strict.skip_reason() or (None if find_program("helm") else "helm is not in PATH")
@@ -217,9 +217,9 @@ def test_it_is_admitted_replaces_a_failed_application_and_scales(gaps: Gaps, nam
 
 @pytest.mark.long
 @pytest.mark.parametrize("kind", ["postgres", "redis"])
-def test_the_readmes_pod_follows_a_rotated_secret(cluster: Cluster, images: Path, kind: str) -> None:
+def test_the_patched_pod_follows_a_rotated_secret(cluster: Cluster, images: Path, kind: str) -> None:
     with closing(NodeStore(kind)) as store, \
-            closing(Example(cluster, "readme", kind, store, images / "worker/worker", f"rotate-{kind}")) as example:
+            closing(Example(cluster, "patch", kind, store, images / "worker/worker", f"rotate-{kind}")) as example:
         leader, pods = example.settle(), list(example.pods())
         store.change_password("second")
         outdated = example.check_login(leader)
@@ -268,7 +268,7 @@ def test_old_pods_with_the_variable_share_an_election_with_new_ones(cluster: Clu
     require(OLD)
     load_old_gavel(cluster, images)
     with closing(NodeStore("postgres")) as store, \
-            closing(WithVariable(cluster, "readme", "postgres", store, images / "worker/worker", source)) as example:
+            closing(WithVariable(cluster, "patch", "postgres", store, images / "worker/worker", source)) as example:
         leader, old = example.settle(), set(example.pods())
         deployment = f"/apis/apps/v1/namespaces/{example.namespace}/deployments/billing"
         # minReadySeconds holds the rollout once the first new pod runs.

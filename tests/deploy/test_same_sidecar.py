@@ -6,14 +6,12 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-import yaml
 
 from deploy import own_chart, strict
 from deploy.injection import install_policy, patch_of_the_page, pod, sidecar_patch, try_pod
 from kit.daemon import find_program
 from kit.json_http import Json
 from kit.kubernetes import NO_REAL_SERVER, RealKubernetes, has_real_server
-from kit.readme import block_with
 
 PAGE_VALUES = {"election": "billing", "store": {"urlSecret": "billing-gavel"}, "askTimeout": "10s",
                "args": ["--pg-schema", "gavel"]}
@@ -92,7 +90,3 @@ def test_the_patch(tmp_path: Path) -> None:
         "ports.name": None,
         "ports.containerPort": None,
     }
-
-
-def test_the_readme_shows_the_patch() -> None:
-    assert yaml.safe_load(block_with("initContainers", "README.md")) == sidecar_patch()["spec"]

@@ -1,5 +1,5 @@
 """The guide to jobs over HTTP under a real kubelet: two pods, each with two gunicorn workers and their schedulers.
-The sidecar has the README's container and the guide's arguments. Only the job's period and ttl are shorter."""
+The sidecar has the patch's container and the guide's arguments. Only the job's period and ttl are shorter."""
 
 import os
 import re
@@ -84,7 +84,7 @@ class Deployment:
         cluster.apply("/api/v1/namespaces", kind, {})
         cluster.apply(self._namespace + "/secrets", "billing-gavel", {"stringData": keys})
 
-        spec = EXAMPLES["readme"](state, kind)[0]["spec"]
+        spec = EXAMPLES["patch"](state, kind)[0]["spec"]
         pod = spec["template"]["spec"]
         pod["initContainers"][0].update(yaml.safe_load(block_with("--http-jobs", GUIDE)))
         pod["volumes"] += [{"name": "usr", "hostPath": {"path": "/usr"}},

@@ -8,7 +8,6 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-import yaml
 
 from deploy import own_chart, strict
 from deploy.cluster_prometheus import ClusterPrometheus
@@ -20,7 +19,6 @@ from kit.cluster import SANDBOX, Cluster, skip_reason
 from kit.daemon import find_program
 from kit.json_http import Json
 from kit.prometheus import write_hasty_alerts
-from kit.readme import block_with
 
 ANNOTATIONS = patch_of_the_page("gavel/election")["metadata"]["annotations"]
 RESTRICTED = {"runAsNonRoot": True, "runAsUser": 10001, "allowPrivilegeEscalation": False,
@@ -142,9 +140,9 @@ def deploy_in_every_way(cluster: Cluster, store: NodeStore, folder: Path) -> dic
     for release in ("east", "west"):
         install(release, library, {"image": dict(zip(("repository", "tag"), SANDBOX.split(":"))),
                                    "livenessProbe": None, "readinessProbe": None})
-    patch, readme = sidecar_patch()["spec"], yaml.safe_load(block_with("initContainers", "README.md"))
+    patch = sidecar_patch()["spec"]
     deploy("shop", "a", replicated(1, {"app": "patch"}, {}, {**patch, "containers": [IDLE]}))
-    deploy("plain", "b", replicated(1, {"app": "readme"}, {}, {**readme, "containers": [IDLE]}))
+    deploy("plain", "b", replicated(1, {"app": "other"}, {}, {**patch, "containers": [IDLE]}))
     annotations = {**ANNOTATIONS, "gavel/election": "mail", "gavel/health": ":9041"}
     deploy("shop", "no-name-label", replicated(2, {"team": "mail"}, annotations, {"containers": [IDLE]}))
 
@@ -154,7 +152,7 @@ def deploy_in_every_way(cluster: Cluster, store: NodeStore, folder: Path) -> dic
     run_job(cluster, "shop", "ended", annotations,
             {"containers": [{**IDLE, "image": MIGRATOR, "command": ["gavel", "--version"]}]})
     return {("shop", "app"): 1, ("plain", "app"): 1, ("shop", "chart"): 1, ("shop", "east/billing"): 1,
-            ("shop", "west/billing"): 1, ("shop", "patch"): 1, ("plain", "readme"): 1, ("shop", "no-name-label"): 2}
+            ("shop", "west/billing"): 1, ("shop", "patch"): 1, ("plain", "other"): 1, ("shop", "no-name-label"): 2}
 
 
 def test_one_prometheus_watches_all_sidecars(cluster: Cluster, store: NodeStore, tmp_path: Path) -> None:

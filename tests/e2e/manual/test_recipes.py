@@ -14,7 +14,7 @@ import pytest
 from e2e.manual.hosts import STORE, Hosts, Shell
 from e2e.support.replicas import Closing
 from kit.ports import free_port
-from kit.readme import ROOT, Block, assert_prints, block_with, blocks_in, guides, prose_of, text_of
+from kit.readme import PATCH, ROOT, Block, assert_prints, block_with, blocks_in, guides, prose_of, text_of
 from kit.redis_server import Redis
 
 
@@ -85,7 +85,7 @@ def start_loop(hosts: Hosts, host: str, port: int) -> Shell:
 
 def test_the_sidecar_the_loop_and_the_endpoints_of_the_readme(hosts: Hosts) -> None:
     readme = text_of("README.md")
-    (arguments,) = re.findall(r"^ +args: \[(.*)\]$", readme, re.MULTILINE)
+    (arguments,) = re.findall(r"^ +args: \[(.*)\]$", text_of(PATCH), re.MULTILINE)
     ((path, shown),) = re.findall(r"GET http://localhost:4040(\S+)\n +200 {…,(.*),…}", readme)
     sidecar = f"GAVEL_STORE={STORE} gavel " + arguments.replace(",", "")
     a, b, health = free_port(), free_port(), free_port()
