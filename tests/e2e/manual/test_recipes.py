@@ -41,13 +41,13 @@ def test_the_connection_test_and_the_three_lines_of_the_readme(hosts: Hosts) -> 
         assert [event for event, *_ in hosts.events()] == ["start", "stop"] * runs
     hosts.start("host-a", f"unset GAVEL_IDENTITY; {election}")
     hosts.wait_for("start host-a")
-    _, members = recipe("single-worker")[:2]
+    _, members = recipe("single-worker#start-it-on-every-host")
     hosts.wait(lambda: f"{socket.gethostname()}-exec" in hosts.run(members.text))
 
 
 def test_a_single_worker_with_maintenance_a_crash_and_its_history(hosts: Hosts) -> None:
     """A leader that has skipped its first wait marks no release as clean, so this needs the default mode."""
-    worker, members = recipe("single-worker")[:2]
+    worker, members = recipe("single-worker#start-it-on-every-host")
     first = hosts.start("host-a", worker.text, GAVEL_IDENTITY="host-a-exec", GAVEL_MODE="correctness")
     hosts.wait_for("start host-a")
     hosts.start("host-b", worker.text, GAVEL_IDENTITY="host-b-exec", GAVEL_MODE="correctness")
@@ -171,7 +171,7 @@ def test_migrations_at_start_up(hosts: Hosts) -> None:
 
 
 def test_partitions(hosts: Hosts) -> None:
-    (script,) = recipe("single-worker")[4:]
+    (script,) = recipe("single-worker#share-partitions-among-hosts")
 
     def consumers() -> list[str]:
         running: dict[str, str] = {}
@@ -208,7 +208,7 @@ def test_a_rate_limited_api(hosts: Hosts) -> None:
 
 
 def test_a_preferred_site(hosts: Hosts) -> None:
-    main, other = recipe("single-worker")[2:4]
+    main, other = recipe("single-worker#prefer-a-replica-or-a-site")
     hosts.start("other", other.text.replace("5m", "1s"))
     hosts.wait_for("start other")
     site = hosts.start("main", main.text)
