@@ -210,7 +210,10 @@ class CutClusterStore(ClusterStore):
 
     def prepare_cut(self, network: zone.Zone) -> None:
         """A node's timeout starts with its first unanswered ping. The pings to the master get lost first, so it
-        notices the cut last."""
+        notices the cut last.
+
+        The timeout is 15 s, and pings can be 7.5 s apart. So a replica may be promoted 15.5 s after a cut, while the
+        old master renews leases until 22.5 s. Its leader goes on until 30.5 s, and the new one starts at 25.5 s."""
         network.cut_port(int(self._old.cli("CONFIG", "GET", "cluster-port")[1]))
         time.sleep(PING_S)
 
