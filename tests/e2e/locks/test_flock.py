@@ -14,7 +14,7 @@ from e2e.support.replicas import Closing
 from kit.builds import NEW, OLD, Build, require
 from kit.clock import S, boottime_ns
 from kit.locker import Locker
-from kit.readme import ROOT
+from kit.readme import text_of
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, run
 
 Start = Callable[..., Sidecar]
@@ -67,7 +67,7 @@ def test_other_lines_are_refused_with_the_reason(folder: str) -> None:
 
 def test_no_option_of_flock_is_forgotten() -> None:
     tested = set(re.findall(r"--?[\w-]+", " ".join([*IMPATIENT, *PATIENT, *COMMANDS, *REFUSED])))
-    manual = Path(ROOT, "deploy/docs/guides/from-flock.md").read_text()
+    manual = text_of("deploy/docs/guides/locks.md#replace-flock")
     for option in set(re.findall(r"(?<= )--?[a-zA-Z][\w-]*", run("flock", "--help").stdout)) - tested:
         assert option in ("-h", "-V", "--version") or f"`{option}`" in manual
 

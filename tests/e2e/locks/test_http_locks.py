@@ -181,7 +181,7 @@ def test_they_count_towards_the_limit_of_calls(a: Sidecar, closing: Closing) -> 
 
 
 def loop_of_the_guide(pod: Sidecar) -> str:
-    loop = with_example(block_with('lock("export")', "deploy/docs/guides/http-locks.md"))
+    loop = with_example(block_with('lock("export")', "deploy/docs/guides/locks.md#over-http"))
     return loop.replace("4040", str(pod.http_port))
 
 

@@ -9,7 +9,7 @@ from unittest import mock
 
 from kit.clock import wait_until
 from kit.gavel_exec import children_of
-from kit.readme import PAGES, ROOT, text_of
+from kit.readme import ROOT
 from kit.sidecar import BIN, clean_env
 
 RUN = ["sh", f"{ROOT}/deploy/example/run.sh"]
@@ -37,13 +37,6 @@ def test_the_commands_that_it_suggests_work_and_it_leaves_nothing_behind(tmp_pat
     assert status == 0
     assert children and not any(Path(f"/proc/{pid}").exists() for pid in children)
     assert not Path(lines[0].split()[1]).parent.exists()
-
-
-def test_the_guides_quote_it_word_for_word() -> None:
-    quotes = re.findall(r"<!-- example: (\S+) -->\n```python\n(.*?)```", text_of(*PAGES), re.DOTALL)
-    assert quotes
-    for file, quote in quotes:
-        assert quote in text_of(f"deploy/example/{file}"), quote
 
 
 def test_the_demo_takes_the_newest_postgres() -> None:

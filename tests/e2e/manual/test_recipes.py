@@ -159,7 +159,7 @@ def test_forwarding_to_the_leader(hosts: Hosts) -> None:
 
 
 def test_migrations_at_start_up(hosts: Hosts) -> None:
-    (line,) = recipe("migrate-at-start-up")
+    (line,) = recipe("locks#migrate-a-database-at-start-up")
     names = ("host-a", "host-b", "host-c")
     assert [shell.status() for shell in [hosts.start(host, line.text) for host in names]] == [0, 0, 0]
     assert [event for event, _ in hosts.events("start", "stop")] == ["start", "stop"] * 3
@@ -190,7 +190,7 @@ def test_partitions(hosts: Hosts) -> None:
 
 
 def test_a_rate_limited_api(hosts: Hosts) -> None:
-    at_a_time, per_second = recipe("locks")
+    at_a_time, per_second = recipe("locks#limit-the-calls-to-an-api")
     (hosts.folder / "slow").touch()
     callers = [hosts.start(f"host-{n}", at_a_time.text) for n in range(4)]
     hosts.wait(lambda: len(hosts.events()) >= 3)
