@@ -55,7 +55,7 @@ class Chain:
         self.ledger.issue_all(10_000)
         self.standby = closing(standby_of(self.database, f"{folder}/standby"))
         self.store, self.store_replica = (self.database, self.standby) if store == "postgres" else self._start_redis()
-        advice = block_with("tcp_user_timeout", *guides("long-work"))
+        advice = block_with("tcp_user_timeout", *guides("guard-postgres#if-the-database-is-slow-or-gone"))
         self.spec = {"module": "chaos.billing_service", "folder": folder, "guarded": True, "way": way,
                      "poll_s": scaled(1), "connect": advice if deadlines else "psycopg2.connect(url)"}
         self.env = COMMITS if store == "postgres" and not LONG else {}
