@@ -21,7 +21,7 @@ def guides(*names: str) -> tuple[str, ...]:
     return tuple("deploy/docs/guides/{}.md{}{}".format(*name.partition("#")) for name in names)
 
 
-FENCING = (*guides("guard-postgres", "guard-mysql", "guard-other-data", "guard-jobs-and-locks",
+FENCING = (*guides("guard-postgres", "guard-mysql", "guard-other-data",
                    "repair-a-fence"), "deploy/docs/reference/guards.md")
 
 
