@@ -17,7 +17,7 @@ from kit.readme import README, guides, prose_of, text_of
 from kit.sidecar import BIN, GAVELCTL, clean_env
 
 BLOCK = re.compile(r"(?:<!-- file: (\S+) -->\n)?```\w*\n(.*?)```", re.DOTALL)
-GUIDES = guides("client-libraries", "test-with-a-fake")
+GUIDES = guides("client-libraries#use-a-client-library", "client-libraries#test-without-a-sidecar")
 
 
 def read(name):
