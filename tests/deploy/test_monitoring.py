@@ -1,4 +1,4 @@
-"""Alerts and dashboard pass promtool and use existing metrics. The operations page explains each state, reason,
+"""Alerts and dashboard pass promtool and use existing metrics. The manual explains each state, reason,
 warning, metric and log event of the source code, and nothing else."""
 
 import json
@@ -11,9 +11,10 @@ from pathlib import Path
 import pytest
 import yaml
 
-from kit.readme import ROOT, block_with, guides, source_of
+from kit.readme import ROOT, block_with, guides, sections_of, source_of
 
 MONITORING = os.path.join(ROOT, "deploy", "monitoring")
+ALERTS_PAGE = "deploy/docs/reference/alerts.md"
 CODE = re.compile(r"`([a-z_-]+)`")
 
 
@@ -76,11 +77,10 @@ STATES_C = "sidecar/election/states.c"
 
 
 @pytest.mark.parametrize("page, heading, names", [
-    ("states", "States", lambda: array_of(STATES_C, "state_names")),
-    ("states", "Reasons", lambda: array_of(STATES_C, "reason_names")),
-    ("states", "Warnings", lambda: array_of(STATES_C, "warnings")),
+    ("alerts", "States", lambda: array_of(STATES_C, "state_names")),
+    ("alerts", "Reasons", lambda: array_of(STATES_C, "reason_names")),
+    ("alerts", "Warnings", lambda: array_of(STATES_C, "warnings")),
     ("metrics", "Metrics", metrics),
-    ("log", "Events", events),
 ])
 def test_the_manual_explains_every_name(page, heading, names):
     names = names()
@@ -88,8 +88,13 @@ def test_the_manual_explains_every_name(page, heading, names):
     assert sorted(table(page, heading)) == sorted(names)
 
 
+def test_each_log_event_is_at_its_alert_or_in_a_table() -> None:
+    at_alerts = CODE.findall(" ".join(re.findall(r"\bLog: .*", text_of(ALERTS_PAGE))))
+    assert sorted([*at_alerts, *table("alerts", "The log")]) == events()
+
+
 def test_each_alert_has_a_runbook():
-    headings = re.findall(r"^### (\w+)$", text_of("deploy/docs/reference/alerts.md"), re.M)
+    headings = re.findall(r"^### (\w+)$", sections_of(ALERTS_PAGE)["When an alert fires"], re.M)
     assert alerts() and headings == alerts()
     for block in text_of("deploy/monitoring/alerts.yaml").split("- alert: ")[1:]:
         name = block.split()[0]
@@ -248,7 +253,7 @@ def test_the_dashboard_counts_each_event_in_one_bar(tmp_path: Path, changes: str
 
 
 def test_the_manual_s_command_tells_clusters_apart(tmp_path: Path) -> None:
-    (script,) = re.findall(r"sed '(.*cluster.*)' ", text_of("deploy/docs/reference/alerts.md"))
+    (script,) = re.findall(r"sed '(.*cluster.*)' ", text_of(ALERTS_PAGE))
     shared = text_of("deploy/monitoring/alerts.yaml")
     apart = subprocess.run(["sed", script], input=shared, capture_output=True, text=True, check=True).stdout
     assert not re.findall(r"\b(?:by|on) ?\((?!cluster,)", apart)
