@@ -410,7 +410,9 @@ void group_exchanged(struct group *group, const struct store_event *event, struc
         history_exchanged(group);
         find_transfer_election(group);
     } else {
-        beat_failed(group, event->reply.reason == REASON_STORE_REFUSED, event->text);
+        /* Throttling passes like an outage, and is no sign of missing rights. */
+        bool refused = event->reply.reason == REASON_STORE_REFUSED && !event->reply.overloaded;
+        beat_failed(group, refused, event->text);
         LIST_EACH (order, &group->orders, order, link) {
             if (order->phase < ORDER_WAITING) {
                 fail_for_store(group, order, group->beat.problem.text);

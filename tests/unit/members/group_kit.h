@@ -29,7 +29,7 @@ struct rig {
         char name[STORE_RECORD_NAME_MAX + 1];
         char text[RECORD_TEXT_SIZE]; /* empty: no record */
     } records[CELL_COUNT];
-    bool refuses, down;
+    bool refuses, throttles, down;
     int64_t takes_ns;
     struct store_batch batch;
     int64_t reply_ns; /* to that batch; NEVER_NS: none is in flight */
