@@ -17,7 +17,7 @@
  *     rank.c, spread.c    the rule: graces, steps down, shares
  *     steady.c            how long each member has worked, and how often it has failed
  *     asking.c            whether an application that only polls is running
- *     unstarted.c         how long a replica that has never been asked leaves the lock to others
+ *     defer.c             how long a replica that can't work leaves the lock to others
  *     work.c              the work that it has announced, for which a step down waits
  *     stuck.c             whether revoked work has failed to end
  *     overlap.c           whether two members lead at once

@@ -11,6 +11,9 @@
  * the grants of a replica that is stuck already. Nor does it change the shares of --spread.
  */
 
+/* Whether revoked work has yet to end, even if it isn't overdue. Announced work doesn't count. */
+bool stuck_owes_done(const struct group *group, const struct candidacy *candidacy);
+
 /* Updates `stuck` in the candidacy, and wakes the group if that changes. */
 void stuck_step(struct group *group, struct candidacy *candidacy);
 

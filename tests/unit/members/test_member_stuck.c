@@ -62,6 +62,43 @@ static void others_go_first_while_the_answer_is_overdue(void **state) {
     finish(rig);
 }
 
+static void free_lock_is_left_only_to_a_member_that_can_work(void **state) {
+    (void)state;
+    static const struct {
+        struct member_record other;
+        unsigned beats;
+        int64_t announced_ns, defer_ns;
+    } cases[] = {
+        {{.asked = true}, 3, 0, 20 * S},
+        {{.asked = true, .priority = -1}, 3, 0, 20 * S},
+        {{.asked = true}, 3, 60 * S, 0},
+        {{.asked = true}, 0, 0, 0}, /* we are alone */
+        {{.asked = true, .cause = CAUSE_WORK_STUCK}, 3, 0, 0},
+        {{.asked = true, .cause = CAUSE_RESIGN_LEAVING}, 3, 0, 0},
+        {{.asked = true, .usual.out = SIT_OUT_PAUSED}, 3, 0, 0},
+        {{.asked = false}, 3, 0, 0},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct rig *rig = lead(1);
+        const struct election_advice *advice = &rig->group.candidacies[0].advice;
+        for (unsigned beat = 0; beat < cases[i].beats; beat++) {
+            beat_as_pod_b(rig, cases[i].other);
+            (void)count_requests(rig, 10 * S);
+        }
+        if (cases[i].announced_ns > 0) {
+            group_begin_work(&rig->group, 0, cases[i].announced_ns, rig->now);
+        }
+        see(rig, 0, "", 1);
+        owe_answer(rig, rig->now.boot_ns);
+        assert_int_equal(advice->defer_ns, cases[i].defer_ns); /* before it is overdue, too */
+        (void)count_requests(rig, 5 * S);
+        assert_int_equal(advice->defer_ns, cases[i].defer_ns);
+        answer_revoke(rig);
+        assert_int_equal(advice->defer_ns, 0);
+        finish(rig);
+    }
+}
+
 static void announced_work_is_not_stuck(void **state) {
     (void)state;
     struct rig *rig = lead(1);
@@ -183,6 +220,7 @@ static void history_names_stuck_work_unless_we_left_for_another_reason(void **st
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(others_go_first_while_the_answer_is_overdue),
+        cmocka_unit_test(free_lock_is_left_only_to_a_member_that_can_work),
         cmocka_unit_test(announced_work_is_not_stuck),
         cmocka_unit_test(stuck_winner_steps_down_after_a_ttl_however_often_it_has_failed),
         cmocka_unit_test(winner_stays_if_its_work_ends_in_time),

@@ -1,8 +1,9 @@
-#include "members/unstarted.h"
+#include "members/defer.h"
 
 #include "members/beat.h"
 #include "members/rank.h"
 #include "members/steady.h"
+#include "members/stuck.h"
 
 #define AWAY_TTLS 2    /* for so long, a free lock is left to a member that is silent */
 #define LASTING_TTLS 3 /* a grant that never leads is over sooner */
@@ -48,6 +49,16 @@ static bool is_refused(struct group *group, const struct candidacy *candidacy,
            group_reached(group, member->alive_ns + group_ttl_ns(group) * 9 / 10);
 }
 
+/* Unfinished work lowers our rank only once it is overdue, so until then we don't go by ranks. */
+static bool goes_before_us(const struct group *group, const struct candidacy *candidacy,
+                           const struct member *member) {
+    struct member_state state;
+    if (stuck_owes_done(group, candidacy)) {
+        return rank_state(group, candidacy, &member->record, &state) && state.out == SIT_OUT_NONE;
+    }
+    return rank_is_rival(group, candidacy, member);
+}
+
 /* --- For how long ----------------------------------------------------------------------------- */
 
 /* Enough to lose a race. Our application may be one that asks only when it leads, so a plain
@@ -76,8 +87,8 @@ static bool app_asks_often(const struct group *group) {
 /* A member that is back just in time still needs its turn. */
 static int64_t wait_for_ns(struct group *group, const struct candidacy *candidacy,
                            const struct cell *cell) {
-    if (!app_asks_often(group) || has_used_up_wait(group, candidacy) ||
-        is_refused(group, candidacy, cell)) {
+    bool cannot_work = app_asks_often(group) || stuck_owes_done(group, candidacy);
+    if (!cannot_work || has_used_up_wait(group, candidacy) || is_refused(group, candidacy, cell)) {
         return head_start_ns(group, candidacy);
     }
     return (is_back(candidacy, &cell->member) ? DEFER_TTLS_MAX : AWAY_TTLS) * group_ttl_ns(group);
@@ -88,7 +99,7 @@ static int64_t longest_wait_ns(struct group *group, const struct candidacy *cand
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         if (cell != NULL && app_was_running(&cell->member) &&
-            rank_is_rival(group, candidacy, &cell->member)) {
+            goes_before_us(group, candidacy, &cell->member)) {
             longest_ns = max_i64(longest_ns, wait_for_ns(group, candidacy, cell));
         }
     }
@@ -105,7 +116,7 @@ static void keep_reading(struct group *group) {
     }
 }
 
-int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy) {
+int64_t defer_advise(struct group *group, struct candidacy *candidacy) {
     int64_t ttl_ns = group_ttl_ns(group);
     const struct cell *transfer = group_transfer(group, candidacy);
     bool chosen = transfer != NULL && record_hash(transfer->transfer.target) == group->hash;
@@ -117,7 +128,8 @@ int64_t unstarted_defer_ns(struct group *group, struct candidacy *candidacy) {
     int64_t waited_ns = candidacy->leads_since_ns - candidacy->deferred_ns;
     candidacy->waited_in_vain = candidacy->deferred_ns != 0 && waited_ns >= AWAY_TTLS * ttl_ns;
     bool competes = candidacy->election != NULL && candidacy->state.out == SIT_OUT_NONE;
-    if (!has_never_asked(group) || !competes || candidacy->holds || chosen || group->beat.refused) {
+    bool idle = has_never_asked(group) || stuck_owes_done(group, candidacy);
+    if (!idle || !competes || candidacy->holds || chosen || group->beat.refused) {
         return 0;
     }
     int64_t defer_ns = longest_wait_ns(group, candidacy);
