@@ -151,7 +151,8 @@ class Terminal:
 
     def expect(self, *lines):
         wait_until(lambda: len(self.lines()) >= len(lines), 20, lines)
-        assert self.lines() == list(lines)
+        # A late reply adds a line, and so does any passing state that lasts for 0.2 s.
+        in_time(self.lines() == list(lines), self.lines())
 
     def close(self):
         self.process.terminate()
