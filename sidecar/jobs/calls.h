@@ -27,6 +27,7 @@ struct caller {
     int64_t free_ns;   /* since when nothing has kept the job from starting; 0: something does */
     enum phase phase;
     bool gone;
+    bool delayed;       /* by a rule of head_start.h */
     struct job_run run; /* from CALL_CLAIMING on */
     int64_t claimed_ns;
     uint64_t lowest_token;     /* of its claims; 0: it has made none */
@@ -50,6 +51,7 @@ void calls_dismiss_all(struct job *job, enum phase phase, const char *line);
 void calls_tell(const struct job *job, struct caller *caller, const char *why);
 void calls_tell_waiting(const struct job *job, const char *why);
 
+void calls_note_gone(struct job *job, struct caller *caller);
 /* Frees the callers that have gone, unless something must be written for them, or their claim may
  * still reach the store. */
 void calls_drop_gone(struct job *job);

@@ -59,6 +59,7 @@ struct job_call {
     bool now;           /* run it whatever the last run was */
     bool overlap;       /* run it even beside the last run */
     int64_t overdue_ms; /* for alerts: the longest time between two successes; 0: not given */
+    int64_t wait_ms;    /* how long the caller waits for a decision; 0: unknown */
     uint64_t command;   /* a digest of what it runs; 0: unknown */
 };
 
@@ -161,9 +162,9 @@ bool job_matters(const struct job_memory *memory, int64_t now_ms);
 #define JOB_WAIT_NEWER_TEXT                                                                        \
     "the job is new, or the store may have lost its last run; checking takes one ttl"
 
-/* The message of a leaving replica. Without the semicolon, `gavelctl job` of 0.6.0 would add advice
- * about the store. */
-#define JOB_LEAVING_TEXT "this replica is leaving; it runs the job only if no other one does"
+/* The end of each message in head_start.c, which `gavelctl job` matches. Without the semicolon,
+ * older versions would add advice about the store. */
+#define JOB_OTHERS_FIRST_TEXT "; it runs the job only if no other one does"
 
 enum job_verdict {
     JOB_START,

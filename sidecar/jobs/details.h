@@ -21,4 +21,8 @@ void details_show(const struct job *job, struct board_job *shown);
  * has not beaten for its lease. They may be wrong, so that is no proof of its end. */
 bool details_run_is_silent(const struct job *job);
 
+/* Whether our last run was no success. Only the job's last five runs count, so a replica that stays
+ * broken gets one run in six, and one that was repaired needs no reset. */
+bool details_has_failed_here(const struct job *job);
+
 #endif

@@ -41,8 +41,9 @@ struct job {
     bool unsaved;          /* the store lacks a part of the history */
     unsigned detail_reads; /* so many exchanges must still read them */
 
-    struct list callers;     /* see calls.h */
-    uint64_t command;        /* of the last scheduled call */
+    struct list callers; /* see calls.h */
+    bool impatient;   /* a delayed caller has given up, and no other replica has had a run since */
+    uint64_t command; /* of the last scheduled call */
     int64_t command_ms;      /* its at_ms */
     uint64_t command_before; /* the last one that differed */
     struct log_limit command_warning;

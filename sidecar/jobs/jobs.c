@@ -175,7 +175,7 @@ bool jobs_ended(struct jobs *jobs, uint64_t caller, unsigned status, bool timed_
 void jobs_gone(struct jobs *jobs, uint64_t caller) {
     struct found found = find_caller(jobs, caller);
     if (found.caller != NULL && !jobs->closing) {
-        found.caller->gone = true;
+        calls_note_gone(found.job, found.caller);
         (void)end_run(found, RUN_INTERRUPTED, 0);
     }
     for (size_t i = 0; i < jobs->setup.election_count; i++) {

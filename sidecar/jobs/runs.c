@@ -5,12 +5,12 @@
 #include "base/minmax.h"
 #include "base/released.h"
 #include "jobs/details.h"
+#include "jobs/head_start.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#define HEAD_START_NS (2 * NS_PER_S) /* of the other replicas over one that is leaving */
 #define LATE_SKIP_WARNING_MS 3600000
 
 static void log_run(const struct job *job, const struct job_run *run) {
@@ -302,20 +302,30 @@ static void explain_wait(const struct job *job, struct caller *caller, enum job_
     calls_tell(job, caller, text);
 }
 
-/* A leaving replica may be stopped during the run, so the others go first. There may be none, so it
- * only waits. The time counts from when the job is free, because all calls may have waited for
- * that. Returns when the caller may claim the run. */
-static int64_t turn_ns(const struct job *job, const struct caller *caller) {
-    const bool *leaving = job->setup->leaving;
-    if (leaving == NULL || !*leaving || caller->call.now) {
-        return 0;
+/* Returns false if that time has come. */
+static bool delay_until(struct job *job, struct caller *caller, int64_t until_ns) {
+    if (clock_now().boot_ns >= until_ns) {
+        return false;
     }
-    return caller->free_ns + min_i64(HEAD_START_NS, caller->call.period_ms * NS_PER_MS / 2);
+    caller->delayed = true;
+    job->due_ns = min_i64(job->due_ns, until_ns);
+    return true;
+}
+
+static void wait_for_run_here(struct job *job, struct caller *caller,
+                              const struct caller *running) {
+    if (delay_until(job, caller, head_start_overrun_end_ns(running, caller))) {
+        caller->free_ns = caller->called_ns; /* or the delays of several runs would add up */
+        calls_tell(job, caller, JOB_WATCH_TEXT);
+    } else {
+        skip(job, caller, true);
+    }
 }
 
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
-    bool runs_here = calls_first(job, CALL_RUNNING) != NULL;
+    const struct caller *running = calls_first(job, CALL_RUNNING);
+    const char *why_others_first = head_start_reason(job);
     int64_t doubt_ns = job->setup->efficiency ? 0 : job->setup->ttl_ns;
     LIST_EACH (caller, &job->callers, caller, link) {
         int64_t until_ns;
@@ -336,14 +346,16 @@ void runs_decide(struct job *job, uint32_t server_mark) {
             resume(job, caller);
             return;
         }
-        if (verdict == JOB_DONE || verdict == JOB_BUSY || (runs_here && !caller->call.overlap)) {
+        if (verdict != JOB_DONE && running != NULL && !caller->call.overlap) {
+            wait_for_run_here(job, caller, running);
+        } else if (verdict == JOB_DONE || verdict == JOB_BUSY) {
             skip(job, caller, verdict != JOB_DONE);
         } else if (verdict != JOB_START) {
             explain_wait(job, caller, verdict, server_mark);
             job->due_ns = min_i64(job->due_ns, until_ns);
-        } else if (clock_now().boot_ns < turn_ns(job, caller)) {
-            calls_tell(job, caller, JOB_LEAVING_TEXT);
-            job->due_ns = min_i64(job->due_ns, turn_ns(job, caller));
+        } else if (why_others_first != NULL &&
+                   delay_until(job, caller, head_start_end_ns(caller))) {
+            calls_tell(job, caller, why_others_first);
         } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
             earliest = caller;
         }

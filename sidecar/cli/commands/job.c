@@ -97,7 +97,7 @@ static void explain_wait(struct runner *runner) {
         enum wait_cause cause = strcmp(rest, EFFICIENCY_HINT) == 0 ? WAIT_NEW_STORE : WAIT_HOLDER;
         supervisor_wait(supervisor, cause, JOB_WAIT_NEWER_TEXT "%s", rest);
     } else if (strcmp(runner->why, JOB_WATCH_TEXT) == 0 ||
-               strcmp(runner->why, JOB_LEAVING_TEXT) == 0) {
+               strstr(runner->why, JOB_OTHERS_FIRST_TEXT) != NULL) {
         supervisor_wait(supervisor, WAIT_HOLDER, "%s", runner->why);
     } else {
         supervisor_wait_for_store(

@@ -104,6 +104,18 @@ static bool is_impatient(const struct call *call) {
     return call->stage == ASKING && is_stuck && !world.searched && rng_chance(&world.rng, 300);
 }
 
+/* Whether another call on this host has a run, or had one when the last line was sent. */
+static bool has_run_here(const struct call *call) {
+    for (int i = 0; i < world.claim_count; i++) {
+        const struct made *made = &world.made[world.claims[i].serial];
+        if (made->host == call->host && world.claims[i].serial != call->serial &&
+            (made->fate == OPEN || made->left_ns >= world.now_ns - LINE_NS)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void handle_line(struct call *call, const struct line *line) {
     const char *text = line->text;
     bool busy = strncmp(text, "busy ", 5) == 0;
@@ -111,10 +123,14 @@ static void handle_line(struct call *call, const struct line *line) {
         call->connection = 0; /* the sidecar has forgotten it */
         call->reconnect_ns = world.now_ns + RECONNECT_NS;
     }
+    if (strcmp(text, "wait " JOB_WATCH_TEXT) == 0 && has_run_here(call)) {
+        call->met_run_here = true;
+    }
     if (strncmp(text, "run ", 4) == 0) {
         call->known = true;
         if (call->stage == REPORTING) {
-            (void)jobs_ended(jobs_of(call), call->connection, 0, false);
+            (void)jobs_ended(jobs_of(call), call->connection, world.hosts[call->host].broken,
+                             false);
         } else if (call->stage == ASKING) {
             start_command(call, strtoull(text + 4, NULL, 10));
         }
@@ -130,8 +146,8 @@ static void handle_line(struct call *call, const struct line *line) {
     } else if (strcmp(text, "ok") == 0) {
         call->superseded = true;
         call->reconnect_ns = NEVER_NS;
-    } else if (strcmp(text, "wait " JOB_LEAVING_TEXT) == 0) {
-        check_held(call);
+    } else if (strstr(text, JOB_OTHERS_FIRST_TEXT) != NULL) {
+        check_held(call, text);
         if (call->held_ns == 0) {
             call->held_ns = world.now_ns;
         }
@@ -179,7 +195,7 @@ static void end_command(struct call *call) {
     bool is_patient = world.brief && world.seed % 3 == 1; /* the others act as after a signal */
     call->give_up_ns = world.now_ns + (is_patient ? JOB_LEASE_MIN_MS * NS_PER_MS : REPORT_NS);
     if (call->connection != 0 && call->known &&
-        !jobs_ended(jobs_of(call), call->connection, 0, false)) {
+        !jobs_ended(jobs_of(call), call->connection, world.hosts[call->host].broken, false)) {
         disconnect(call);
     }
 }

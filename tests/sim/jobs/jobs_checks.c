@@ -188,9 +188,11 @@ static void check_due(const struct claim *claim) {
     }
 }
 
-/* It counts from when the job was free, however long the call had waited for that. */
+/* It counts from when the job was free, however long the call had waited for that. After a
+ * run on the same host, it counts from the call. */
 static void check_head_start(const struct call *call) {
-    bool waited = call->held_ns != 0 && world.now_ns - call->held_ns >= HEAD_START_NS;
+    int64_t since_ns = call->met_run_here ? call->made_ns : call->held_ns;
+    bool waited = since_ns != 0 && world.now_ns - since_ns >= HEAD_START_NS;
     if (world.hosts[call->host].leaving && !call->call.now && !waited) {
         violate("call %d starts on a leaving host before the others had their turn", call->serial);
     }
@@ -289,8 +291,22 @@ void check_skipped(const struct call *call, bool busy) {
             busy ? "is running" : "has run");
 }
 
-void check_held(const struct call *call) {
-    if (!world.hosts[call->host].leaving || call->call.now) {
+/* Any claim may look like an interrupted run, because its end may get lost. */
+static bool has_claimed(int host) {
+    for (int i = 0; i < world.claim_count; i++) {
+        if (made_of(&world.claims[i])->host == host) {
+            return true;
+        }
+    }
+    return world.hosts[host].stale_ns != 0; /* `claims` lacks those on an old master */
+}
+
+void check_held(const struct call *call, const char *why) {
+    const struct host *host = &world.hosts[call->host];
+    bool is_true = strstr(why, "leaving") != NULL  ? host->leaving
+                   : strstr(why, "paused") != NULL ? host->paused
+                                                   : has_claimed(call->host);
+    if (!is_true || call->call.now) {
         violate("call %d has to let the others go first", call->serial);
     }
 }
@@ -308,7 +324,7 @@ void check_decided(const struct call *call) {
     if (world.brief) { /* the next run may die before it beats */
         most_ns += lease_ns;
     }
-    if (host->leaving) {
+    if (host->leaving || call->held_ns != 0) {
         most_ns += HEAD_START_NS;
     }
     if (world.slow) { /* a part of each round trip does not count as watching */

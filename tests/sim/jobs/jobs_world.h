@@ -29,6 +29,8 @@ struct host {
     bool up;          /* false: crashed, with everything on it */
     bool old;         /* its sidecar is of a release that knows no jobs */
     bool leaving;     /* as after gavelctl resign --leaving */
+    bool paused;
+    bool broken; /* its runs fail */
     struct jobs *jobs;
     bool drained;
     int64_t started_ns, drain_ns; /* of its sidecar; drain_ns is NEVER_NS until it drains */
@@ -53,7 +55,7 @@ struct host {
 };
 #define DRAIN_NS (5 * NS_PER_S)
 #define GOOD_NS (10 * NS_PER_S)
-#define HEAD_START_NS (2 * NS_PER_S) /* of the other hosts over one that is leaving */
+#define HEAD_START_NS (2 * NS_PER_S) /* of the other hosts over an unfit one */
 
 enum stage { FREE, ASKING, RUNNING, REPORTING };
 
@@ -65,6 +67,7 @@ struct call {
     struct job_call call;
     int64_t made_ns;
     int64_t held_ns;     /* when it was first told that the others go first; 0: never */
+    bool met_run_here;   /* it has waited for a delayed run on its own host */
     uint64_t connection; /* 0: none */
     bool known;          /* this connection has received "run" */
     int64_t reconnect_ns;
@@ -118,7 +121,7 @@ struct line {
     int64_t at_ns;
     uint64_t connection;
     bool last;
-    char text[80];
+    char text[96];
 };
 
 struct world {
@@ -229,7 +232,7 @@ void check_lost(void);
 void check_start(struct call *call, uint64_t token);
 void check_skipped(const struct call *call, bool busy);
 void check_unused_claim(void);
-void check_held(const struct call *call);
+void check_held(const struct call *call, const char *why);
 void check_decided(const struct call *call);
 void check_drained(int host);
 void check_end(void);
