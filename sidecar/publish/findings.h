@@ -9,7 +9,7 @@
 
 #define FINDINGS_MAX 24
 #define FINDING_SUBJECT_SIZE 201 /* the name of a job is the longest */
-#define FINDING_TEXT_SIZE (ERROR_TEXT_SIZE + 192)
+#define FINDING_TEXT_SIZE (ERROR_TEXT_SIZE + 320)
 
 /* The worst last. The names are a stable interface. */
 enum level { LEVEL_OK, LEVEL_NOTICE, LEVEL_WARNING, LEVEL_CRITICAL };

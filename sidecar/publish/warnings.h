@@ -6,7 +6,7 @@
 
 /* What the status and the log say about each code of enum warning. */
 
-#define WARNING_TEXT_SIZE (ERROR_TEXT_SIZE + 128)
+#define WARNING_TEXT_SIZE (ERROR_TEXT_SIZE + 256)
 
 #define WARNINGS_OF_REPLICATION (WARNING_STORE_REPLICATED_ASYNC | WARNING_OVERLAP_POSSIBLE)
 /* These describe healthy stores too, so they are only notices. GavelWarning leaves them out. */

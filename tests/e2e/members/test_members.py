@@ -207,7 +207,7 @@ def test_idle_replica_does_not_blame_a_store_that_replies(crew: Crew) -> None:
     wait_until(lambda: "store" not in pod.status()["detail"], PATIENCE_S, "the store is back")
 
 
-@pytest.mark.parametrize("options", [(), ("--priority", "1")])
+@pytest.mark.parametrize("options", [(), ("--priority", "1"), ("--ask-timeout", "10s"), ("--follow-port", "1")])
 def test_unusable_records_cost_no_leader(crew: Crew, options: tuple[str, ...]) -> None:
     server_of(crew).cli("SET", RECORDS, "of another program")
     pod = crew.add("a", *options)

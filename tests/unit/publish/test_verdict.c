@@ -222,8 +222,9 @@ static void test_causes_come_before_their_effects(void **state) {
     fixture->board.process_warnings |= WARNING_MEMBERS_UNAVAILABLE;
     fixture->board.members_problem = "No space left.";
     expect(&fixture->board, fixture->entries, "warning warning warning no-standby warning",
-           "pod-b leads billing, but requests for the members' records fail: No space left; give "
-           "the store more disk space "
+           "pod-b leads billing, but a leader whose application fails may not be replaced, "
+           "even with --ask-timeout or --follow-port, because "
+           "requests for the members' records fail: No space left; give the store more disk space "
            "(members-unavailable).");
 }
 
@@ -290,7 +291,9 @@ static void test_each_warning_is_explained(void **state) {
     struct board_fixture *fixture = *state;
     fixture->board.process_warnings = WARNING_MEMBERS_UNAVAILABLE;
     expect(&fixture->board, NULL, "warning warning",
-           "pod-b leads all 3 elections, but requests for the members' records fail "
+           "pod-b leads all 3 elections, but a leader whose application fails may not be replaced, "
+           "even with --ask-timeout or --follow-port, because "
+           "requests for the members' records fail "
            "(members-unavailable).");
     for (unsigned bit = 0; bit < WARNING_COUNT; bit++) {
         assert_non_null(warning_text(bit));
