@@ -4,8 +4,9 @@ import json
 import logging
 import os
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from http.client import HTTPConnection
+from threading import Event, Thread
 from time import CLOCK_BOOTTIME, clock_gettime
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -40,11 +41,23 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
     run = call("POST", f"{job}?{query}", accept=[200, 409], timeout=100)  # gavel may wait for 90 s
     if "token" not in run:  # 409: skip this run
         return False
-    status = 1
+    status, ended = 1, Event()
+
+    def beat() -> None:  # if this process is killed, the job is free a minute after its last heartbeat
+        with suppress(Exception):  # if the run is lost, the DELETE reports that
+            call("POST", f"{job}?token={run['token']}&ttl=1m", accept=[204], timeout=5)
+
+    def keep_beating() -> None:
+        while not ended.wait(10):
+            beat()
+
     try:
+        beat()
+        Thread(target=keep_beating, daemon=True).start()
         work(run["token"])
         status = 0
     finally:
+        ended.set()
         try:
             call("DELETE", f"{job}?token={run['token']}&status={status}", accept=[204], timeout=5)
         except Exception as error:  # raising would make finished work look failed

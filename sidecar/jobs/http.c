@@ -42,7 +42,8 @@ struct run {
     uint64_t caller, token;
     bool now; /* it is for no due time */
     bool picked_up;
-    int64_t deadline_ns; /* BOOTTIME: for the pickup, and then for the DELETE */
+    int64_t deadline_ns; /* BOOTTIME: for the pickup, and then for a heartbeat or the DELETE */
+    int64_t limit_ns;    /* the end of the first ttl, which no heartbeat can move */
 };
 
 static void wake_by(struct job_routes *routes, int64_t deadline_ns) {
@@ -138,8 +139,9 @@ static void remove_run(struct job_routes *routes, struct run *run) {
     free(run);
 }
 
+/* If its heartbeats have stopped, the run counts as interrupted, like any whose caller has gone. */
 static void expire_run(struct job_routes *routes, struct run *run) {
-    if (run->picked_up) {
+    if (run->picked_up && run->deadline_ns == run->limit_ns) {
         (void)jobs_ended(routes->jobs, run->caller, TIMED_OUT_STATUS, true);
     }
     jobs_gone(routes->jobs, run->caller);
@@ -218,7 +220,7 @@ static struct run *pick_up_run(const struct pending *pending) {
         return NULL;
     }
     run->picked_up = true;
-    run->deadline_ns = now_ns + pending->query.ttl_ms * NS_PER_MS;
+    run->deadline_ns = run->limit_ns = now_ns + pending->query.ttl_ms * NS_PER_MS;
     wake_by(pending->routes, run->deadline_ns);
     return run;
 }
@@ -252,7 +254,8 @@ static void answer_post(struct job_routes *routes, size_t election, const struct
     struct job_call call = {.at_ms = clock_now().real_ns / NS_PER_MS,
                             .period_ms = query->period_ms,
                             .now = query->now != 0,
-                            .overdue_ms = query->overdue_ms};
+                            .overdue_ms = query->overdue_ms,
+                            .wait_ms = query->wait_ms};
     unsigned char id[JOB_ID_DIGITS / 2];
     random_bytes(id, sizeof id);
     format_hex(id, sizeof id, call.id);
@@ -265,15 +268,15 @@ static void answer_post(struct job_routes *routes, size_t election, const struct
     jobs_call(routes->jobs, election, query->name, &call, pending->caller);
 }
 
-static void answer_delete(struct job_routes *routes, size_t election, const struct job_query *query,
+static void answer_heartbeat(struct job_routes *routes, struct run *run,
+                             const struct job_query *query, struct httpd_reply *reply) {
+    run->deadline_ns = min_i64(clock_now().boot_ns + query->ttl_ms * NS_PER_MS, run->limit_ns);
+    wake_by(routes, run->deadline_ns);
+    reply->status = 204;
+}
+
+static void answer_delete(struct job_routes *routes, struct run *run, const struct job_query *query,
                           struct httpd_reply *reply) {
-    struct run *run = find_run(routes, election, query->name);
-    if (run == NULL || !run->picked_up || run->token != (uint64_t)query->token) {
-        http_reply_problem(reply, 410, "not-running",
-                           "this sidecar has no open run with this token: the run has ended, its "
-                           "ttl has passed, or the sidecar has restarted");
-        return;
-    }
     (void)jobs_ended(routes->jobs, run->caller, (unsigned)query->status, false);
     if (http_can_hold(routes->http)) {
         (void)hold(routes, run->caller, SAVE_NS, reply);
@@ -302,10 +305,19 @@ static void answer_new(struct job_routes *routes, bool post, const char *name,
     if (!http_find_election(routes->http, request, &election, reply)) {
         return;
     }
-    if (post) {
+    if (query.token == 0) {
         answer_post(routes, election, &query, reply);
+        return;
+    }
+    struct run *run = find_run(routes, election, query.name);
+    if (run == NULL || !run->picked_up || run->token != (uint64_t)query.token) {
+        http_reply_problem(reply, 410, "not-running",
+                           "this sidecar has no open run with this token: the run has ended, its "
+                           "ttl has passed, or the sidecar has restarted");
+    } else if (post) {
+        answer_heartbeat(routes, run, &query, reply);
     } else {
-        answer_delete(routes, election, &query, reply);
+        answer_delete(routes, run, &query, reply);
     }
 }
 
@@ -351,7 +363,7 @@ void job_routes_init(struct job_routes *routes, uv_loop_t *loop, struct board *b
                      struct jobs *jobs) {
     *routes = (struct job_routes){.jobs = jobs, .board = board, .next_caller = FIRST_CALLER};
     timer_init(&routes->timer, loop, NULL, on_timer, routes);
-    routes->timer.input_first = true; /* a DELETE may have arrived in time */
+    routes->timer.input_first = true; /* a heartbeat or a DELETE may have arrived in time */
 }
 
 void job_routes_drain(struct job_routes *routes) {

@@ -53,6 +53,14 @@ static const struct parameter ttl = {
     .max = JOB_QUERY_TTL_MAX_MS,
     .expected = "the longest time that a run may take, from 1s to 24h, such as ttl=5m",
 };
+static const struct parameter heartbeat_ttl = {
+    .key = "ttl",
+    .required = true,
+    .parse = parse_ms,
+    .min = JOB_QUERY_TIME_MIN_MS,
+    .max = JOB_QUERY_TTL_MAX_MS,
+    .expected = "the longest time until the next heartbeat, from 1s to 24h, such as ttl=1m",
+};
 static const struct parameter wait_time = {
     .key = "wait",
     .parse = parse_ms,
@@ -112,7 +120,8 @@ static bool check_keys(const char *query, struct error *error) {
             text_copy_printable(shown, sizeof shown, key.text, key.length);
             error_set(error,
                       "bad query: %s is unknown; POST takes once_per, ttl, wait, overdue_after and "
-                      "now, DELETE takes token and status, and both take election",
+                      "now, or token and ttl for a heartbeat; DELETE takes token and status, and "
+                      "both take election",
                       shown);
             return false;
         }
@@ -180,11 +189,20 @@ static bool check_overdue(const struct job_query *parsed, struct error *error) {
     return false;
 }
 
+static bool is_given(const char *query, const struct parameter *parameter) {
+    struct span value;
+    return http_query_find(query, parameter->key, &value) > 0;
+}
+
 bool job_query_parse(struct job_query *parsed, bool post, const char *name, const char *query,
                      struct error *error) {
     *parsed = (struct job_query){.wait_ms = DEFAULT_WAIT_MS};
     if (!read_name(name, parsed->name, error) || !check_keys(query, error)) {
         return false;
+    }
+    if (post && is_given(query, &token) && !is_given(query, &once_per)) {
+        return read_parameter(query, &token, &parsed->token, error) &&
+               read_parameter(query, &heartbeat_ttl, &parsed->ttl_ms, error);
     }
     if (post) {
         return read_parameter(query, &once_per, &parsed->period_ms, error) &&

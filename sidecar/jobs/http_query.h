@@ -13,13 +13,16 @@
 /* The name and the parameters of a request for /v1/jobs/NAME. */
 struct job_query {
     char name[JOB_NAME_MAX + 1];
-    int64_t period_ms, ttl_ms, wait_ms, overdue_ms; /* of a POST; overdue_ms may be 0 */
-    int64_t now;                                    /* of a POST: 1 is like --now */
-    int64_t token, status;                          /* of a DELETE */
+    int64_t period_ms, wait_ms, overdue_ms; /* of a claim; overdue_ms may be 0 */
+    int64_t now;                            /* of a claim: 1 is like --now */
+    int64_t ttl_ms;                         /* of a claim or a heartbeat */
+    int64_t token;                          /* of a heartbeat or a DELETE; 0: this is a claim */
+    int64_t status;                         /* of a DELETE */
 };
 
-/* `name` is percent-encoded, and `query` may be NULL. The other method's parameters are ignored.
- * Returns false with `error` set if the request is invalid. */
+/* `name` is percent-encoded, and `query` may be NULL. A POST with `token` and without `once_per`
+ * is a heartbeat. The parameters of other kinds of request are ignored. Returns false with `error`
+ * set if the request is invalid. */
 bool job_query_parse(struct job_query *parsed, bool post, const char *name, const char *query,
                      struct error *error);
 

@@ -21,6 +21,10 @@ def delete(pod: Sidecar, run: Reply, **more: object) -> int:
     return int(pod.request(f"/v1/jobs/{quote(run.json()['name'], safe='')}?{query}", "DELETE").status)
 
 
+def beat(pod: Sidecar, run: Reply, ttl: str) -> int:
+    return int(pod.request(f"/v1/jobs/mail?token={run.json()['token']}&ttl={ttl}", "POST").status)
+
+
 def verdict(reply: Reply) -> str:
     """Such as "200" or "409 done"."""
     return f"{reply.status} {reply.json().get('code', '')}".strip()

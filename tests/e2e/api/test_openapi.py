@@ -144,7 +144,9 @@ def check_jobs(checker: Checker, pod: Sidecar, without_jobs: Sidecar, without_st
     query["token"] = checker.request(pod, path, "post", **query)["token"]
     checker.request(pod, path, "delete", **query)
     query["token"] = checker.request(pod, path, "post", now="true", **query)["token"]
+    checker.request(pod, path, "post", token=query["token"], ttl="1m")
     checker.request(pod, path, "delete", **query)
+    checker.request(pod, path, "post", token=query["token"], ttl="1m")
     checker.request(without_store, path, "post", wait="1s", **query)
     for method in "post", "delete":
         checker.request(pod, path, method, **query)

@@ -16,7 +16,7 @@ from e2e.support.replicas import Closing
 from kit.builds import OLD, require
 from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
-from kit.http_jobs import GUIDE, PATIENCE_S, begin_post, delete, fill_up, post, verdict
+from kit.http_jobs import GUIDE, PATIENCE_S, beat, begin_post, delete, fill_up, post, verdict
 from kit.many_jobs import LIMIT, run_all
 from kit.readme import block_with, guides, prose_of, text_of, with_example
 from kit.redis_server import Redis
@@ -128,6 +128,34 @@ def test_a_run_without_a_delete_blocks_the_job_for_its_ttl(a: Sidecar) -> None:
     wait_until(lambda: verdict(post(a, once_per=ALWAYS_DUE)) == "409 busy")
 
 
+@pytest.mark.parametrize("beats_s, ends_s, state", [
+    ([], 300, "timed-out"), ([0], 60, "interrupted"), ([0, 40, 80], 140, "interrupted"), ([280], 300, "timed-out")])
+def test_a_run_ends_when_its_heartbeats_stop_or_at_its_first_ttl(start: Start, folder: str, beats_s: list[int],
+                                                                 ends_s: int, state: str) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+
+    def move_to(seconds: int) -> None:
+        clock.step(seconds, seconds, seconds)
+        for _ in range(2):  # wakes the loop, which then runs its timers
+            pod.request("/")
+    reply = next_run(pod, ttl="5m")
+    for at_s in beats_s:
+        move_to(at_s)
+        assert beat(pod, reply, "1m") == 204
+    move_to(ends_s - 15)
+    assert not pod.event(f"job-{state}")
+    move_to(ends_s + 1)
+    wait_until(lambda: pod.event(f"job-{state}"))
+    next_run(pod)
+    assert (beat(pod, reply, "1s"), delete(pod, reply), states(pod)) == (410, 410, [state, "running"])
+
+
+def test_a_claim_ignores_a_token(a: Sidecar) -> None:
+    token = post(a, token="none").json()["token"]
+    assert verdict(post(a, token=token)) == "409 done"
+
+
 def test_each_election_has_its_own_jobs_and_none_needs_the_socket(start: Start) -> None:
     pod = start("pod-a", *AT_ONCE, elections=("a", "b"))
     pod.stop()
@@ -229,7 +257,7 @@ def test_a_shutdown_waits_for_the_delete_and_for_the_store(start: Start, a: Side
     follower.terminate()
     wait_until(lambda: follower.event("draining"))
     assert verdict(post(follower, "other")) == "503 shutting-down"
-    assert delete(follower, reply) == 204
+    assert beat(follower, reply, "1m") == delete(follower, reply) == 204
     relay.accept_again()
     follower.wait()
     assert states(a) == ["succeeded"]
@@ -281,6 +309,7 @@ BAD_REQUESTS = {
     f"POST x?{GOOD}&now=yes": "now=yes is not valid; set it to true", f"POST x?{GOOD}&now": "now= is not valid",
     f"POST x?{GOOD}&election=a&election=b": "two different elections",
     f"POST x?{GOOD}&overdue-after=4d": "overdue-after is unknown", "DELETE x?token=1&exit=1": "exit is unknown",
+    "POST x?token=1": "until the next heartbeat", "POST x?token=0&ttl=1m": "token=0",
     "DELETE x": "token is missing", "DELETE x?token=None": "token=None", "DELETE x?token=1&status=256": "status=256"}
 
 
@@ -358,6 +387,20 @@ def test_the_guide_s_function_only_logs_a_late_or_failed_delete(a: Sidecar, lang
         done = run(*interpreter, code.replace("4040", str(a.http_port)) + call % (name, work))
         assert done.returncode == 0 and f"cannot record the end of {name}" in done.stderr, done.stderr
     a.kill9()
+
+
+@pytest.mark.parametrize("language", [pytest.param("python", marks=pytest.mark.full),
+                                      pytest.param("ruby", marks=pytest.mark.long)])
+def test_the_guide_s_function_keeps_its_run_only_while_it_lives(a: Sidecar, language: str) -> None:
+    interpreter, code, _ = EXAMPLES[language]
+    if not shutil.which(interpreter[0]):
+        pytest.skip(f"{language} is not installed")
+    faster = code.replace("4040", str(a.http_port)).replace("ttl=1m", "ttl=2s").replace("(10)", "(0.2)")
+    call = {"python": 'run_once("%s", "1h", "30m", lambda _: os.system("%s"))',
+            "ruby": 'run_once("%s", once_per: "1h", ttl: "30m") { system("%s") }'}[language]
+    for name, work in ("killed", "kill -9 $PPID"), ("long", "sleep 3"):
+        run(*interpreter, faster + call % (name, work))
+    wait_until(lambda: (states(a, "killed"), states(a, "long")) == (["interrupted"], ["succeeded"]), 30, poll=0.1)
 
 
 @pytest.mark.full
