@@ -32,6 +32,13 @@ def pod_options() -> list[str]:
     return [*scaled_rule(arguments).split(", "), "--ttl", duration(10)]
 
 
+def replicated_redis(folder: str, closing: Closing) -> tuple[Redis, Redis]:
+    master = closing(Redis(f"{folder}/master", ["--repl-diskless-sync-delay", "0"]))
+    replica = closing(Redis(f"{folder}/replica", ["--replicaof", f"127.0.0.1 {master.port}"]))
+    wait_until(lambda: "master_link_status:up" in replica.cli("INFO", "replication"), PATIENCE_S, poll=0.1)
+    return master, replica
+
+
 class Replica:
     def __init__(self, name: str, chain: "Chain") -> None:
         self.name = name
@@ -54,7 +61,8 @@ class Chain:
         self.ledger = closing(Ledger(self.database))
         self.ledger.issue_all(10_000)
         self.standby = closing(standby_of(self.database, f"{folder}/standby"))
-        self.store, self.store_replica = (self.database, self.standby) if store == "postgres" else self._start_redis()
+        self.store, self.store_replica = (
+            (self.database, self.standby) if store == "postgres" else replicated_redis(folder, closing))
         advice = block_with("tcp_user_timeout", *guides("guard-postgres#if-the-database-is-slow-or-gone"))
         self.spec = {"module": "chaos.billing_service", "folder": folder, "guarded": True, "way": way,
                      "poll_s": scaled(1), "connect": advice if deadlines else "psycopg2.connect(url)"}
@@ -65,12 +73,6 @@ class Chain:
         wait_until(lambda: self.leader.sidecar.metrics().get('gavel_standbys{election="billing"}') == 1, PATIENCE_S,
                    "the follower is ready", poll=0.2)
         assert store != "postgres" or self.database.sees_renewals_commit(PATIENCE_S)
-
-    def _start_redis(self) -> tuple[Redis, Redis]:
-        master = self.closing(Redis(f"{self.folder}/master", ["--repl-diskless-sync-delay", "0"]))
-        replica = self.closing(Redis(f"{self.folder}/replica", ["--replicaof", f"127.0.0.1 {master.port}"]))
-        wait_until(lambda: "master_link_status:up" in replica.cli("INFO", "replication"), PATIENCE_S, poll=0.1)
-        return master, replica
 
     def _wait_for_attempts(self, replica: Replica, outcome: str, count: int) -> None:
         wait_until(lambda: replica.attempts[-count:] == [outcome] * count, PATIENCE_S,

@@ -51,7 +51,7 @@ if(NOT gavel_timing)
     gavel_e2e(label 600 e2e/api/test_label.py)
     gavel_e2e(watch 180 e2e/commands/test_watch.py)
     gavel_e2e(process 180 e2e/process/test_process.py)
-    gavel_e2e(whole_chain 3600 e2e/election/test_whole_chain.py) # with GAVEL_LONG, its table has the real times
+    gavel_e2e(whole_chain 7200 e2e/election/test_whole_chain.py) # with GAVEL_LONG, its tables have the real times
     gavel_e2e(jobs.status 300 e2e/jobs/test_jobs_status.py)
 endif()
 gavel_e2e(redis.rounds 600 e2e/store/redis/test_redis_rounds.py TIMED)

@@ -1,6 +1,7 @@
 """From the store to the user's data: three replicas poll their sidecars, and charge invoices in PostgreSQL through
 the guard. Whatever is frozen, killed, cut off or emptied, each invoice must be charged exactly once. And however
-the leader's application fails, invoices must soon be charged again.
+the leader's application fails, invoices must soon be charged again. A scheduled job is judged by its stored
+runs in the same way.
 
 GAVEL_LONG=1 runs for a minute on each store, times GAVEL_SOAK. GAVEL_SEED repeats the faults of an earlier run.
 """
@@ -14,6 +15,7 @@ import pytest
 from chaos.billing import Billing
 from chaos.billing_application import BEFORE_GUARD, BEFORE_WRITE, POINTS
 from chaos.billing_failures import Chain
+from chaos.report_failures import Reports
 from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns
 from kit.sidecar import LONG, SOAK
@@ -70,3 +72,18 @@ def test_charging_resumes(folder: str, closing: Closing, failure: str, way: str,
         getattr(chain, failure)()
     finally:
         chain.check()
+
+
+JOB_SAMPLE = [("broken", "http", "redis"), ("paused", "client", "postgres"), ("killed", "command", "redis")]
+JOB_CELLS = [pytest.param(*cell, marks=[pytest.mark.full, *([] if cell in JOB_SAMPLE else [pytest.mark.long])])
+             for cell in itertools.product(("broken", "paused", "killed"), ("http", "command", "client"),
+                                           ("redis", "postgres"))]
+
+
+@pytest.mark.parametrize("failure,way,store", JOB_CELLS)
+def test_a_healthy_replica_runs_the_job(folder: str, closing: Closing, failure: str, way: str, store: str) -> None:
+    reports = Reports(folder, closing, store, way)
+    try:
+        getattr(reports, failure)()
+    finally:
+        reports.check()
