@@ -174,6 +174,7 @@ static struct runtime_places runtime_places(const struct checker *checker) {
     };
 }
 
+#define SHARED_DIRECTORY RUNTIME_SYSTEM_DIRECTORY "/gavel"
 #define NOT_PRIVATE                                                                                \
     "the runtime directory %s is not a directory that this user owns and nobody else can write "   \
     "to; remove it, or set TMPDIR to another directory for the sidecar and its clients"
@@ -183,11 +184,20 @@ static void check_fallback(struct checker *checker, enum option_id id) {
     char quoted[200];
     struct stat status;
     struct runtime_places places = runtime_places(checker);
-    if (runtime_fallback(&places, path, sizeof path) && lstat(path, &status) == 0 &&
-        !runtime_is_private(path)) {
+    if (!runtime_fallback(&places, path, sizeof path)) {
+        return;
+    }
+    const char *shown = text_quote(path, quoted, sizeof quoted);
+    if (lstat(path, &status) == 0 && !runtime_is_private(path)) {
         struct error error;
-        error_set(&error, NOT_PRIVATE, text_quote(path, quoted, sizeof quoted));
+        error_set(&error, NOT_PRIVATE, shown);
         reject(checker, id, error.text);
+    } else if (lstat(SHARED_DIRECTORY, &status) == 0) {
+        report_warning(checker->report,
+                       "user %lu cannot write to " SHARED_DIRECTORY ", so the runtime directory is "
+                       "%s; if your application runs in another container or as another user, "
+                       "make " SHARED_DIRECTORY " writable for the sidecar",
+                       (unsigned long)geteuid(), shown);
     }
 }
 

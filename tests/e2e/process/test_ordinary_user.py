@@ -119,6 +119,20 @@ def test_clients_find_the_sidecar(host, variable, directory):
         host.assert_all_lead(ANN, [variable])
 
 
+@pytest.mark.parametrize("options", [(), ("--socket", "off"), ("--page-dir", "off")], ids=["both", "pages", "socket"])
+def test_a_shared_folder_that_is_not_writable_is_named(host: Host, options: tuple[str, ...]) -> None:
+    def warnings() -> int:
+        done = host.run(ANN, ("gavel", "config", "--store", "local:/tmp/locks", "--election", "a", *options))
+        assert done.returncode == 0, done.stderr
+        return sum(f"user {ANN} cannot write to /run/gavel" in line and FALLBACK in line
+                   for line in done.stderr.splitlines())
+    assert warnings() == 0
+    host.mkdir("/run/gavel", 0, 0o755)  # as Docker creates the folder of a bind mount
+    assert warnings() == 1
+    os.chown(host.path("/run/gavel"), ANN, STAFF)
+    assert warnings() == 0
+
+
 @pytest.mark.parametrize("flaw", ["owner", "mode", "link"])
 def test_a_fallback_that_is_not_private_is_refused(host, flaw):
     directory = host.path(FALLBACK)
