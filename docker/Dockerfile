@@ -1,7 +1,7 @@
 # The gavel image: the static gavel and gavelctl, the CAs and the guards. It has no shell and no package manager, and
 # runs as user 65532 with a read-only root.
 #
-#   docker build -f docker/Dockerfile -t gavel:0.10.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
+#   DOCKER_BUILDKIT=1 docker build -f docker/Dockerfile -t gavel:0.10.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #
 #   --target file --output .  writes the static gavel to ./gavel instead, with its licenses and library list in ./gavel-doc
 #   --target dynamic          makes an image with Debian's shared libraries, for Kerberos and LDAP

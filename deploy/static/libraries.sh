@@ -15,7 +15,7 @@ fail() {
 }
 
 grep -qsx ID=debian /etc/os-release ||
-    fail "this needs Debian. On other systems, run: docker build -f docker/Dockerfile --target file --output . ."
+    fail "this needs Debian. On other systems, run: DOCKER_BUILDKIT=1 docker build -f docker/Dockerfile --target file --output . ."
 case $PWD in
 *[[:space:]\"\'\\\$\&\;\(\)#]*) fail "the libraries can't be built in \"$PWD\"; use a path without spaces and special characters" ;;
 esac

@@ -174,7 +174,7 @@ def test_the_tutorial_for_hosts(machine: Machine) -> None:
 
 @on_debian_12
 def test_plain_cmake_from_a_git_url(machine: Machine, package: Path) -> None:
-    (build,) = [text for kind, text in commands("deploy/docs/reference/building.md") if kind == "build"]
+    (build,) = [text for kind, text in commands("deploy/docs/guides/install.md#building") if kind == "build"]
     install_from_git(machine, package, "HEAD", build)
     output("sh", f"{ROOT}/tests/lint/hardening.sh", "gavel", "gavelctl", cwd=machine.root / "usr/local/bin")
     run_the_readme(machine)

@@ -206,7 +206,7 @@ def test_the_demonstration_prints_the_manuals_line(manager: str, tmp_path: Path)
         (tmp_path / name).symlink_to(shutil.which(name) or name)
     (tmp_path / manager).symlink_to("/bin/false")
     done = run("/bin/sh", f"{ROOT}/deploy/try.sh", env={"PATH": str(tmp_path)})
-    (line,) = re.findall(rf"(?m)^    sudo ({manager} .*)", text_of("deploy/docs/reference/building.md"))
+    (line,) = re.findall(rf"(?m)^    sudo ({manager} .*)", text_of("deploy/docs/guides/install.md#building"))
     assert done.returncode == 1 and re.sub(" (glibc-devel|musl-dev)", "", line) + "\n" in done.stderr
 
 
