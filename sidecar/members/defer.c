@@ -128,8 +128,10 @@ int64_t defer_advise(struct group *group, struct candidacy *candidacy) {
     int64_t waited_ns = candidacy->leads_since_ns - candidacy->deferred_ns;
     candidacy->waited_in_vain = candidacy->deferred_ns != 0 && waited_ns >= AWAY_TTLS * ttl_ns;
     bool competes = candidacy->election != NULL && candidacy->state.out == SIT_OUT_NONE;
-    bool idle = has_never_asked(group) || stuck_owes_done(group, candidacy);
-    if (!idle || !competes || candidacy->holds || chosen || group->beat.refused) {
+    /* An outage often ends with a refusal. That ends the wait only if we might be able to work. */
+    bool idle =
+        (has_never_asked(group) && !group->beat.refused) || stuck_owes_done(group, candidacy);
+    if (!idle || !competes || candidacy->holds || chosen) {
         return 0;
     }
     int64_t defer_ns = longest_wait_ns(group, candidacy);

@@ -91,6 +91,7 @@ static void free_lock_is_left_only_to_a_member_that_can_work(void **state) {
         see(rig, 0, "", 1);
         owe_answer(rig, rig->now.boot_ns);
         assert_int_equal(advice->defer_ns, cases[i].defer_ns); /* before it is overdue, too */
+        rig->refuses = true; /* as a server does while it starts */
         (void)count_requests(rig, 5 * S);
         assert_int_equal(advice->defer_ns, cases[i].defer_ns);
         answer_revoke(rig);
