@@ -41,11 +41,12 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
     run = call("POST", f"{job}?{query}", accept=[200, 409], timeout=100)  # gavel may wait for 90 s
     if "token" not in run:  # 409: skip this run
         return False
+    this_run = f"{job}?{urlencode({'token': run['token'], **more})}"
     status, ended = 1, Event()
 
     def beat() -> None:  # if this process is killed, the job is free a minute after its last heartbeat
         with suppress(Exception):  # if the run is lost, the DELETE reports that
-            call("POST", f"{job}?token={run['token']}&ttl=1m", accept=[204], timeout=5)
+            call("POST", f"{this_run}&ttl=1m", accept=[204], timeout=5)
 
     def keep_beating() -> None:
         while not ended.wait(10):
@@ -59,7 +60,7 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
     finally:
         ended.set()
         try:
-            call("DELETE", f"{job}?token={run['token']}&status={status}", accept=[204], timeout=5)
+            call("DELETE", f"{this_run}&status={status}", accept=[204], timeout=5)
         except Exception as error:  # raising would make finished work look failed
             logging.warning("cannot record the end of %s: %s", name, error)
     return True
