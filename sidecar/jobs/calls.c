@@ -131,15 +131,6 @@ void calls_tell_waiting(const struct job *job, const char *why) {
     }
 }
 
-/* We don't know a client's own timeout, so only this shows that a head start is too long for it. */
-void calls_note_gone(struct job *job, struct caller *caller) {
-    bool undecided = caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING;
-    caller->gone = true;
-    if (caller->delayed && undecided) {
-        job->impatient = true;
-    }
-}
-
 /* The same call on a new connection; NULL: there is none. */
 static struct caller *find_successor(const struct job *job, const struct caller *caller) {
     LIST_EACH (other, &job->callers, caller, link) {

@@ -51,7 +51,6 @@ void calls_dismiss_all(struct job *job, enum phase phase, const char *line);
 void calls_tell(const struct job *job, struct caller *caller, const char *why);
 void calls_tell_waiting(const struct job *job, const char *why);
 
-void calls_note_gone(struct job *job, struct caller *caller);
 /* Frees the callers that have gone, unless something must be written for them, or their claim may
  * still reach the store. */
 void calls_drop_gone(struct job *job);

@@ -158,7 +158,7 @@ void details_show(const struct job *job, struct board_job *shown) {
     }
 }
 
-bool details_has_failed_here(const struct job *job) {
+bool details_last_run_here(const struct job *job, struct board_run *last) {
     struct board_job shown;
     if (!job_has_run(job)) {
         return false;
@@ -168,7 +168,8 @@ bool details_has_failed_here(const struct job *job) {
         const struct board_run *run = &shown.runs[i];
         if (job_holder_is(run->holder, job->setup->identity) &&
             strcmp(run->state, "running") != 0) {
-            return strcmp(run->state, "succeeded") != 0;
+            *last = *run;
+            return true;
         }
     }
     return false;

@@ -9,14 +9,23 @@
  * only times a claim, so no promise depends on it. Times are BOOTTIME.
  */
 
-/* Why this replica lets the others go first, as a message for its callers. NULL: it doesn't. */
-const char *head_start_reason(const struct job *job);
+struct head_start {
+    int64_t until_ns; /* the caller may claim the run from then on */
+    const char *why;  /* a message for the caller; NULL if until_ns is 0 */
+};
 
-/* When the caller may claim the run in that case. The job must be free. */
-int64_t head_start_end_ns(const struct caller *caller);
+/* For a caller that finds the job free. Only the job's last five runs are known. So a replica that
+ * stays broken gets one run in six, and one that was repaired needs no reset. */
+struct head_start head_start_decide(struct job *job, const struct caller *caller);
 
-/* A run that we have delayed may reach into the next due time. Returns until when this caller waits
- * for the end of that run, instead of being skipped. */
-int64_t head_start_overrun_end_ns(const struct caller *running, const struct caller *caller);
+/* A delayed run that is longer than our last one may reach into the next due time. Returns until
+ * when this caller waits for the end of that run, instead of being skipped. */
+int64_t head_start_overrun_end_ns(const struct job *job, const struct caller *running,
+                                  const struct caller *caller);
+
+/* The caller has gone. */
+void head_start_note_gone(struct job *job, const struct caller *caller);
+/* A run has started here. */
+void head_start_note_run(struct job *job);
 
 #endif

@@ -41,13 +41,16 @@ struct job {
     bool unsaved;          /* the store lacks a part of the history */
     unsigned detail_reads; /* so many exchanges must still read them */
 
-    struct list callers; /* see calls.h */
-    bool impatient;   /* a delayed caller has given up, and no other replica has had a run since */
-    uint64_t command; /* of the last scheduled call */
+    struct list callers;     /* see calls.h */
+    uint64_t command;        /* of the last scheduled call */
     int64_t command_ms;      /* its at_ms */
     uint64_t command_before; /* the last one that differed */
     struct log_limit command_warning;
     struct log_limit late_skip_warning;
+
+    /* See head_start.c. */
+    int64_t given_up_ms;  /* at_ms of a call that has gone during its delay; 0: none */
+    unsigned prompt_runs; /* so many of our next runs start without a delay */
 
     int64_t due_ns; /* when it needs an exchange, polls apart */
     bool asked;     /* it is part of the current exchange */

@@ -3,6 +3,7 @@
 #include "base/clock.h"
 #include "base/memory.h"
 #include "jobs/details.h"
+#include "jobs/head_start.h"
 #include "jobs/runs.h"
 #include "jobs/table.h"
 
@@ -175,7 +176,8 @@ bool jobs_ended(struct jobs *jobs, uint64_t caller, unsigned status, bool timed_
 void jobs_gone(struct jobs *jobs, uint64_t caller) {
     struct found found = find_caller(jobs, caller);
     if (found.caller != NULL && !jobs->closing) {
-        calls_note_gone(found.job, found.caller);
+        found.caller->gone = true;
+        head_start_note_gone(found.job, found.caller);
         (void)end_run(found, RUN_INTERRUPTED, 0);
     }
     for (size_t i = 0; i < jobs->setup.election_count; i++) {

@@ -51,6 +51,7 @@ static void update_history(struct job *job, struct caller *caller) {
 static void start_run(struct job *job, struct caller *caller) {
     char line[JOBS_LINE_SIZE];
     calls_set_phase(caller, CALL_RUNNING);
+    head_start_note_run(job);
     job->memory.started_token = caller->run.token;
     memcpy(job->memory.started_id, caller->call.id, sizeof job->memory.started_id);
     plan_beat(job, caller);
@@ -312,10 +313,19 @@ static bool delay_until(struct job *job, struct caller *caller, int64_t until_ns
     return true;
 }
 
+static bool lets_others_go_first(struct job *job, struct caller *caller) {
+    struct head_start head_start = head_start_decide(job, caller);
+    if (!delay_until(job, caller, head_start.until_ns)) {
+        return false;
+    }
+    calls_tell(job, caller, head_start.why);
+    return true;
+}
+
 static void wait_for_run_here(struct job *job, struct caller *caller,
                               const struct caller *running) {
-    if (delay_until(job, caller, head_start_overrun_end_ns(running, caller))) {
-        caller->free_ns = caller->called_ns; /* or the delays of several runs would add up */
+    caller->free_ns = caller->called_ns; /* or the delays of several runs would add up */
+    if (delay_until(job, caller, head_start_overrun_end_ns(job, running, caller))) {
         calls_tell(job, caller, JOB_WATCH_TEXT);
     } else {
         skip(job, caller, true);
@@ -325,7 +335,6 @@ static void wait_for_run_here(struct job *job, struct caller *caller,
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
     const struct caller *running = calls_first(job, CALL_RUNNING);
-    const char *why_others_first = head_start_reason(job);
     int64_t doubt_ns = job->setup->efficiency ? 0 : job->setup->ttl_ns;
     LIST_EACH (caller, &job->callers, caller, link) {
         int64_t until_ns;
@@ -353,10 +362,8 @@ void runs_decide(struct job *job, uint32_t server_mark) {
         } else if (verdict != JOB_START) {
             explain_wait(job, caller, verdict, server_mark);
             job->due_ns = min_i64(job->due_ns, until_ns);
-        } else if (why_others_first != NULL &&
-                   delay_until(job, caller, head_start_end_ns(caller))) {
-            calls_tell(job, caller, why_others_first);
-        } else if (earliest == NULL || caller->call.at_ms < earliest->call.at_ms) {
+        } else if (!lets_others_go_first(job, caller) &&
+                   (earliest == NULL || caller->call.at_ms < earliest->call.at_ms)) {
             earliest = caller;
         }
     }

@@ -63,11 +63,7 @@ static void remember(struct job *job, const struct job_record *stored, uint32_t 
     if (job_is_newer(stored, newest)) {
         job->vanished = false;
     }
-    bool is_new_run = stored != NULL && stored->token > newest->token;
-    if (is_new_run && strcmp(stored->holder, job->setup->identity) != 0) {
-        job->impatient = false;
-    }
-    if (is_new_run && job_has_run(job)) {
+    if (stored != NULL && stored->token > newest->token && job_has_run(job)) {
         struct job_run last = job_run_of(newest); /* version 0.2.0 doesn't add its runs */
         job_history_add(&job->history, &last);
     }

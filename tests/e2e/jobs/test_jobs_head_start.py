@@ -7,8 +7,8 @@ import pytest
 
 from e2e.support.crew import Crew, ctl_ok
 from e2e.support.replicas import Closing
-from kit.clock import S, boottime_ns
-from kit.http_jobs import delete, post, verdict
+from kit.clock import S, boottime_ns, wait_until
+from kit.http_jobs import begin_post, delete, post, verdict
 from kit.schedule import RawCall, end_of, job
 from kit.sidecar import Sidecar
 from kit.violation import in_time
@@ -55,16 +55,16 @@ class Calls:
 
     def __init__(self, folder: str, closing: Closing) -> None:
         self.crew, self._closing = Crew("local", folder, closing), closing
-        self._at_ms = time.time_ns() // 1_000_000 - 100 * PERIOD_MS
+        self.at_ms = time.time_ns() // 1_000_000 - 100 * PERIOD_MS
 
     def add(self, identity: str) -> Sidecar:
         return self.crew.add(identity, "--mode", "efficiency", "--http-jobs")
 
     def begin(self, pod: Sidecar, expected: str) -> RawCall:
         """`expected` is the start of the first reply."""
-        self._at_ms += PERIOD_MS
+        self.at_ms += PERIOD_MS
         call = self._closing(RawCall(pod))
-        call.ask("report", PERIOD_MS, self._at_ms)
+        call.ask("report", PERIOD_MS, self.at_ms)
         line = call.lines.readline().decode()
         in_time(not line.startswith("wait the store"), line)
         assert line.startswith(expected)
@@ -119,15 +119,57 @@ def test_a_delayed_run_does_not_cost_the_next_due_time(calls: Calls) -> None:
     too_long.end()
 
 
-def test_a_caller_that_gives_up_is_not_delayed_again_until_another_replica_has_a_run(calls: Calls) -> None:
-    pod, other = calls.add("a"), calls.add("b")
+def test_a_run_that_nearly_fills_its_period_is_hardly_delayed(calls: Calls) -> None:
+    pod = calls.add("a")
+    first = calls.begin(pod, "run ")
+    time.sleep(PERIOD_MS / 1000 - 1)
+    first.end(1)
+    began_ns = boottime_ns()
+    calls.run_late(pod).end()
+    in_time(boottime_ns() - began_ns < S, "a run of the same length would end before the next due time")
+
+
+@pytest.mark.parametrize("next_caller, prompt_runs", [(None, 20), ("a", 0), ("b", 0)])
+def test_delays_stop_for_a_while_if_one_has_cost_a_due_time(calls: Calls, next_caller: str | None, prompt_runs: int,
+                                                            closing: Closing) -> None:
+    pod, _ = calls.add("a"), calls.add("b")
     calls.begin(pod, "run ").end(1)
     calls.begin(pod, HAS_FAILED).close()
     ctl_ok(pod, "jobs")  # by now, the sidecar has noticed that
-    for _ in range(2):
+    if next_caller:
+        same_due_time = closing(RawCall(calls.crew.pods[next_caller]))
+        same_due_time.ask("report", PERIOD_MS, calls.at_ms)
+        assert same_due_time.answer().startswith("run ")
+        same_due_time.end(1)
+    for _ in range(prompt_runs):
         calls.begin(pod, "run ").end(1)
-    calls.begin(other, "run ").end()
     calls.run_late(pod).end()
+
+
+@pytest.mark.parametrize("timeout_s", [0.5, 1.9])
+def test_an_http_client_with_a_short_timeout_loses_only_one_due_time(calls: Calls, timeout_s: float) -> None:
+    """The sidecar notices the first hang-up before its claim, and usually the second only afterwards."""
+    pod = calls.add("a")
+    assert delete(pod, post(pod, now="true"), status=1) == 204
+    with begin_post(pod, once_per="4s"):
+        time.sleep(timeout_s)
+    wait_until(lambda: pod.event("job-undecided") or pod.event("job-interrupted"), 30)
+    time.sleep(2)  # half a period, so the next call is for another due time
+    began_ns = boottime_ns()
+    assert delete(pod, post(pod, once_per="4s")) == 204
+    in_time(boottime_ns() - began_ns < S, "it is not delayed")
+
+
+def test_a_slow_store_leaves_no_time_for_a_delay(folder: str, closing: Closing) -> None:
+    crew = Crew("redis", folder, closing, ttl_s=30)
+    assert crew.store is not None
+    route = crew.store.route()
+    pod = crew.add("a", "--mode", "efficiency", "--http-jobs", route=route)
+    assert delete(pod, post(pod, now="true"), status=1) == 204
+    route.slow(0.7)
+    reply = post(pod, wait="2s")
+    in_time(verdict(reply) == "200", reply.body)
+    assert delete(pod, reply) == 204
 
 
 @pytest.mark.parametrize("way", ["http", "command"])

@@ -52,8 +52,8 @@ CHANGES: list[tuple[str, ...]] = [
     ('job-leaving-goes-first', HEAD_START, 'setup->leaving != NULL && *setup->leaving', 'false'),
     ('job-all-wait', HEAD_START, ' && *setup->leaving', ''),
     ('job-failure-of-another-counts', DETAILS, 'job_holder_is(run->holder, job->setup->identity)', 'true'),
-    ('job-now-waits', HEAD_START, 'if (caller->call.now) {', 'if (false) {'),
-    ('job-head-start-from-call', HEAD_START, 'return caller->free_ns +', 'return caller->called_ns +'),
+    ('job-now-waits', HEAD_START, 'call->now ? 0 : ', ''),
+    ('job-head-start-from-call', HEAD_START, '{caller->free_ns +', '{caller->called_ns +'),
     ('job-leaving-never-runs', RUNS, '} else if (caller->free_ns == 0) {', '} else {'),
     # brief sidecars
     ('job-brief-gives-way', RUNS, 'verdict == JOB_BUSY && awaits_beat(job, caller)', 'false'),
