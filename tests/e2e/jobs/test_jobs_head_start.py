@@ -146,13 +146,13 @@ def test_delays_stop_for_a_while_if_one_has_cost_a_due_time(calls: Calls, next_c
     calls.run_late(pod).end()
 
 
-@pytest.mark.parametrize("timeout_s", [0.5, 1.9])
-def test_an_http_client_with_a_short_timeout_loses_only_one_due_time(calls: Calls, timeout_s: float) -> None:
-    """The sidecar notices the first hang-up before its claim, and usually the second only afterwards."""
+@pytest.mark.parametrize("period", ["4s", "800ms"])
+def test_an_http_client_with_a_short_timeout_loses_only_one_due_time(calls: Calls, period: str) -> None:
+    """The sidecar looks for closed connections once a second. With the shorter period, it has claimed by then."""
     pod = calls.add("a")
     assert delete(pod, post(pod, now="true"), status=1) == 204
-    with begin_post(pod, once_per="4s"):
-        time.sleep(timeout_s)
+    with begin_post(pod, once_per=period):
+        time.sleep(0.2)
     wait_until(lambda: pod.event("job-undecided") or pod.event("job-interrupted"), 30)
     time.sleep(2)  # half a period, so the next call is for another due time
     began_ns = boottime_ns()
