@@ -8,8 +8,7 @@
 #define HEAD_START_NS (2 * NS_PER_S)
 #define CLAIM_ROUND_TRIPS 3 /* one that is under way, the read after the delay, and the write */
 #define PROMPT_RUNS 20
-#define UNUSED_RUN_NS                                                                              \
-    (10 * NS_PER_S) /* longer than a run waits for an HTTP caller that has hung up */
+#define ON_TIME_MS 100 /* any claim takes a moment */
 
 /* --- Callers that give up ------------------------------------------------------------------------
  *
@@ -19,14 +18,14 @@
  */
 
 void head_start_note_gone(struct job *job, const struct caller *caller) {
-    if (!caller->delayed) {
-        return;
-    }
-    if (caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING) {
+    if (caller->delayed && (caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING)) {
         job->given_up_ms = caller->call.at_ms; /* another call may yet serve its due time */
-    } else if (caller->phase == CALL_RUNNING &&
-               clock_now().boot_ns - caller->claimed_ns < UNUSED_RUN_NS) {
-        job->prompt_runs = PROMPT_RUNS; /* it has probably gone before it got the run */
+    }
+}
+
+void head_start_note_unused(struct job *job, const struct caller *caller) {
+    if (caller->delayed) {
+        job->prompt_runs = PROMPT_RUNS;
     }
 }
 
@@ -48,12 +47,13 @@ void head_start_note_run(struct job *job) {
 
 /* The delay takes at most half of the time that is to spare. A run of `run_ms` must not reach one
  * more due time, and the claim must fit into the caller's wait. */
-static int64_t delay_ns(const struct job *job, const struct caller *caller, int64_t run_ms) {
+static int64_t delay_ns(const struct job *job, const struct caller *caller, int64_t from_ns,
+                        int64_t run_ms) {
     const struct job_call *call = &caller->call;
-    assert(caller->free_ns != 0 && run_ms >= 0);
+    assert(from_ns != 0 && run_ms >= 0);
     int64_t spare_ns = (call->period_ms - run_ms % call->period_ms) * NS_PER_MS;
     if (call->wait_ms != 0) {
-        int64_t left_ns = caller->called_ns + call->wait_ms * NS_PER_MS - caller->free_ns;
+        int64_t left_ns = caller->called_ns + call->wait_ms * NS_PER_MS - from_ns;
         int64_t claim_ns = CLAIM_ROUND_TRIPS * (clock_now().boot_ns - job->memory.read_ns);
         spare_ns = min_i64(spare_ns, left_ns - claim_ns);
     }
@@ -63,7 +63,8 @@ static int64_t delay_ns(const struct job *job, const struct caller *caller, int6
 /* The time counts from when the job is free, because all calls may have waited for that. */
 static struct head_start give(const struct job *job, const struct caller *caller, int64_t run_ms,
                               const char *why) {
-    return (struct head_start){caller->free_ns + delay_ns(job, caller, run_ms), why};
+    return (struct head_start){caller->free_ns + delay_ns(job, caller, caller->free_ns, run_ms),
+                               why};
 }
 
 struct head_start head_start_decide(struct job *job, const struct caller *caller) {
@@ -89,9 +90,9 @@ struct head_start head_start_decide(struct job *job, const struct caller *caller
     return none;
 }
 
-int64_t head_start_overrun_end_ns(const struct job *job, const struct caller *running,
-                                  const struct caller *caller) {
-    assert(running->phase == CALL_RUNNING);
-    int64_t late_ns = running->delayed ? running->claimed_ns - running->called_ns : 0;
-    return caller->called_ns + min_i64(late_ns, delay_ns(job, caller, 0));
+int64_t head_start_overrun_end_ns(const struct job *job, const struct caller *caller) {
+    const struct job_record *run = &job->memory.newest;
+    int64_t late_ms = min_i64(run->started_ms - run->due_ms,
+                              delay_ns(job, caller, caller->called_ns, 0) / NS_PER_MS);
+    return late_ms > ON_TIME_MS ? caller->called_ns + late_ms * NS_PER_MS : 0;
 }

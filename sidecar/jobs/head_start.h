@@ -18,13 +18,14 @@ struct head_start {
  * stays broken gets one run in six, and one that was repaired needs no reset. */
 struct head_start head_start_decide(struct job *job, const struct caller *caller);
 
-/* A delayed run that is longer than our last one may reach into the next due time. Returns until
- * when this caller waits for the end of that run, instead of being skipped. */
-int64_t head_start_overrun_end_ns(const struct job *job, const struct caller *running,
-                                  const struct caller *caller);
+/* The caller finds the last run still going on, perhaps only because that started late. Returns
+ * when it should have ended in that case, or 0. */
+int64_t head_start_overrun_end_ns(const struct job *job, const struct caller *caller);
 
 /* The caller has gone. */
 void head_start_note_gone(struct job *job, const struct caller *caller);
+/* We have claimed a run for it, and noticed only then that it had gone. */
+void head_start_note_unused(struct job *job, const struct caller *caller);
 /* A run has started here. */
 void head_start_note_run(struct job *job);
 

@@ -141,7 +141,9 @@ static void remove_run(struct job_routes *routes, struct run *run) {
 
 /* If its heartbeats have stopped, the run counts as interrupted, like any whose caller has gone. */
 static void expire_run(struct job_routes *routes, struct run *run) {
-    if (run->picked_up && run->deadline_ns == run->limit_ns) {
+    if (!run->picked_up) {
+        jobs_unused(routes->jobs, run->caller);
+    } else if (run->deadline_ns == run->limit_ns) {
         (void)jobs_ended(routes->jobs, run->caller, TIMED_OUT_STATUS, true);
     }
     jobs_gone(routes->jobs, run->caller);

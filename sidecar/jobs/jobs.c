@@ -173,6 +173,13 @@ bool jobs_ended(struct jobs *jobs, uint64_t caller, unsigned status, bool timed_
     return end_run(find_caller(jobs, caller), timed_out ? RUN_TIMED_OUT : RUN_EXITED, status);
 }
 
+void jobs_unused(struct jobs *jobs, uint64_t caller) {
+    struct found found = find_caller(jobs, caller);
+    if (found.caller != NULL) {
+        head_start_note_unused(found.job, found.caller);
+    }
+}
+
 void jobs_gone(struct jobs *jobs, uint64_t caller) {
     struct found found = find_caller(jobs, caller);
     if (found.caller != NULL && !jobs->closing) {

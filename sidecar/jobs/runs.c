@@ -11,6 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#define LATE_RUN_POLL_NS (250 * NS_PER_MS)
 #define LATE_SKIP_WARNING_MS 3600000
 
 static void log_run(const struct job *job, const struct job_run *run) {
@@ -303,38 +304,31 @@ static void explain_wait(const struct job *job, struct caller *caller, enum job_
     calls_tell(job, caller, text);
 }
 
-/* Returns false if that time has come. */
-static bool delay_until(struct job *job, struct caller *caller, int64_t until_ns) {
-    if (clock_now().boot_ns >= until_ns) {
+static bool lets_others_go_first(struct job *job, struct caller *caller) {
+    struct head_start head_start = head_start_decide(job, caller);
+    if (clock_now().boot_ns >= head_start.until_ns) {
         return false;
     }
     caller->delayed = true;
-    job->due_ns = min_i64(job->due_ns, until_ns);
-    return true;
-}
-
-static bool lets_others_go_first(struct job *job, struct caller *caller) {
-    struct head_start head_start = head_start_decide(job, caller);
-    if (!delay_until(job, caller, head_start.until_ns)) {
-        return false;
-    }
+    job->due_ns = min_i64(job->due_ns, head_start.until_ns);
     calls_tell(job, caller, head_start.why);
     return true;
 }
 
-static void wait_for_run_here(struct job *job, struct caller *caller,
-                              const struct caller *running) {
-    caller->free_ns = caller->called_ns; /* or the delays of several runs would add up */
-    if (delay_until(job, caller, head_start_overrun_end_ns(job, running, caller))) {
-        calls_tell(job, caller, JOB_WATCH_TEXT);
-    } else {
-        skip(job, caller, true);
+/* If we noticed its end only at the next poll, our run would be even later, and so on. */
+static bool awaits_late_run(struct job *job, struct caller *caller) {
+    int64_t now_ns = clock_now().boot_ns;
+    if (now_ns >= head_start_overrun_end_ns(job, caller)) {
+        return false;
     }
+    job->due_ns = min_i64(job->due_ns, now_ns + LATE_RUN_POLL_NS);
+    calls_tell(job, caller, JOB_WATCH_TEXT);
+    return true;
 }
 
 void runs_decide(struct job *job, uint32_t server_mark) {
     struct caller *earliest = NULL; /* of those that may start */
-    const struct caller *running = calls_first(job, CALL_RUNNING);
+    bool runs_here = calls_first(job, CALL_RUNNING) != NULL;
     int64_t doubt_ns = job->setup->efficiency ? 0 : job->setup->ttl_ns;
     LIST_EACH (caller, &job->callers, caller, link) {
         int64_t until_ns;
@@ -355,9 +349,11 @@ void runs_decide(struct job *job, uint32_t server_mark) {
             resume(job, caller);
             return;
         }
-        if (verdict != JOB_DONE && running != NULL && !caller->call.overlap) {
-            wait_for_run_here(job, caller, running);
-        } else if (verdict == JOB_DONE || verdict == JOB_BUSY) {
+        bool busy_here = runs_here && !caller->call.overlap && verdict != JOB_DONE;
+        if ((busy_here || verdict == JOB_WATCH) && awaits_late_run(job, caller)) {
+            continue;
+        }
+        if (verdict == JOB_DONE || verdict == JOB_BUSY || busy_here) {
             skip(job, caller, verdict != JOB_DONE);
         } else if (verdict != JOB_START) {
             explain_wait(job, caller, verdict, server_mark);

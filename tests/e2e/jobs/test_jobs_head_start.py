@@ -88,6 +88,8 @@ def test_any_failure_counts_until_a_success(calls: Calls, end: str) -> None:
     call.send(end)
     call.answer()
     call.close()
+    calls.run_late(pod).close()  # a crash at the start of a run is not a caller's timeout
+    ctl_ok(pod, "jobs")
     calls.run_late(pod).end()
     calls.begin(pod, "run ").end()
 
@@ -117,6 +119,20 @@ def test_a_delayed_run_does_not_cost_the_next_due_time(calls: Calls) -> None:
     too_long = calls.run_late(pod)
     assert calls.begin(pod, "wait the last run").answer().startswith("busy ")
     too_long.end()
+
+
+def test_another_replica_notices_the_end_of_a_delayed_run_before_its_next_poll(calls: Calls) -> None:
+    calls.crew.ttl_s = 30
+    pod, other = calls.add("a"), calls.add("b")
+    calls.begin(pod, "run ").end(1)
+    delayed = calls.run_late(pod)
+    following = calls.begin(other, "wait the last run")
+    time.sleep(0.5)
+    delayed.end()
+    ended_ns = boottime_ns()
+    assert following.answer().startswith("run ")
+    in_time(boottime_ns() - ended_ns < S, "it looks again soon")
+    following.end()
 
 
 def test_a_run_that_nearly_fills_its_period_is_hardly_delayed(calls: Calls) -> None:

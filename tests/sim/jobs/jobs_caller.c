@@ -104,27 +104,12 @@ static bool is_impatient(const struct call *call) {
     return call->stage == ASKING && is_stuck && !world.searched && rng_chance(&world.rng, 300);
 }
 
-/* Whether another call on this host has a run, or had one when the last line was sent. */
-static bool has_run_here(const struct call *call) {
-    for (int i = 0; i < world.claim_count; i++) {
-        const struct made *made = &world.made[world.claims[i].serial];
-        if (made->host == call->host && world.claims[i].serial != call->serial &&
-            (made->fate == OPEN || made->left_ns >= world.now_ns - LINE_NS)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static void handle_line(struct call *call, const struct line *line) {
     const char *text = line->text;
     bool busy = strncmp(text, "busy ", 5) == 0;
     if (line->last) {
         call->connection = 0; /* the sidecar has forgotten it */
         call->reconnect_ns = world.now_ns + RECONNECT_NS;
-    }
-    if (strcmp(text, "wait " JOB_WATCH_TEXT) == 0 && has_run_here(call)) {
-        call->met_run_here = true;
     }
     if (strncmp(text, "run ", 4) == 0) {
         call->known = true;

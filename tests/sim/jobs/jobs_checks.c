@@ -188,11 +188,9 @@ static void check_due(const struct claim *claim) {
     }
 }
 
-/* It counts from when the job was free, however long the call had waited for that. After a
- * run on the same host, it counts from the call. */
+/* It counts from when the job was free, however long the call had waited for that. */
 static void check_head_start(const struct call *call) {
-    int64_t since_ns = call->met_run_here ? call->made_ns : call->held_ns;
-    bool waited = since_ns != 0 && world.now_ns - since_ns >= HEAD_START_NS;
+    bool waited = call->held_ns != 0 && world.now_ns - call->held_ns >= HEAD_START_NS;
     if (world.hosts[call->host].leaving && !call->call.now && !waited) {
         violate("call %d starts on a leaving host before the others had their turn", call->serial);
     }
@@ -298,7 +296,7 @@ static bool has_claimed(int host) {
             return true;
         }
     }
-    return world.hosts[host].stale_ns != 0; /* `claims` lacks those on an old master */
+    return world.hosts[host].was_stale; /* `claims` lacks those on an old master */
 }
 
 void check_held(const struct call *call, const char *why) {

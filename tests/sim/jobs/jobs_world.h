@@ -30,7 +30,8 @@ struct host {
     bool old;         /* its sidecar is of a release that knows no jobs */
     bool leaving;     /* as after gavelctl resign --leaving */
     bool paused;
-    bool broken; /* its runs fail */
+    bool broken;    /* its runs fail */
+    bool was_stale; /* it has been on an old master */
     struct jobs *jobs;
     bool drained;
     int64_t started_ns, drain_ns; /* of its sidecar; drain_ns is NEVER_NS until it drains */
@@ -67,7 +68,6 @@ struct call {
     struct job_call call;
     int64_t made_ns;
     int64_t held_ns;     /* when it was first told that the others go first; 0: never */
-    bool met_run_here;   /* it has waited for a delayed run on its own host */
     uint64_t connection; /* 0: none */
     bool known;          /* this connection has received "run" */
     int64_t reconnect_ns;
