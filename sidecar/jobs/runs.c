@@ -315,13 +315,14 @@ static bool lets_others_go_first(struct job *job, struct caller *caller) {
     return true;
 }
 
-/* If we noticed its end only at the next poll, our run would be even later, and so on. */
+/* If we noticed its end only at the next poll, our run would be even later, and so on. All jobs
+ * look at the same moments, so that they share their requests. */
 static bool awaits_late_run(struct job *job, struct caller *caller) {
     int64_t now_ns = clock_now().boot_ns;
     if (now_ns >= head_start_overrun_end_ns(job, caller)) {
         return false;
     }
-    job->due_ns = min_i64(job->due_ns, now_ns + LATE_RUN_POLL_NS);
+    job->due_ns = min_i64(job->due_ns, (now_ns / LATE_RUN_POLL_NS + 1) * LATE_RUN_POLL_NS);
     calls_tell(job, caller, JOB_WATCH_TEXT);
     return true;
 }
@@ -349,12 +350,13 @@ void runs_decide(struct job *job, uint32_t server_mark) {
             resume(job, caller);
             return;
         }
-        bool busy_here = runs_here && !caller->call.overlap && verdict != JOB_DONE;
-        if ((busy_here || verdict == JOB_WATCH) && awaits_late_run(job, caller)) {
+        bool busy =
+            verdict == JOB_BUSY || (runs_here && !caller->call.overlap && verdict != JOB_DONE);
+        if ((busy || verdict == JOB_WATCH) && awaits_late_run(job, caller)) {
             continue;
         }
-        if (verdict == JOB_DONE || verdict == JOB_BUSY || busy_here) {
-            skip(job, caller, verdict != JOB_DONE);
+        if (verdict == JOB_DONE || busy) {
+            skip(job, caller, busy);
         } else if (verdict != JOB_START) {
             explain_wait(job, caller, verdict, server_mark);
             job->due_ns = min_i64(job->due_ns, until_ns);

@@ -135,6 +135,14 @@ def test_another_replica_notices_the_end_of_a_delayed_run_before_its_next_poll(c
     following.end()
 
 
+def test_nobody_waits_for_a_run_that_started_on_time(calls: Calls) -> None:
+    pod = calls.add("a")
+    calls.at_ms = time.time_ns() // 1_000_000 + 60_000  # however slow the claim is
+    running = calls.begin(pod, "run ")
+    calls.begin(pod, "busy ")
+    running.end()
+
+
 def test_a_run_that_nearly_fills_its_period_is_hardly_delayed(calls: Calls) -> None:
     pod = calls.add("a")
     first = calls.begin(pod, "run ")
