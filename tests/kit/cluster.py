@@ -13,14 +13,13 @@ import resource
 import shutil
 import socket
 import subprocess
-import sys
 from pathlib import Path
 
-from kit.clock import wait_until
-from kit.daemon import Daemon, find_program
+from kit.daemon import find_program
 from kit.image import image_archive
 from kit.json_http import Json
 from kit.kubernetes import RealKubernetes
+from kit.node import Node, node_skip_reason
 
 NODE = "10.1.0.1"
 PODS = "10.2.0.0/24"
@@ -33,12 +32,8 @@ FROM_DEBIAN = ("etcd", "containerd", "ctr", "runc", "catatonit", "nft", "ip")
 
 def skip_reason() -> str | None:
     """Why no cluster can run here, or None."""
-    if os.geteuid() != 0:
-        return "a cluster needs root"
-    if not os.path.isdir("/sys/fs/cgroup/memory"):
-        return "a cluster needs cgroup v1"
-    if subprocess.run(["unshare", "--mount", "--net", "true"], capture_output=True).returncode != 0:
-        return "a cluster needs a network namespace"
+    if reason := node_skip_reason("a cluster"):
+        return reason
     if not os.path.isdir(PLUGINS):
         return "a cluster needs the package containernetworking-plugins"
     return next((f"{name} is not in PATH" for name in FROM_CONDA + FROM_DEBIAN if not find_program(name)), None)
@@ -46,14 +41,6 @@ def skip_reason() -> str | None:
 
 def _program(name: str) -> str:
     return os.path.abspath(str(find_program(name)))
-
-
-def _remove_cgroup(top: str) -> bool:
-    """Fails while processes are still exiting."""
-    with contextlib.suppress(OSError):
-        for path, _, _ in os.walk(top, topdown=False):
-            os.rmdir(path)
-    return not os.path.exists(top)
 
 
 class Cluster(RealKubernetes):
@@ -66,8 +53,7 @@ class Cluster(RealKubernetes):
         self._home = Path(folder, "node")
         self.logs = self._home / "log"
         self.kubeconfig = f"{folder}/kubeconfig"
-        self._cgroups: dict[str, str] = {}
-        self._node: Daemon | None = None
+        self._node: Node | None = None
         for command in ("link add node type bridge", f"address add {NODE}/32 dev node", "link set node up",
                         f"route add {SERVICES} dev node"):
             subprocess.run(["ip", *command.split()], check=True)
@@ -103,28 +89,11 @@ class Cluster(RealKubernetes):
         if self._node:
             self._node.close()
         super().close()
-        for path in self._cgroups.values():
-            wait_until(lambda: _remove_cgroup(path), 60, f"{path} is empty")
         shutil.rmtree(self._home / "lib", ignore_errors=True)
 
     def _write(self, name: str, content: Json | str) -> str:
         (self._home / name).write_text(content if isinstance(content, str) else json.dumps(content))
         return str(self._home / name)
-
-    def _make_cgroups(self) -> None:
-        for line in Path("/proc/self/cgroup").read_text().splitlines():
-            _, controllers, path = line.split(":", 2)
-            parent = Path("/sys/fs/cgroup", controllers.removeprefix("name=") or "unified", path.lstrip("/"))
-            if not parent.is_dir():
-                continue
-            own = parent / f"gavel-node-{os.getpid()}"
-            own.mkdir()
-            self._cgroups[controllers] = str(own)
-            if controllers == "cpuset":  # a new one has no processors and no memory
-                for name in ("cpuset.cpus", "cpuset.mems"):
-                    (own / name).write_text((parent / name).read_text())
-            if "cpu" in controllers.split(","):  # so that other tests do not starve the kubelet
-                (own / "cpu.shares").write_text("4096")
 
     def _containerd(self) -> list[str]:
         self._write("cni/pods.conflist", {"name": "pods", "cniVersion": "0.4.0", "plugins": [
@@ -165,16 +134,10 @@ class Cluster(RealKubernetes):
                 *([_program(name), "--kubeconfig", self.kubeconfig, *flags] for name, flags in clients.items())]
 
     def _start_node(self) -> None:
-        for name in ("cni", "lib", "log", "sandbox"):
+        for name in ("cni", "sandbox"):
             (self._home / name).mkdir(parents=True)
         self.write_kubeconfig(self.kubeconfig)
-        self._make_cgroups()
-        self._write("node.json", {"cgroups": self._cgroups, "programs": self._programs()})
-        # When the first process of a PID namespace ends, the kernel kills the others.
-        self._node = Daemon(["setpriv", "--pdeathsig=KILL", "unshare", "--mount", "--pid", "--ipc", "--uts",
-                             "--mount-proc", "--kill-child", sys.executable, "-I",
-                             str(Path(__file__).with_name("node_main.py")), str(self._home)],
-                            f"{self.folder}/node.log", env={"PATH": os.environ["PATH"]})
+        self._node = Node(self._home, self._programs(), cpu_shares=4096)  # other tests must not starve the kubelet
         self._node.wait_ready((self._home / "containerd.sock").exists, 60)
         shutil.copy(_program("catatonit"), self._home / "sandbox")
         self.load(SANDBOX, self._home / "sandbox", {"Entrypoint": ["/catatonit", "-P"]})

@@ -1,4 +1,4 @@
-"""The first process of a node's mount, PID, IPC and UTS namespaces. Tests use it through kit.cluster.
+"""The first process of a node's mount, PID, IPC and UTS namespaces. Tests use it through kit.node.
 
     node_main.py FOLDER
 
