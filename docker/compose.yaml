@@ -1,13 +1,7 @@
-# docker compose -f docker/compose.yaml up --build
+# docker compose -f docker/compose.yaml up --build -d
 #
 # Three replicas of a small application, each with a sidecar. The leader increments a counter in PostgreSQL. The
-# lease is in Redis. To see who leads:
-#
-#     docker compose -f docker/compose.yaml logs -f app-1 app-2 app-3
-#     docker compose -f docker/compose.yaml exec gavel-1 gavel status
-#
-# Kill the leader (kill app-1 gavel-1) or hand over (exec gavel-1 gavel resign), and another replica continues
-# with a greater token. Prometheus, with the alerts of deploy/monitoring, is at http://localhost:9090.
+# lease is in Redis. deploy/docs/guides/compose.md shows what to try.
 name: gavel-demo
 
 x-gavel: &gavel
@@ -22,15 +16,15 @@ x-gavel: &gavel
     redis: {condition: service_healthy}
   healthcheck:
     test: [CMD, /usr/bin/gavel, wait, --for, ready, --timeout, 2s]
-    interval: 5s
-    start_interval: 1s
-    start_period: 10s
+    interval: 3s
+    start_period: 5m
 
 x-gavel-environment: &gavel-environment
   GAVEL_STORE: redis://redis:6379
   GAVEL_ELECTION: demo
   GAVEL_TTL: 5s
   GAVEL_REQUIRE_APP: "true"
+  GAVEL_APP_TIMEOUT: 10s
   GAVEL_LOG_FORMAT: text
 
 x-app: &app
@@ -45,24 +39,28 @@ x-app: &app
   environment:
     DATABASE_URL: postgresql://postgres:demo@postgres/postgres
 
-# A tmpfs that an application shares with its sidecar.
+# A tmpfs that an application shares with its sidecar. With userns-remap, a uid here would be the host's.
 x-shared: &shared
   driver: local
   driver_opts:
     type: tmpfs
     device: tmpfs
-    o: "uid=65532,gid=65532,mode=0770,size=4m"
+    o: size=4m
 
+# `up` fails if a service is unhealthy after its start_period, so those allow for a slow machine.
 services:
   redis:
     image: docker.io/library/redis:7
+    restart: unless-stopped
     command: [redis-server, --save, "", --maxmemory-policy, noeviction]
     healthcheck:
       test: [CMD, redis-cli, ping]
       interval: 2s
+      start_period: 5m
 
   postgres:
     image: docker.io/library/postgres:17
+    restart: unless-stopped
     environment:
       POSTGRES_PASSWORD: demo
     volumes:
@@ -70,6 +68,7 @@ services:
     healthcheck:
       test: [CMD, pg_isready, -h, localhost, -U, postgres]
       interval: 2s
+      start_period: 5m
 
   # Only one service builds each image. Builds run side by side, and Docker may refuse the second one's tag.
   gavel-1:
@@ -112,6 +111,7 @@ services:
 
   prometheus:
     image: docker.io/prom/prometheus:v3.1.0
+    restart: unless-stopped
     volumes:
       - ./demo/prometheus.yaml:/etc/prometheus/prometheus.yml:ro
       - ../deploy/monitoring/alerts.yaml:/etc/prometheus/alerts.yaml:ro

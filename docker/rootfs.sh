@@ -95,3 +95,5 @@ printf 'root:x:0:\ngavel:x:65532:\n' >"$root/etc/group"
 # root and gets the mode of its mount point, so this folder is writable for everyone.
 install -d -m 1777 -o 65532 -g 65532 "$root/run/gavel"
 install -d -m 1777 "$root/tmp"
+# A new named volume takes the owner of its mount point, so the sidecar can keep a `local:` store in one.
+install -d -o 65532 -g 65532 "$root/var/lib/gavel"

@@ -55,6 +55,10 @@ class Sidecar:
         say("lost the connection to the sidecar")
         os._exit(1)  # the container is restarted
 
+    def beat(self) -> None:
+        """If the heartbeats stop for --app-timeout, the sidecar lets another replica lead."""
+        self.attached.sendall(b"beat\n")
+
     def leads(self):
         """(token, monotonic deadline), or None. The deadline counts from before the request."""
         before = time.monotonic()
@@ -96,11 +100,12 @@ def write(cursor, token):
 
 def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))  # closing the connections is enough
+    cursor = connect_to_database()  # first, so that a replica that cannot write doesn't lead
     sidecar = wait_for_sidecar()
-    cursor = connect_to_database()
     every = float(os.environ.get("EVERY_S", "0.5"))
     while True:
         with sidecar.writing:
+            sidecar.beat()
             answer = sidecar.leads()
             if answer and time.monotonic() < answer[1]:
                 say(write(cursor, answer[0]), "token", answer[0])

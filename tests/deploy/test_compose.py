@@ -1,5 +1,5 @@
 """docker/compose.yaml is consistent. The demo's application and sidecars also run here, without Docker, on Redis
-and PostgreSQL."""
+and PostgreSQL. test_docker.py runs them on Docker."""
 
 import os
 import re
@@ -53,7 +53,7 @@ def test_each_application_shares_a_folder_with_its_sidecar(compose):
         assert gavel["environment"]["GAVEL_IDENTITY"] == "app-" + i
     assert folders == set(compose["volumes"])
     for volume in compose["volumes"].values():
-        assert volume["driver_opts"]["o"].startswith("uid=65532,gid=65532,mode=0770")
+        assert volume["driver_opts"]["type"] == "tmpfs"
 
 
 def test_mounted_files_exist(compose):
@@ -70,10 +70,9 @@ def test_gavel_accepts_the_configuration(compose, tmp_path):
         assert done.returncode == 0 and "warning" not in done.stderr, done.stderr
 
 
-def test_the_guide_s_application_joins_the_network_of_a_valid_sidecar(tmp_path: Path) -> None:
-    services = yaml.safe_load(block_with("services:", "deploy/docs/guides/compose.md"))["services"]
-    gavel, app = services["gavel-1"], services["billing-1"]
-    assert app["network_mode"] == "service:gavel-1" and app["depends_on"]["gavel-1"]["restart"]
+@pytest.mark.parametrize("section", ["over-http", "with-a-client-library-or-gavelctl"])
+def test_gavel_accepts_the_guide_s_options(section: str, tmp_path: Path) -> None:
+    gavel = yaml.safe_load(block_with("services:", f"deploy/docs/guides/compose.md#{section}"))["services"]["gavel-1"]
     done = run(GAVEL, "config", *gavel["command"][1:], env={**gavel["environment"], "RUNTIME_DIRECTORY": str(tmp_path)})
     assert done.returncode == 0 and "warning" not in done.stderr, done.stderr
 
