@@ -21,7 +21,7 @@ def fails(command: str) -> bool:
                           capture_output=True).returncode != 0
 
 
-IMAGES = r"^deploy\.(image|pod|gvisor|machines|static): |the image of the release"
+IMAGES = r"^deploy\.(docker|image|pod|gvisor|machines|static): |the image of the release"
 PRIVILEGES = (r"needs root|time namespace|network namespace|separate networks and disks|strace is not permitted|"
               r"^unit\.test_(page_directory|runtime_dir)\b")
 REAL_KUBERNETES = r"kube-apiserver( is not in PATH)?$|kube-scheduler"
