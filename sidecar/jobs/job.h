@@ -48,12 +48,12 @@ struct job {
     struct log_limit command_warning;
     struct log_limit late_skip_warning;
 
-    /* See head_start.c. */
-    int64_t given_up_ms;  /* at_ms of a call that has gone during its delay; 0: none */
-    unsigned prompt_runs; /* so many of our next runs start without a delay */
-
     int64_t due_ns; /* when it needs an exchange, polls apart */
     bool asked;     /* it is part of the current exchange */
+
+    /* See head_start.c. */
+    unsigned prompt_runs; /* so many of our next runs start without a delay */
+    int64_t given_up_ms;  /* at_ms of a call that has gone during its delay; 0: none */
 };
 
 /* The jobs of an election. */
