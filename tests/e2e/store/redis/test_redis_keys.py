@@ -25,6 +25,12 @@ def replace(redis, key, *command):
     redis.cli("EVAL", REPLACE, 1, key, *command)
 
 
+def renewed_ns(redis: Redis, election: str = "a") -> int:
+    """A moment just before the lease's last renewal. A successor counts its wait from when it saw that renewal."""
+    asked_ns = boottime_ns()
+    return asked_ns + (int(redis.cli("PTTL", redis.lease_key(election))) - 1) * S // 1000 - TTL_NS
+
+
 def check_wait(old: Sidecar, other: Sidecar, token: int, took_ns: int, election: str = "a") -> None:
     """The lease with this token has disappeared, and both race for the next. Only its holder needn't wait."""
     if first_wait([old], token, election) != COMEBACK:
@@ -44,7 +50,7 @@ def test_leaders_key_is_deleted_persisted_or_replaced(redis, start, observe, clo
     observer, host = observe([a, b]), closing(Host(1000))
     keys = {n: redis.lease_key(n) for n in names}
     tokens = {n: a.wait_leader(election=n).token for n in names}
-    since = boottime_ns()
+    since = renewed_ns(redis, "deleted")
     redis.cli("PERSIST", keys["persisted"])
     redis.cli("DEL", keys["deleted"])
     for name, command in strange.items():
@@ -137,7 +143,7 @@ def test_lock_is_evicted_from_full_memory(redis, start, sample, closing):
     redis.cli("EVAL", fill, 0)
     used = int(redis.cli("INFO", "memory").split("used_memory:")[1].split()[0])
     held = wait_until(redis.lease, 5)
-    first, since = latest_token(sampler), boottime_ns()
+    first, since = latest_token(sampler), renewed_ns(redis)
     redis.cli("CONFIG", "SET", "maxmemory", used - 100000)
     # Redis evicts the key with the nearest expiry first, which is always the lease. A candidate may
     # already have a new one.
