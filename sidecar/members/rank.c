@@ -366,18 +366,29 @@ static void expect_step_down(struct group *group, struct candidacy *candidacy, i
     }
 }
 
+/* A member can stall and recover between two of our reads. Then only its steadiness shows that.
+ * Other faults reset that too, and may go on for ever, so it counts only up to `limit_ns`. */
+static int64_t ready_since_ns(const struct candidacy *candidacy, const struct member *member,
+                              int64_t limit_ns) {
+    if (!member->record.has_steadiness) {
+        return member->same_since_ns;
+    }
+    int64_t steady_ns = steady_reported(candidacy, &member->record).ms * NS_PER_MS;
+    return max_i64(member->same_since_ns, min_i64(member->record_ns - steady_ns, limit_ns));
+}
+
 /* Applications often stall together and recover together, for example with their database. So the
  * member must have been ready for a while, and a fresh read must show that it still is. */
 static bool replaces_silent_app(struct group *group, struct candidacy *candidacy,
                                 const struct member *member) {
     int64_t due_ns = unready_due_ns(group, candidacy, member);
-    due_ns = max_i64(due_ns, member->same_since_ns + UNREADY_NS);
     /* With a long ttl or a slow store, its record is late to show a stall. */
     due_ns = max_i64(due_ns, group->cause_since_ns + TOGETHER_NS + beat_urgent_delay_ns(group));
     if (candidacy->stuck) {
         /* Without a `done`, a handover takes about three ttls, so slow work gets time to end. */
         due_ns = max_i64(due_ns, candidacy->leads_since_ns + group_ttl_ns(group));
     }
+    due_ns = max_i64(due_ns, ready_since_ns(candidacy, member, due_ns) + UNREADY_NS);
     bool suitable = !member->record.asked_briefly || accepts_brief_asks(group, member);
     if (suitable) {
         expect_step_down(group, candidacy, due_ns);

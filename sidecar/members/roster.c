@@ -183,6 +183,7 @@ static bool parse_member(struct roster *roster, struct cell *cell, const char *t
         *member = (struct member){.hash = hash, .first_seen_ns = now_ns, .same_since_ns = now_ns};
     }
     member->record = record;
+    member->record_ns = now_ns;
     member->declined = false;
     member->replaced = false;
     return true;

@@ -33,6 +33,7 @@ struct member {
     struct member_record record;
     uint64_t hash; /* of its identity */
     int64_t first_seen_ns;
+    int64_t record_ns;     /* when we first saw its current record */
     int64_t alive_ns;      /* it has certainly beaten after this; 0: we have not seen it beat */
     int64_t same_since_ns; /* we have seen no fault since then, and no change of its condition */
     int64_t led_twice_ns;  /* its last two records, both later than this, say that it leads; or 0 */

@@ -313,8 +313,13 @@ static void play_common_stall(struct scene *scene) {
             run_for(scene,
                     rng_between(&cluster->rng, 0, 3 * NS_PER_S / 2 / cluster->replica_count));
         }
-        run_for(scene, rng_between(&cluster->rng, PATIENCE_NS,
-                                   2 * scene->timeout_ns + 2 * cluster->ttl_ns));
+        int64_t min_ns = PATIENCE_NS;
+        int64_t max_ns = 2 * scene->timeout_ns + 2 * cluster->ttl_ns;
+        if (stalls && rng_chance(&cluster->rng, 500)) { /* it ends as the leader decides */
+            max_ns = step_down_ns(scene) + (closes ? 0 : scene->timeout_ns);
+            min_ns = max_ns - 2 * NS_PER_S;
+        }
+        run_for(scene, rng_between(&cluster->rng, min_ns, max_ns));
     }
     require_first_grant(scene, "a stall of all applications has moved leadership");
 }
