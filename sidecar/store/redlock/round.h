@@ -72,6 +72,7 @@ struct round {
     struct round_node nodes[QUORUM_NODES_MAX];
     struct round_notice notices[QUORUM_NODES_MAX];
     char last_holder[IDENTITY_MAX + 1]; /* that was seen with a majority; for the log */
+    unsigned char last_nonce[NONCE_BYTES];
 
     struct store_request request; /* of the current operation; OP_NONE: none */
     unsigned serial;
