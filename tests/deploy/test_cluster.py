@@ -1,7 +1,8 @@
 """The chart's defaults under a real kubelet: never two leaders, and only short gaps in the work.
 
 GAVEL_REPETITIONS (1) is how often each event is repeated. GAVEL_AT_ONCE (5) is how many releases share the node.
-The cases named "polls" are the table in tests/bench/README.md. A case that names no store uses a Lease.
+The cases named "polls" are the first table of pods in tests/bench/README.md.
+A case that names no store uses a Lease.
 """
 
 import dataclasses
