@@ -65,11 +65,12 @@ class Reports:
 
     def broken(self) -> None:
         Path(self.folder, "pod-a.fails").touch()
-        share = self._share_of_next_runs()
-        in_time(0 < share <= 1 / 4, "the broken replica is tried again, but rarely")
+        in_time(self._share_of_next_runs() == 1, "the first caller gets the run, even after a failure")
+        self.apps[0].kill()
+        self._wait_for(f"position > {self._count()} AND finished")
 
-    def paused(self) -> None:
-        ctl_ok(self.sidecars[0], "pause")
+    def terminating(self) -> None:
+        ctl_ok(self.sidecars[0], "resign", "--leaving")
         in_time(self._share_of_next_runs() == 0, "the others run the job")
         for app in self.apps[1:]:
             app.kill()

@@ -74,14 +74,14 @@ def test_charging_resumes(folder: str, closing: Closing, failure: str, way: str,
         chain.check()
 
 
-JOB_SAMPLE = [("broken", "http", "redis"), ("paused", "client", "postgres"), ("killed", "command", "redis")]
+JOB_SAMPLE = [("broken", "http", "redis"), ("terminating", "client", "postgres"), ("killed", "command", "redis")]
 JOB_CELLS = [pytest.param(*cell, marks=[pytest.mark.full, *([] if cell in JOB_SAMPLE else [pytest.mark.long])])
-             for cell in itertools.product(("broken", "paused", "killed"), ("http", "command", "client"),
+             for cell in itertools.product(("broken", "terminating", "killed"), ("http", "command", "client"),
                                            ("redis", "postgres"))]
 
 
 @pytest.mark.parametrize("failure,way,store", JOB_CELLS)
-def test_a_healthy_replica_runs_the_job(folder: str, closing: Closing, failure: str, way: str, store: str) -> None:
+def test_the_job_keeps_running(folder: str, closing: Closing, failure: str, way: str, store: str) -> None:
     reports = Reports(folder, closing, store, way)
     try:
         getattr(reports, failure)()
