@@ -1,0 +1,108 @@
+#!/usr/bin/env python3
+"""Plays the stories of stories.txt, and compares their outcomes with the committed table in outcomes.txt.
+
+    tests/sim/stories/check_stories.py build/release/tests/sim/stories/stories           # exits with 1 after a change
+    tests/sim/stories/check_stories.py build/release/tests/sim/stories/stories --write   # rewrites outcomes.txt
+
+An outcome that has become better fails too, until the table has its new value. Otherwise it could become worse again
+unnoticed.
+"""
+from __future__ import annotations
+
+import argparse
+import pathlib
+import statistics
+import subprocess
+import sys
+from typing import NamedTuple
+
+STORIES = pathlib.Path(__file__).resolve().with_name('stories.txt')
+COMMITTED = STORIES.with_name('outcomes.txt')
+NOISE = {'idle': 1.0, 'moves': 0.3, 'overlap': 0.3}  # a figure may be so far from its committed value,
+NOISE_SHARE = 0.05  # or this share of it
+
+HEADING = """\
+# The outcomes of stories.txt. check_stories.py --write makes this file. Each figure is the mean of eight seeds: the
+# seconds in which no work got done, the moves of leadership, and the seconds in which two replicas were at work. An
+# alert is listed if it fired with at least half of the seeds.
+
+#  idle  moves overlap  story (period) | alerts
+"""
+
+
+class Outcome(NamedTuple):
+    idle: float
+    moves: float
+    overlap: float
+    alerts: tuple[str, ...]
+
+
+def play(program: str, title: str) -> dict[str, list[Outcome]]:
+    """{row: its outcome with each seed}"""
+    done = subprocess.run([program, str(STORIES), title], stdout=subprocess.PIPE, text=True, check=False)
+    if done.returncode != 0:
+        sys.exit(f'{program} exited with status {done.returncode} after:\n{done.stdout[-300:]}')
+    rows: dict[str, list[Outcome]] = {}
+    for line in done.stdout.splitlines():
+        story, period, _, idle, moves, overlap, alerts = line.split('\t')
+        outcome = Outcome(float(idle), float(moves), float(overlap), tuple(alerts.split()))
+        rows.setdefault(f'{story} ({period})' if period else story, []).append(outcome)
+    return rows
+
+
+def mean(seeds: list[Outcome]) -> Outcome:
+    idle, moves, overlap = (round(statistics.fmean(getattr(seed, name) for seed in seeds), 1) for name in NOISE)
+    fired = [alert for seed in seeds for alert in seed.alerts]
+    return Outcome(idle, moves, overlap, tuple(sorted({name for name in fired if 2 * fired.count(name) >= len(seeds)})))
+
+
+def format_table(table: dict[str, Outcome]) -> str:
+    lines = [f'{row.idle:7.1f}{row.moves:7.1f}{row.overlap:8.1f}  {name} | {" ".join(row.alerts)}'.rstrip('| ')
+             for name, row in table.items()]
+    return HEADING + '\n'.join(lines) + '\n'
+
+
+def parse_table(text: str) -> dict[str, Outcome]:
+    table = {}
+    for line in text.splitlines():
+        if line and not line.startswith('#'):
+            idle, moves, overlap, rest = line.split(maxsplit=3)
+            name, _, alerts = rest.partition(' | ')
+            table[name] = Outcome(float(idle), float(moves), float(overlap), tuple(alerts.split()))
+    return table
+
+
+def changes(row: Outcome, committed: Outcome | None) -> list[str]:
+    if committed is None:
+        return ['is new']
+    found = [f'{name} CHANGED from {old} to {new}'
+             for (name, noise), old, new in zip(NOISE.items(), committed[:3], row[:3])
+             if round(abs(new - old), 1) > max(noise, NOISE_SHARE * old)]
+    if row.alerts != committed.alerts:
+        found.append(f'alerts CHANGED from [{" ".join(committed.alerts)}] to [{" ".join(row.alerts)}]')
+    return found
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument('program', help='the program that plays them')
+    choice = parser.add_mutually_exclusive_group()
+    choice.add_argument('--write', action='store_true', help='rewrite outcomes.txt')
+    choice.add_argument('--titles', default='', metavar='TEXT', help='check only the stories with this in their title')
+    options = parser.parse_args()
+    rows = play(options.program, options.titles)
+    table = {name: mean(seeds) for name, seeds in rows.items()}
+    committed = parse_table(COMMITTED.read_text())
+    changed = [f'{name}: {change}' for name, row in table.items() for change in changes(row, committed.get(name))]
+    changed += [f'{name}: is no longer played' for name in committed if name not in table and not options.titles]
+    print(*changed, f'{len(table)} outcomes, {len(changed)} changes', sep='\n')
+    if options.write:
+        COMMITTED.write_text(format_table(table))
+    elif changed or not table:
+        print(f'If these changes are intended, run: {sys.argv[0]} {options.program} --write')
+        return 1
+    return 0
+
+
+if __name__ == '__main__':
+    sys.exit(main())
