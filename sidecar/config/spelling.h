@@ -1,19 +1,12 @@
 #ifndef GAVEL_CONFIG_SPELLING_H
 #define GAVEL_CONFIG_SPELLING_H
 
-#include "base/parse.h"
+#include "base/trim.h"
 
 #include <stdbool.h>
 #include <stddef.h>
 
 /* Values as platforms and people write them. libc only, reentrant. */
-
-/* Leaves out what is only around the value: a byte-order mark, blanks, line ends, and one pair of
- * quotes, which `docker run --env-file` keeps. */
-struct span value_trim(const char *text);
-
-/* Leaves out only the byte-order mark and the line ends, which nobody types into a password. */
-struct span value_trim_lines(const char *text);
 
 /* Whether the text is "off" or what YAML makes of it: "false", "no", in any case. */
 bool value_is_off(const char *text);

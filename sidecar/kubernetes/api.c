@@ -32,6 +32,7 @@ struct kube_api {
     struct rest_target target;
     char *authorization; /* NULL: no token is sent */
     struct tls *pod_tls; /* NULL: the server is not the pod's */
+    struct error no_token_advice;
     bool closing;
 
     uv_work_t work;
@@ -102,7 +103,7 @@ static const char *advice(const struct kube_api *api, const struct rest_attempt 
         return api->authorization != NULL
                    ? "; the service account's token has expired or is not valid here, or "
                      "its pod or account was deleted"
-                   : "; the server wants a token or a client certificate";
+                   : api->no_token_advice.text;
     }
     if (status == 403 && strstr(message, " cannot ") != NULL) {
         return "; check the Role, its RoleBinding and the namespace";
@@ -188,9 +189,11 @@ const char *kube_api_address(const struct kube_api *api) {
 
 static bool find_server(struct kube_api *api, struct error *error) {
     if (api->setup.server != NULL) {
-        struct error ignored;
+        struct error why = {"gavel sends no token without TLS"};
         api->server = *api->setup.server;
-        api->authorization = api->server.tls ? pod_authorization(&ignored) : NULL;
+        api->authorization = api->server.tls ? pod_authorization(&why) : NULL;
+        error_set(&api->no_token_advice,
+                  "; the server wants a token or a client certificate (%.300s)", why.text);
         return true;
     }
     if (!pod_api_server(&api->server, error)) {

@@ -2,6 +2,7 @@
 
 #include "base/file.h"
 #include "base/memory.h"
+#include "base/trim.h"
 #include "net/rest.h"
 #include "net/tls.h"
 
@@ -60,23 +61,25 @@ static const char *account_path(const char *file, char path[PATH_MAX]) {
     return path;
 }
 
-/* Reads a file that has one word, and cuts off the white space after it. */
+/* Reads a file that has one word, and leaves out what an editor has put around it. */
 static bool read_word(const char *path, struct file_content *content, struct error *error) {
     struct error why;
     if (!file_read(path, FILE_MAX, content, &why)) {
         error_set(error, "%s %s; " MOUNT_HINT, path, why.text);
         return false;
     }
-    char *end = content->bytes;
-    while (isgraph((unsigned char)*end)) {
-        end++;
+    struct span word = value_trim(content->bytes);
+    size_t length = 0;
+    while (length < word.length && isgraph((unsigned char)word.text[length])) {
+        length++;
     }
-    if (end == content->bytes || end + strspn(end, " \t\r\n") != content->bytes + content->size) {
-        error_set(error, "%s must contain one word of ASCII characters", path);
+    if (length == 0 || length < word.length || strlen(content->bytes) != content->size) {
+        error_set(error, "%s must contain one word of ASCII characters, saved as UTF-8", path);
         file_content_finish(content);
         return false;
     }
-    *end = '\0';
+    memmove(content->bytes, word.text, length);
+    content->bytes[length] = '\0';
     return true;
 }
 

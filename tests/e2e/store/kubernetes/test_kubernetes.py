@@ -182,6 +182,21 @@ def test_explicit_address(server: Kubernetes, replicas: Replicas) -> None:
     assert server.lease()["spec"]["holderIdentity"] == pod.identity
 
 
+@pytest.mark.parametrize("explicit", [False, True])
+def test_account_files_saved_on_windows(server: Kubernetes, replicas: Replicas, explicit: bool) -> None:
+    for name, text in (("token", replicas.account.token), ("namespace", "default")):
+        replicas.account.write(name, f"\ufeff{text}\r\n")
+    url = f"kubernetes:https://localhost:{server.port}" if explicit else server.url
+    pod = replicas.leader(*(("--tls-ca", server.authority.file) if explicit else ()), store=url)
+    assert server.lease()["spec"]["holderIdentity"] == pod.identity
+
+
+def test_a_token_that_cannot_be_sent_is_named(server: Kubernetes, replicas: Replicas) -> None:
+    replicas.account.write("token", "Bearer " + replicas.account.token)
+    pod = replicas.add("--tls-ca", server.authority.file, store=f"kubernetes:https://localhost:{server.port}")
+    wait_problem(pod, "wants a token", "/token must contain one word")
+
+
 def test_unreachable_server_is_named(replicas: Replicas) -> None:
     port = free_port()
     pod = replicas.add(env={"KUBERNETES_SERVICE_PORT": str(port)})
