@@ -9,6 +9,8 @@
 | 413 | the body is too long |
 | 411 | the body's length is unknown |
 
+This is one fence. A job or lock needs its own, with another file, or its larger token locks out the leader.
+
 The highest token is stored in a file, which is synced before the request is passed on.
 
 Writing requests are handled one at a time. Otherwise one could pass the check, be overtaken, and take
