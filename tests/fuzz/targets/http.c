@@ -44,7 +44,7 @@ static void check_query(const char *query) {
         return;
     }
     require(parsed.wait_ns >= 0 && parsed.wait_ns <= HTTP_WAIT_MAX_NS);
-    require(parsed.work_ns >= 0 && parsed.work_ns <= HTTP_WORK_MAX_NS);
+    require(parsed.work.length_ns >= 0 && parsed.work.length_ns <= HTTP_WORK_MAX_NS);
 }
 
 /* 127.N.N.N */
