@@ -53,8 +53,10 @@ class Replica:
 
 
 class Chain:
-    def __init__(self, folder: str, closing: Closing, store: str, way: str, deadlines: bool) -> None:
-        """`deadlines`: the application connects to its database as the guide advises."""
+    def __init__(self, folder: str, closing: Closing, store: str, way: str, deadlines: bool = False,
+                 failing: bool = False) -> None:
+        """`deadlines`: the application connects to its database as the guide advises. `failing`: it tells its sidecar
+        when its work fails."""
         self.folder, self.closing = folder, closing
         self.history = BillingHistory()
         self.database = closing(Postgres(f"{folder}/database"))
@@ -65,7 +67,8 @@ class Chain:
             (self.database, self.standby) if store == "postgres" else replicated_redis(folder, closing))
         advice = block_with("tcp_user_timeout", *guides("guard-postgres#if-the-database-is-slow-or-gone"))
         self.spec = {"module": "chaos.billing_service", "folder": folder, "guarded": True, "way": way,
-                     "poll_s": scaled(1), "connect": advice if deadlines else "psycopg2.connect(url)"}
+                     "poll_s": scaled(1), "connect": advice if deadlines else "psycopg2.connect(url)",
+                     "failing": failing}
         self.env = COMMITS if store == "postgres" and not LONG else {}
         self.leader = Replica("pod-a", self)
         self._wait_for_attempts(self.leader, "charged", 1)
@@ -111,12 +114,18 @@ class Chain:
             relay.reappear(self.standby.port)
         self._wait_for_writes()
 
-    def smaller_token(self) -> None:
-        """The follower leads for a moment on a second primary. Only a person can repair that."""
-        from e2e.monitoring.alerts.monitoring import Monitoring, announce  # the quick level lacks its libraries
-        announce(Path(self.folder), "billing", [])
-        monitoring = self.closing(Monitoring(Path(self.folder, "monitoring"), ROOT, ROOT))
-        announce(Path(self.folder), "billing", [self.leader.sidecar, self.follower.sidecar])
+    def _wait_for_handover(self, outcome: str) -> None:
+        self._wait_for_attempts(self.leader, outcome, 3)
+        self._wait_for_writes()
+        assert self.leader.attempts[-1] == outcome
+        assert "work-failing" in run(GAVELCTL, "history", "--socket", self.follower.sidecar.socket_path).stdout
+
+    def broken(self) -> None:
+        """Only the leader's application loses its database."""
+        self.leader.to_database.refuse()
+        self._wait_for_handover("failed")
+
+    def _lead_on_a_second_primary(self) -> None:
         if isinstance(self.store_replica, Redis):
             self.store_replica.cli("REPLICAOF", "NO", "ONE")
         else:
@@ -124,6 +133,19 @@ class Chain:
         self.follower.to_store.switch(self.store_replica.port)
         self._wait_for_attempts(self.follower, "charged", 1)
         self.follower.to_store.switch(self.store.port)
+
+    def refused(self) -> None:
+        """The follower leads for a moment with a larger token, so the guard refuses the leader."""
+        self._lead_on_a_second_primary()
+        self._wait_for_handover("refused")
+
+    def smaller_token(self) -> None:
+        """The same, but the application doesn't report its failures. Only a person can repair that."""
+        from e2e.monitoring.alerts.monitoring import Monitoring, announce  # the quick level lacks its libraries
+        announce(Path(self.folder), "billing", [])
+        monitoring = self.closing(Monitoring(Path(self.folder, "monitoring"), ROOT, ROOT))
+        announce(Path(self.folder), "billing", [self.leader.sidecar, self.follower.sidecar])
+        self._lead_on_a_second_primary()
 
         wait_until(lambda: ALERT in monitoring.active("billing", 'alertstate="firing"'), PATIENCE_S, ALERT, poll=0.5)
         assert self.leader.attempts[-5:] == ["refused"] * 5

@@ -2,6 +2,7 @@
 
 It has a real driver, connects when it first works, and again after an error. It polls over HTTP, checks over the
 socket, or works in the Python client's `run`. Its calls have no deadline, unless the spec has the guide's.
+With `failing` in the spec, it reports failures as the README's loop does.
 """
 
 import json
@@ -36,13 +37,26 @@ class Database:
 
 
 class Service(Biller):
+    failures = 0
+
     def connect(self) -> Any:
         return Database(self.spec["database"], self.spec["connect"])
 
+    def ask(self) -> int:
+        if self.spec["failing"]:
+            self.sidecar.select("", f"?failing={self.failures >= 3}")
+        token = super().ask()
+        if not token:
+            self.failures = 0
+        return token
+
     def try_to_charge(self, token: int) -> str:
         try:
-            return self.charge(token)
+            outcome = self.charge(token)
+            self.failures = 0
+            return outcome
         except psycopg2.Error as error:
+            self.failures += 1
             self.database.close()
             return "refused" if error.pgcode == STALE else "failed"
 

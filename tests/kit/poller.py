@@ -30,10 +30,10 @@ class Target:
         self.due_ns = 0  # when to send the next request; 0 while one is in flight
         self.last: tuple[str, int] | None = None
 
-    def select(self, election: str) -> None:
+    def select(self, election: str, query: str = "") -> None:
         if self.way == "http":
             path = f"/v1/elections/{election}/leader" if election else "/v1/leader"
-            self.request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
+            self.request = f"GET {path}{query} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode()
         else:
             self.request = f"check {election}".strip().encode() + b"\n"
 

@@ -74,6 +74,18 @@ def test_charging_resumes(folder: str, closing: Closing, failure: str, way: str,
         chain.check()
 
 
+@pytest.mark.full
+@pytest.mark.parametrize("failure,store", [("broken", "postgres"), ("refused", "redis"),
+                                           pytest.param("broken", "redis", marks=pytest.mark.long),
+                                           pytest.param("refused", "postgres", marks=pytest.mark.long)])
+def test_a_leader_whose_work_fails_hands_over(folder: str, closing: Closing, failure: str, store: str) -> None:
+    chain = Chain(folder, closing, store, "http", failing=True)
+    try:
+        getattr(chain, failure)()
+    finally:
+        chain.check()
+
+
 JOB_SAMPLE = [("broken", "http", "redis"), ("terminating", "client", "postgres"), ("killed", "command", "redis")]
 JOB_CELLS = [pytest.param(*cell, marks=[pytest.mark.full, *([] if cell in JOB_SAMPLE else [pytest.mark.long])])
              for cell in itertools.product(("broken", "terminating", "killed"), ("http", "command", "client"),
