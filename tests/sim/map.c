@@ -12,6 +12,7 @@
 #define LONGEST_NS (25 * NS_PER_S)
 #define FOR_GOOD_NS (3600 * NS_PER_S)
 #define NEW_SERVER .of_store = true, .new_server = true
+#define HANG .effect = MAP_COMMITS_HANG, .of_store = true
 
 static const struct map_fault faults[] = {
     {.name = "link-held", .effect = MAP_HELD},
@@ -27,6 +28,8 @@ static const struct map_fault faults[] = {
     {.name = "new-held", .effect = MAP_HELD, NEW_SERVER},
     {.name = "new-late", .effect = MAP_REFUSED, NEW_SERVER, .leader_late_ns = 4 * NS_PER_S},
     {.name = "new-no-leader", .effect = MAP_REFUSED, NEW_SERVER, .leader_late_ns = FOR_GOOD_NS},
+    {.name = "commits-hang", HANG},
+    {.name = "hang-no-leader", HANG, .leader_dies = true},
 };
 
 static const struct map_situation situations[] = {
@@ -78,12 +81,20 @@ static int64_t bound_ns(const struct map_cell *cell) {
             resumes_ns = max_i64(cell->length_ns, expiry_ns) + MAP_TTL_NS;
         }
     }
+    if (cell->fault->leader_dies) {
+        /* It sends the clean mark a ttl after its last renewal, when all its yeses are over. */
+        resumes_ns += cell->age_ns + cell->length_ns > MAP_TTL_NS ? 0 : MAP_TTL_NS;
+        stops_ns = min_i64(stops_ns, cell->length_ns + MAP_VALID_NS);
+    }
     return max_i64(0, resumes_ns - stops_ns);
 }
 
 static bool work_should_stay(const struct map_cell *cell) {
     if (cell->fault->new_server) {
         return cell->fault->leader_late_ns != FOR_GOOD_NS;
+    }
+    if (cell->fault->effect == MAP_COMMITS_HANG) {
+        return !cell->fault->leader_dies;
     }
     return cell->fault->effect == MAP_RESETS ||
            cell->age_ns + cell->length_ns < MAP_TTL_NS - NS_PER_S;
@@ -142,7 +153,7 @@ static void draw_row(struct drawing *drawing, struct map_cell cell, const char *
 
 static void draw_fault(struct drawing *drawing, struct map_cell cell) {
     for (size_t i = 0; i < COUNT(situations); i++) {
-        if (cell.fault->new_server && situations[i].dead > 0) {
+        if ((cell.fault->new_server || cell.fault->leader_dies) && situations[i].dead > 0) {
             continue;
         }
         for (size_t j = 0; j < COUNT(phases); j++) {
@@ -157,7 +168,9 @@ bool map_draw(struct schedule *schedule, uint64_t seed_count, const char *prefix
     struct drawing drawing = {schedule, schedule->seed, seed_count, prefix, 0};
     for (int postgres = 0; postgres <= 1; postgres++) {
         for (size_t i = 0; i < COUNT(faults); i++) {
-            draw_fault(&drawing, (struct map_cell){.postgres = postgres, .fault = &faults[i]});
+            if (postgres || faults[i].effect != MAP_COMMITS_HANG) {
+                draw_fault(&drawing, (struct map_cell){.postgres = postgres, .fault = &faults[i]});
+            }
         }
     }
     return drawing.cells > 0;

@@ -13,6 +13,7 @@
 #define MAP_TTL_NS (10 * NS_PER_S)
 #define MAP_MARGIN_NS (2 * NS_PER_S)
 #define MAP_VALID_NS (2 * NS_PER_S)
+#define MAP_SILENCE_NS MAP_TTL_NS /* after which a sidecar gives up a connection to PostgreSQL */
 #define MAP_REPLICAS_MAX 3
 #define MAP_PACKETS_MAX 32
 
@@ -21,7 +22,8 @@ enum map_effect {
     MAP_REFUSED,        /* connections are reset, and new ones refused */
     MAP_SIDECAR_FROZEN, /* its application can use up its last yes */
     MAP_POD_FROZEN,
-    MAP_RESETS, /* new connections work at once */
+    MAP_RESETS,       /* new connections work at once */
+    MAP_COMMITS_HANG, /* PostgreSQL still answers reads */
 };
 
 struct map_fault {
@@ -31,6 +33,7 @@ struct map_fault {
     int resets;
     bool new_server;        /* it ends with a restart or a failover, which keeps the data */
     int64_t leader_late_ns; /* the leader reaches that server so much later than the others */
+    bool leader_dies;       /* its sidecar is killed just before the end */
 };
 
 struct map_situation {
@@ -90,6 +93,8 @@ struct map_call {
     int64_t timeout_at_ns;
 };
 
+enum map_backend { BACKEND_LEASE, BACKEND_ROW, BACKEND_RECORDS, BACKEND_COUNT };
+
 /* A sidecar's store, its link, and the server's end of it. */
 struct map_link {
     struct map_pipe up, down;
@@ -107,6 +112,10 @@ struct map_link {
 
     unsigned session; /* the connection that the server knows; 0: none */
     int64_t heard_ns; /* its last message */
+    int64_t idle_since_ns;
+    /* The message whose commit hangs until its `at_ns`, if its `connection` is not 0. */
+    struct map_packet hung[BACKEND_COUNT];
+    int64_t hung_since_ns; /* on the lease connection */
 };
 
 struct map_replica {
@@ -137,11 +146,16 @@ struct map_world {
     struct model_store store;
     struct cells records;
     struct kept *kept;
+    int64_t commits_hang_until_ns;
     unsigned numbers; /* of connections, calls and revisions */
 
     int64_t work_since_ns, work_until_ns; /* the latest time that yeses cover without a gap */
     struct map_result result;
 };
+
+static inline bool map_hangs(const struct map_link *link, enum map_backend backend) {
+    return link->hung[backend].connection != 0;
+}
 
 /* map_play.c */
 struct map_result map_play(const struct map_cell *cell, const struct schedule *schedule);
@@ -163,8 +177,10 @@ struct map_packet *map_send(struct map_replica *replica, struct map_pipe *pipe,
 
 /* map_server.c */
 void map_server_receive(struct map_replica *replica, const struct map_packet *packet);
-/* When the server ends the replica's session because it is idle; NEVER_NS: it doesn't. */
-int64_t map_server_idle_ns(const struct map_replica *replica);
+/* When the server ends the replica's idle session, or one of its commits. map_server_step() does
+ * that. */
+int64_t map_server_due_ns(const struct map_replica *replica);
+void map_server_step(struct map_replica *replica);
 /* Ends the replica's session, if it has one, without a message. */
 void map_server_hang_up(struct map_replica *replica);
 
