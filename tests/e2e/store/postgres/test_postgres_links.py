@@ -292,6 +292,23 @@ def test_leaving_is_announced_only_to_few_sidecars(start, postgres, closing, oth
     assert any(" leaving" in line for line in notices) == (others == 0), notices
 
 
+@pytest.mark.parametrize("fault", [
+    "ALTER TABLE gavel_election ADD CHECK (NOT clean)", "UPDATE gavel_election SET server = 'another'",
+    "BEGIN; SELECT FROM gavel_election FOR NO KEY UPDATE"], ids=["refused", "no match", "locked"])
+def test_a_release_without_its_mark_is_not_notified_as_clean(start: Callable[..., Sidecar], postgres: Postgres,
+                                                             closing: Closing, fault: str) -> None:
+    """A follower would take the lock without a look, and so ahead of a leader that could come back."""
+    pod = start("pod-a", "--ttl", "2s", "--drain", "none", store=postgres.url)
+    pod.wait_leader(60)
+    listener = closing(postgres.session())
+    listener.ask("LISTEN gavel_released")
+    closing(postgres.session()).ask(fault)
+    pod.terminate()
+    releases = wait_until(lambda: [line for line in listener.ask("SELECT 1")
+                                   if "gavel_released" in line and " leaving" not in line], 20)
+    assert pod.event("no-clean-mark") and " clean" not in releases[0]
+
+
 def test_waits_for_a_free_connection_slot(start, folder, closing):
     postgres = closing(Postgres(folder + "/pg", ["max_connections=10",
                                                  "superuser_reserved_connections=2"]))
