@@ -3,6 +3,7 @@
 import os
 import random
 import subprocess
+from collections.abc import Callable
 from contextlib import closing as closing_now
 
 import pytest
@@ -12,7 +13,8 @@ from kit.clock import S, boottime_ns, wait_until
 from kit.pgbouncer import PgBouncer
 from kit.postgres_server import Postgres, Session
 from kit.readme import ROOT, commands, sql
-from kit.sidecar import GAVEL, run
+from kit.postgres_server import Postgres
+from kit.sidecar import GAVEL, Sidecar, run
 
 
 def test_foreign_lock_holder_is_named(start, postgres, folder, closing):
@@ -34,6 +36,23 @@ def test_foreign_lock_holder_is_named(start, postgres, folder, closing):
     pod.wait_leader(60, "a")
     postgres.terminate_backend(left)
     pod.wait_leader(60, "b")
+
+
+def test_a_tenant_in_another_schema_is_told_to_change_its_namespace(start: Callable[..., Sidecar],
+                                                                    postgres: Postgres) -> None:
+    def tenant(name: str, *options: str) -> Sidecar:
+        return start(f"pod-{name}", "--ttl", "1s", "--pg-schema", name, *options, store=postgres.url)
+    for name in ("red", "blue", "green"):
+        postgres.sql(f"CREATE SCHEMA {name} AUTHORIZATION app")
+    red = tenant("red")
+    token = red.wait_leader(60).token
+    blue = tenant("blue")
+    wait_status(blue, timeout=30, reason="foreign-value")
+    done = run(GAVEL, "status", "--socket", blue.socket_path)
+    for advice in (done.stderr + done.stdout, blue.log()):
+        assert "its own --namespace" in advice.split("pg_terminate_backend")[0], advice
+    tenant("green", "--namespace", "green").wait_leader(60)
+    assert red.check().token == token
 
 
 def test_a_program_that_shares_the_key_is_no_fault(pods, postgres, closing):
