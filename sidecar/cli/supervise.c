@@ -1,5 +1,6 @@
 #include "cli/supervise.h"
 
+#include "base/hint.h"
 #include "cli/request.h"
 #include "cli/supervisor/environment.h"
 
@@ -37,4 +38,9 @@ int supervise(struct supervisor *supervisor) {
     }
     environment_wipe_secrets(cli_private != NULL ? cli_private->url_has_secret : NULL);
     return supervisor_run(supervisor);
+}
+
+void supervise_wait_for_new_store(struct supervisor *supervisor, const char *why) {
+    supervisor_wait(supervisor, WAIT_NEW_STORE, "%s%s", why,
+                    supervisor->arguments->is_private ? EFFICIENCY_HINT : SIDECAR_EFFICIENCY_HINT);
 }

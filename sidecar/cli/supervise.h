@@ -25,4 +25,7 @@
  * `arguments`, `outwaits_store` and command.rules.leased first, and zero the rest. */
 int supervise(struct supervisor *supervisor);
 
+/* Reports the wait for a store that is new or has lost data, and adds how to skip it. */
+void supervise_wait_for_new_store(struct supervisor *supervisor, const char *why);
+
 #endif
