@@ -37,7 +37,7 @@ def test_timeouts_name_host_and_port(folder, closing, start, kind) -> None:
 def test_late_writes_name_the_standby(folder: str, closing: Closing, start: Callable[..., Sidecar]) -> None:
     primary = closing(Postgres(folder + "/pg", ["synchronous_standby_names=nobody"]))
     pod = start("a", *QUICK, "--http-jobs", "--http-locks", store=primary.url)
-    hint = "a synchronous standby may be missing"
+    hint = "a synchronous standby may be missing or lag"
     wait_status(pod, detail=hint, timeout=30)  # it is creating its table
     primary.sql("SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
     wait_log(pod, "did not reply in time; if only writes hang, " + hint, timeout=30)
