@@ -18,6 +18,8 @@ DURATIONS = (*range(1, 17), 25)
 FAULTS = {"link-held": DURATIONS, "link-refused": DURATIONS, "store-held": DURATIONS, "store-refused": DURATIONS,
           "sidecar-frozen": DURATIONS, "pod-frozen": DURATIONS,
           "resets-1": (0,), "resets-2": (1, 2, 4, 8), "resets-3": (1, 2, 4, 8)}
+# PostgreSQL's commits hang while it answers reads. The cells of this fault are counted separately.
+HANG = "commits-hang"
 # The standby is healthy, or its application never started, or it is healthy and the leader has announced work.
 SITUATIONS = ("healthy", "dead", "work")
 # The age of the lease when the fault begins: just after a renewal, or just before one.
@@ -50,7 +52,7 @@ class Cell(NamedTuple):
         elif self.fault == "sidecar-frozen" or session_ends:
             stops = VALID_S
         resumes: float = self.seconds  # when the leader is back, the record shows that nobody came after it
-        if not self.fault.startswith("store") and self.situation != "dead":
+        if not self.fault.startswith(("store", HANG)) and self.situation != "dead":
             expiry = TTL_S - age + (MARGIN_S if postgres else 0)  # PostgreSQL ends a silent session after ttl + margin
             resumes = min(resumes, TTL_S if session_ends else expiry)
         return max(0, resumes - stops)
@@ -58,6 +60,8 @@ class Cell(NamedTuple):
 
 CELLS = [Cell(store, fault, situation, phase, seconds) for store in STORES for fault, durations in FAULTS.items()
          for situation in SITUATIONS for phase in PHASES for seconds in durations]
+CELLS += [Cell("postgres", HANG, situation, phase, seconds)
+          for situation in SITUATIONS for phase in PHASES for seconds in DURATIONS]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -78,7 +82,7 @@ class Result:
     @property
     def complaints(self) -> list[str]:
         """Empty if the result is right."""
-        lease_outlasts_fault = self.cell.resets > 0 or self.age + self.cell.seconds < TTL_S - 1
+        work_should_stay = self.cell.resets > 0 or self.cell.fault == HANG or self.age + self.cell.seconds < TTL_S - 1
         checks = {"slow": self.gap > self.bound + OVER_BOUND_S, "two-leaders": self.overlap > 0,
-                  "work-handed-over": self.work_overlap > 0 and lease_outlasts_fault}
+                  "work-handed-over": self.work_overlap > 0 and work_should_stay}
         return [name for name, failed in checks.items() if failed]

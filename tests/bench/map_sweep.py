@@ -1,4 +1,4 @@
-"""Measures many cells of the map at once on one server, and repeats those that were disturbed or are in doubt."""
+"""Measures many cells of the map at once, and repeats those that were disturbed or are in doubt."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,7 @@ import itertools
 import sys
 from collections.abc import Awaitable, Callable
 
-from bench.map_cells import Cell, Result
+from bench.map_cells import HANG, Cell, Result
 from bench.map_replica import now
 from bench.map_trial import Trial
 from bench.rows_takeovers import start_store
@@ -15,8 +15,9 @@ from bench.testbed import RoundTrips, Testbed
 from kit.pg_wire import PgWire
 from kit.violation import TooSlow
 
-AT_ONCE = 80
-STARTS_APART_S = 0.375
+# With more trials at once, PostgreSQL is slow to accept connections, and the cells measure the benchmark's own load.
+AT_ONCE = {"Redis": 80, "PostgreSQL": 40}
+ALL_START_S = 40  # about as long as a trial, so that they don't come in waves
 WARM_UP_MAX_S = 90
 LAG_MAX_S = 0.4
 DISTURBED_MAX = 3  # trials of one cell
@@ -58,26 +59,49 @@ class Lags:
         return round(max(lag for ended, lag in self._lags if ended > since), 3)
 
 
+class OwnServer:
+    """A PostgreSQL for one trial at a time, because commits can only hang on a whole server."""
+
+    def __init__(self, testbed: Testbed, folder: str) -> None:
+        self.port: int = start_store(testbed, "PostgreSQL", folder, connections=20).server.port
+        self._session = testbed.closing(PgWire(self.port, "super", "app"))
+
+    def hang_commits(self, hang: bool) -> None:
+        self._session.ask(f"ALTER SYSTEM SET synchronous_standby_names = '{'nobody' if hang else ''}'")
+        self._session.ask("SELECT pg_reload_conf()")
+
+
 class Sweep:
     def __init__(self, testbed: Testbed, store: str) -> None:
         """`store`: "Redis" or "PostgreSQL"."""
-        server = start_store(testbed, store, store, connections=6 * AT_ONCE + 20).server
+        self._testbed, self._at_once = testbed, AT_ONCE[store]
+        server = start_store(testbed, store, store, connections=6 * self._at_once + 20).server
         self._port = server.port
+        self._idle_servers: list[OwnServer] = []
         if store == "Redis":
             self._lags = Lags(testbed.closing(RoundTrips(server)).measure_ms)
         else:
             session = testbed.closing(PgWire(server.port, "app", "app"))
             self._lags = Lags(lambda: session.ask(""))
         self._numbers = itertools.count()
-        self._room, self._starting = asyncio.Semaphore(AT_ONCE), asyncio.Lock()
+        self._room, self._starting = asyncio.Semaphore(self._at_once), asyncio.Lock()
+
+    def _new_trial(self, cell: Cell, stack: contextlib.ExitStack) -> Trial:
+        election = f"e{next(self._numbers)}"
+        if cell.fault != HANG:
+            return Trial(cell, self._port, election, stack)
+        server = self._idle_servers.pop()
+        stack.callback(self._idle_servers.append, server)
+        stack.callback(server.hang_commits, False)
+        return Trial(cell, server.port, election, stack, server.hang_commits)
 
     async def _trial(self, cell: Cell) -> Result | None:
         async with self._room:
             async with self._starting:
-                await asyncio.sleep(STARTS_APART_S)
+                await asyncio.sleep(ALL_START_S / self._at_once)
             try:
                 with contextlib.ExitStack() as stack:
-                    trial = Trial(cell, self._port, f"e{next(self._numbers)}", stack)
+                    trial = self._new_trial(cell, stack)
                     await asyncio.wait_for(trial.warm_up(), WARM_UP_MAX_S)
                     since = now()
                     return dataclasses.replace(await trial.measure(), lag=self._lags.longest(since))
@@ -92,6 +116,8 @@ class Sweep:
             if result := await settle(lambda: self._trial(cell), differs):
                 keep(result)
 
+        hangs = sum(cell.fault == HANG for cell in cells)
+        self._idle_servers = [OwnServer(self._testbed, f"own{i}") for i in range(min(hangs, self._at_once))]
         longest_first = sorted(cells, key=lambda cell: -cell.seconds)
         tasks = [asyncio.create_task(self._lags.watch()), asyncio.gather(*map(measure_cell, longest_first))]
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

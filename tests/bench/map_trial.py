@@ -4,9 +4,10 @@ import asyncio
 import contextlib
 import json
 import signal
+from collections.abc import Callable
 
 from bench.figures import covered
-from bench.map_cells import MARGIN_S, PHASES, RENEWAL_S, TTL_S, Cell, Result
+from bench.map_cells import HANG, MARGIN_S, PHASES, RENEWAL_S, TTL_S, Cell, Result
 from bench.map_relay import Relay
 from bench.map_replica import Pace, Replica, now
 from kit.violation import TooSlow
@@ -18,7 +19,10 @@ PHASE_ERROR_S = 0.15
 
 
 class Trial:
-    def __init__(self, cell: Cell, store_port: int, election: str, stack: contextlib.ExitStack) -> None:
+    def __init__(self, cell: Cell, store_port: int, election: str, stack: contextlib.ExitStack,
+                 hang_commits: Callable[[bool], None] | None = None) -> None:
+        """`hang_commits` begins and ends the fault HANG, on a server that no other trial uses."""
+        self._hang_commits = hang_commits
         self._cell = cell
         self._pace = Pace()
         self._leader = Replica(cell.store, Relay(store_port), election, "leader", stack)
@@ -67,6 +71,11 @@ class Trial:
             for i in range(self._cell.resets):
                 await asyncio.sleep(seconds if i > 0 else 0)
                 leader.relay.reset()
+        elif fault == HANG:
+            assert self._hang_commits
+            await asyncio.to_thread(self._hang_commits, True)
+            await asyncio.sleep(seconds)
+            await asyncio.to_thread(self._hang_commits, False)
         elif fault.endswith("frozen"):
             if fault == "pod-frozen":
                 leader.awake.clear()

@@ -4,13 +4,14 @@ needs, the simulator and an earlier run."""
 import argparse
 import asyncio
 import functools
+import itertools
 import os
 import re
 from collections.abc import Callable, Iterator
 
 from bench import map_chart, map_files
 from bench.figures import Row, Skipped, at_least, none_of, without_goal
-from bench.map_cells import CELLS, STORES, Cell, Result
+from bench.map_cells import CELLS, HANG, STORES, Cell, Result
 from bench.map_sweep import Sweep
 from bench.testbed import Testbed
 
@@ -62,7 +63,7 @@ def rows_of(name: str, total: int, results: list[Result], judge: Judge) -> Itera
     yield none_of(f"{name}: cells that could not be measured", total - len(results), total)
 
 
-def measure_store(store: str, cells: list[Cell], options: argparse.Namespace) -> Iterator[Row]:
+def measure_store(name: str, store: str, cells: list[Cell], options: argparse.Namespace) -> Iterator[Row]:
     """Replaces these cells in the store's file, and keeps the others."""
     earlier = map_files.read(options.earlier, store) if options.earlier else {}
     if options.earlier and not earlier:
@@ -83,7 +84,7 @@ def measure_store(store: str, cells: list[Cell], options: argparse.Namespace) ->
     for result in filter(judge.differs, results):
         print(f"  {result.cell}: {result.gap:.1f} s, bound {result.bound:.1f} s:", ", ".join(judge.findings(result)),
               flush=True)
-    yield from rows_of(f"map of {STORES[store]}", len(cells), results, judge)
+    yield from rows_of(name, len(cells), results, judge)
 
 
 def measure_map(options: argparse.Namespace, _: Testbed) -> Iterator[Row]:
@@ -91,9 +92,10 @@ def measure_map(options: argparse.Namespace, _: Testbed) -> Iterator[Row]:
     selected = [cell for cell in CELLS if re.search(pattern, str(cell))]
     if not selected:
         raise Skipped(f"failed: --cells {pattern!r} matches no cell; they have names like '{CELLS[0]}'")
-    for store in STORES:
-        if cells := [cell for cell in selected if cell.store == store]:
-            yield from measure_store(store, cells, options)
+    for store, hangs in itertools.product(STORES, (False, True)):
+        if cells := [cell for cell in selected if cell.store == store and (cell.fault == HANG) == hangs]:
+            name = f"map of {STORES[store]}" + (", commits hang" if hangs else "")
+            yield from measure_store(name, store, cells, options)
     results = {cell: result for store in STORES for cell, result in map_files.read(options.out, store).items()}
     if all(cell in results for cell in map_chart.CELLS):
         with open(os.path.join(options.out, "outages.svg"), "w") as file:

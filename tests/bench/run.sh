@@ -10,7 +10,7 @@
 #   --quick    few rounds, only to check that the benchmark works
 #   GROUP      only groups whose name contains one of these words
 #   scale      many elections, replicas and jobs on each store, 30 minutes more; or scale/STORE
-#   map        each fault at each duration on Redis and PostgreSQL, 20 minutes more; README.md has its options
+#   map        each fault at each duration on Redis and PostgreSQL, 30 minutes more; README.md has its options
 #   failovers  Patroni, Sentinel and Cluster, as root, 21 minutes more; or failovers/STORE[/EVENT]
 #   tails      the slowest takeovers on Redis and PostgreSQL, 20 minutes more; or tails/STORE[/calm|/noisy]
 set -eu

@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import dataclasses
-import itertools
 import pathlib
 import subprocess
 from xml.etree import ElementTree
@@ -12,7 +11,7 @@ import pytest
 
 from bench import map_files, rows_map
 from bench.figures import Row
-from bench.map_cells import CELLS, FAULTS, PHASES, SITUATIONS, STORES, Cell, Result
+from bench.map_cells import CELLS, HANG, PHASES, STORES, Cell, Result
 from bench.map_sweep import settle
 from kit.sidecar import BUILD
 
@@ -30,7 +29,7 @@ def run_group(*arguments: str, out: pathlib.Path) -> dict[str, Row]:
 
 def test_the_simulator_has_the_same_bounds() -> None:
     simulated = {}
-    for row in itertools.product(STORES, FAULTS, SITUATIONS):
+    for row in {cell[:3] for cell in CELLS}:
         command = [BUILD + "/tests/sim/sim", "--map", "--seed", "1", "--cells", " ".join(row) + " late"]
         for line in subprocess.check_output(command, text=True).splitlines():
             name, _, values = line.partition(" gap=")
@@ -46,6 +45,8 @@ def test_complaints() -> None:
     handed_over = dataclasses.replace(RIGHT, work_overlap=1)
     assert handed_over.complaints == ["work-handed-over"]
     assert dataclasses.replace(handed_over, cell=STALL._replace(seconds=6)).complaints == []
+    hang = STALL._replace(store="postgres", fault=HANG, seconds=25)
+    assert dataclasses.replace(handed_over, cell=hang).complaints == ["work-handed-over"]
 
 
 @pytest.mark.parametrize("trials, complaints", [
@@ -69,6 +70,7 @@ def test_rows_and_chart_of_a_finished_run(tmp_path: pathlib.Path) -> None:
     assert map_files.read(str(tmp_path), "redis")[STALL] == later[STALL]
     rows = run_group("--resume", "--earlier", str(tmp_path / "earlier"), out=tmp_path)
     assert rows["map of PostgreSQL: cells that are right"].ours == "666 of 666"
+    assert rows["map of PostgreSQL, commits hang: cells that are right"].ours == "102 of 102"
     assert rows["map of Redis: cells that are right"].ours == "665 of 666"
     for what in "cells with two leaders", "cells over 1.5 s worse than in the earlier run":
         assert [rows[f"map of {name}: {what}"].verdict for name in STORES.values()] == ["MISSED", "met"]
