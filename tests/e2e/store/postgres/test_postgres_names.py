@@ -13,7 +13,6 @@ from kit.clock import S, boottime_ns, wait_until
 from kit.pgbouncer import PgBouncer
 from kit.postgres_server import Postgres, Session
 from kit.readme import ROOT, commands, sql
-from kit.postgres_server import Postgres
 from kit.sidecar import GAVEL, Sidecar, run
 
 
