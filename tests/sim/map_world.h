@@ -32,8 +32,8 @@ struct map_fault {
     bool of_store; /* it hits all replicas, not only the leader */
     int resets;
     bool new_server;        /* it ends with a restart or a failover, which keeps the data */
-    int64_t leader_late_ns; /* the leader reaches that server so much later than the others */
     bool leader_dies;       /* its sidecar is killed just before the end */
+    int64_t leader_late_ns; /* the leader reaches that server so much later than the others */
 };
 
 struct map_situation {
