@@ -204,6 +204,7 @@ static void on_stream_ended(void *context, const struct rest_reply *reply) {
 
 static void start_stream(struct pod_watch *watch) {
     char path[PATH_SIZE];
+    /* A quiet pod sends no events, so a connection that dies silently goes unnoticed this long. */
     int64_t length_ns = WATCH_MIN_NS + backoff_spread(WATCH_SPREAD_NS);
     (void)snprintf(path, sizeof path,
                    "/api/v1/namespaces/%s/pods?watch=1&fieldSelector=metadata.name%%3D%s"
