@@ -5,12 +5,15 @@
     tests/sim/stories/check_stories.py build/release/tests/sim/stories/stories --write   # rewrites outcomes.txt
 
 An outcome that has become better fails too, until the table has its new value. Otherwise it could become worse again
-unnoticed.
+unnoticed. Even --write refuses a story in which the loop that sends `failing` does worse than the plain one, unless
+PRICES covers that.
 """
 from __future__ import annotations
 
 import argparse
+import math
 import pathlib
+import re
 import statistics
 import subprocess
 import sys
@@ -21,10 +24,23 @@ COMMITTED = STORIES.with_name('outcomes.txt')
 NOISE = {'idle': 1.0, 'moves': 0.3, 'overlap': 0.3}  # a figure may be so far from its committed value,
 NOISE_SHARE = 0.05  # or this share of it
 
+FAILING = ' [failing]'  # ends the name of a row that was played with that loop
+HANDOVER_S = 3.0  # it may be this much worse than the plain loop, because a handover may be under way
+REPLACED_S = 20.0
+# Patterns for the names of rows.
+REPLACED = r'work fails (on the leader|because)(?!.*(after 5 s|once a minute))'  # these have a round each second
+SHORT_OUTAGE = r'work fails everywhere for 10 s'
+# How many more seconds without work the loop may cost. The guide to long work names each price.
+PRICES = {
+    r'work fails everywhere, and the standby (stays broken|dies)': 55.0,
+    r'work fails for 30 s after each takeover': 55.0,  # each of three replicas tries briefly first
+    r'work fails for 90 s after each takeover': math.inf,
+}
+
 HEADING = """\
 # The outcomes of stories.txt. check_stories.py --write makes this file. Each figure is the mean of eight seeds: the
 # seconds in which no work got done, the moves of leadership, and the seconds in which two replicas were at work. An
-# alert is listed if it fired with at least half of the seeds.
+# alert is listed if it fired with at least half of the seeds. [failing] marks the loop that sends that parameter.
 
 #  idle  moves overlap  story (period) | alerts
 """
@@ -44,10 +60,11 @@ def play(program: str, title: str) -> dict[str, list[Outcome]]:
         sys.exit(f'{program} exited with status {done.returncode} after:\n{done.stdout[-300:]}')
     rows: dict[str, list[Outcome]] = {}
     for line in done.stdout.splitlines():
-        story, period, _, idle, moves, overlap, alerts = line.split('\t')
+        story, period, loop, _, idle, moves, overlap, alerts = line.split('\t')
         outcome = Outcome(float(idle), float(moves), float(overlap), tuple(alerts.split()))
-        rows.setdefault(f'{story} ({period})' if period else story, []).append(outcome)
-    return rows
+        name = story + (f' ({period})' if period else '') + (FAILING if loop == 'failing' else '')
+        rows.setdefault(name, []).append(outcome)
+    return dict(sorted(rows.items(), key=lambda row: list(rows).index(row[0].removesuffix(FAILING))))
 
 
 def mean(seeds: list[Outcome]) -> Outcome:
@@ -83,6 +100,22 @@ def changes(row: Outcome, committed: Outcome | None) -> list[str]:
     return found
 
 
+def violations(name: str, plain: list[Outcome], failing: list[Outcome]) -> list[str]:
+    """Compares the worst seeds, because after a move the two loops no longer work in step."""
+    found = []
+    idle_s, plain_idle_s = max(seed.idle for seed in failing), max(seed.idle for seed in plain)
+    price_s = next((price_s for pattern, price_s in PRICES.items() if re.match(pattern, name)), HANDOVER_S)
+    if round(idle_s - plain_idle_s, 1) > price_s:
+        found.append(f'is WORSE than the plain loop: {idle_s} s without work instead of {plain_idle_s} s')
+    if any(new.overlap > old.overlap for old, new in zip(plain, failing)):
+        found.append('is WORSE than the plain loop: it has more overlap')
+    if re.match(SHORT_OUTAGE, name) and any(seed.moves for seed in failing):
+        found.append('is WORSE than the plain loop: a short outage moves the leader')
+    if re.match(REPLACED, name) and idle_s > REPLACED_S:
+        found.append(f'is WORSE than promised: {idle_s} s without work instead of {REPLACED_S} s')
+    return found
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument('program', help='the program that plays them')
@@ -95,7 +128,11 @@ def main() -> int:
     committed = parse_table(COMMITTED.read_text())
     changed = [f'{name}: {change}' for name, row in table.items() for change in changes(row, committed.get(name))]
     changed += [f'{name}: is no longer played' for name in committed if name not in table and not options.titles]
-    print(*changed, f'{len(table)} outcomes, {len(changed)} changes', sep='\n')
+    violated = [f'{name}{FAILING}: {violation}' for name in rows if name + FAILING in rows
+                for violation in violations(name, rows[name], rows[name + FAILING])]
+    print(*violated, *changed, f'{len(table)} outcomes, {len(changed)} changes', sep='\n')
+    if violated:
+        return 1
     if options.write:
         COMMITTED.write_text(format_table(table))
     elif changed or not table:

@@ -1,8 +1,8 @@
 /*
  * stories FILE [TITLE [SEED]]
  *
- * Plays the stories whose titles contain TITLE, and prints a line for each seed and period. With a
- * SEED, it plays only that one, and prints what happens. The top of stories.txt has the language.
+ * Plays the stories whose titles contain TITLE, and prints a line for each seed, loop and period.
+ * With a SEED, it plays only that one, and prints what happens. stories.txt explains the language.
  */
 #include "stories.h"
 
@@ -84,7 +84,8 @@ static void pass(struct stage *stage, int64_t least_ns, int64_t most_ns, struct 
 static void end_period(struct play *play) {
     const struct tally *tally = &play->tally;
     if (tally->watched_ns > 0) {
-        printf("%s\t%s\t%d\t%.1f\t%d\t%.1f\t", play->story->title, tally->period, (int)play->seed,
+        printf("%s\t%s\t%s\t%d\t%.1f\t%d\t%.1f\t", play->story->title, tally->period,
+               play->stage.sends_failing ? "failing" : "plain", (int)play->seed,
                (double)tally->idle_ns / 1e9, tally->moves, (double)tally->overlap_ns / 1e9);
         for (int i = 0; i < ALERT_COUNT; i++) {
             if (tally->fired[i]) {
@@ -159,9 +160,10 @@ static void play_line(struct play *play, const char *line) {
     }
 }
 
-static void play_story(const struct story *story, uint64_t seed, bool trace) {
+/* Returns whether any work has failed. */
+static bool play_story(const struct story *story, uint64_t seed, bool sends_failing, bool trace) {
     static struct play play;
-    play = (struct play){.story = story, .seed = seed};
+    play = (struct play){.story = story, .seed = seed, .stage.sends_failing = sends_failing};
     struct stage *stage = &play.stage;
     struct map_world *world = &stage->world;
     stage->cell.situation = &stage->situation;
@@ -181,6 +183,13 @@ static void play_story(const struct story *story, uint64_t seed, bool trace) {
         sidecar_kill(&stage->pods[i]);
     }
     kept_free(&world->kept);
+    return stage->work_has_failed;
+}
+
+static void play_with_each_loop(const struct story *story, uint64_t seed, bool trace) {
+    if (play_story(story, seed, false, trace)) {
+        (void)play_story(story, seed, true, trace);
+    }
 }
 
 /* A story ends at an empty line. Returns false if the file has no further one. */
@@ -217,7 +226,7 @@ int main(int argc, char **argv) {
             continue;
         }
         for (uint64_t i = 1; i <= (argc == 4 ? 1 : SEEDS); i++) {
-            play_story(&story, argc == 4 ? seed : i, argc == 4);
+            play_with_each_loop(&story, argc == 4 ? seed : i, argc == 4);
         }
     }
     return fclose(file) == 0 ? 0 : 1;
