@@ -75,7 +75,8 @@ def lock_rate(lockers: list[Locker], seconds: float) -> float:
 
 
 def slow_commits(testbed: Testbed) -> Iterator[Row]:
-    """commit_delay plays the slow disk: the server sleeps before each flush of its WAL."""
+    """commit_delay plays the slow disk: the server sleeps before each flush of its WAL. More commits share a flush
+    that way than on a disk that is really slow, so expect a lower ratio there."""
     need("psql", "postgresql")
     postgres = testbed.closing(Postgres(testbed.folder + "/slow",
                                         ["fsync=on", f"commit_delay={COMMIT_MS * 1000}", "commit_siblings=0"]))
