@@ -1,7 +1,8 @@
 """How fast another replica leads on Redis: after a handover, an application's crash, and kill -9.
 
 A handover counts from SIGTERM (--drain none) until the next leader's application knows, a crash from the kill -9 of
-an attached application. The expiry is the one that the server reports.
+an attached application. With --drain none and --page-dir off, both are faster than with the defaults.
+The expiry is the one that the server reports.
 
 After an expiry, followers wait 1 to 9 ms, and each millisecond is twice as likely as the one before. So a few ask
 ahead of the crowd, and a large election takes over sooner than a small one.
