@@ -49,6 +49,7 @@ if(NOT gavel_timing)
     gavel_e2e(config 180 e2e/config/test_config.py)
     gavel_e2e(cli 180 e2e/commands/test_cli.py)
     gavel_e2e(label 600 e2e/api/test_label.py)
+    gavel_e2e(postgres_commits 900 e2e/store/postgres/test_postgres_commits.py)
     gavel_e2e(watch 180 e2e/commands/test_watch.py)
     gavel_e2e(process 180 e2e/process/test_process.py)
     gavel_e2e(whole_chain 7200 e2e/election/test_whole_chain.py) # with GAVEL_LONG, its tables have the real times
