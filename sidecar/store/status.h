@@ -14,6 +14,8 @@ struct store_status {
     char version[48];              /* of the server, e.g. "redis 7.0.15"; empty if unknown */
     char nodes[2048];              /* with several servers, one line about each; else empty */
     char problem[ERROR_TEXT_SIZE]; /* the last one, readable, without secrets; empty if none */
+    /* Why the defaults leave two leaders possible in a failover, and the cure; else empty. */
+    char risk[192];
     struct node_counters node_counts;
 
     size_t problem_about; /* private, like the rest */

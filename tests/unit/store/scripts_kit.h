@@ -23,11 +23,14 @@ struct kit {
     const char *node_list; /* NULL: not a node of Redlock */
     struct redis_shared shared;
     const char *info[2]; /* what scripts get from INFO server and replication; NULL: the truth */
+    const char *pcall;   /* with `info`: Lua that may answer pcall(name, ...) first; or NULL */
+    const char *fields;  /* the same for further fields of the table `redis` */
+    bool counts_voters;
     struct store_setup setup;
-    struct store_reply reply; /* of the last script */
-    unsigned replicas;        /* that the script has counted */
-    unsigned char apart;      /* with a node list: how much the record's differs */
-    char error[512];          /* its error; empty: none */
+    struct store_reply reply;             /* of the last script */
+    struct redis_replica_counts replicas; /* as the script has counted them */
+    unsigned char apart;                  /* with a node list: how much the record's differs */
+    char error[512];                      /* its error; empty: none */
 };
 
 #define KIT_TEST(function) cmocka_unit_test_setup_teardown((function), kit_begin, kit_end)
