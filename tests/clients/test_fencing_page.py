@@ -16,13 +16,13 @@ from clients.languages import CLIENTS
 from clients.released_guards import COMMITS, released_guard
 from e2e.support.replicas import Closing
 from kit.clock import wait_until
+from kit.npm import install_pg
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres
 from kit.readme import FENCING, block_with
 from kit.sidecar import Sidecar
 
 TOKEN = 1_798_459_200_000
-NODE_PG = "pg@8.23.1"
 
 # Each program passes the tokens on its input to the page's save(), and prints the result or the error in one line.
 PYTHON_LOOP = """
@@ -132,11 +132,8 @@ class Application:
 
 @pytest.fixture(params=DRIVERS)
 def driver(request: pytest.FixtureRequest, folder: str) -> Driver:
-    if request.param == "pg":  # Debian's node-pg can't be installed beside a Node from elsewhere
-        done = subprocess.run(["npm", "install", "--prefix", folder, "--prefer-offline", "--ignore-scripts",
-                               "--no-audit", "--fetch-retries=1", NODE_PG], capture_output=True, text=True, timeout=150)
-        if done.returncode != 0:
-            pytest.skip(f"cannot download from npm: {done.stderr[:200]!r}")
+    if request.param == "pg":
+        install_pg(folder)
     return DRIVERS[request.param]
 
 
