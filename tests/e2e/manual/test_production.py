@@ -59,7 +59,8 @@ class Payment(BaseHTTPRequestHandler):
 class Service(Daemon):
     def __init__(self, sidecar: Sidecar, database: Relay, payments: Payments, **env: str) -> None:
         self.sidecar, self.database, self.port = sidecar, database, free_port()
-        super().__init__(["node", "service.mjs"], f"{sidecar.folder}/{self.port}.log", cwd=sidecar.folder, env=clean_env({
+        log = f"{sidecar.folder}/{self.port}.log"
+        super().__init__(["node", "service.mjs"], log, cwd=sidecar.folder, env=clean_env({
             "GAVEL_SOCKET": sidecar.socket_path, "DATABASE_URL": f"postgres://app@127.0.0.1:{database.port}/app",
             "PAYMENTS_URL": f"http://127.0.0.1:{payments.server_port}", "PORT": str(self.port), **env}))
         self.wait_ready(self.is_healthy, 30)
