@@ -19,14 +19,14 @@ class Crew:
     """On Kubernetes the sidecars have only the Role of 0.2.0."""
 
     def __init__(self, store: str, folder: str, closing: Closing, elections: Sequence[str] = ("a",),
-                 ttl_s: float = 2) -> None:
+                 ttl_s: float = 2, server_options: Sequence[str] = ()) -> None:
         self._folder, self._closing = folder, closing
         self.elections, self.ttl_s = list(elections), ttl_s
         self.pods: dict[str, Sidecar] = {}
         self.store: Store | None = None
         self.route = Route(f"local:{folder}/locks")
         if store != "local":
-            self.store = closing(STORES[store](folder + "/store"))
+            self.store = closing(STORES[store](folder + "/store", options=server_options))
             self.route = self.store.route(direct=True)
         if isinstance(self.store, LeaseStore):
             self.store.server.account("gavel", lease_rules(*elections))
