@@ -137,8 +137,9 @@ class SentinelStore(Store):
         self._redis = redis = testbed.closing(SentinelSetup(testbed.folder, first_group=zone.GROUP, lines=[
             f"sentinel down-after-milliseconds {MASTER} 30000", f"sentinel failover-timeout {MASTER} 15000"]))
         writers = [testbed.closing(RedisWriter(server.port)) for server in redis.servers]
-        self.setups = [Setup("Sentinel, --redis-wait-replicas 1", redis.url, writers, ("--redis-wait-replicas", "1")),
-                       Setup("Sentinel, defaults", redis.url, writers, advised=False)]
+        self.setups = [Setup("Sentinel", redis.url, writers),
+                       Setup("Sentinel, --redis-wait-replicas 0", redis.url, writers, ("--redis-wait-replicas", "0"),
+                             advised=False)]
         self.primary, self.replica = ([redis.servers[i], redis.sentinels[i]] for i in (0, 1))
         self.zone_ports = [redis.servers[0].port, redis.sentinels[0].port]
 
@@ -165,12 +166,11 @@ class SentinelStore(Store):
 class ClusterStore(Store):
     """Three masters with a replica each. All events affect the first pair."""
     env = LOGIN
-    replicas = 1
 
     def __init__(self, testbed: Testbed) -> None:
         groups = iter([zone.GROUP])
         self._cluster = cluster = testbed.closing(RedisCluster(
-            testbed.folder, replicas=self.replicas, node_timeout_ms=15_000,
+            testbed.folder, replicas=1, node_timeout_ms=15_000,
             start=lambda folder, options: Redis(folder, options, group=next(groups, None))))
         self._old, self._new = cluster.nodes[0], cluster.replica_of(cluster.nodes[0])
         writers = [testbed.closing(RedisWriter(node.port)) for node in cluster.nodes[::3]]  # the first shard
@@ -197,27 +197,12 @@ class ClusterStore(Store):
         self.switch_over()
         self._restart(self._old)
 
-
-class CutClusterStore(ClusterStore):
-    """Each master has two replicas, which the advice against two leaders in a cut needs."""
-    replicas = 2
-
-    def __init__(self, testbed: Testbed) -> None:
-        super().__init__(testbed)
-        url, writers = self._cluster.url, self.setups[0].writers
-        self.setups = [Setup("Cluster, --redis-wait-replicas 1", url, writers, ("--redis-wait-replicas", "1")),
-                       Setup("Cluster, defaults", url, writers, advised=False)]
-
     def prepare_cut(self, network: zone.Zone) -> None:
         """A node's timeout starts with its first unanswered ping. The pings to the master get lost first, so it
-        notices the cut last.
-
-        The timeout is 15 s, and pings can be 7.5 s apart. So a replica may be promoted 15.5 s after a cut, while the
-        old master renews leases until 22.5 s. Its leader goes on until 30.5 s, and the new one starts at 25.5 s."""
+        notices the cut last."""
         network.cut_port(int(self._old.cli("CONFIG", "GET", "cluster-port")[1]))
         time.sleep(PING_S)
 
 
 STORES = {"patroni": PatroniStore, "synchronous": SynchronousPatroniStore, "sentinel": SentinelStore,
           "cluster": ClusterStore}
-CUT_STORES = {**STORES, "cluster": CutClusterStore}

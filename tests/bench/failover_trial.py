@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from bench.failover_stores import CUT_STORES, PATIENCE_S, STORES, Setup
+from bench.failover_stores import PATIENCE_S, STORES, Setup
 from bench.figures import longest_pause, overlap
 from bench.testbed import Testbed
 from kit import zone
@@ -75,7 +75,7 @@ class Trial:
     def __init__(self, testbed: Testbed, store: str, event: str, against: str | None) -> None:
         self._testbed, self._event, self._against = testbed, EVENTS[event], against
         self._zone = zone.Zone()
-        self._store = (CUT_STORES if event == "cut-zone" else STORES)[store](testbed)
+        self._store = STORES[store](testbed)
         self._zone.add_servers(self._store.zone_ports)
         self._cut = range(0)  # work in the zone doesn't count during this time
         namespaces = self._store.namespaces()

@@ -20,7 +20,7 @@ AT_ONCE = {"patroni": 2, "synchronous": 2, "sentinel": 5, "cluster": 6}
 LATER_S = 1.5
 MOVED_PERCENT = 100 * 2 / 60
 ROUNDS = {("patroni", "switchover"): 5, ("sentinel", "dead-primary"): 5}  # for 60 leaders in announced work
-CONTROL = "Sentinel, defaults, cut-zone"  # must overlap, or the benchmark is blind
+CONTROL = "Sentinel, --redis-wait-replicas 0, cut-zone"  # must overlap, or the benchmark is blind
 
 
 def safety_row(name: str, outcomes: list[Outcome]) -> Row:
