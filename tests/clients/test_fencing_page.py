@@ -1,6 +1,7 @@
 """Runs the code of the manual's pages on guards as it is printed there, with the real drivers."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -19,7 +20,7 @@ from kit.clock import wait_until
 from kit.npm import install_pg
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres
-from kit.readme import FENCING, block_with
+from kit.readme import FENCING, block_with, guides
 from kit.sidecar import Sidecar
 
 TOKEN = 1_798_459_200_000
@@ -65,7 +66,11 @@ class Charge(orm.declarative_base()):
 """ + PYTHON_LOOP
 NODE = """
 import { createInterface } from 'node:readline'
+import pg from 'pg'
+const { DATABASE_URL } = process.env
 FROM_THE_PAGE
+const save = token => guarded('billing', token, db => db.query('INSERT INTO charge (token) VALUES ($1)', [token]))
+  .then(() => true, error => error.message.includes('stale fencing token') ? false : Promise.reject(error))
 for await (const line of createInterface({ input: process.stdin })) {
   console.log(await save(Number(line)).then(String, error => `error ${error.message}`))
 }
@@ -101,7 +106,7 @@ DRIVERS = {
     "django": Driver([sys.executable, "save.py"], DJANGO, "transaction.atomic(), "),
     "sqlalchemy": Driver([sys.executable, "save.py"], SQLALCHEMY, "Session(engine)",
                          "Session(engine.execution_options(isolation_level='AUTOCOMMIT'))"),
-    "pg": Driver(["node", "save.mjs"], NODE, "await client.query('BEGIN')"),
+    "pg": Driver(["node", "save.mjs"], NODE, "await db.query('BEGIN')"),
     "jdbc": Driver(["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/postgresql.jar", "Save.java"], JAVA,
                    "db.setAutoCommit(false);"),
 }
@@ -147,6 +152,13 @@ def database(postgres: Postgres, closing: Closing) -> PgWire:
     return session
 
 
+def printed_for(driver: Driver) -> str:
+    """Node's example is a part of a whole service."""
+    block = block_with(driver.transaction, *FENCING, *guides("production"))
+    part = re.search(r"const pool = .*?\n}\n", block, re.DOTALL)
+    return part[0] if part else block
+
+
 def wait_for_blocked(database: PgWire, count: int) -> None:
     wait_until(lambda: database.ask("SELECT count(*) FROM pg_locks WHERE NOT granted") == str(count), 30,
                f"{count} transactions wait for a lock")
@@ -154,7 +166,7 @@ def wait_for_blocked(database: PgWire, count: int) -> None:
 
 def test_a_late_write_is_refused(driver: Driver, database: PgWire, postgres: Postgres, folder: str,
                                  closing: Closing) -> None:
-    application = closing(Application(driver, block_with(driver.transaction, *FENCING), folder, postgres))
+    application = closing(Application(driver, printed_for(driver), folder, postgres))
     assert application.save(TOKEN) == "true"
 
     # The application freezes after it has passed the guard, and its successor writes.
@@ -176,7 +188,7 @@ def test_a_late_write_is_refused(driver: Driver, database: PgWire, postgres: Pos
 
 def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, postgres: Postgres, folder: str,
                                               closing: Closing) -> None:
-    lines = block_with(driver.transaction, *FENCING).replace(driver.transaction, driver.autocommit)
+    lines = printed_for(driver).replace(driver.transaction, driver.autocommit)
     application = closing(Application(driver, lines, folder, postgres))
     assert block_with("ERROR:  gavel_guard", *FENCING).removeprefix("ERROR:").strip() in application.save(TOKEN)
     assert database.ask("SELECT count(*) FROM charge") == "0"
