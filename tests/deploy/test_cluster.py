@@ -201,6 +201,19 @@ def outage(release: Release) -> float:
                for name, pod in release.pods().items())
 
 
+def rollout_in_outage(release: Release) -> float:
+    """Counts the new pods that are not ready once the old ones are gone."""
+    assert release.store
+    old = set(release.pods())
+    release.store.server.stop()
+    release.roll_out()
+    wait_until(lambda: not old & set(release.pods()), PATIENCE_S, "the rollout completes", poll=0.5)
+    unready = 3 - sum(map(is_ready, release.pods().values()))
+    release.store.server.start()
+    release.settle()
+    return unready
+
+
 def changes_of_leader(release: Release) -> float:
     """Counts those that follow the first grant. The time to watch includes a leader's first 3 ttl."""
     first = release.work[0]
@@ -303,8 +316,8 @@ STORES = ("redis", "postgres")
 CASES = {
     **{f"{name}-polls-{store}": polling(case, store) for name, case in TABLE.items() for store in STORES},
     **{f"outage-{store}": polling(Case(outage, 0, [], values=WAITS, repetitions=1), store) for store in STORES},
-    **{f"wrong-password-{store}": polling(Case(wrong_password, 2, [], values=WAITS, repetitions=1), store)
-       for store in STORES},
+    **{f"wrong-password-{store}": polling(Case(wrong_password, 2, [], repetitions=1), store) for store in STORES},
+    **{f"rollout-in-outage-{store}": polling(Case(rollout_in_outage, 0, [], repetitions=1), store) for store in STORES},
     "own-chart": Case(rollout, 5, [], kind=OwnChartRelease, every_s=1),
     "own-chart-redis": polling(Case(rollout, 5, [], kind=OwnChartRelease), "redis"),
     "upgrade": Case(upgrade, 5, [], kind=OldRelease, repetitions=1, every_s=1),
