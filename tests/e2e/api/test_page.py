@@ -7,6 +7,7 @@ import signal
 import stat
 import subprocess
 import tempfile
+import time
 from collections.abc import Callable
 
 import pytest
@@ -321,6 +322,33 @@ def test_containers_with_their_own_boot_ids(start, closing, folder, memory, side
     shutil.copy(memory + "/a.lease", memory + "/copy.lease")
     copy = closing(PageReader(memory + "/copy.lease", prefix=container(application))).check()
     assert not copy.leader and copy.problem == page.OTHER_BOOT
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("kind", ["btrfs", "ext4"])
+def test_a_full_disk_does_not_stop_the_leader(start: Callable[..., Sidecar], folder: str, kind: str) -> None:
+    """The disk is mounted only for the sidecar, and so goes away with it."""
+    mkfs = shutil.which(f"mkfs.{kind}", path="/usr/sbin:/sbin")
+    if not mkfs:
+        pytest.skip(f"mkfs.{kind} is not installed")
+    os.mkdir(f"{folder}/disk")
+    with open(f"{folder}/image", "wb") as image:
+        image.truncate(120 << 20)
+    subprocess.run([mkfs, "-q", image.name], check=True, stdout=subprocess.DEVNULL)
+    mounted = ["unshare", "-m", "sh", "-ec", f'mount -o loop {image.name} {folder}/disk; exec "$@"', "sh"]
+    if run(*mounted, "true").returncode != 0:
+        pytest.skip(f"cannot mount {kind} here")
+    a = start("pod-a", "--mode", "efficiency", "--page-dir", f"{folder}/disk/pages", prefix=[
+        *mounted, "sh", "-ec", f'mkdir -m 755 {folder}/disk/pages; exec "$@"', "sh"])
+    a.wait_leader()
+    disk = f"/proc/{a.process.pid}/root{folder}/disk"
+    for _ in range(10):
+        run("sync", "-f", disk)  # the next write to the page then needs a new block
+        assert "No space left" in run("dd", "if=/dev/zero", f"of={disk}/log", "bs=4k", "oflag=append",
+                                      "conv=notrunc").stderr
+        time.sleep(0.5)
+        assert a.process.poll() is None
+    a.wait_leader()
 
 
 @pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
