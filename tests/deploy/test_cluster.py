@@ -104,12 +104,11 @@ def lost_jobs(release: Release) -> float:
 
 
 def upgrade(release: Release) -> float:
-    """Takes an OldRelease to this chart with its image pinned, which replaces no pod, and then to this image."""
+    """Takes an OldRelease to this chart with its image pinned, and then to this image."""
     began, old = time.time(), set(release.pods())
-    deployment = f"/apis/apps/v1/namespaces/{release.namespace}/deployments/app"
-    template = release.cluster.call("GET", deployment)["spec"]["template"]
     release.helm("upgrade", "app", str(CHART), "--reuse-values")
-    assert release.cluster.call("GET", deployment)["spec"]["template"] == template
+    release.settle(without=set() if release.store else old)  # on a Lease, the token's mount changes
+    old = set(release.pods())
     release.helm("upgrade", "app", str(CHART), "--values", "-", text=json.dumps(release.values))
     release.settle(without=old)
     assert not [line for line in release.warnings() if "HTTP 403" in line]
