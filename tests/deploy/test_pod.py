@@ -1,6 +1,6 @@
-"""Runs two pods of the two-containers overlay with `podman kube play`, on one Redis.
+"""Runs two pods of the component two-containers with `podman kube play`, on one Redis.
 
-podman has no native sidecars, hence that overlay. The manifest is adapted: image names, the store's
+podman has no native sidecars, hence that component. The manifest is adapted: image names, the store's
 address, and features that podman 4.3 lacks. These are the field metadata.namespace, probes from outside,
 volumes and Secrets per pod, and a restart policy that leaves a deleted pod's containers stopped. Instead
 of using fsGroup, the shared folder and the application get that group. podman mounts a Secret without
@@ -139,10 +139,9 @@ def assert_confined(pod):
 
 
 @pytest.fixture
-def template():
-    (deployment,) = [o for o in strict.render("overlays/two-containers")
-                     if o["kind"] == "Deployment"]
-    return deployment["spec"]["template"]
+def template(tmp_path_factory):
+    objects = strict.combine(tmp_path_factory.mktemp("overlay"), "redis", "two-containers")
+    return objects["Deployment"]["spec"]["template"]
 
 
 @pytest.fixture
