@@ -1,0 +1,86 @@
+"""This version opens what each release has stored.
+
+Tokens follow the clock, so they would grow even if the stored ones were ignored. The servers and sidecars therefore
+run with a clock that is a few minutes before the dumps were written. Today's date plays no part."""
+
+import contextlib
+import json
+import threading
+from collections.abc import Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from typing import Any
+
+import pytest
+
+from e2e.support.crew import PATIENCE_S, read_listing
+from e2e.upgrades.mixed_locks import users
+from e2e.upgrades.mixed_members import steer
+from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, WRITTEN_S, empty_store, listed,
+                                       load, wall_clock)
+from kit.locker import Locker
+from kit.schedule import RawCall
+from kit.sidecar import Sidecar
+
+EARLIER_S = 480  # a job's record is ignored if it is over ten minutes ahead
+STARTING = threading.Lock()  # dozens of servers that start at once would starve other tests
+DUMPS = {f"{file.stem}-{store}": dump for file in sorted(FOLDER.glob("*.json"))
+         for store, dump in json.loads(file.read_text("utf-8")).items()}
+
+
+def check_members(pod: Sidecar, facts: dict[str, Any]) -> None:
+    (holder,) = (member for member in facts["members"] if member.startswith(HOLDER))
+    assert holder in listed(pod, "read-members", "members")
+    assert listed(pod, "read-members", "pauses") == facts["pauses"]
+    assert listed(pod, "history", "history") == facts["history"]
+    assert pod.status()["sits_out"] == "paused"
+    steer(pod, f"resume {PAUSED}")
+
+
+def check_job(pod: Sidecar, name: str, token: int, runs: list[str] | None) -> None:
+    """`runs` is None if the release has kept only the last one."""
+    with contextlib.closing(RawCall(pod)) as call:
+        call.ask(name, PERIOD_MS, DUE_MS)
+        assert call.answer().split()[:2] == ["done", HOLDER]
+        before = listed(pod, f"runs {name}", "runs")
+        assert before[0].startswith(f"{token} {HOLDER} succeeded 0 ") and runs in (None, before)
+        call.ask(name, PERIOD_MS, DUE_MS + PERIOD_MS)
+        verdict, new_token = call.answer().split(" ", 1)
+        assert verdict == "run" and int(new_token) > token
+        call.end()
+    assert listed(pod, f"runs {name}", "runs")[1:] == before
+
+
+def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
+    facts = dump["facts"]
+    with contextlib.ExitStack() as case:
+        with STARTING:
+            crew, stack = case.enter_context(empty_store(store, clock))
+            load(crew, dump["data"])
+            pod = crew.add(PAUSED)
+        if "members" in facts:
+            check_members(pod, facts)
+        if "lock_token" in facts:
+            assert users(pod, LOCK) == ([(HOLDER, 0)], [])
+            locker = stack.enter_context(contextlib.closing(Locker(pod.socket_path)))
+            lock_call = locker.ask(LOCK)
+        jobs = facts.get("job_tokens", {})
+        assert {job["name"] for job in read_listing(pod, "read-jobs")["jobs"]} == set(jobs)
+        for name, token in jobs.items():
+            check_job(pod, name, token, facts.get("runs", {}).get(name))
+        assert pod.wait_leader(PATIENCE_S).token > facts["token"]
+        if "lock_token" in facts:
+            assert locker.granted(lock_call).token > facts["lock_token"]
+            assert users(pod, LOCK) == ([(PAUSED, 0)], [])
+
+
+@pytest.fixture(scope="module")
+def checks(request: pytest.FixtureRequest) -> Iterator[dict[str, Future[None]]]:
+    """Each case mostly waits for leases, so all that were selected run at once."""
+    names = [item.callspec.id for item in request.session.items if item.module is request.module]
+    with wall_clock(WRITTEN_S - EARLIER_S) as clock, ThreadPoolExecutor(len(names)) as pool:
+        yield {name: pool.submit(check, name.split("-")[1], DUMPS[name], clock) for name in names}
+
+
+@pytest.mark.parametrize("name", DUMPS)
+def test_dump_opens(checks: dict[str, Future[None]], name: str) -> None:
+    checks[name].result()
