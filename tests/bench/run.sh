@@ -43,7 +43,6 @@ need_command strace strace
 install_without_services || echo "SKIPPED: cannot install strace"
 need_command valgrind valgrind
 install_without_services || echo "SKIPPED: cannot install valgrind"
-sh tests/setup/build_old.sh --bench || echo "SKIPPED: cannot build 0.4.0"
 fetch_etcd || echo "SKIPPED: cannot install etcd"
 need_command node nodejs
 command -v npm >/dev/null 2>&1 || missing="$missing npm"
