@@ -357,7 +357,7 @@ class Shards(RedisLocks):
 
 class Standby(Testbed):
     """PostgreSQL with a streaming standby. A replaced primary never returns. The first pod's renewals only read, and
-    those of the others commit. So the first may also be of 0.10.0, which refuses that setting."""
+    those of the others commit."""
 
     has_standby = True
     commits_unseen = True

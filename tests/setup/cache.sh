@@ -1,5 +1,5 @@
 # shellcheck shell=sh
-# All working copies of a user share one folder for downloads, images, the released versions, object files and
+# All working copies of a user share one folder for downloads, images, the previous release, object files and
 # clang-tidy's records.
 
 # Creates that folder, and names it in `cache`. Fails if it belongs to another user.

@@ -25,7 +25,7 @@ enum schedule_part {
     PART_FOURTH_HOST,
     PART_THIRD_HOST,
     PART_RATES, /* clocks with different rates */
-    PART_NOTES, /* without it, all sidecars on a session lock are of 0.4.0 */
+    PART_NOTES, /* without it, no sidecar on a session lock writes notes */
     PARTS
 };
 
