@@ -18,7 +18,9 @@
  *
  * job_decide() looks at the record that the sidecar believes (memory.c), in this order:
  *
- *  1. A call that has lost its answer finds its own run again by the run's id.
+ *  1. A call that has lost its answer finds its own run again by the run's id. After a failover,
+ *     an old claim may be back in place of newer runs, so one that may not have started waits as
+ *     in 4: may_be_stale().
  *  2. A call is "done" unless it comes at least half a period after the call that started the last
  *     scheduled run: is_served(). --now skips this. A recorded time more than ten minutes ahead
  *     comes from a wrong clock, and is ignored.
@@ -45,6 +47,13 @@ static bool is_served(const struct job_record *record, const struct job_call *ca
     return plausible && !job_is_due_after(record, call->at_ms, call->period_ms);
 }
 
+/* Whether the record is a claim that may never have started, and whose successors may be lost. A
+ * server that hides its identity is always in doubt, so there every reconnect would wait. */
+static bool may_be_stale(const struct job_memory *memory) {
+    return memory->doubt_since_ns != 0 && memory->server_mark != 0 && memory->newest.beats == 0 &&
+           strcmp(memory->started_id, memory->newest.id) != 0;
+}
+
 enum job_verdict job_decide(const struct job_memory *memory, const struct job_call *call,
                             int64_t called_ns, int64_t doubt_ns, int64_t now_ms,
                             int64_t *wait_until_ns) {
@@ -52,6 +61,11 @@ enum job_verdict job_decide(const struct job_memory *memory, const struct job_ca
     assert(call->period_ms > 0 && call->period_ms <= JOB_PERIOD_MAX_MS);
     *wait_until_ns = memory->read_ns;
     if (memory->known && newest->state != JOB_VOID && strcmp(newest->id, call->id) == 0) {
+        if (newest->state == JOB_RUNNING && may_be_stale(memory) &&
+            memory->read_ns < memory->doubt_since_ns + doubt_ns) {
+            *wait_until_ns = memory->doubt_since_ns + doubt_ns;
+            return JOB_WAIT_NEWER;
+        }
         return newest->state == JOB_RUNNING ? JOB_RESUME : JOB_DONE;
     }
     if (memory->known && !call->now && is_served(newest, call, now_ms)) {
