@@ -166,10 +166,12 @@ def test_a_deploy_a_crash_and_a_freeze_charge_nothing_twice(failover: str, folde
     wait_until(lambda: leader.database.holding, 30, "the loop begins its transaction")
     leader.freeze()
     wait_until(lambda: is_paid(3), 30, "the next leader pays")
+    sent = bytearray()
+    leader.database.tap = lambda _direction, data, _time: sent.extend(data)
     leader.database.thaw_connections()
     leader.thaw()
-    wait_until(lambda: "Error" in leader.log() or "error" in leader.log(), 10, "the old leader's write fails")
-    assert "stale fencing token" in leader.log()
+    wait_until(lambda: b"COMMIT" in sent or "stale fencing token" in leader.log(), 10, "the late transaction ends")
+    assert b"COMMIT" not in sent
     assert len(payments.keys_of(3)) == 1 and leader.is_healthy()
     assert "without gavel_guard" in postgres.psql("UPDATE invoice SET paid = false", check=False).stderr
 
