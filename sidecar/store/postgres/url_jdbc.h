@@ -8,8 +8,7 @@ bool pg_jdbc_demands_tls(const struct url_parameter *parameter);
 
 /*
  * Returns a copy of a JDBC URL whose values mean to libpq what they meant to pgJDBC. `query` points
- * to its parameters, or is NULL. Looks whether the file in sslrootcert exists. The result contains
- * secrets: free it with memory_free_secret().
+ * to its parameters, or is NULL. The result contains secrets: free it with memory_free_secret().
  */
 char *pg_jdbc_translate_values(const char *url, const char *query);
 

@@ -3,6 +3,8 @@ clearly."""
 
 import os
 import signal
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 
@@ -11,6 +13,7 @@ from e2e.support.takeovers import wait_status
 from kit.certificates import Authority
 from kit.clock import S, boottime_ns, wait_until
 from kit.postgres_server import Postgres
+from kit.sidecar import Sidecar
 
 SECRET = "hunter2-Zq"
 # The tests themselves use the superuser, who needs no password.
@@ -74,6 +77,16 @@ def test_jdbc_checks_the_name_if_it_has_a_ca(start, server) -> None:
     rest = f"{postgres.port}/app?user=app&password=a+b==&options=-c+work_mem=5MB&ssl&sslrootcert={postgres.authority}"
     start("a", "--mode", "efficiency", store=f"jdbc:postgresql://localhost:{rest}").wait_leader(60)
     check_refused(start("b", store=f"jdbc:postgresql://127.0.0.1:{rest}"), "does not match host name")
+
+
+def test_jdbc_refuses_a_certificate_without_its_ca(start: Callable[..., Sidecar], server: Callable[..., Any],
+                                                   folder: str) -> None:
+    postgres = server(tls=True)
+    url = f"jdbc:postgresql://localhost:{postgres.port}/app?user=app&ssl=true"
+    for name, more in ("a", ""), ("b", "&sslrootcert=/only/in/the/application.crt"):
+        check_refused(start(name, store=url + more, env={"HOME": folder}), "certificate")
+    for name, more, env in ("c", "&sslmode=require", {}), ("d", "", {"PGSSLROOTCERT": postgres.authority}):
+        start(name, "--mode", "efficiency", store=url + more, env=env, elections=(name,)).wait_leader(60)
 
 
 def test_server_certificate_is_verified(start, server, folder):
