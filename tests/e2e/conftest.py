@@ -10,7 +10,7 @@ from e2e.support.replicas import Closing, Replicas
 from kit.clock import MS, boottime_ns, wait_until
 from kit.etcd import Etcd
 from kit.kubernetes import NO_REAL_SERVER, FakeKubernetes, Kubernetes, RealKubernetes, has_real_server, lease_path
-from kit.latency import Latency
+from kit.latency import LATE_HOST_NS, Latency
 from kit.monitor import Monitor
 from kit.observer import Observer
 from kit.ports import free_port
@@ -20,10 +20,6 @@ from kit.relay import Relay
 from kit.sampler import Sampler
 from kit.sidecar import Sidecar
 from kit.violation import Violation, is_slowness
-
-
-# Tests with time bounds need every process to wake up within this time.
-LATE_HOST_NS = 100 * MS
 
 
 @pytest.fixture

@@ -4,10 +4,12 @@ the host can do better."""
 import threading
 import time
 
-from kit.clock import MS, boottime_ns
+from kit.clock import MS, S, boottime_ns
+from kit.violation import in_time
 
 NAP_S = 0.002
 MIN_NS = 5 * MS
+LATE_HOST_NS = 100 * MS  # tests with time bounds need every process to wake up within this time
 
 
 def cpu_wait_ns(*pids: int) -> int:
@@ -52,6 +54,15 @@ class Latency:
         late = [until - since for since, until in self.late(start, end, 0)]
         steps = [by for when, by in list(self._steps) if start < when < end]
         return max(late + steps, default=0)
+
+    def expect(self, condition: object, last_s: float, message: str) -> None:
+        """Asserts an outcome that is no timeout, but that a late host can spoil. Its failure counts as slowness only if
+        the host was late in the last `last_s` seconds."""
+        if not condition:
+            now = boottime_ns()
+            late_ns = self.worst_ns(now - int(last_s * S), now)
+            in_time(late_ns <= LATE_HOST_NS, f"{message} (the host was late by {late_ns // MS} ms)")
+            raise AssertionError(message)
 
     def close(self):
         self._stop.set()

@@ -31,6 +31,7 @@ from e2e.support.replicas import Closing
 from e2e.support.setups import SETUPS
 from kit.clock import wait_until
 from kit.gavel_exec import is_running
+from kit.latency import Latency
 from kit.postgres_server import template
 from kit.private import Command
 from kit.sidecar import GAVEL, LONG, Sidecar, run
@@ -65,9 +66,10 @@ Results = dict[str, Future[float]]  # the seconds for each way, or its failure
 now = time.monotonic
 
 
-def has_no_doubt(verdict: str) -> bool:
+def has_no_doubt(verdict: str, latency: Latency) -> bool:
     """On a busy host, a replica's beat may really be late."""
-    in_time(not re.search("may have stopped|no sign of life|[Nn]obody", verdict), f"all run, but it says: {verdict}")
+    doubts = re.search("may have stopped|no sign of life|[Nn]obody", verdict)
+    latency.expect(not doubts, 2 * TTL_S, f"all run, but it says: {verdict}")
     return True
 
 
@@ -94,8 +96,9 @@ class Case:
     """Three replicas compete in the election `e`. Two more sidecars have no election: one serves a lock, and the other
     is only probed, because a lock's requests would find the store for it."""
 
-    def __init__(self, name: str, folder: str, closing: Closing) -> None:
+    def __init__(self, name: str, folder: str, closing: Closing, latency: Latency) -> None:
         kind, self.fault = name.split("-")
+        self.latency = latency
         self.folder, self.closing, self.extra_s = folder, closing, EXTRA_S.get(name, 0)
         self.results: Results = {}
         self.mended = threading.Event()
@@ -183,7 +186,8 @@ class Case:
 
     def check_error(self, began: float, error: str) -> None:
         cause = CAUSES[self.fault]
-        in_time(cause and began < self.mended_at, f"it failed although the store works: {error}")
+        self.latency.expect(cause and began < self.mended_at, now() - began + TTL_S,
+                            f"it failed although the store works: {error}")
         assert re.search(cause, error), f"it doesn't name the cause: {error}"
 
     def runs(self, work: Work) -> float:
@@ -230,13 +234,14 @@ class Case:
     # The operator's commands, once the replicas are listed
     def succeeds(self, line: str, limit_s: float) -> tuple[str, float]:
         began, done, ended = now(), self.call(line), now()
-        in_time(done.returncode == 0, f"it failed although the store works: {done.stdout}{done.stderr}")
+        self.latency.expect(done.returncode == 0, ended - began + TTL_S,
+                            f"it failed although the store works: {done.stdout}{done.stderr}")
         in_time(ended - began < limit_s, f"it took {ended - began:.0f} s")
         return done.stdout, ended - began
 
     def reads(self, way: str, is_true: Callable[[Any], object], leader: Sidecar, token: int) -> float:
         text, seconds = self.succeeds(READS[way], ANSWER_S)
-        in_time(leader.check().token == token, "the leader has lost its lease")
+        self.latency.expect(leader.check().token == token, now() - self.mended_at, "the leader has lost its lease")
         assert is_true(json.loads(text)), f"{leader.identity} leads, but it says {text}"
         return seconds
 
@@ -251,7 +256,8 @@ class Case:
         first, second = (pod for pod in self.pods if pod is not leader)
         truths: dict[str, Callable[[Any], object]] = {
             "login": lambda reply: all(right["usable"] for right in reply["rights"].values()),
-            "status": lambda reply: reply["holder"] == leader.identity and has_no_doubt(reply["verdict"]["text"]),
+            "status": lambda reply: reply["holder"] == leader.identity and has_no_doubt(
+                reply["verdict"]["text"], self.latency),
             "members": lambda reply: ["a", "b", "c"] == sorted(
                 m["identity"] for m in reply["members"]
                 if m["role"] in ("unknown", "leader" if m["identity"] == leader.identity else "follower")),
@@ -278,11 +284,11 @@ class Case:
         self.try_ways({"transfer": lambda: self.obeys("transfer", second, second.leads)})
 
 
-def play(name: str) -> tuple[Results, str]:
+def play(name: str, latency: Latency) -> tuple[Results, str]:
     """Also returns the sidecars' logs."""
     with tempfile.TemporaryDirectory(prefix="gv-") as folder, contextlib.ExitStack() as stack:
         with STARTING:
-            case = Case(name, folder, lambda thing: stack.enter_context(contextlib.closing(thing)))
+            case = Case(name, folder, lambda thing: stack.enter_context(contextlib.closing(thing)), latency)
         case.try_the_work()
         if case.passed("election", "listed"):
             case.try_the_operator()
@@ -296,8 +302,8 @@ def table(request: pytest.FixtureRequest) -> Iterator[dict[str, Future[tuple[Res
              if isinstance(item, pytest.Function) and item.module is request.module]
     if any(name.startswith(("postgres", "pgbouncer")) for name in names):
         template()  # made once, before the threads need it
-    with ThreadPoolExecutor(CASES_AT_ONCE) as pool:
-        yield {name: pool.submit(play, name) for name in names}
+    with contextlib.closing(Latency()) as latency, ThreadPoolExecutor(CASES_AT_ONCE) as pool:
+        yield {name: pool.submit(play, name, latency) for name in names}
 
 
 @pytest.mark.parametrize("name", [
