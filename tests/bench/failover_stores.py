@@ -134,7 +134,7 @@ class SentinelStore(Store):
 
     def __init__(self, testbed: Testbed) -> None:
         # With the default failover-timeout, a split vote would cost six minutes.
-        self._redis = redis = testbed.closing(SentinelSetup(testbed.folder, first_group=zone.GROUP, lines=[
+        self._redis = redis = testbed.closing(SentinelSetup(testbed.folder, groups=[zone.GROUP], lines=[
             f"sentinel down-after-milliseconds {MASTER} 30000", f"sentinel failover-timeout {MASTER} 15000"]))
         writers = [testbed.closing(RedisWriter(server.port)) for server in redis.servers]
         self.setups = [Setup("Sentinel", redis.url, writers),

@@ -138,6 +138,7 @@ class Chaos:
             testbed = ThreeZones
         self.testbed = self._add(testbed(self.folder, self.history, self.options.out))
         self.testbed.locks = self.options.locks
+        self.testbed.cuts &= not self.options.old  # the promise needs all sidecars to count the master's voters
         if self.options.pgbouncer:
             self.testbed.pool_mode = self.options.pgbouncer
         setting = self._draw()

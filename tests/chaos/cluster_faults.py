@@ -12,7 +12,7 @@ if typing.TYPE_CHECKING:
     from chaos.schedule import Fault
 
 ONLY = ("cluster",)
-FAILOVER_S = 20
+FAILOVER_S = 40
 
 
 def _cluster(fault: "Fault") -> RedisCluster:

@@ -6,6 +6,7 @@ nothing to affect. Faults stay within the conditions of gavel's promises:
   these step forward by a few seconds at most. So they do with named locks in local files.
 - A backup is restored only after the store was down for a ttl.
 - A replaced master returns as a replica, because two masters are not covered. See wait_failover() for an exception.
+  zone_cuts.py has the two masters that are covered.
 """
 
 import contextlib

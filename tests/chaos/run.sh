@@ -46,6 +46,7 @@ case " $* " in *postgres*) need_postgres ;; esac
 case " $* " in *pgbouncer*) need_command /usr/sbin/pgbouncer pgbouncer ;; esac
 case " $* " in *kube*) need_command openssl openssl ;; esac
 [ "$(id -u)" != 0 ] || need_command ip iproute2
+[ "$(id -u)" != 0 ] || need_command nft nftables
 install_without_services
 case " $* " in *etcd* | *kube-apiserver*) fetch_etcd ;; esac
 

@@ -7,7 +7,7 @@ import time
 import traceback
 from collections.abc import Callable, Sequence
 
-from chaos import healing
+from chaos import healing, zone_cuts
 from chaos.availability import Span
 from chaos.faults import of_store
 from chaos.healing import Outcome
@@ -15,6 +15,7 @@ from kit.clock import MS, S, boottime_ns, wait_until
 
 STORE_TARGETS = ("server", "disk", "sentinel")
 NETWORK_TARGETS = ("link", "relay")
+CUT_EVERY = 3  # rounds
 ANSWER_S = 60  # without faults, each application gets an answer on each interface within this time
 
 
@@ -27,7 +28,7 @@ class Planned:
     seed: str
 
 
-def plan(seed, number, store, root, length, ttl_s, pods, locks=False):
+def plan(seed, number, store, root, length, ttl_s, pods, locks=False, cuts=False):
     """The faults of one round. They depend only on the arguments."""
     rng = random.Random(f"{seed}/round {number}")
     scenario = rng.choice(("clock", "amnesia"))
@@ -35,7 +36,13 @@ def plan(seed, number, store, root, length, ttl_s, pods, locks=False):
     if locks and number % 2 == 0:  # many faults of servers close the table, and later ones then meet no holder
         kinds = [k for k in kinds if k.on != "server"]
     planned = []
-    for i in range(max(2, round(length * rng.choice((1.0, 2.0, 3.5))))):
+    count = max(2, round(length * rng.choice((1.0, 2.0, 3.5))))
+    if cuts and number % CUT_EVERY == 1:
+        planned.append(Planned(0, zone_cuts.KINDS[store], rng.choice((-1, -1, -1, rng.randrange(pods))),
+                               ttl_s * rng.uniform(2, 4), f"{seed}/{number}/cut"))
+        kinds = [k for k in kinds if k.on not in STORE_TARGETS]
+        length, count = zone_cuts.ROUND_S[store], rng.choice((0, 3, 10))
+    for i in range(count):
         at = rng.uniform(0, length * 0.8)
         seconds = ttl_s * 10 ** rng.uniform(-0.8, 0.5)
         planned.append(Planned(at, rng.choices(kinds, [k.weight for k in kinds])[0],
@@ -85,7 +92,7 @@ class Rounds:
     def run_round(self, number, length):
         """Returns False if the whole run must end."""
         scenario, planned = plan(self.seed, number, self.store, self.testbed.networks, length,
-                                 self.testbed.ttl_ms / 1000, len(self.pods), self.testbed.locks)
+                                 self.testbed.ttl_ms / 1000, len(self.pods), self.testbed.locks, self.testbed.cuts)
         if scenario == "amnesia":
             self.stopping.wait(max(0, self._behind_until - boottime_ns()) / S)
         start = boottime_ns()

@@ -6,11 +6,12 @@ import xml.etree.ElementTree
 
 import pytest
 
+from chaos import zone_cuts
 from chaos.application import Poller, AttachedPoller, Attachment, Reporter
 from chaos.faults import KINDS, of_store
 from chaos.checker import S
 from chaos.report import as_text, command, status
-from chaos.schedule import plan
+from chaos.schedule import STORE_TARGETS, plan
 from chaos.history import read
 from chaos.testbeds import TESTBEDS
 from chaos.timeline import draw
@@ -30,6 +31,14 @@ def test_rounds_depend_only_on_the_seed(store):
     for scenario, planned in rounds:
         assert len(planned) >= 2 and all(p.at + p.seconds <= 6.05 for p in planned)
         assert {p.kind.scenario for p in planned} <= {"", scenario}
+
+
+@pytest.mark.parametrize("store", zone_cuts.KINDS)
+def test_no_other_fault_hits_a_server_during_a_cut(store: str) -> None:
+    rounds = [[p.kind for p in plan("7", n, store, True, 6, 1, 3, cuts=True)[1]] for n in range(60)]
+    beside = [kinds[1:] for kinds in rounds if kinds[0] is zone_cuts.KINDS[store]]
+    assert len(beside) == 20 and any(beside)
+    assert not any(kind.on in STORE_TARGETS for kinds in beside for kind in kinds)
 
 
 def test_without_root_no_fault_needs_it():

@@ -17,10 +17,11 @@ from kit.kubernetes import FakeKubernetes, Kubernetes, RealKubernetes, lease_pat
 from kit.pgbouncer import PgBouncer
 from kit.ports import free_port
 from kit.postgres_server import Postgres, standby_of
-from kit.redis_cluster import LOCKS, LOGIN, RedisCluster
+from kit.redis_cluster import LOCKS, LOGIN, RedisCluster, in_groups
 from kit.redis_server import Redis
 from kit.resp import Resp, RespError
 from kit.sentinel import SentinelSetup
+from kit.zone import Hosts
 
 POOL_MODES = {"session": {"GAVEL_PG_POOLER": "session"}, "transaction": {"GAVEL_PG_LOCK": "transaction"}}
 COMMITS = {"GAVEL_PG_SYNCHRONOUS": "commit"}  # by default, renewals with a short ttl only read
@@ -34,6 +35,7 @@ class Testbed:
     independent = False  # servers are independent, so several may have faults at a time
     shared_network = False  # all pods share one network connection to the servers
     commits_unseen = False  # renewals should commit, but look_for_commits() hasn't seen that yet
+    cuts = False         # some rounds cut off the master's zone
 
     def __init__(self, folder, history, out):
         self.folder, self.history, self.out = folder, history, out
@@ -213,14 +215,31 @@ class ThreeZones(Redlock):
     count = 3
 
 
-class Sentinels(RedisLocks):
+class Replicated(RedisLocks):
+    """Each server and each pod is a host of its own. The servers fail over as soon as gavel's promise allows."""
+    first_pod = 8  # its host
+
+    def __init__(self, folder: str, history: History, out: str) -> None:
+        super().__init__(folder, history, out)
+        self.cuts = self.networks
+        self.groups = Hosts.GROUPS if self.networks else ()
+        if self.networks:
+            self.hosts = Hosts()
+
+    def join(self, pod: Pod) -> None:
+        if pod.network:
+            self.hosts.add_address(self.first_pod + pod.number, pod.network.there)
+
+
+class Sentinels(Replicated):
     """Redis with Sentinels. After a failover the killed master returns only as a replica."""
 
     def __init__(self, folder, history, out):
         super().__init__(folder, history, out)
-        self.sentinel_setup = SentinelSetup(folder, host=self.host, lines=[
-            "sentinel down-after-milliseconds mymaster 2000"])
+        self.sentinel_setup = SentinelSetup(folder, host=self.host, groups=self.groups, lines=[
+            "sentinel down-after-milliseconds mymaster 5000"])
         self.servers = self.sentinel_setup.sentinels + self.sentinel_setup.servers
+        self.cut_off = None  # a master that excuses nothing
         self._single_at = boottime_ns()
         self._double_since = 0
 
@@ -296,6 +315,8 @@ class Sentinels(RedisLocks):
         """Returns whether two masters answer now. gavel's promises exclude that time, so it is recorded at its end."""
         masters = 0
         for server in self.sentinel_setup.servers:
+            if server is self.cut_off:
+                continue
             try:
                 with Resp(server.port, timeout=0.2) as client:
                     masters += client.call("ROLE")[0] == "master"
@@ -324,12 +345,12 @@ class Sentinels(RedisLocks):
             return False
 
 
-class Shards(RedisLocks):
+class Shards(Replicated):
     """Redis Cluster: three masters with a replica each. Each pod's URL names another node."""
 
     def __init__(self, folder: str, history: History, out: str) -> None:
         super().__init__(folder, history, out)
-        self.cluster = RedisCluster(folder, node_timeout_ms=3000, host=self.host)
+        self.cluster = RedisCluster(folder, node_timeout_ms=10_000, host=self.host, start=in_groups(self.groups))
         self.servers = self.cluster.nodes
 
     def env(self, _: Pod) -> dict[str, str]:

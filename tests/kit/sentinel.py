@@ -49,20 +49,21 @@ class SentinelSetup:
 
     env = {"GAVEL_STORE_USER": "gavel", "GAVEL_STORE_PASSWORD": "gp"}
 
-    def __init__(self, folder, replicas=2, sentinels=3, host="127.0.0.1", lines=(), first_group=None):
+    def __init__(self, folder, replicas=2, sentinels=3, host="127.0.0.1", lines=(), groups=()):
         """`host`: address that the servers use for each other. `lines`: added to each Sentinel's
-        config file. The master and the first Sentinel run in the Unix group `first_group`."""
+        config file. The first servers and Sentinels run in the Unix `groups`."""
+        group_of = dict(enumerate(groups)).get
         self.host = host
         self.servers = []
         self.sentinels = []
         try:
             for i in range(1 + replicas):
-                self._add_server(f"{folder}/redis-{i}", first_group if i == 0 else None)
+                self._add_server(f"{folder}/redis-{i}", group_of(i))
             for i in range(sentinels):
                 self.sentinels.append(Sentinel(
                     f"{folder}/sentinel-{i}", self.servers[0].port, sentinels // 2 + 1,
                     [f"sentinel auth-user {MASTER} sentinel", f"sentinel auth-pass {MASTER} sp",
-                     *lines], host, first_group if i == 0 else None))
+                     *lines], host, group_of(i)))
             wait_until(lambda: all(self._knows_all(s) for s in self.sentinels), 20,
                        "the Sentinels know each other and the replicas")
         except BaseException:
@@ -86,9 +87,13 @@ class SentinelSetup:
         server.start()
         self._prepare(server)
 
-    def _prepare(self, server: Redis) -> None:
+    @staticmethod
+    def add_users(server: Redis) -> None:
         for user, password in (("replica", "rp"), ("sentinel", "sp"), ("gavel", "gp")):
             server.cli("ACL", "SETUSER", user, "on", ">" + password, "~*", "&*", "+@all")
+
+    def _prepare(self, server: Redis) -> None:
+        self.add_users(server)
         if len(self.servers) > 1:
             wait_until(lambda: "master_link_status:up" in server.cli("INFO", "replication"), 10,
                        "the replica is in step")

@@ -27,14 +27,30 @@ def _nft(rules: str) -> None:
     subprocess.run(["nft", "-f", "-"], input=rules + "\n", text=True, check=True)
 
 
-class Zone:
-    """Moves the calling thread, and all that it starts later, into a new network namespace for good. So the
-    machine's own firewall doesn't change."""
+def _libc(function: str, *arguments: int) -> None:
+    if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
+        raise OSError(ctypes.get_errno(), f"{function}: {os.strerror(ctypes.get_errno())}")
+
+
+class PrivateNetwork:
+    """Moves the calling thread, and all that it starts until close(), into a new network namespace. So the machine's
+    own firewall doesn't change."""
 
     def __init__(self) -> None:
-        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
-            raise OSError(ctypes.get_errno(), "unshare: " + os.strerror(ctypes.get_errno()))
+        self._before = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        _libc("unshare", CLONE_NEWNET)
         subprocess.run(["ip", "link", "set", "lo", "up"], check=True)
+
+    def close(self) -> None:
+        _libc("setns", self._before, CLONE_NEWNET)
+        os.close(self._before)
+
+
+class Zone:
+    """The calling thread stays in a private network for good."""
+
+    def __init__(self) -> None:
+        PrivateNetwork()
         _nft(RULES)
 
     def add_servers(self, ports: Iterable[int]) -> None:
@@ -53,3 +69,44 @@ class Zone:
 
     def heal(self) -> None:
         _nft("flush chain ip zone cut")
+
+
+class Hosts:
+    """For a zone that is chosen only at the moment of the cut. Host N consists of the processes in the Unix group
+    GROUP + N, or of those at an added address. The caller belongs to no host, and so always reaches all of them.
+    Create this in a private network, before any server starts."""
+
+    COUNT = 16
+    GROUPS = range(GROUP, GROUP + COUNT)
+
+    def __init__(self) -> None:
+        """Each end of a connection marks it with the bit of its host."""
+        _nft("""table ip hosts {
+            chain sent { type filter hook output priority 0; }
+            chain arrived { type filter hook prerouting priority 0; }
+            chain cut_in { type filter hook input priority 0; }
+            chain cut_out { type filter hook postrouting priority 0; }
+        }""")
+        self._mark("sent", {f"meta skgid {group}": host for host, group in enumerate(self.GROUPS)})
+
+    @staticmethod
+    def _mark(chain: str, hosts: dict[str, int]) -> None:
+        _nft("\n".join(f"add rule ip hosts {chain} {match} ct mark set ct mark or {1 << host}"
+                       for match, host in hosts.items()))
+
+    def add_address(self, host: int, address: str) -> None:
+        """Of another network namespace."""
+        self._mark("arrived", {f"ip saddr {address}": host})
+
+    def prefix(self, host: int) -> list[str]:
+        """Runs a program on this host."""
+        return ["setpriv", "--regid", str(self.GROUPS[host]), "--clear-groups"]
+
+    def cut(self, *hosts: int) -> None:
+        """Drops all packets between these hosts and the others."""
+        zone = sum(1 << host for host in hosts)
+        drop = f"ct mark and {zone} != 0 ct mark and {(1 << self.COUNT) - 1 - zone} != 0 drop"
+        _nft(f"add rule ip hosts cut_in {drop}; add rule ip hosts cut_out oifname != lo {drop}")
+
+    def heal(self) -> None:
+        _nft("flush chain ip hosts cut_in; flush chain ip hosts cut_out")
