@@ -60,8 +60,8 @@ void servers_open(const char *folder) {
     lua_register(lua, "publish", publish);
     lua_register(lua, "sha1hex", sha1hex);
     check(luaL_dofile(lua, NODES_FOLDER "/nodes_server.lua"));
-    load_script(folder, (const char *[]){"server", "read", "table", "votes", NULL});
-    load_script(folder, (const char *[]){"server", "cells", NULL});
+    load_script(folder, (const char *[]){"server", "replicas", "read", "table", "votes", NULL});
+    load_script(folder, (const char *[]){"server", "replicas", "cells", NULL});
 }
 
 void servers_close(void) {
