@@ -49,7 +49,7 @@ def adapt(spec, name, store):
                     entry["value"] = "default"
                 if entry["name"] == "GAVEL_STORE":
                     entry["value"] = store
-            for key in ("ports", "livenessProbe", "startupProbe"):
+            for key in ("ports", "livenessProbe", "readinessProbe", "startupProbe"):
                 container.pop(key)
         else:
             container["image"] = app_image
