@@ -313,3 +313,20 @@ def test_a_claim_that_is_edited_while_its_reply_is_lost(redis: Redis, relay: Rel
         return " 60000 0 " in text
     relay.drop_reply_when(edit)
     assert run_all(start("pod-a", "--ttl", "1s", store=relay.url), ["import"]) == 0
+
+
+def test_a_started_run_resumes_at_once_after_a_restart_of_store_and_sidecar(redis: Redis, start: Start) -> None:
+    """New runs wait for a ttl then. That would keep a live run from beating, and from reporting its result."""
+    line = f"job report {'a' * 32} {now_ms()} {HOUR_MS} 0"
+    pod = start("pod-a", "--ttl", "1s")
+    with contextlib.closing(RawCall(pod)) as call:
+        call.send(line)
+        token = call.answer().split()[1]
+        wait_until(lambda: sum(token in text for text in records(redis).values()) >= 2, what="the run's history")
+        pod.kill9()
+    redis.cli("SAVE")
+    redis.kill()
+    redis.start()
+    with contextlib.closing(RawCall(start("pod-b", "--ttl", "1h"))) as call:
+        call.send(line)
+        assert call.answer().split()[:2] == ["run", token]
