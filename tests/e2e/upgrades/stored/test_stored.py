@@ -17,6 +17,7 @@ from e2e.upgrades.mixed_locks import users
 from e2e.upgrades.mixed_members import steer
 from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, WRITTEN_S, empty_store, listed,
                                        load, wall_clock)
+from kit.builds import OLD, require
 from kit.locker import Locker
 from kit.schedule import RawCall
 from kit.sidecar import Sidecar
@@ -76,7 +77,7 @@ def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
 @pytest.fixture(scope="module")
 def checks(request: pytest.FixtureRequest) -> Iterator[dict[str, Future[None]]]:
     """Each case mostly waits for leases, so all that were selected run at once."""
-    names = [item.callspec.id for item in request.session.items if item.module is request.module]
+    names = [item.callspec.id for item in request.session.items if "checks" in getattr(item, "fixturenames", ())]
     with wall_clock(WRITTEN_S - EARLIER_S) as clock, ThreadPoolExecutor(len(names)) as pool:
         yield {name: pool.submit(check, name.split("-")[1], DUMPS[name], clock) for name in names}
 
@@ -84,3 +85,8 @@ def checks(request: pytest.FixtureRequest) -> Iterator[dict[str, Future[None]]]:
 @pytest.mark.parametrize("name", DUMPS)
 def test_dump_opens(checks: dict[str, Future[None]], name: str) -> None:
     checks[name].result()
+
+
+def test_the_previous_release_has_its_dump() -> None:
+    require(OLD)
+    assert f"{OLD.version}-redis" in DUMPS
