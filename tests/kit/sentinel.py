@@ -76,14 +76,14 @@ class SentinelSetup:
         if self.host != "127.0.0.1":
             options += ["--bind", f"127.0.0.1 {self.host}", "--protected-mode", "no"]
         if self.servers:
-            options += ["--replicaof", f"{self.host} {self.servers[0].port}"]
+            options += ["--replicaof", self.host, str(self.servers[0].port)]
         server = Redis(folder, options, group=group)
         self.servers.append(server)
         self._prepare(server)
 
     def start_as_replica(self, server: Redis) -> None:
         """Starts a stopped server again, as a replica of the current master."""
-        server.options += ["--replicaof", f"{self.host} {self.master().port}"]
+        server.options += ["--replicaof", self.host, str(self.master().port)]
         server.start()
         self._prepare(server)
 

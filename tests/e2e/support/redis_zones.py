@@ -71,7 +71,7 @@ class UnderSentinel(Zones):
         return [self.servers[zone], self.sentinels[zone]]
 
     def start_replica(self, replica: Redis) -> None:
-        replica.options += ["--replicaof", f"127.0.0.1 {self.master().port}"]
+        replica.options += ["--replicaof", "127.0.0.1", str(self.master().port)]
         replica.start()
         self.setup.add_users(replica)
 
@@ -100,7 +100,7 @@ class BehindAddress(Zones):
     def __init__(self, folder: str, closing: Closing, groups: Sequence[int] = (), replicas: int = 2) -> None:
         self.servers = []
         for zone in range(1 + replicas):
-            follows = ["--replicaof", f"127.0.0.1 {self.servers[0].port}"] if zone else []
+            follows = ["--replicaof", "127.0.0.1", str(self.servers[0].port)] if zone else []
             self.servers.append(closing(Redis(f"{folder}/redis-{zone}", ["--repl-diskless-sync-delay", "0", *follows],
                                               group=groups[zone] if groups else None)))
         for replica in self.servers[1:]:
