@@ -64,7 +64,7 @@ class SentinelSetup:
                     f"{folder}/sentinel-{i}", self.servers[0].port, sentinels // 2 + 1,
                     [f"sentinel auth-user {MASTER} sentinel", f"sentinel auth-pass {MASTER} sp",
                      *lines], host, group_of(i)))
-            wait_until(lambda: all(self._knows_all(s) for s in self.sentinels), 60,
+            wait_until(lambda: all(self._knows_all(s) for s in self.sentinels), 20,
                        "the Sentinels know each other and the replicas")
         except BaseException:
             self.close()
