@@ -16,7 +16,7 @@ def joined(*parts: str) -> bytes:
 
 
 def script_text(name: str) -> bytes:
-    return joined("server", "common", name)
+    return joined("server", "replicas", "common", name)
 
 
 def is_script(name):

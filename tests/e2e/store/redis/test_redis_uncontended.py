@@ -98,7 +98,7 @@ def outcome(client: Resp, script: str, fields: dict[str, str], arguments: list[A
 
 
 def test_the_shortcut_takes_uncontended_steps_and_changes_no_outcome(redis: Redis) -> None:
-    start, rest = PRELUDE + joined("server", "read"), MARK + joined("table", "locks")
+    start, rest = PRELUDE + joined("server", "replicas", "read"), MARK + joined("table", "locks")
     with Resp(redis.port, timeout=60) as client:
         general = client.call("SCRIPT", "LOAD", start + rest)
         whole = client.call("SCRIPT", "LOAD", start + joined("uncontended") + rest)
