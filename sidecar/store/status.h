@@ -5,6 +5,8 @@
 #include "base/error.h"
 #include "base/log.h"
 
+#define STORE_RISK_SIZE 192
+
 /* How a store is doing, for metrics, `gavel status` and the log. The store's caller owns it and
  * zeroes it at the start. The store updates it through the functions below. */
 struct store_status {
@@ -15,7 +17,7 @@ struct store_status {
     char nodes[2048];              /* with several servers, one line about each; else empty */
     char problem[ERROR_TEXT_SIZE]; /* the last one, readable, without secrets; empty if none */
     /* Why the defaults leave two leaders possible in a failover, and the cure; else empty. */
-    char risk[192];
+    char risk[STORE_RISK_SIZE];
     struct node_counters node_counts;
 
     size_t problem_about; /* private, like the rest */
