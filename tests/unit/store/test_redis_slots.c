@@ -48,6 +48,7 @@ static void map_is_parsed(void **state) {
     struct redis_slots *slots =
         parse("*4\r\n" RANGE(0, 9, A) RANGE(11, 11, B) RANGE(12, 12, C) RANGE(13, 16383, A));
     assert_int_equal(slots->count, 3);
+    assert_int_equal(slots->masters, 3); /* A has two ranges */
     assert_node(redis_slots_owner(slots, 9), "10.0.0.1", 7001);
     assert_null(redis_slots_owner(slots, 10));
     assert_node(redis_slots_owner(slots, 11), "sender", 7002);
