@@ -221,6 +221,18 @@ static void test_the_replicas_of_the_store(void **state) {
     }
 }
 
+static void test_a_risk_that_the_store_explains_names_the_election(void **state) {
+    struct board_fixture *fixture = *state;
+    fixture->board.store_risk = "a right is missing";
+    fixture->entries[0].view.warnings = WARNINGS_OF_REPLICATION;
+    expect(&fixture->board, fixture->entries, "notice store-replicated",
+           "pod-b leads billing, and a right is missing.");
+    json_t *verdict = verdict_of(&fixture->board, fixture->entries);
+    const json_t *finding = json_array_get(json_object_get(verdict, "findings"), 0);
+    assert_true(json_is_string(json_object_get(finding, "election")));
+    json_decref(verdict);
+}
+
 static void test_causes_come_before_their_effects(void **state) {
     struct board_fixture *fixture = *state;
     fixture->entries[0].standing.standbys = 0;
@@ -472,6 +484,7 @@ int main(void) {
         TEST(test_a_clean_exit_is_not_called_a_failure),
         TEST(test_dead_applications),
         TEST(test_the_replicas_of_the_store),
+        TEST(test_a_risk_that_the_store_explains_names_the_election),
         TEST(test_causes_come_before_their_effects),
         TEST(test_only_recurring_trouble_is_a_warning),
         TEST(test_several_elections),
