@@ -148,12 +148,14 @@ def test_a_deploy_a_crash_and_a_freeze_charge_nothing_twice(failover: str, folde
     assert follower.process.returncode == 0
     replace(follower)
 
-    # A crash at the same point of the loop. The payment is sent again, with the same key.
+    # A crash at the same point. The caller doesn't retry, so the loop sends the payment again, with the same key.
     payments.may_reply.clear()
-    add_invoice(2)
-    wait_until(lambda: payments.keys_of(2), 30, "the loop pays")
+    add_invoice(2, "infinity")
     leader, _ = leader_and_follower()
-    leader.kill()
+    with ThreadPoolExecutor() as threads:
+        threads.submit(leader.request, "POST", "/pay/2")
+        wait_until(lambda: payments.keys_of(2), 30, "the request pays")
+        leader.kill()
     payments.may_reply.set()
     wait_until(lambda: is_paid(2), 30, "the next leader records the payment")
     assert len(payments.keys_of(2)) == 2 and len(set(payments.keys_of(2))) == 1
