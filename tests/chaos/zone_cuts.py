@@ -1,7 +1,8 @@
 """Cuts off the zone of a Redis master: the master, its Sentinel if there is one, and a pod. The others promote a
-replica, while that pod still reaches the old master. gavel's promises cover this, so no violation is excused.
+replica, while that pod still reaches the old master. No violation is excused, even if the zone's servers freeze,
+which gavel's promises don't cover.
 
-They don't cover a restart of the zone's servers. So a cut has a round of its own, whose other faults hit only pods.
+A restart of those servers can leave two leaders. So a cut has a round of its own, whose other faults hit only pods.
 """
 
 import contextlib
@@ -31,20 +32,31 @@ def _follows(replica: Redis, master: Redis) -> bool:
     return False
 
 
+def _wait_for(fault: "Fault", condition: Callable[[], bool]) -> bool:
+    end = boottime_ns() + FAILOVER_S * S
+    while not (holds := condition()) and boottime_ns() < end and not fault.cancelled():
+        fault.wait(0.1)
+    return holds
+
+
+def _other_pod_leads(fault: "Fault", since: int) -> bool:
+    latest = fault.rounds.history.leader(since)
+    return latest is not None and latest[0] != fault.pod.name
+
+
 def _cut(fault: "Fault", host: int, servers: Sequence[Redis], is_replaced: Callable[[], bool]) -> None:
-    """Lasts until the new master has had time to grant. In half of the cuts, the zone's servers are also frozen until
-    the failover, so that their own timeouts start too late."""
+    """Lasts until a pod on the other side has led for a while. In half of the cuts, the zone's servers are also frozen
+    until the failover, so that their own timeouts start too late."""
     testbed = fault.testbed
     frozen = fault.rng.choice(((), servers))
     testbed.hosts.cut(host, testbed.first_pod + fault.pod.number)
     for server in frozen:
         server.freeze()
-    end = boottime_ns() + FAILOVER_S * S
-    while not (replaced := is_replaced()) and boottime_ns() < end and not fault.cancelled():
-        fault.wait(0.1)
+    replaced = _wait_for(fault, is_replaced)
     for server in frozen:
         server.thaw()
-    if replaced:
+    since = boottime_ns()
+    if replaced and _wait_for(fault, lambda: _other_pod_leads(fault, since)):
         fault.wait(fault.seconds + CLOSED_S * testbed.locks)
     else:
         fault.no_effect()

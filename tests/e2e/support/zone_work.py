@@ -99,12 +99,14 @@ class Work:
         """There is a leader, and each sidecar gets a lock and a job. Never were there two leaders, or two runs."""
         self.end_jobs()
         last = [self._callers.submit(_call, pod, f"last-of-{pod.identity}") for pod in self.pods]
-        wait_until(lambda: any(pod.leads() for pod in self.pods), PATIENCE_S, "one leads")
-        for pod in self.pods:
-            self._closing(Locker(pod.socket_path)).lock(pod.identity)
-        in_time(all(call.result() for call in last), "a sidecar gets no job")
-        if twice := [job.name for job in self.jobs if len(job.runs()) > 1]:
-            raise Violation(f"these ran twice: {twice}")
+        try:
+            wait_until(lambda: any(pod.leads() for pod in self.pods), PATIENCE_S, "one leads")
+            for pod in self.pods:
+                self._closing(Locker(pod.socket_path)).lock(pod.identity)
+            in_time(all(call.result() for call in last), "a sidecar gets no job")
+        finally:  # slowness must not hide a second run
+            if twice := [job.name for job in self.jobs if len(job.runs()) > 1]:
+                raise Violation(f"these ran twice: {twice}")
         self.sampler.stop()
 
     def close(self) -> None:
