@@ -297,8 +297,10 @@ TABLE = {
     "rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS]),
     "eviction-in-work": Case(partial(during_work, eviction), 5, [WORKS]),
     "liveness-in-work": Case(partial(during_work, liveness_restart), 5, [WORKS], LIVENESS),
-    "hookless-rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS], kind=HooklessRelease),
-    "hookless-eviction-in-work": Case(partial(during_work, eviction), 5, [WORKS], kind=HooklessRelease),
+    "hookless-rollout-in-work": Case(partial(during_work, rollout), 5, [WORKS, "-say-done"], kind=HooklessRelease),
+    "hookless-eviction-in-work": Case(partial(during_work, eviction), 5, [WORKS, "-say-done"], kind=HooklessRelease),
+    # Without the hook or work=0s, the sidecar can't tell that the work has ended. It drains, and its lease expires.
+    "hookless-silent-eviction-in-work": Case(partial(during_work, eviction), 5 + 20, [WORKS], kind=HooklessRelease),
     "hookless-liveness-in-work": Case(partial(during_work, liveness_restart), 5, [WORKS], LIVENESS,
                                       kind=HooklessRelease),
     "job-in-rollout": Case(lost_jobs, 0, [], SLEEPS),
