@@ -325,8 +325,7 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
     list_append(&caller->server->callers, &caller->link);
     caller->process.pid = client->pid;
     client_program(client, caller->process.command, sizeof caller->process.command);
-    /* PREVIOUS(0.14.0): its clients and its manual ask for the first two words. */
-    say(caller, "features released process table=%016" PRIx64 "\n", caller->server->table);
+    say(caller, "features table=%016" PRIx64 "\n", caller->server->table);
     handle_line(client, client->request);
 }
 

@@ -297,7 +297,7 @@ def test_a_client_that_lags_is_not_closed(start: Start) -> None:
         slow.connect(start("a", *AT_ONCE).socket_path)
         replies = slow.makefile("rb")
         slow.sendall(b"lock 1 0 0 x\n" * 40000)
-        assert replies.readline().startswith(b"features released")
+        assert replies.readline().startswith(b"features table=")
         for _ in range(150):
             slow.sendall(b"lock 1 0 0 x\n" * 1000)
             assert all(replies.readline().startswith(b"failed 1 ") for _ in range(1000))
