@@ -121,7 +121,7 @@ def test_the_resources_fit_the_pod_and_keep_its_class(server: Server, spec: Json
 
 
 @pytest.mark.skipif(not has_real_server(), reason=NO_REAL_SERVER)
-def test_an_upgrade_of_the_policy_changes_only_the_image_and_the_readiness_probe(tmp_path: Path) -> None:
+def test_an_upgrade_of_the_policy_changes_only_the_image(tmp_path: Path) -> None:
     require(OLD)
     pods = [pod(LEASE), pod(SECRET, containers=application(requests={"cpu": "1"}, limits={"cpu": "1"})),
             pod({**SECRET, "gavel/ask-timeout": "10s", "gavel/follow-port": "8080"})]
@@ -144,10 +144,7 @@ def test_an_upgrade_of_the_policy_changes_only_the_image_and_the_readiness_probe
         before = admitted()
         install_policy(server)
         wait_until(lambda: count_old_policies() == 0, 60, "both new policies are in effect", poll=0.3)
-        after = admitted()
-        for spec in after:
-            assert spec["initContainers"][0].pop("readinessProbe")["httpGet"]["path"] == "/readyz?login"
-        assert after == before
+        assert admitted() == before
 
 
 def test_a_copy_of_an_injected_pod_gets_no_second_sidecar(server: Server) -> None:
