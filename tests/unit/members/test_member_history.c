@@ -1,0 +1,84 @@
+/* A leader steps down because of its application, which may recover before the next leader reads
+ * the members' records. So the old leader must store the reason itself. The ttl is 10 s. */
+#include "group_kit.h"
+
+static struct rig *lead(void) {
+    struct rig *rig = start(1, "pod-a", NULL);
+    (void)count_requests(rig, 21 * S);
+    return rig;
+}
+
+/* Switches this cause on or off. */
+static void set_cause(struct rig *rig, enum member_cause cause, bool on) {
+    struct group *group = &rig->group;
+    if (cause == CAUSE_POD_NOT_READY) {
+        group_set_cause(group, on ? cause : CAUSE_NONE, rig->now);
+    } else if (cause == CAUSE_NOT_ASKED) {
+        group->config.ask_timeout_ns = on ? 10 * S : 0;
+    } else if (cause == CAUSE_PORT_CLOSED) {
+        group_set_port(group, on ? PORT_CLOSED : PORT_OPEN, rig->now);
+    } else if (cause == CAUSE_WORK_STUCK) {
+        rig->elections[0].app =
+            (struct attached_app){.attached = true, .unanswered = on, .answer_by_ns = S};
+        group_observe(group, 0, rig->elections, rig->now);
+    } else {
+        assert_int_equal(cause, CAUSE_WORK_FAILING);
+        group_asked(group, false, rig->now);
+        group_set_failing(group, 0, on, rig->now);
+    }
+}
+
+static void step_down(struct rig *rig, enum election_reason reason) {
+    rig->elections[0].view.state = STATE_RESIGNING;
+    rig->elections[0].view.reason = reason;
+    group_observe(&rig->group, 0, rig->elections, rig->now);
+}
+
+static void assert_stored_reason(struct rig *rig, const char *reason) {
+    struct leader_record entry;
+    (void)count_requests(rig, S);
+    assert_true(leader_record_parse(stored_text(rig, "leader.0"), &entry));
+    assert_string_equal(entry.ended, reason);
+}
+
+static void every_cause_of_being_unready_is_stored(void **state) {
+    (void)state;
+    for (enum member_cause cause = CAUSE_NONE; cause < CAUSE_COUNT; cause++) {
+        if (member_cause_condition(cause) != CONDITION_UNREADY) {
+            continue;
+        }
+        struct rig *rig = lead();
+        const struct election_advice *advice = &rig->group.candidacies[0].advice;
+        for (unsigned second = 0; advice->step_down_token == 0; second++) {
+            assert_true(second < 60);
+            beat_as_pod_b(rig, (struct member_record){.asked = true});
+            (void)count_requests(rig, S);
+            set_cause(rig, cause, true);
+        }
+        step_down(rig, advice->reason);
+        set_cause(rig, cause, false);
+        assert_stored_reason(rig, member_cause_name(cause));
+        assert_int_equal(rig->group.self.cause, CAUSE_NONE);
+        finish(rig);
+    }
+}
+
+static void every_reason_of_an_attached_application_is_stored(void **state) {
+    (void)state;
+    static const enum election_reason reasons[] = {REASON_APP_GONE, REASON_APP_HUNG,
+                                                   REASON_APP_UNHEALTHY, REASON_RESIGNED};
+    for (size_t i = 0; i < sizeof reasons / sizeof reasons[0]; i++) {
+        struct rig *rig = lead();
+        step_down(rig, reasons[i]);
+        assert_stored_reason(rig, election_reason_name(reasons[i]));
+        finish(rig);
+    }
+}
+
+int main(void) {
+    const struct CMUnitTest tests[] = {
+        cmocka_unit_test(every_cause_of_being_unready_is_stored),
+        cmocka_unit_test(every_reason_of_an_attached_application_is_stored),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
