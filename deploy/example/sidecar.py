@@ -35,7 +35,9 @@ def leader_token(**query: str) -> int | None:
     return None
 
 
-def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **more: str) -> bool:
+def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], lost_after_s: int = 60,
+             **more: str) -> bool:
+    """If this process is killed, its run ends after `lost_after_s` without a heartbeat. Keep that well below `ttl`."""
     job = f"/v1/jobs/{quote(name, safe='')}"
     query = urlencode({"once_per": once_per, "ttl": ttl, **more})
     run = call("POST", f"{job}?{query}", accept=[200, 409], timeout=100)  # gavel may wait for 90 s
@@ -44,12 +46,12 @@ def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], **
     this_run = f"{job}?{urlencode({'token': run['token'], **more})}"
     status, ended = 1, Event()
 
-    def beat() -> None:  # if this process is killed, the job is free a minute after its last heartbeat
+    def beat() -> None:
         with suppress(Exception):  # if the run is lost, the DELETE reports that
-            call("POST", f"{this_run}&ttl=1m", accept=[204], timeout=5)
+            call("POST", f"{this_run}&ttl={lost_after_s}s", accept=[204], timeout=5)
 
     def keep_beating() -> None:
-        while not ended.wait(10):
+        while not ended.wait(lost_after_s / 6):
             beat()
 
     try:
