@@ -22,6 +22,7 @@ struct board_job {
     int64_t success_ms, period_ms;
     int64_t first_ms;                      /* the earliest start that is known */
     int64_t overdue_ms;                    /* --overdue-after; 0: not given */
+    int64_t retry_before_ms;               /* a repeat needs a call before; 0: no --retries */
     struct board_run runs[BOARD_RUNS_MAX]; /* the newest first */
     size_t run_count;                      /* at least 1 */
 };

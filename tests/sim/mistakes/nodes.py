@@ -93,7 +93,7 @@ CHANGES: list[tuple[str, str, str, str]] = [
     # records
     ('lost-run-stays-lost', READING, 'if (lost != NULL)', 'if (false)'),
     ('supersedes-without-a-loss', READING, 'rules->is_sure(seen->best.text, FAN_SERVER)', 'false'),
-    ('higher-token-supersedes', RECORD, 'return is_later &&', 'return'),
+    ('higher-token-supersedes', RECORD, 'return (is_later || has_used_repeats) &&', 'return'),
     ('failed-claim-supersedes', RECORD, ' && found.state != JOB_RUNNING', ''),
     ('found-run-has-no-mark', READING, 'lost;\n        *doubtful = true;', 'lost;'),
     ('any-cell-knows', READING, 'cell->incarnation == reply->incarnation', 'cell->accepted != 0'),

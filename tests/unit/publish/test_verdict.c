@@ -427,6 +427,18 @@ static void test_jobs_that_run_too_often(void **state) {
     }
 }
 
+/* Without --retries, such a run has overlapped the later one, which has not done its work. */
+static void test_a_run_that_fails_after_its_repeat(void **state) {
+    const int64_t at_ms = 100 * MINUTE_MS;
+    struct board_job job = job_with_gaps((int64_t[]){10, 100, 100, 100}, at_ms);
+    (void)state;
+    job.runs[1].state = "failed";
+    job.runs[1].ended_ms = at_ms + 1000;
+    assert_int_equal(board_job_problems(&job, at_ms + 1000), 1 << JOB_PROBLEM_FAILED);
+    job.retry_before_ms = at_ms + 40000;
+    assert_int_equal(board_job_problems(&job, at_ms + 1000), 0);
+}
+
 static void test_jobs_that_fail_hang_or_are_not_called(void **state) {
     const int64_t at_ms = 100 * MINUTE_MS;
     struct board_job job = job_with_gaps((int64_t[]){100, 100, 100, 100}, at_ms);
@@ -491,6 +503,7 @@ int main(void) {
         TEST(test_each_election_keeps_its_own_level),
         TEST(test_many_findings_leave_room_for_a_worse_one),
         TEST(test_jobs_that_run_too_often),
+        TEST(test_a_run_that_fails_after_its_repeat),
         TEST(test_jobs_that_fail_hang_or_are_not_called),
         TEST(test_incidents_are_forgotten_after_the_alert_has_ended),
         TEST(test_each_warning_is_explained),

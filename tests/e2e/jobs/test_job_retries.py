@@ -1,0 +1,80 @@
+"""Later calls repeat a failed or lost run. unit/jobs/test_claim.c has the borders of that rule."""
+
+import secrets
+import time
+from collections.abc import Callable
+
+import pytest
+
+from e2e.support.replicas import Closing
+from kit.clockshim import ClockShim
+from kit.http_jobs import delete, post, verdict
+from kit.schedule import end_of, job
+from kit.sidecar import GAVEL, Sidecar, run
+from kit.stores import STORES
+
+pytestmark = pytest.mark.quick
+
+Start = Callable[..., Sidecar]
+AT_ONCE = ("--http-jobs", "--mode", "efficiency", "--drain", "none")
+OVERLAP = "runs that may overlap are never repeated; remove either retries or overlap"
+TOO_SHORT = "remove retries, or use a period over 10s"
+
+
+@pytest.mark.parametrize("kind", ["redis", "postgres", "local", *(
+    pytest.param(kind, marks=pytest.mark.full) for kind in ("sentinel", "cluster", "redlock", "etcd", "kubernetes"))])
+def test_each_round_of_later_calls_repeats_a_failed_run_once(kind: str, start: Start, folder: str,
+                                                             closing: Closing) -> None:
+    clock = ClockShim(folder)
+    url, env = f"local:{folder}/locks", {}
+    if kind != "local":
+        route = closing(STORES[kind](folder)).route(direct=True)
+        url, env = route.url, route.env
+    pods = [start(name, "--http-jobs", "--ttl", "2s", store=url, env=env | clock.env) for name in ("pod-a", "pod-b")]
+    tokens = []
+    for at_s, expected in (0, "200"), (600, "200"), (1200, "409 done"), (3600, "200"):
+        clock.step(at_s)
+        reply = post(pods[0], retries=1)
+        assert [verdict(reply), verdict(post(pods[1], retries=1))] == [expected, "409 done"]
+        if reply.status == 200:
+            tokens.append(reply.json()["token"])
+            assert delete(pods[0], reply, status=3) == 204
+        pods.reverse()
+    assert tokens == sorted(set(tokens))
+
+
+def test_the_command_repeats_a_run_until_it_succeeds(start: Start, folder: str) -> None:
+    clock = ClockShim(folder)
+    store = f"local:{folder}/locks"
+    pod = start("pod-a", *AT_ONCE, store=store, env=clock.env)
+    shared, private = ["--socket", pod.socket_path], ["--store", store, "--election", "a"]
+    results = []
+    for minute, (where, line) in enumerate([(shared, "exit 3"), (private, "kill -9 $PPID"), (shared, "true"),
+                                            (private, "true")]):
+        clock.step(60 * minute)
+        done = run(GAVEL, "job", "x", "--once-per", "1h", "--retries", "9", *where, "-c", f"echo runs; {line}",
+                   env={"GAVEL_MODE": "efficiency", **clock.env})
+        results.append((done.stdout, done.returncode == 0))
+    assert results == [("runs\n", False), ("runs\n", False), ("runs\n", True), ("", True)]
+
+
+def test_a_call_that_cannot_repeat_the_run_causes_no_mail(start: Start) -> None:
+    pod = start("pod-a", *AT_ONCE)
+    assert end_of(job(pod, "x", "1h", "-c", "exit 3"))[0] == 3
+    assert end_of(job(pod, "x", "1h", "--retries", "1", "--", "echo", "runs")) == (0, "")
+
+
+@pytest.mark.parametrize("period_s, retries, overlap, fix", [
+    (3600, "100", False, "0 to 99"), (3600, "-1", False, "0 to 99"), (3600, "many", False, "0 to 99"),
+    (3600, "3", True, OVERLAP), (10, "3", False, TOO_SHORT)])
+def test_a_wrong_option_is_explained(start: Start, period_s: int, retries: str, overlap: bool, fix: str) -> None:
+    pod = start("pod-a", *AT_ONCE)
+    status, text = end_of(job(pod, "x", f"{period_s}s", f"--retries={retries}", *["--overlap"] * overlap, "-c", "true"))
+    assert status == 64 and f"--retries {retries}: " in text.replace('"', "") and fix in text, text
+    line = pod.ask(f"job x {secrets.token_hex(16)} {time.time_ns() // 10**6} {period_s * 1000} "
+                   f"0,retries={retries}{',overlap' * overlap}")
+    assert line.startswith(f"error bad-request retries={retries}: ") and fix in line, line
+    if not overlap:  # HTTP has no such parameter
+        reply = post(pod, once_per=f"{period_s}s", retries=retries)
+        detail = reply.json()["detail"]
+        assert reply.status == 400 and f"retries={retries}" in detail and fix in detail, detail
