@@ -57,6 +57,10 @@ build() {
     cmake --preset release -B $build -G Ninja -DGAVEL_TESTS=OFF -DGAVEL_BENCH=ON && cmake --build $build
 }
 build >"$results/build.log" 2>&1 || { tail -n 30 "$results/build.log" >&2; exit 1; }
+if [ -z "${GAVEL_OLD_BIN-}" ]; then
+    sh tests/setup/build_old.sh --optimized || echo "SKIPPED: cannot build the previous release"
+    export GAVEL_OLD_BIN="$PWD/build/old-optimized"
+fi
 GAVEL_BIN=$PWD/build/static
 if [ "${1-}" = --dynamic ]; then
     GAVEL_BIN=$PWD/$build

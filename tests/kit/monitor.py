@@ -13,6 +13,7 @@ LINE = re.compile(r'\+[\d.]+ \[(\d+) (\S+)\] "(\w+)"(.*)')
 class Command:
     def __init__(self, database, client, name, rest):
         self.database = int(database)
+        self.client = client
         self.in_script = client == "lua"
         self.name = name.upper()
         self.rest = rest

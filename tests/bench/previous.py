@@ -1,0 +1,110 @@
+"""Compares this build with the previous release. Both have the default settings, and use the same Redis servers.
+
+A *turn* is a piece of work for one sidecar, such as a lock and its release. It returns when the store has all of it.
+"""
+
+import contextlib
+import dataclasses
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+
+from bench.figures import Row, Skipped, at_most, median, number, ratios
+from bench.testbed import DYNAMIC, Testbed
+from kit.builds import OLD, UNOPTIMIZED
+from kit.monitor import Monitor
+from kit.redis_cluster import RedisCluster
+from kit.redis_server import Redis
+from kit.sentinel import MASTER, SentinelSetup
+from kit.sidecar import Sidecar
+
+ROUND_S = 0.1
+COUNTED_TURNS = 200
+SLOWER_MAX = 1.1
+NAMESPACES = ("next", "last")  # equally long, so that the requests are too
+
+Turn = Callable[[], None]
+
+
+@dataclasses.dataclass
+class Servers:
+    url: str
+    masters: Sequence[Redis]
+    others: Sequence[Redis] = ()
+
+
+def single(testbed: Testbed) -> Servers:
+    return Servers(testbed.redis.url, [testbed.redis])
+
+
+def under_sentinel(testbed: Testbed) -> Servers:
+    """Two replicas and three Sentinels, with Redis' default timeout."""
+    setup = testbed.closing(SentinelSetup(testbed.folder, lines=[f"sentinel down-after-milliseconds {MASTER} 30000"]))
+    return Servers(setup.url, setup.servers[:1], [*setup.servers[1:], *setup.sentinels])
+
+
+def in_cluster(testbed: Testbed) -> Servers:
+    """Three masters with a replica each, and Redis' default timeout."""
+    cluster = testbed.closing(RedisCluster(testbed.folder, node_timeout_ms=15_000))
+    masters = cluster.masters()
+    return Servers(cluster.url, masters, [node for node in cluster.nodes if node not in masters])
+
+
+SETUPS = {"on a single Redis": single, "under Sentinel": under_sentinel, "in a Cluster": in_cluster}
+
+
+def _turn_us(turn: Turn) -> float:
+    """The mean of one round."""
+    start, count = time.perf_counter(), 0
+    while (took := time.perf_counter() - start) < ROUND_S or count == 0:
+        turn()
+        count += 1
+    return took * 1e6 / count
+
+
+class Pair:
+    """`sidecars` has one of this build, and then one of the previous release. Give the turns in the same order.
+    Both programs use shared libraries, because the previous release has no static build here."""
+
+    def __init__(self, testbed: Testbed, where: str) -> None:
+        self.testbed, self.where = testbed, where
+        self.servers = SETUPS[where](testbed)
+        self.sidecars: list[Sidecar] = [testbed.sidecar("--namespace", namespace, store=self.servers.url, binary=binary)
+                                        for namespace, binary in zip(NAMESPACES, (DYNAMIC, OLD.gavel))]
+
+    def _requests(self, turn: Turn, namespace: str) -> float:
+        """Counts all commands on the connections that use this namespace. The rounding drops the lease's renewals."""
+        with contextlib.ExitStack() as stack:
+            monitors = [stack.enter_context(contextlib.closing(Monitor(master))) for master in self.servers.masters]
+            for _ in range(COUNTED_TURNS):
+                turn()
+            for monitor in monitors:
+                monitor.catch_up()
+        sent = [command for monitor in monitors for command in monitor.commands if not command.in_script]
+        clients = {command.client for command in sent if "gavel:{" + namespace in command.rest}
+        return round(sum(command.client in clients for command in sent) / COUNTED_TURNS, 1)
+
+    def requests_row(self, what: str, turns: Sequence[Turn]) -> Row:
+        new, old = (self._requests(turn, namespace) for turn, namespace in zip(turns, NAMESPACES, strict=True))
+        return at_most(f"requests for {what}, {self.where}", number(new), f"{number(old)}, {OLD.version}", new / old, 1)
+
+    def time_row(self, what: str, turns: Sequence[Turn]) -> Row:
+        """The two alternate in short rounds, and in going first, so that other load on the machine hits both alike."""
+        times: tuple[list[float], list[float]] = [], []
+        processes = [server.process for server in (*self.servers.masters, *self.servers.others)]
+        with self.testbed.pinned(*self.sidecars, *processes):
+            for i in range(self.testbed.rounds(60, 5)):
+                for side in (i % 2, 1 - i % 2):
+                    times[side].append(_turn_us(turns[side]))
+        new, old = times
+        return at_most(f"time for {what}, {self.where}", f"{number(median(new))} µs",
+                       f"{number(median(old))} µs, {OLD.version}", median(ratios(new, old)), SLOWER_MAX)
+
+
+def pairs(testbed: Testbed) -> Iterator[Pair]:
+    """One for each setup. Its servers stop before the next ones start."""
+    if OLD.folder == UNOPTIMIZED or not os.path.exists(OLD.gavel):
+        raise Skipped("GAVEL_OLD_BIN names no optimized build; see tests/setup/build_old.sh --optimized")
+    for where in SETUPS:
+        with Testbed(testbed.quick) as own:
+            yield Pair(own, where)
