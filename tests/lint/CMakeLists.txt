@@ -4,13 +4,14 @@ add_test(NAME unit.lint.rules COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR
 add_test(NAME unit.lint.states COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/states.py)
 add_test(NAME unit.lint.owners COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/owners.py)
 add_test(NAME unit.lint.releases COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/releases.py)
+add_test(NAME unit.lint.names COMMAND ${GAVEL_PYTHON} ${CMAKE_CURRENT_SOURCE_DIR}/names.py)
 gavel_pytest(unit.lint.rules_find lint/test_rules.py lint/test_circles.py lint/test_owners.py
-    lint/test_releases.py lint/test_tidy.py)
+    lint/test_names.py lint/test_releases.py lint/test_tidy.py)
 # format.sh exits with 77 if clang-format-14 is not installed.
 add_test(NAME unit.lint.format COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/format.sh)
 # `tests/run.sh lint` runs the tests with the label lint.
 set_tests_properties(unit.lint.rules unit.lint.states unit.lint.owners unit.lint.rules_find unit.lint.format
-    unit.lint.releases PROPERTIES LABELS "unit;lint" TIMEOUT 60 SKIP_RETURN_CODE 77)
+    unit.lint.releases unit.lint.names PROPERTIES LABELS "unit;lint" TIMEOUT 60 SKIP_RETURN_CODE 77)
 foreach(program flake8 mypy shellcheck)
     add_test(NAME unit.lint.${program} COMMAND sh ${CMAKE_CURRENT_SOURCE_DIR}/scripts.sh ${program})
     set_tests_properties(unit.lint.${program} PROPERTIES LABELS "unit;lint" TIMEOUT 120 SKIP_RETURN_CODE 77)

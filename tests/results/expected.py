@@ -31,7 +31,7 @@ EXPECTED: list[tuple[str, Callable[[], bool], str]] = [
     ("these failed while the host was measurably late, which proves nothing", lambda: True,
      r": the host was late by \d+ ms"),
     ("the clone has no history", lambda: fails("git cat-file -e $(cat setup/old_commit)"),
-     r"GAVEL_OLD_BIN|not in this clone's history|^unit\.lint\.releases\b"),
+     r"GAVEL_OLD_BIN|not in this clone's history|^unit\.lint\.(releases|names)\b"),
     ("micromamba is not installed", lambda: not shutil.which("micromamba"),
      r"(micromamba|helm|actionlint|syft|trivy|kubelet|kube-[\w-]+|qemu-[\w-]+) is not in PATH|no newest |" +
      REAL_KUBERNETES),
