@@ -20,7 +20,7 @@ from kit.clock import wait_until
 from kit.npm import install_pg
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres
-from kit.readme import FENCING, block_with, guides
+from kit.readme import FENCING, block_with, text_of
 from kit.sidecar import Sidecar
 
 TOKEN = 1_798_459_200_000
@@ -154,9 +154,9 @@ def database(postgres: Postgres, closing: Closing) -> PgWire:
 
 def printed_for(driver: Driver) -> str:
     """Node's example is a part of a whole service."""
-    block = block_with(driver.transaction, *FENCING, *guides("production"))
-    part = re.search(r"const pool = .*?\n}\n", block, re.DOTALL)
-    return part[0] if part else block
+    if driver is DRIVERS["pg"]:
+        return re.findall(r"const pool = .*?\n}\n", text_of("deploy/example/node/service.mjs"), re.DOTALL)[0]
+    return block_with(driver.transaction, *FENCING)
 
 
 def wait_for_blocked(database: PgWire, count: int) -> None:

@@ -1,0 +1,81 @@
+// A loop that works only on the leader. Copy this file, and put your work into charge().
+// Set JDBC_URL to jdbc:postgresql://HOST/DB?user=USER&password=PASSWORD, and run: java -cp postgresql.jar Loop.java
+
+import java.io.IOException;
+import java.net.HttpURLConnection;
+import java.net.Proxy;
+import java.net.URI;
+import java.sql.Connection;
+import java.sql.DriverManager;
+import java.sql.PreparedStatement;
+import java.sql.SQLException;
+import java.sql.Statement;
+import java.util.Properties;
+
+public class Loop {
+    static volatile boolean stopping;
+
+    /** Returns the fencing token, or 0 for a no. */
+    static long ask(String work, int failures) throws IOException {
+        URI uri = URI.create("http://localhost:4040/v1/leader?work=" + work + "&failing=" + (failures >= 3));
+        HttpURLConnection sidecar = (HttpURLConnection) uri.toURL().openConnection(Proxy.NO_PROXY);
+        sidecar.setConnectTimeout(1000);
+        sidecar.setReadTimeout(1000);
+        try {
+            return sidecar.getResponseCode() == 200 ? sidecar.getHeaderFieldLong("Fencing-Token", 0) : 0;
+        } finally {
+            sidecar.disconnect();
+        }
+    }
+
+    static void poll() throws InterruptedException {
+        int failures = 3; // the last process may have crashed in its work
+        for (; !stopping; Thread.sleep(1000)) {
+            try {
+                long token = ask("20s", failures); // the longest that one piece may take
+                if (token != 0) {
+                    charge(token);
+                }
+                failures = 0;
+            } catch (Exception error) { // no sidecar, no database or a stale token
+                System.err.println("skipping this round: " + error);
+                failures++;
+            }
+            try {
+                ask("0s", failures);
+            } catch (IOException ignored) { // the next round's request ends the work too
+            }
+        }
+    }
+
+    static void charge(long token) throws SQLException {
+        Properties seconds = new Properties();
+        seconds.setProperty("connectTimeout", "2");
+        seconds.setProperty("socketTimeout", "15");
+        // After an error, closing the connection rolls back.
+        try (Connection db = DriverManager.getConnection(System.getenv("JDBC_URL"), seconds);
+             Statement settings = db.createStatement();
+             PreparedStatement guard = db.prepareStatement("CALL gavel_guard('billing', ?, evict_after => '1s')");
+             PreparedStatement work = db.prepareStatement("INSERT INTO charge SELECT count(*) + 1, ? FROM charge")) {
+            db.setAutoCommit(false);
+            settings.execute("SET LOCAL idle_in_transaction_session_timeout = '5s'");
+            guard.setLong(1, token);
+            guard.execute();
+            work.setLong(1, token); // read and write only after the guard
+            work.execute();
+            db.commit();
+        }
+    }
+
+    public static void main(String[] args) throws InterruptedException {
+        Thread loop = Thread.currentThread();
+        Runtime.getRuntime().addShutdownHook(new Thread(() -> { // at SIGTERM, finish the piece
+            stopping = true;
+            try {
+                loop.join(25_000);
+            } catch (InterruptedException ignored) {
+            }
+        }));
+        poll();
+    }
+}

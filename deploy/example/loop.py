@@ -1,0 +1,63 @@
+"""A loop that works only on the leader. Copy this file, install psycopg2, and put your work into charge()."""
+
+import logging
+import os
+import signal
+import sys
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
+from typing import Any
+
+import psycopg2  # type: ignore[import]
+
+DATABASE_URL = os.getenv("DATABASE_URL") or sys.exit("set DATABASE_URL to postgres://USER@HOST/DB")
+stopping = threading.Event()
+
+
+def ask(work: str, failures: int) -> int:
+    """Returns the fencing token, or 0 for a no."""
+    with closing(HTTPConnection(os.getenv("GAVEL_HTTP", "localhost:4040"), timeout=1)) as sidecar:
+        sidecar.request("GET", f"/v1/leader?work={work}&failing={failures >= 3}")
+        return int(sidecar.getresponse().getheader("Fencing-Token", 0))
+
+
+def poll(piece: Callable[[int], None]) -> None:
+    failures = 3  # the last process may have crashed in its work
+    while not stopping.is_set():
+        try:
+            if token := ask("20s", failures):  # the longest that one piece may take
+                piece(token)
+            failures = 0
+        except (Exception, SystemExit) as error:  # no sidecar, no database or a stale token
+            logging.warning("skipping this round: %s", error)
+            failures += 1
+        with suppress(Exception):  # the next round's request ends the work too
+            ask("0s", failures)
+        time.sleep(1)
+
+
+@contextmanager
+def guarded(fence: str, token: int) -> Iterator[Any]:
+    """A transaction that fails if a larger token has passed this fence."""
+    # If the database's host vanishes, these settings end the wait for its reply after 10 s.
+    with closing(psycopg2.connect(DATABASE_URL, connect_timeout=2,
+                                  keepalives_idle=5, keepalives_interval=1, tcp_user_timeout=10_000)) as db:
+        sql = db.cursor()  # psycopg2 sends BEGIN before the first statement
+        sql.execute("SET LOCAL idle_in_transaction_session_timeout = '5s'")
+        sql.execute("SET LOCAL statement_timeout = '15s'")
+        sql.execute("CALL gavel_guard(%s, %s, evict_after => '1s')", [fence, token])
+        yield sql
+        db.commit()
+
+
+def charge(token: int) -> None:
+    with guarded("billing", token) as sql:  # read and write only in here
+        sql.execute("INSERT INTO charge SELECT count(*) + 1, %s FROM charge", [token])
+
+
+if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, lambda *_: stopping.set())  # finish the piece, and then exit
+    poll(charge)
