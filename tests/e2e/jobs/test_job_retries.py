@@ -1,16 +1,20 @@
 """Later calls repeat a failed or lost run. unit/jobs/test_claim.c has the borders of that rule."""
 
+import json
+import re
 import secrets
 import time
 from collections.abc import Callable
+from datetime import datetime
 
 import pytest
 
 from e2e.support.replicas import Closing
+from kit.clock import wait_until
 from kit.clockshim import ClockShim
 from kit.http_jobs import delete, post, verdict
 from kit.schedule import end_of, job
-from kit.sidecar import GAVEL, Sidecar, run
+from kit.sidecar import GAVEL, GAVELCTL, Sidecar, run
 from kit.stores import STORES
 
 pytestmark = pytest.mark.quick
@@ -56,6 +60,45 @@ def test_the_command_repeats_a_run_until_it_succeeds(start: Start, folder: str) 
                    env={"GAVEL_MODE": "efficiency", **clock.env})
         results.append((done.stdout, done.returncode == 0))
     assert results == [("runs\n", False), ("runs\n", False), ("runs\n", True), ("", True)]
+
+
+@pytest.mark.parametrize("words, left, outcome", [
+    (["-c", "exit 3"], 2, "failed with status 3"), (["--now", "-c", "exit 3"], 0, "failed with status 3"),
+    (["--max-time", "50ms", "-c", "sleep 60"], 0, "timed out")])
+def test_a_failure_says_how_many_repeats_are_left(start: Start, words: list[str], left: int, outcome: str) -> None:
+    pod = start("pod-a", *AT_ONCE)
+    assert end_of(job(pod, "plain", "1h", "-c", "exit 3")) == (3, "")
+    began = time.time()
+    _, message = end_of(job(pod, "x", "1h", "--retries", "2", *words))
+    plain, shown = json.loads(run(GAVELCTL, "jobs", "--json", "--socket", pod.socket_path).stdout)["jobs"]
+    assert (plain["retries_left"], plain["retry_before"], shown["retries_left"]) == (None, None, left)
+    text, before = "no repeats are left", shown["retry_before"]
+    if left:
+        assert began - 1 < datetime.fromisoformat(before.replace("Z", "+00:00")).timestamp() - 1800 < time.time()
+        text = (f"2 repeats are left, and each needs a later call before {before}, "
+                "because gavel never calls a job itself")
+    assert message.endswith(f"x: the run {outcome}; {text}\n"), message
+    table = run(GAVELCTL, "jobs", "--socket", pod.socket_path).stdout
+    assert re.search(rf"REPEATS LEFT +IF CALLED BEFORE\n.* - +-\n.* {left} +{before or '-'}\n", table), table
+    assert f"the job x has failed; {text}" in pod.request("/ui/status").body.decode()
+    assert [event["detail"] for event in wait_until(lambda: pod.event("job-repeats-left"))] == [text]
+
+
+def test_no_repeats_are_left_after_half_a_period(start: Start, folder: str) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+    assert delete(pod, post(pod, retries=2), status=3) == 204
+    for at_s, left in (0, 2), (1800, 0):
+        clock.step(at_s)
+        assert pod.request("/v1/elections/a/jobs").json()["jobs"][0]["retries_left"] == left
+
+
+def test_the_replica_whose_run_has_failed_lets_the_others_call_first(start: Start, folder: str) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+    assert delete(pod, post(pod, retries=1), status=3) == 204
+    clock.step(60)
+    assert [verdict(post(pod, retries=1, wait=wait)) for wait in ("1s", "1m")] == ["503 undecided", "200"]
 
 
 def test_a_call_that_cannot_repeat_the_run_causes_no_mail(start: Start) -> None:
