@@ -16,6 +16,7 @@ static const struct {
     [ALERT_APPLICATIONS_STOPPED] = {"ApplicationsStopped", 180 * NS_PER_S},
     [ALERT_APPLICATION_FAILS] = {"ApplicationFails", 0},
     [ALERT_LEADER_UNREADY] = {"LeaderUnready", 300 * NS_PER_S},
+    [ALERT_WORK_OVERRUN] = {"WorkOverrun", 60 * NS_PER_S},
     [ALERT_FLAPPING] = {"Flapping", 0},
 };
 
@@ -23,8 +24,16 @@ const char *alert_name(enum alert alert) {
     return alerts[alert].name;
 }
 
+static bool is_within(int64_t window_ns, int64_t at_ns, int64_t now_ns) {
+    return at_ns != 0 && now_ns - at_ns < window_ns;
+}
+
 static bool is_recent(int64_t at_ns, int64_t now_ns) {
-    return at_ns != 0 && now_ns - at_ns < WINDOW_NS;
+    return is_within(WINDOW_NS, at_ns, now_ns);
+}
+
+static bool is_scraped(const struct pod *pod) {
+    return pod->sidecar.runs && !pod->sidecar.drains;
 }
 
 static void sample(struct series *series, int64_t value, int64_t now_ns) {
@@ -36,15 +45,30 @@ static void sample(struct series *series, int64_t value, int64_t now_ns) {
     series->value = max_i64(series->value, value);
 }
 
+/* The second half of GavelLeaderUnready. */
+static bool leaders_fail_in_turn(const struct stage *stage) {
+    int64_t now_ns = stage->world.now.boot_ns, last_ns = 0;
+    int replicas = 0;
+    for (int i = 0; i < stage->world.replica_count; i++) {
+        const struct pod *pod = &stage->pods[i];
+        if (is_scraped(pod) && is_within(600 * NS_PER_S, pod->sidecar.unready_ns, now_ns)) {
+            replicas++;
+            last_ns = max_i64(last_ns, pod->sidecar.unready_ns);
+        }
+    }
+    return replicas > 1 && is_within(150 * NS_PER_S, last_ns, now_ns);
+}
+
 static void scrape(struct stage *stage, bool holds[ALERT_COUNT]) {
     static struct board_survey survey;
     struct prometheus *prometheus = &stage->prometheus;
     int64_t now_ns = stage->world.now.boot_ns;
     int64_t unplanned_ms = 1;
     holds[ALERT_NO_LEADER] = true;
+    holds[ALERT_LEADER_UNREADY] = leaders_fail_in_turn(stage);
     for (int i = 0; i < stage->world.replica_count; i++) {
         const struct pod *pod = &stage->pods[i];
-        if (!pod->sidecar.runs || pod->sidecar.drains) {
+        if (!is_scraped(pod)) {
             continue;
         }
         const struct group *group = &pod->replica->group;
@@ -52,6 +76,7 @@ static void scrape(struct stage *stage, bool holds[ALERT_COUNT]) {
         history_survey(group, &group->candidacies[0], &survey);
         unplanned_ms = max_i64(unplanned_ms, survey.unplanned_ms);
         holds[ALERT_APPLICATIONS_STOPPED] |= standing->apps_stopped;
+        holds[ALERT_WORK_OVERRUN] |= standing->work_overran;
         holds[ALERT_APPLICATION_FAILS] |= is_recent(pod->sidecar.app_failed_ns, now_ns);
         if (sidecar_leads(pod)) {
             holds[ALERT_NO_LEADER] = false;
