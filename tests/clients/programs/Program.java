@@ -201,9 +201,11 @@ public final class Program {
         Duration period = Duration.ofMillis(Long.parseLong(System.getenv().getOrDefault("JOB_PERIOD_MS", "60000")));
         try {
             String name = System.getenv().getOrDefault("JOB_NAME", "import");
-            if (System.getenv("JOB_OPTIONS") != null) {
-                say("job", gavel.job(name, period, Program::workOnJob,
-                    new Gavel.JobOptions().overlap(true).overdueAfter(Duration.ofDays(4))));
+            int retries = Integer.parseInt(System.getenv().getOrDefault("JOB_RETRIES", "0"));
+            boolean others = System.getenv("JOB_OPTIONS") != null;
+            if (others || retries != 0) {
+                say("job", gavel.job(name, period, Program::workOnJob, new Gavel.JobOptions().retries(retries)
+                    .overlap(others).overdueAfter(Duration.ofDays(others ? 4 : 0))));
                 return;
             }
             say("job", gavel.job(name, period, Program::workOnJob, false, election,

@@ -8,6 +8,7 @@ import (
 	"gavel"
 	"gavel/gavelfake"
 	"os"
+	"strings"
 	"time"
 )
 
@@ -83,6 +84,19 @@ func jobs(fake *gavelfake.Fake) {
 	fmt.Println("job", first, second, tokens[1] > tokens[0])
 	fake.SkipJob("a")
 	fmt.Println("skip", job("b"), job("a"), job("a"))
+	outcome := func(retries int, overlap bool, period time.Duration) any {
+		options := gavel.JobOptions{Retries: retries, Overlap: overlap}
+		ran, err := fake.Gavel.Job("a", period, func(uint64) error { return nil }, options)
+		if err != nil {
+			return err.Error()[strings.LastIndex(err.Error(), "; ")+2:]
+		}
+		return ran
+	}
+	fmt.Println("retries", outcome(99, false, time.Hour))
+	fmt.Println("many", outcome(100, false, time.Hour))
+	fmt.Println("few", outcome(-1, false, time.Hour))
+	fmt.Println("overlap", outcome(1, true, time.Hour))
+	fmt.Println("short", outcome(1, false, 10*time.Second))
 }
 
 func locks(fake *gavelfake.Fake) {

@@ -70,6 +70,17 @@ def jobs(fake: FakeGavel) -> None:
     fake.skip_job("a")
     say("skip", *[fake.job(name, 3600, tokens.append) for name in "baa"])
 
+    def outcome(retries: int, overlap: bool = False, period_s: int = 3600) -> object:
+        try:
+            return fake.job("a", period_s, tokens.append, retries=retries, overlap=overlap)
+        except Undecided as error:
+            return str(error).rpartition("; ")[2]
+    say("retries", outcome(99))
+    say("many", outcome(100))
+    say("few", outcome(-1))
+    say("overlap", outcome(1, overlap=True))
+    say("short", outcome(1, period_s=10))
+
 
 def locks(fake: FakeGavel) -> None:
     say("lock", locked(fake) < locked(fake))

@@ -68,6 +68,17 @@ async def jobs(fake: FakeAsyncGavel) -> None:
     fake.skip_job("a")
     say("skip", *[await fake.job(name, 3600, tokens.put) for name in "baa"])
 
+    async def outcome(retries: int, overlap: bool = False, period_s: int = 3600) -> object:
+        try:
+            return await fake.job("a", period_s, tokens.put, retries=retries, overlap=overlap)
+        except Undecided as error:
+            return str(error).rpartition("; ")[2]
+    say("retries", await outcome(99))
+    say("many", await outcome(100))
+    say("few", await outcome(-1))
+    say("overlap", await outcome(1, overlap=True))
+    say("short", await outcome(1, period_s=10))
+
 
 async def locks(fake: FakeAsyncGavel) -> None:
     say("lock", await locked(fake) < await locked(fake))

@@ -173,6 +173,7 @@ static void *run_job(void *context) {
     const char *timeout = getenv("JOB_TIMEOUT_MS");
     const char *name = getenv("JOB_NAME");
     const char *period = getenv("JOB_PERIOD_MS");
+    const char *retries = getenv("JOB_RETRIES");
     struct gavel_job job = {.name = name != NULL ? name : "import",
                             .once_per_ns = (period != NULL ? atoll(period) : 60000) * 1000000,
                             .timeout_ns = timeout != NULL ? atoll(timeout) * 1000000 : 0};
@@ -181,6 +182,7 @@ static void *run_job(void *context) {
         job.overlap = true;
         job.overdue_after_ns = INT64_C(345600000000000);
     }
+    job.retries = retries != NULL ? (int)atoll(retries) : 0;
     job.on_wait = log_wait;
     job.cancel_fd = closed;
     int result = gavel_job(client, &job, work_on_job, NULL);

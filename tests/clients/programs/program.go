@@ -102,6 +102,7 @@ func runJob(ctx context.Context, g *gavel.Gavel) {
 	if os.Getenv("JOB_OPTIONS") != "" {
 		options.Overlap, options.OverdueAfter = true, 96*time.Hour
 	}
+	fmt.Sscan(os.Getenv("JOB_RETRIES"), &options.Retries)
 	ran, err := g.JobContext(ctx, name, period, func(token uint64) error {
 		fmt.Println("working", token)
 		exitIf("EXITS")

@@ -44,6 +44,7 @@ function runJob () {
   const timeoutMs = Number(process.env.JOB_TIMEOUT_MS ?? 60000)
   const periodMs = Number(process.env.JOB_PERIOD_MS ?? 60000)
   const options = process.env.JOB_OPTIONS ? { overlap: true, overdueAfterMs: 345_600_000 } : {}
+  options.retries = process.env.JOB_RETRIES
   gavel.job(process.env.JOB_NAME ?? 'import', periodMs, workOnJob, { timeoutMs, ...options }).then((ran) => say('job', ran),
     (e) => e.name === 'Undecided' ? say('job', 'undecided', e.message) : say('job', e.name === 'RangeError' ? 'failed' : e))
 }

@@ -98,6 +98,8 @@ def run_job():
     try:
         timeout = int(os.environ.get("JOB_TIMEOUT_MS", 60000)) / 1000
         options = {"overlap": True, "overdue_after": timedelta(days=4)} if "JOB_OPTIONS" in os.environ else {}
+        if "JOB_RETRIES" in os.environ:
+            options["retries"] = os.environ["JOB_RETRIES"]
         name = os.environ.get("JOB_NAME", "import")
         period = timedelta(milliseconds=int(os.environ.get("JOB_PERIOD_MS", 60000)))
         say("job", str(gavel.job(name, period, work_on_job, timeout=timeout, **options)).lower())

@@ -8,6 +8,7 @@ async function main (): Promise<void> {
   console.log(`token ${token}`)
   await gavel.job('import', 60_000, () => console.log('work'), { now: true })
   const fake = new FakeGavel()
+  await fake.job('import', 60_000, () => {}, { retries: 3 })
   if (!(fake instanceof Gavel) || !await locked(fake)) throw new Error('the fake does not work')
 }
 
