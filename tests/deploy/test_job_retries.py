@@ -1,0 +1,207 @@
+"""The guide's jobs with retries under a real kubelet. A pod is lost during its run, and one other pod does the work."""
+
+import json
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import yaml
+
+from deploy.helm_release import PATIENCE_S, is_ready, load_gavel
+from deploy.injection import sidecar_patch
+from deploy.node_store import PASSWORD, NodeStore
+from kit.clock import wait_until
+from kit.cluster import Cluster, skip_reason
+from kit.json_http import Json
+from kit.readme import block_with, guides, with_example
+from kit.sidecar import GAVEL, run
+
+pytestmark = [pytest.mark.long, pytest.mark.skipif(skip_reason() is not None, reason=str(skip_reason()))]
+
+CRONJOB = yaml.safe_load(block_with("kind: CronJob", *guides("scheduled-jobs#later-calls-from-a-cronjob")))
+STORE_SETTINGS = yaml.safe_load(block_with("GAVEL_STORE", *guides("scheduled-jobs#in-a-kubernetes-cronjob")))
+IMAGE = "billing:1"
+PYTHON_IMAGE = "localhost/python:1"  # its pods mount the machine's /usr
+
+# In both programs, the first run never finishes. This one is slow to stop, so that an evicted pod's run shows a sign of
+# life after Kubernetes' backoff of 10 s. A replacement that starts too early would then skip the job.
+SEND_INVOICES = """#!/usr/bin/dash
+note() { echo "$1 $HOSTNAME $GAVEL_TOKEN" >>/shared/events; }
+trap 'sleep 25; exit 1' TERM
+if [ -s /shared/events ]; then note start; note succeed; exit; fi
+note start
+sleep 1000 & wait
+"""
+APPLICATION = """
+import os, signal, socket, time
+
+def backup(token):
+    with open("/shared/events", "a", buffering=1) as events:
+        is_first = events.tell() == 0
+        print("start", socket.gethostname(), token, file=events)
+        time.sleep(1000 if is_first else 0)
+        print("succeed", socket.gethostname(), token, file=events)
+
+{schedule}
+
+def note_call(event):
+    with open("/shared/calls", "a") as calls:
+        print(socket.gethostname(), event.retval, file=calls)
+
+from apscheduler.events import EVENT_JOB_EXECUTED
+scheduler.add_listener(note_call, EVENT_JOB_EXECUTED)
+signal.pause()
+"""
+
+
+@pytest.fixture(scope="module")
+def cluster(own_network: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    folder = tmp_path_factory.mktemp("images")
+    with closing(Cluster(str(tmp_path_factory.mktemp("cluster")))) as started:
+        load_gavel(started, folder)
+        programs = folder / "gavel/usr/bin"
+        for name in "dash", "sleep":
+            shutil.copy(f"/bin/{name}", programs)
+        (programs / "send-invoices").write_text(SEND_INVOICES)
+        (programs / "send-invoices").chmod(0o755)
+        started.load(f"docker.io/library/{IMAGE}", folder / "gavel", {"Env": ["PATH=/usr/bin"]})
+        (folder / "python").mkdir()
+        for name in "lib", "lib64":
+            (folder / "python" / name).symlink_to(f"usr/{name}")
+        started.load(PYTHON_IMAGE, folder / "python", {"Env": ["TZ=UTC"]})
+        yield started
+
+
+class Workload:
+    """A namespace with its own store, and a folder in which the pods note what they do."""
+
+    def __init__(self, cluster: Cluster, namespace: str, store: NodeStore) -> None:
+        self.cluster, self.namespace, self._store = cluster, namespace, store
+        self.pods_path = f"/api/v1/namespaces/{namespace}/pods"
+        self._shared = Path(cluster.folder, namespace)
+        self._shared.mkdir()
+        for name in "events", "calls":
+            (self._shared / name).touch()
+        cluster.apply("/api/v1/namespaces", namespace, {})
+        cluster.apply(f"/api/v1/namespaces/{namespace}/secrets", "billing-gavel",
+                      {"stringData": {"url": store.url.replace("@", f":{PASSWORD}@")}})
+
+    def mount(self, pod: Json, **more: str) -> None:
+        """Gives the pod's container /shared, and more folders of the machine for reading."""
+        for name, path in {"shared": str(self._shared), **more}.items():
+            pod.setdefault("volumes", []).append({"name": name, "hostPath": {"path": path}})
+            pod["containers"][0].setdefault("volumeMounts", []).append(
+                {"name": name, "mountPath": f"/{name}", "readOnly": name != "shared"})
+
+    def notes(self, name: str) -> list[list[str]]:
+        return [line.split() for line in (self._shared / name).read_text().splitlines()]
+
+    def wait(self, condition: Callable[[], object], what: str) -> None:
+        wait_until(condition, 2 * PATIENCE_S, f"{self.namespace}: {what}; see {self.cluster.logs}", poll=0.5)
+
+    def lose_the_running_pod(self, fault: Callable[["Workload", str], None]) -> None:
+        self.wait(lambda: self.notes("events"), "the first run starts")
+        fault(self, self.notes("events")[0][1])
+        self._lost_at = time.time()
+
+    def check_one_success(self, job: str, first_state: str) -> float:
+        """Returns the seconds from the fault to the success."""
+        events = self.notes("events")
+        assert [event[0] for event in events] == ["start", "start", "succeed"], events
+        (_, lost, lost_token), (_, successor, token), _ = events
+        assert successor != lost and int(token) > int(lost_token)
+        shown = run(GAVEL, "jobs", "--runs", job, "--json", "--store", self._store.server.url,
+                    "--namespace", self.namespace, "--election", "billing")
+        runs = [(entry["state"], entry["token"]) for entry in json.loads(shown.stdout)["runs"]]
+        assert runs == [("succeeded", int(token)), (first_state, int(lost_token))]
+        return (self._shared / "events").stat().st_mtime - self._lost_at
+
+
+def kill(workload: Workload, pod: str) -> None:
+    def running() -> list[Json]:
+        statuses = workload.cluster.call("GET", f"{workload.pods_path}/{pod}")["status"].get("containerStatuses", [])
+        return [status for status in statuses if "running" in status["state"]]
+    workload.wait(running, "the pod's status has its container")
+    workload.cluster.kill_container(running()[0])
+
+
+def evict(workload: Workload, pod: str) -> None:
+    workload.cluster.call("POST", f"{workload.pods_path}/{pod}/eviction",
+                          {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod}})
+
+
+def delete_by_force(workload: Workload, pod: str) -> None:
+    workload.cluster.call("DELETE", f"{workload.pods_path}/{pod}?gracePeriodSeconds=0")
+
+
+def cronjob(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
+    """Returns the name of the job, once no more calls will come."""
+    manifest = json.loads(json.dumps(CRONJOB))
+    manifest["spec"]["schedule"] = f"{time.localtime(time.time() + 70).tm_min} * * * *"
+    pod = manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+    pod["containers"][0].update(STORE_SETTINGS)
+    workload.mount(pod)
+    batch = f"/apis/batch/v1/namespaces/{workload.namespace}"
+    workload.cluster.call("POST", f"{batch}/cronjobs?fieldValidation=Strict", manifest)
+    workload.lose_the_running_pod(fault)
+
+    def outcome() -> set[str]:
+        (job,) = workload.cluster.call("GET", f"{batch}/jobs")["items"]
+        return {condition["type"] for condition in job["status"].get("conditions", [])} & {"Complete", "Failed"}
+    workload.wait(outcome, "the Job ends")
+    assert outcome() == {"Complete"}
+    return "invoices"
+
+
+def deployment(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
+    """Returns the name of the job, once each pod has skipped it after the success."""
+    schedule = with_example(block_with("apscheduler", *guides("scheduled-jobs#later-calls-from-your-application")))
+    program = APPLICATION.format(schedule=schedule.replace('hour="2-7", minute="*/10"', 'second="*/10"'))
+    pod = sidecar_patch()["spec"]
+    pod["containers"] = [{"name": "app", "image": PYTHON_IMAGE, "command": ["/usr/bin/python3", "-c", program]}]
+    workload.mount(pod, usr="/usr")
+    labels = {"app": "billing"}
+    workload.cluster.apply(f"/apis/apps/v1/namespaces/{workload.namespace}/deployments", "billing", {"spec": {
+        "replicas": 2, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}})
+    workload.lose_the_running_pod(fault)
+    workload.wait(lambda: any(ran == "True" for _, ran in workload.notes("calls")), "a run succeeds")
+    count = len(workload.notes("calls"))
+
+    def all_have_called_twice() -> bool:
+        pods = list(filter(is_ready, workload.cluster.call("GET", workload.pods_path)["items"]))
+        callers = [name for name, _ in workload.notes("calls")[count:]]
+        return len(pods) == 2 and all(callers.count(pod["metadata"]["name"]) >= 2 for pod in pods)
+    workload.wait(all_have_called_twice, "both pods call again")
+    return "backup"
+
+
+# The workload, its fault, and how gavel records the lost run.
+FAULTS = {"cronjob-killed": (cronjob, kill, "interrupted"), "cronjob-evicted": (cronjob, evict, "failed"),
+          "deployment-deleted": (deployment, delete_by_force, "interrupted")}
+CASES = [f"{fault}-{store}" for fault in FAULTS for store in ("redis", "postgres")]
+
+
+def play(cluster: Cluster, case: str) -> float:
+    name, _, kind = case.rpartition("-")
+    deploy, fault, first_state = FAULTS[name]
+    with closing(NodeStore(kind)) as store:
+        workload = Workload(cluster, case, store)
+        return workload.check_one_success(deploy(workload, fault), first_state)
+
+
+@pytest.fixture(scope="module")
+def played(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[dict[str, Future[float]]]:
+    """The cases mostly wait, so all that were selected run at once."""
+    cases = [item.callspec.id for item in request.session.items if "played" in getattr(item, "fixturenames", ())
+             and item.module is request.module]
+    with ThreadPoolExecutor(len(cases)) as pool:
+        yield {case: pool.submit(play, cluster, case) for case in cases}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_exactly_one_run_succeeds(case: str, played: dict[str, Future[float]]) -> None:
+    print(f"\n{case}: the repeat succeeded {played[case].result():.0f} s after the fault")
