@@ -98,6 +98,34 @@ class MixedJobs:
                     assert not runs(second, PERIOD_MS), "it ran twice"
 
 
+def check_retries(pods: list[Sidecar]) -> None:
+    """Only the calls on this version's sidecar have retries. Every run fails."""
+    new, old = sorted(pods, key=lambda pod: pod.binary != NEW.gavel)
+    first_ms = time.time_ns() // 1_000_000 - 3 * HOUR_MS
+    started: list[tuple[str, int]] = []
+
+    def runs(pod: Sidecar, minute: int) -> bool:
+        with contextlib.closing(RawCall(pod)) as call:
+            call.ask("backup", HOUR_MS, first_ms + minute * 60_000, retries=1 if pod is new else 0)
+            verdict, detail, *_ = call.answer().split()
+            if verdict == "run":
+                assert not started or int(detail) > started[-1][1]
+                started.append((pod.identity, int(detail)))
+                call.end(3)
+            else:
+                assert (verdict, detail) == ("done", started[-1][0])
+        return verdict == "run"
+
+    assert [runs(new, 0), runs(old, 1), runs(new, 2), runs(old, 3), runs(new, 4)] == [True, False, True, False, False]
+    assert runs(new, 60) and runs(old, 120), "a pending repeat holds back the next due time"
+    assert not runs(new, 121), "a run without retries has inherited the pending repeat"
+    for pod in pods:
+        def shown() -> list[tuple[Any, ...]]:
+            return [pick(run, "holder token state") for run in json.loads(pod.ask("runs backup", PATIENCE_S))["runs"]]
+        wait_until(lambda: shown() == [(*run, "failed") for run in reversed(started)], PATIENCE_S,
+                   f"{pod.identity} shows {started}", POLL_S)
+
+
 def run_report(pod: Sidecar, end: str) -> None:
     """`end` is a status, perhaps with "timed-out"."""
     now_ms = time.time_ns() // 1_000_000
