@@ -33,7 +33,7 @@ static void execute_one(const struct request *request, struct store_record_copy 
         }
         if (world.searched && is_stale(request) && job_record_parse(text, &record) &&
             record.state == JOB_RUNNING) {
-            world.made[atoi(record.id)].strayed = true;
+            world.made[serial_of(&record)].strayed = true;
         }
         struct host *host = &world.hosts[request->host];
         if (is_stale(request) && request->life != host->life && world.now_ns == host->commit_ns) {

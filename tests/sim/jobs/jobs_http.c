@@ -1,0 +1,201 @@
+/*
+ * Applications that call the job over HTTP, through the unmodified sidecar/jobs/http.c. This file
+ * takes the place of the HTTP server. A worker sends a heartbeat every 10 s and one DELETE, and
+ * goes on whatever their replies are. If its POST gets no reply, it gives up that call.
+ */
+#include "jobs_world.h"
+
+#include "base/clock.h"
+#include "base/minmax.h"
+#include "base/random.h"
+
+#include <inttypes.h>
+#include <stdarg.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#define HEARTBEAT_NS (10 * NS_PER_S)
+#define RESUME_NS NS_PER_MS
+
+static const struct call *asking; /* whose POST is being read */
+static uint64_t granted_token;    /* of the last reply with 200 */
+static bool is_busy;              /* the last refusal was `busy` */
+
+/* --- Replaced at link time -------------------------------------------------------------------- */
+
+/* The checks find a record's call by the end of its id, which is in decimal. */
+void random_bytes(void *bytes, size_t count) {
+    int rest = asking->serial;
+    for (size_t i = count; i > 0; i--, rest /= 100) {
+        ((unsigned char *)bytes)[i - 1] = (unsigned char)(rest % 100 / 10 * 16 + rest % 10);
+    }
+}
+
+bool timer_fired_after_stall(const struct timer *timer) {
+    (void)timer;
+    return false;
+}
+
+bool http_can_hold(const struct http_api *api) {
+    (void)api;
+    return false; /* so a DELETE doesn't wait for the store */
+}
+
+bool http_reject_if_full(const struct http_api *api, struct httpd_reply *reply) {
+    (void)api;
+    (void)reply;
+    return false;
+}
+
+bool http_find_election(const struct http_api *api, const struct httpd_request *request,
+                        size_t *election, struct httpd_reply *reply) {
+    (void)api;
+    (void)request;
+    (void)reply;
+    *election = 0;
+    return true;
+}
+
+void http_resume(struct http_api *api, struct httpd_hold *hold) {
+    (void)api;
+    for (int i = 0; i < world.call_limit; i++) {
+        if (world.calls[i].hold == hold) {
+            world.calls[i].reconnect_ns = world.now_ns + RESUME_NS;
+        }
+    }
+}
+
+void http_reply_problem(struct httpd_reply *reply, unsigned status, const char *code,
+                        const char *detail) {
+    reply->status = status;
+    is_busy = code != NULL && strcmp(code, "busy") == 0;
+    if (status != 409 && status != 410 && status != 503) {
+        violate("a request gets %u: %s", status, detail);
+    }
+}
+
+void http_reply_json(struct httpd_reply *reply, struct json_writer *json) {
+    reply->status = 200;
+    free(json->text);
+}
+
+void http_reply_web_page(struct httpd_reply *reply, const char *action) {
+    http_reply_problem(reply, 403, NULL, action);
+}
+
+void http_reply_hung_up(struct httpd_reply *reply) {
+    http_reply_problem(reply, 400, NULL, "hung up");
+}
+
+/* Only Fencing-Token gets here. */
+void httpd_reply_header(struct httpd_reply *reply, const char *name, const char *format, ...) {
+    va_list arguments;
+    (void)reply;
+    (void)name;
+    va_start(arguments, format);
+    granted_token = va_arg(arguments, uint64_t);
+    va_end(arguments);
+}
+
+bool httpd_decode(const char *segment, size_t length, char *text, size_t size) {
+    return (size_t)snprintf(text, size, "%.*s", (int)length, segment) < size;
+}
+
+bool httpd_join_slashes(const char *path, char *joined, size_t size) {
+    return httpd_decode(path, strlen(path), joined, size);
+}
+
+/* --- Requests --------------------------------------------------------------------------------- */
+
+/* The status is 0 if the host has no sidecar, or if the request is held. */
+static struct httpd_reply send_request(int host, const struct httpd_request *request) {
+    struct httpd_reply reply = {.status = 0};
+    world.current = host;
+    if (world.hosts[host].jobs != NULL) {
+        job_routes_answer(&world.hosts[host].routes, "j", request, &reply);
+    }
+    return reply;
+}
+
+static unsigned send_for_run(int host, const char *method, uint64_t token, const char *rest) {
+    char query[80];
+    (void)snprintf(query, sizeof query, "token=%" PRIu64 "&%s", token, rest);
+    return send_request(host, &(struct httpd_request){.method_name = method, .query = query})
+        .status;
+}
+
+static void send_claim(struct call *call) {
+    char query[120];
+    (void)snprintf(
+        query, sizeof query, "once_per=%" PRId64 "ms&ttl=%" PRId64 "ms&wait=1h&retries=%u&now=%d",
+        call->call.period_ms, call->ttl_ns / NS_PER_MS, call->call.retries, call->call.now);
+    asking = call;
+    call->hold =
+        send_request(call->host, &(struct httpd_request){.method_name = "POST", .query = query})
+            .hold;
+    if (call->hold == NULL) {
+        caller_kill(call);
+    }
+}
+
+static void read_decision(struct call *call) {
+    struct httpd_request request = {.method_name = "POST", .hold = call->hold};
+    unsigned status = send_request(call->host, &request).status;
+    worker_hang_up(call);
+    if (status == 200) {
+        call->reconnect_ns = world.now_ns + HEARTBEAT_NS;
+        caller_start(call, granted_token);
+    } else if (status == 409) {
+        trace("%s: call %d gets 409", world.hosts[call->host].name, call->serial);
+        caller_skip(call, is_busy);
+    } else {
+        caller_kill(call);
+    }
+}
+
+/* Heartbeats can reach the wrong sidecar, or be late. None of those may open a run. */
+static void send_stray(const struct call *call, int host, uint64_t token) {
+    if (send_for_run(host, "POST", token, "ttl=1m") == 204) {
+        violate("%s accepts a stray heartbeat of call %d", world.hosts[host].name, call->serial);
+    }
+}
+
+static void send_heartbeat(struct call *call) {
+    uint64_t token = world.claims[call->claim].token;
+    call->reconnect_ns = world.now_ns + HEARTBEAT_NS;
+    if (world.token_floor == 0 && rng_chance(&world.rng, 100)) { /* else runs may share a token */
+        send_stray(call, (call->host + 1) % world.host_count, token);
+        send_stray(call, call->host, token / 2);
+    }
+    unsigned status = send_for_run(call->host, "POST", token, "ttl=1m");
+    trace("%s: a heartbeat of call %d gets %u", world.hosts[call->host].name, call->serial, status);
+    check_heartbeat(call, status);
+}
+
+void worker_turn(struct call *call) {
+    call->reconnect_ns = NEVER_NS;
+    if (call->stage == RUNNING) {
+        send_heartbeat(call);
+    } else if (call->hold != NULL) {
+        read_decision(call);
+    } else {
+        send_claim(call);
+    }
+}
+
+void worker_report(const struct call *call) {
+    uint64_t token = world.claims[call->claim].token;
+    if (send_for_run(call->host, "DELETE", token, call->status != 0 ? "status=1" : "") == 204) {
+        send_stray(call, call->host, token);
+    }
+}
+
+void worker_hang_up(struct call *call) {
+    struct httpd_hold *hold = call->hold;
+    call->hold = NULL;
+    if (hold != NULL) {
+        world.current = call->host;
+        hold->ended(hold);
+    }
+}
