@@ -64,22 +64,44 @@ def test_locks_stop_failing_when_the_store_is_back(store: str, folder: str, clos
                    f"{pod.identity} notices", poll=0.1)
 
 
+def failed_lock_requests(pod: Sidecar) -> float:
+    return float(pod.metrics()['gavel_store_requests_total{op="locks",result="unsure"}'])
+
+
+def test_locks_stop_failing_after_a_stall(folder: str, closing: Closing, start: Start) -> None:
+    """After its last failed request, an expired session pauses and then goes idle. The sidecar stalls in that pause."""
+    crew = Crew("postgres", folder, closing)
+    assert isinstance(crew.store, PostgresStore)
+    pod = start("pod-a", "--ttl", "6s", "--mode", "efficiency", "--no-election", elections=(), store=crew.route.url)
+    crew.store.server.stop()
+    closing(Locker(pod.socket_path)).attempt("x")
+    wait_until(lambda: failed_lock_requests(pod) >= 7, PATIENCE_S, "its pauses are long", poll=0.02)
+    assert "locks-failing" in codes(pod)
+    before = failed_lock_requests(pod)
+    pod.freeze()
+    time.sleep(6)  # its session expires
+    pod.thaw()
+    wait_until(lambda: failed_lock_requests(pod) > before, PATIENCE_S, "its last request", poll=0.01)
+    pod.freeze()
+    crew.store.server.start()
+    time.sleep(2.1)  # it would try again after a third of the ttl
+    pod.thaw()
+    wait_until(lambda: pod.metrics()["gavel_store_up"] == 1 and "locks-failing" not in codes(pod), 20, poll=0.1)
+
+
 def test_an_idle_sidecar_gives_up_on_a_store_that_stays_down(folder: str, closing: Closing, start: Start) -> None:
     clock = ClockShim(folder)
     pod = start("pod-a", *FAST, "--no-election", elections=(), store=f"redis://127.0.0.1:{free_port()}", env=clock.env)
-
-    def failures() -> float:
-        return float(pod.metrics()['gavel_store_requests_total{op="locks",result="unsure"}'])
     closing(Locker(pod.socket_path)).attempt("x")
     time.sleep(1)  # its session expires
-    before = failures()
-    wait_until(lambda: failures() > before + 1, PATIENCE_S, "it tries again", poll=0.1)
+    before = failed_lock_requests(pod)
+    wait_until(lambda: failed_lock_requests(pod) > before + 1, PATIENCE_S, "it tries again", poll=0.1)
     clock.step(61, 61, 61)
 
     def is_quiet() -> bool:
-        before = failures()
+        before = failed_lock_requests(pod)
         time.sleep(1)
-        return failures() == before
+        return failed_lock_requests(pod) == before
     wait_until(is_quiet, 20)
     assert "locks-failing" not in codes(pod)
 
