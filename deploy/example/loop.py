@@ -24,11 +24,12 @@ def ask(work: str, failures: int) -> int:
         return int(sidecar.getresponse().getheader("Fencing-Token", 0))
 
 
-def poll(piece: Callable[[int], None]) -> None:
+def poll(piece: Callable[[int], None], work: str) -> None:
+    """`work` is the longest that one piece may take."""
     failures = 3  # the last process may have crashed in its work
     while not stopping.is_set():
         try:
-            if token := ask("20s", failures):  # the longest that one piece may take
+            if token := ask(work, failures):
                 piece(token)
             failures = 0
         except (Exception, SystemExit) as error:  # no sidecar, no database or a stale token
@@ -47,7 +48,6 @@ def guarded(fence: str, token: int) -> Iterator[Any]:
                                   keepalives_idle=5, keepalives_interval=1, tcp_user_timeout=10_000)) as db:
         sql = db.cursor()  # psycopg2 sends BEGIN before the first statement
         sql.execute("SET LOCAL idle_in_transaction_session_timeout = '5s'")
-        sql.execute("SET LOCAL statement_timeout = '15s'")
         sql.execute("CALL gavel_guard(%s, %s, evict_after => '1s')", [fence, token])
         yield sql
         db.commit()
@@ -55,9 +55,10 @@ def guarded(fence: str, token: int) -> Iterator[Any]:
 
 def charge(token: int) -> None:
     with guarded("billing", token) as sql:  # read and write only in here
+        sql.execute("SET LOCAL statement_timeout = '15s'")
         sql.execute("INSERT INTO charge SELECT count(*) + 1, %s FROM charge", [token])
 
 
 if __name__ == "__main__":
     signal.signal(signal.SIGTERM, lambda *_: stopping.set())  # finish the piece, and then exit
-    poll(charge)
+    poll(charge, work="20s")

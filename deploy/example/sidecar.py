@@ -1,4 +1,4 @@
-"""All that the service says to its gavel sidecar. It needs only the standard library."""
+"""Jobs and locks over HTTP. This file needs only the standard library."""
 
 import json
 import logging
@@ -24,15 +24,6 @@ def call(method: str, path: str, accept: list[int], timeout: float) -> Any:
     if reply.status not in accept:
         raise RuntimeError(f"gavel: {body['detail']} ({body.get('code', reply.status)})")
     return body
-
-
-def leader_token(**query: str) -> int | None:
-    """Returns the fencing token if this replica leads. An exception means no, too."""
-    asked = clock_gettime(CLOCK_BOOTTIME)  # a monotonic clock that also counts a suspend
-    answer = call("GET", f"/v1/leader?{urlencode(query)}", accept=[200, 503], timeout=1)  # a follower gets 503
-    if answer["leader"] and clock_gettime(CLOCK_BOOTTIME) < asked + answer["valid_for_ms"] / 1000:
-        return int(answer["token"])
-    return None
 
 
 def run_once(name: str, once_per: str, ttl: str, work: Callable[[int], None], lost_after_s: int = 60,

@@ -37,7 +37,7 @@ class Database:
 
 
 class Service(Biller):
-    failures = 0
+    failures = 3
 
     def connect(self) -> Any:
         return Database(self.spec["database"], self.spec["connect"])

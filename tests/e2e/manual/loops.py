@@ -20,11 +20,14 @@ from kit.sidecar import GAVELCTL, Sidecar, clean_env
 LONG_WORK, CLIENTS = guides("long-work", "client-libraries")
 OUTAGE_S = 14
 RESUMES_WITHIN_S = 5
-# Replaces print(). With WARM_UP_S, the work also fails for that long under each new token.
+# Replaces print(). With WARM_UP_S, the work also fails for that long under each new token. With CRASHES, it ends
+# the process.
 WORK = """
 import os, sys, time
 first_used = {}
 def print(text, token, **_):
+    if os.getenv("CRASHES"):
+        os._exit(1)
     os.listdir("ready")
     now = time.monotonic()
     if now - first_used.setdefault(token, now) < float(os.getenv("WARM_UP_S", "0")):
@@ -32,9 +35,8 @@ def print(text, token, **_):
     os.write(1, f"{text} {token}\\n".encode())
 """
 SERVICE = """
-import service
-service.charge = lambda token: print("write with", token)
-service.poll()
+import loop
+loop.poll(lambda token: print("write with", token), work="20s")
 """
 # What gunicorn does with its configuration, in one worker.
 GUNICORN = """
@@ -98,6 +100,10 @@ class Pair:
         if name == "a":
             wait_until(pod.leads, PATIENCE_S, "the first replica leads", poll=0.2)
         return pod
+
+    def restart_ended_applications(self) -> None:
+        for application in self._applications:
+            application.start()
 
     def tokens(self) -> list[str]:
         """One for each write so far."""

@@ -100,3 +100,19 @@ def test_a_broken_client_that_reports_is_replaced(folder: str, redis: Redis, clo
     print(f"work begins after {seconds:.1f} s")
     in_time(seconds < 25, f"the takeover took {seconds:.1f} s")
     assert wait_change(broken, int(pair.tokens()[0]))["why"] == "work-failing"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("name", ["readme", "long-work"])
+def test_a_leader_that_crashes_in_each_piece_is_replaced(name: str, folder: str, redis: Redis,
+                                                         closing: Closing) -> None:
+    """It is back within a second, so --ask-timeout never notices. test_production.py has the other loops."""
+    pair = Pair(Path(folder, name), redis.url, closing, printed_loops()[name].command)
+    broken = pair.add(POD, CRASHES="1")
+    pair.add(POD)
+
+    def tokens() -> list[str]:
+        pair.restart_ended_applications()
+        return pair.tokens()
+    token = wait_until(tokens, PATIENCE_S, "the other replica works", poll=1)[0]
+    assert wait_change(broken, int(token))["why"] == "work-failing"
