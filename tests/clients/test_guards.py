@@ -3,6 +3,8 @@
 import dataclasses
 import multiprocessing
 import os
+import subprocess
+import sys
 import threading
 import time
 import types
@@ -15,6 +17,8 @@ from clients.fences import (FileFence, ObjectFence, StaleFile, StaleObject, effe
 from clients.resources import Objects, Register, Sink
 from e2e.support.replicas import Closing
 from kit.pg_wire import PgError, PgWire
+from kit.readme import ROOT, block_with, guides
+from kit.redis_server import Redis
 from kit.resp import RespError
 
 import object_fence
@@ -106,6 +110,15 @@ def test_redis_compares_digits(redis):
         with pytest.raises(RespError, match="^STALE a newer leader has written with token 100000000000000"):
             put(token)
     assert redis.cli("GET", "key") == "100000000000000"
+
+
+@pytest.mark.long
+def test_the_guide_s_code_for_redis(redis: Redis) -> None:
+    code = block_with("guarded_set", *guides("guard-other-data")) + "save(2)\nsave(1)"
+    done = subprocess.run([sys.executable, "-c", code], cwd=f"{ROOT}/sidecar/clients/guards", text=True, timeout=60,
+                          env={"DATABASE_URL": redis.url}, capture_output=True)
+    assert "STALE a newer leader has written with token 2" in done.stderr
+    assert redis.cli("GET", "{billing}:total") == "42"
 
 
 def test_redis_rejects_invalid_tokens(redis):

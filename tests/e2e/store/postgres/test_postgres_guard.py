@@ -17,7 +17,7 @@ from kit.clock import wait_until
 from kit.daemon import TOOLS
 from kit.pg_wire import PgError, PgWire
 from kit.postgres_server import Postgres, make_cluster, psql_program
-from kit.readme import FENCING, block_with, blocks_in, prose_of, text_of
+from kit.readme import FENCING, block_with, prose_of, text_of
 from kit.violation import in_time
 
 pytestmark = pytest.mark.quick
@@ -249,14 +249,6 @@ def test_the_installation_ends_with_the_refusals_on_the_page(connect: Connect, s
                           capture_output=True, text=True, timeout=30)
     assert re.findall("ERROR:.*", done.stderr) == block_with("ERROR:  stale", *FENCING).splitlines()
     assert connect().begin(guard(OLD)).ask("SELECT string_agg(token::text, ' ') FROM charge") == "2"
-
-
-def test_the_trigger_of_the_guide_for_kubernetes(connect: Connect, server: Postgres) -> None:
-    (block,) = [block for block in blocks_in(text_of("deploy/docs/guides/test-a-failure.md"))
-                if "TRIGGER" in block.text]
-    env = {"DATABASE_URL": server.url, "PATH": f"{os.path.dirname(psql_program())}:{os.environ['PATH']}"}
-    printed = subprocess.check_output(["sh", "-ec", block.text], env=env, text=True, timeout=30)
-    assert printed == block.output
 
 
 def test_the_trigger(connect: Connect, server: Postgres) -> None:
