@@ -30,6 +30,7 @@ WRITTEN_S = 1_800_000_000  # the wall clock at which each dump begins
 PERIOD_MS = 3_600_000
 DUE_MS = WRITTEN_S * 1000 - 2 * PERIOD_MS  # the last due time that the jobs have served
 PAUSED, HOLDER = "pod-a", "pod-b"
+REPEATED = "backup"  # a job whose run for DUE_MS has failed, and that has one repeat left
 LOCK = "Zoë's order/42"
 # etcd derives the cluster's ID from this URL. A single node never connects to it.
 SAME_ETCD_CLUSTER = ("--initial-advertise-peer-urls", "unix://peer:0", "--initial-cluster", "n0=unix://peer:0")

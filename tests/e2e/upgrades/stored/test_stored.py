@@ -15,8 +15,8 @@ import pytest
 from e2e.support.crew import PATIENCE_S, read_listing
 from e2e.upgrades.mixed_locks import users
 from e2e.upgrades.mixed_members import steer
-from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, WRITTEN_S, empty_store, listed,
-                                       load, wall_clock)
+from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, REPEATED, WRITTEN_S,
+                                       empty_store, listed, load, wall_clock)
 from kit.builds import OLD, require
 from kit.locker import Locker
 from kit.schedule import RawCall
@@ -51,6 +51,17 @@ def check_job(pod: Sidecar, name: str, token: int, runs: list[str] | None) -> No
     assert listed(pod, f"runs {name}", "runs")[1:] == before
 
 
+def check_repeat(pod: Sidecar, failed_token: int) -> None:
+    """The repeat fails too, so only the stored number keeps the second call from making another."""
+    with contextlib.closing(RawCall(pod)) as call:
+        call.ask(REPEATED, PERIOD_MS, DUE_MS + 60_000, retries=9)
+        verdict, token = call.answer().split(" ", 1)
+        assert verdict == "run" and int(token) > failed_token
+        call.end(3)
+        call.ask(REPEATED, PERIOD_MS, DUE_MS + 120_000, retries=9)
+        assert call.answer().split()[:2] == ["done", PAUSED]
+
+
 def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
     facts = dump["facts"]
     with contextlib.ExitStack() as case:
@@ -65,7 +76,10 @@ def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
             locker = stack.enter_context(contextlib.closing(Locker(pod.socket_path)))
             lock_call = locker.ask(LOCK)
         jobs = facts.get("job_tokens", {})
-        assert {job["name"] for job in read_listing(pod, "read-jobs")["jobs"]} == set(jobs)
+        repeated = [REPEATED] if "failed_token" in facts else []
+        assert {job["name"] for job in read_listing(pod, "read-jobs")["jobs"]} == {*jobs, *repeated}
+        if repeated:
+            check_repeat(pod, facts["failed_token"])
         for name, token in jobs.items():
             check_job(pod, name, token, facts.get("runs", {}).get(name))
         assert pod.wait_leader(PATIENCE_S).token > facts["token"]

@@ -12,8 +12,8 @@ from typing import Any
 
 from e2e.support.crew import PATIENCE_S, wait_change
 from e2e.upgrades.mixed_members import steer, wait_member
-from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, WRITTEN_S, empty_store, listed,
-                                       save, wall_clock)
+from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, REPEATED, WRITTEN_S,
+                                       empty_store, listed, save, wall_clock)
 from kit.builds import Build
 from kit.locker import Locker
 from kit.schedule import RawCall
@@ -21,13 +21,13 @@ from kit.sidecar import Sidecar
 
 # The first release with each store or feature. Redlock got its jobs and named locks later.
 STORES = {"redis": (0, 1), "redlock": (0, 1), "postgres": (0, 1), "local": (0, 1), "etcd": (0, 2), "kubernetes": (0, 2)}
-FEATURES = {"jobs": (0, 2), "members": (0, 3), "runs": (0, 3), "locks": (0, 3)}
+FEATURES = {"jobs": (0, 2), "members": (0, 3), "runs": (0, 3), "locks": (0, 3), "retries": (0, 16)}
 ON_REDLOCK = {**FEATURES, "jobs": (0, 5), "runs": (0, 5), "locks": (0, 5)}
 
 
-def run_job(pod: Sidecar, name: str, due_ms: int, status: int) -> int:
+def run_job(pod: Sidecar, name: str, due_ms: int, status: int, retries: int = 0) -> int:
     with contextlib.closing(RawCall(pod)) as call:
-        call.ask(name, PERIOD_MS, due_ms)
+        call.ask(name, PERIOD_MS, due_ms, retries)
         token = int(call.answer().removeprefix("run "))
         call.end(status)
     return token
@@ -58,6 +58,8 @@ def dump(build: Build, store: str, clock: dict[str, str], features: list[str]) -
                 facts["job_tokens"][name] = run_job(holder, name, DUE_MS, 0)
         if "runs" in features:
             facts["runs"] = {name: listed(holder, f"runs {name}", "runs") for name in facts["job_tokens"]}
+        if "retries" in features:
+            facts["failed_token"] = run_job(holder, REPEATED, DUE_MS, 3, retries=1)
         if "locks" in features:  # a new table stays closed for 10 s, and the jobs' details are stored meanwhile
             facts["lock_token"] = stack.enter_context(contextlib.closing(Locker(holder.socket_path))).lock(LOCK).token
         assert holder.check().token == facts["token"], "the leader has changed; try again on a quieter machine"
