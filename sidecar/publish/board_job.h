@@ -4,7 +4,6 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
-#include <stdio.h>
 
 /* Scheduled jobs, for people and metrics. Points in time are milliseconds since 1970; 0: none. */
 #define BOARD_RUNS_MAX 5
@@ -21,10 +20,11 @@ struct board_run {
 struct board_job {
     const char *name;
     int64_t success_ms, period_ms;
-    int64_t first_ms;                      /* the earliest start that is known */
-    int64_t overdue_ms;                    /* --overdue-after; 0: not given */
-    unsigned retries_left;                 /* repeats of the last run, should it fail */
-    int64_t retry_before_ms;               /* a repeat needs a call before; 0: no --retries */
+    int64_t first_ms;        /* the earliest start that is known */
+    int64_t overdue_ms;      /* --overdue-after; 0: not given */
+    unsigned retries_left;   /* repeats of the last run, should it fail */
+    int64_t retry_before_ms; /* a repeat needs a call before; 0: no --retries */
+    char retry_hint[128];    /* the same in words, if the last run has failed; else "" */
     struct board_run runs[BOARD_RUNS_MAX]; /* the newest first */
     size_t run_count;                      /* at least 1 */
 };
@@ -42,17 +42,6 @@ enum job_problem {
 #define JOB_TOO_OFTEN_TEXT                                                                         \
     "runs more often than its period: schedule it by the clock, not by an interval that starts "   \
     "with each replica, or correct --once-per"
-
-/* For a failed job with --retries. People expect gavel to repeat the run by itself. */
-#define JOB_REPEATS_TEXT_SIZE 160
-static inline const char *job_repeats_text(unsigned left, const char *before,
-                                           char text[JOB_REPEATS_TEXT_SIZE]) {
-    (void)snprintf(text, JOB_REPEATS_TEXT_SIZE,
-                   "%u %s needs a later call before %s, because gavel never calls a job itself",
-                   left, left == 1 ? "repeat is left, and it" : "repeats are left, and each",
-                   before);
-    return left > 0 ? text : "no repeats are left";
-}
 
 unsigned board_job_problems(const struct board_job *job, int64_t now_ms);
 

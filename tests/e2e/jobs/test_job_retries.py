@@ -10,7 +10,7 @@ from datetime import datetime
 import pytest
 
 from e2e.support.replicas import Closing
-from kit.clock import wait_until
+from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.http_jobs import delete, post, verdict
 from kit.schedule import end_of, job
@@ -77,6 +77,7 @@ def test_a_failure_says_how_many_repeats_are_left(start: Start, words: list[str]
         assert began - 1 < datetime.fromisoformat(before.replace("Z", "+00:00")).timestamp() - 1800 < time.time()
         text = (f"2 repeats are left, and each needs a later call before {before}, "
                 "because gavel never calls a job itself")
+    assert (plain["retry_hint"], shown["retry_hint"]) == (None, text)
     assert message.endswith(f"x: the run {outcome}; {text}\n"), message
     table = run(GAVELCTL, "jobs", "--socket", pod.socket_path).stdout
     assert re.search(rf"REPEATS LEFT +IF CALLED BEFORE\n.* - +-\n.* {left} +{before or '-'}\n", table), table
@@ -98,7 +99,9 @@ def test_the_replica_whose_run_has_failed_lets_the_others_call_first(start: Star
     pod = start("pod-a", *AT_ONCE, env=clock.env)
     assert delete(pod, post(pod, retries=1), status=3) == 204
     clock.step(60)
-    assert [verdict(post(pod, retries=1, wait=wait)) for wait in ("1s", "1m")] == ["503 undecided", "200"]
+    began_ns = boottime_ns()
+    assert verdict(post(pod, retries=1)) == "200"
+    assert boottime_ns() - began_ns >= 2 * S
 
 
 def test_a_call_that_cannot_repeat_the_run_causes_no_mail(start: Start) -> None:
