@@ -12,12 +12,12 @@ MASTER = "mymaster"
 class Sentinel(Redis):
     """One redis-sentinel, which is redis-server under another name. It rewrites its config file."""
 
-    def __init__(self, folder, watched_port, quorum=1, lines=(), host="127.0.0.1", group=None):
+    def __init__(self, folder, watched_port, quorum=1, lines=(), host="127.0.0.1", group=None, port=None):
         self.watched_port = watched_port
         self.host = host
         self.quorum = quorum
         self.lines = lines
-        super().__init__(folder, group=group)
+        super().__init__(folder, port=port, group=group)
 
     def _write(self, path):
         with open(path, "w") as f:
