@@ -1,7 +1,8 @@
 include(${CMAKE_SOURCE_DIR}/tests/kit/pytest.cmake)
 
 gavel_pytest(unit.chaos chaos/test_checker.py chaos/test_schedule.py chaos/test_healing.py
-    chaos/test_faults.py chaos/test_settings.py chaos/test_availability.py chaos/test_lock_checker.py)
+    chaos/test_faults.py chaos/test_settings.py chaos/test_availability.py chaos/test_lock_checker.py
+    chaos/test_zone_cuts.py)
 set_tests_properties(unit.chaos PROPERTIES LABELS unit TIMEOUT 60)
 
 # A short run on each store, only in release builds, with a new seed each time. For longer runs see run.sh.
@@ -16,12 +17,15 @@ if(gavel_timing)
     set_property(TEST chaos.redlock chaos.local chaos.etcd chaos.kubernetes APPEND PROPERTY LABELS long)
 endif()
 
-# Its failovers take several seconds each.
+# These runs are long enough to pause a machine for over a minute.
 if(gavel_timing)
-    add_test(NAME chaos.cluster WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests
-        COMMAND ${GAVEL_PYTHON} -m chaos --store cluster --seconds 120 --out ${CMAKE_BINARY_DIR}/chaos/cluster)
-    set_tests_properties(chaos.cluster PROPERTIES LABELS "chaos;long" TIMEOUT 600
-        ENVIRONMENT "${gavel_pytest_environment}")
+    foreach(store sentinel cluster)
+        add_test(NAME chaos.pauses.${store} WORKING_DIRECTORY ${CMAKE_SOURCE_DIR}/tests
+            COMMAND ${GAVEL_PYTHON} -m chaos
+                --store ${store} --seconds 180 --out ${CMAKE_BINARY_DIR}/chaos/pauses-${store})
+        set_tests_properties(chaos.pauses.${store} PROPERTIES LABELS "chaos;long" TIMEOUT 900
+            ENVIRONMENT "${gavel_pytest_environment}")
+    endforeach()
 endif()
 
 # With named locks, a round may wait 10 s for a new table. So only Redis has a short run, and with --long each

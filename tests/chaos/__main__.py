@@ -37,6 +37,7 @@ ROUNDS_MIN = 2
 LOCK_ROUNDS_MAX = 7  # of a short run that proves nothing about locks
 COMMIT_ROUNDS_MAX = 20  # of a short run in which only the sidecar whose renewals read has led
 STRAIN_EVERY = 20  # rounds
+LONG_PAUSES_FROM_S = 120  # a shorter run pauses a machine only briefly
 
 
 def parse_arguments(words):
@@ -139,6 +140,7 @@ class Chaos:
         self.testbed = self._add(testbed(self.folder, self.history, self.options.out))
         self.testbed.locks = self.options.locks
         self.testbed.cuts &= not self.options.old  # the promise needs all sidecars to count the master's voters
+        self.testbed.long_pauses = self.options.seconds >= LONG_PAUSES_FROM_S
         if self.options.pgbouncer:
             self.testbed.pool_mode = self.options.pgbouncer
         setting = self._draw()
@@ -164,6 +166,7 @@ class Chaos:
                                           margins_differ=False)
         self.settings.append(setting)
         self.testbed.ttl_ms, self.testbed.min_ttl_ms = setting.wait_ms, min(setting.ttls_ms)
+        self.testbed.wait_replicas = setting.wait_replicas
         return setting
 
     def _renew(self):

@@ -43,6 +43,7 @@ class Kind:
     scenario: str = ""  # "clock" or "amnesia"; a round has only one of them
     weight: float = 1.0
     locks: bool = False  # only in runs with named locks
+    also: tuple = ()    # further targets in the pod, which no other fault may affect meanwhile
 
 
 KINDS = {}

@@ -11,7 +11,7 @@ from chaos.timeline import draw
 from kit.clock import S
 
 REACH = 2 * S
-NO_LEADER = ("unavailable", "nobody leads")  # the kinds of findings that a late host can cause
+NO_LEADER = ("unavailable", "nobody leads", "work stalled")  # the kinds of findings that a late host can cause
 LOCK_GRANTS_MIN, COUNTER_MIN = 100, 20
 HELD_SHARE_MIN = 0.1  # of the faults must begin while a lock is held
 INTERFACES = ("socket", *OF_ATTACHMENT, "http", "page")

@@ -20,6 +20,9 @@
 # sidecar gets its own network and each server a small disk. Installs missing packages and builds
 # gavel as released, unless GAVEL_BIN names a folder with a build.
 #
+# As root, on sentinel and cluster, it also cuts off or pauses a whole machine, and the other pods must go
+# on working. A run of 120 s or more has pauses of over a minute.
+#
 # Before the timed rounds it checks that there is a leader while the store is slow or throttled.
 #
 # --locks adds workers that take named locks, and leaves out the slow store. No lock may have too many
@@ -36,7 +39,7 @@
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
-case ${1-} in '' | -h | --help) sed -n '2,35s/^# \{0,1\}//p' tests/chaos/run.sh; exit 64 ;; esac
+case ${1-} in '' | -h | --help) sed -n '2,38s/^# \{0,1\}//p' tests/chaos/run.sh; exit 64 ;; esac
 
 [ -n "${GAVEL_BIN-}" ] || need_to_build_tests
 need_command cc gcc

@@ -15,7 +15,6 @@ from kit.clock import MS, S, boottime_ns, wait_until
 
 STORE_TARGETS = ("server", "disk", "sentinel")
 NETWORK_TARGETS = ("link", "relay")
-CUT_EVERY = 3  # rounds
 ANSWER_S = 60  # without faults, each application gets an answer on each interface within this time
 
 
@@ -28,7 +27,7 @@ class Planned:
     seed: str
 
 
-def plan(seed, number, store, root, length, ttl_s, pods, locks=False, cuts=False):
+def plan(seed, number, store, root, length, ttl_s, pods, locks=False, cuts=False, long_pauses=False):
     """The faults of one round. They depend only on the arguments."""
     rng = random.Random(f"{seed}/round {number}")
     scenario = rng.choice(("clock", "amnesia"))
@@ -37,11 +36,12 @@ def plan(seed, number, store, root, length, ttl_s, pods, locks=False, cuts=False
         kinds = [k for k in kinds if k.on != "server"]
     planned = []
     count = max(2, round(length * rng.choice((1.0, 2.0, 3.5))))
-    if cuts and number % CUT_EVERY == 1:
-        planned.append(Planned(0, zone_cuts.KINDS[store], rng.choice((-1, -1, -1, rng.randrange(pods))),
+    if cuts and (of_zone := zone_cuts.of_round(number, long_pauses)):
+        planned.append(Planned(0, of_zone, rng.choice((-1, -1, -1, rng.randrange(pods))),
                                ttl_s * rng.uniform(2, 4), f"{seed}/{number}/cut"))
         kinds = [k for k in kinds if k.on not in STORE_TARGETS]
-        length, count = zone_cuts.ROUND_S[store], rng.choice((0, 3, 10))
+        if of_zone is not zone_cuts.BRIEF_PAUSE:
+            length, count = zone_cuts.ROUND_S[store], rng.choice((0, 3, 10))
     for i in range(count):
         at = rng.uniform(0, length * 0.8)
         seconds = ttl_s * 10 ** rng.uniform(-0.8, 0.5)
@@ -80,6 +80,7 @@ class Rounds:
         self.testbed, self.pods, self.history = testbed, pods, history
         self.store, self.seed, self.latency = store, seed, latency
         self.stopping = threading.Event()
+        self.others_ended = threading.Event()  # all faults of this round but the first
         self.failures = history.failures
         self.healed_s = []
         self.undecided = 0       # rounds without a leader because the host was too slow
@@ -92,18 +93,23 @@ class Rounds:
     def run_round(self, number, length):
         """Returns False if the whole run must end."""
         scenario, planned = plan(self.seed, number, self.store, self.testbed.networks, length,
-                                 self.testbed.ttl_ms / 1000, len(self.pods), self.testbed.locks, self.testbed.cuts)
+                                 self.testbed.ttl_ms / 1000, len(self.pods), self.testbed.locks, self.testbed.cuts,
+                                 self.testbed.long_pauses)
         if scenario == "amnesia":
             self.stopping.wait(max(0, self._behind_until - boottime_ns()) / S)
         start = boottime_ns()
         threads = []
+        self.others_ended.clear()
         for p in planned:
             self.stopping.wait(max(0, start + p.at * S - boottime_ns()) / S)
             if self.stopping.is_set():
                 break
             threads.append(threading.Thread(target=self._inject, args=(p,), daemon=True))
             threads[-1].start()
-        for thread in threads:
+        for thread in threads[1:]:
+            thread.join()
+        self.others_ended.set()
+        for thread in threads[:1]:
             thread.join()
         if scenario == "clock":
             self._behind_until = boottime_ns() + 4 * S
@@ -119,12 +125,12 @@ class Rounds:
         count = len(self.testbed.targets())
         number = random.Random(p.seed + "/server").randrange(count) if count else 0
         target = self._target_name(p, pod, number)
-        key = p.kind.on, target
+        keys = {(p.kind.on, target), *((on, pod.name) for on in p.kind.also)}
         with self._lock:
-            if key in self._busy:
+            if keys & self._busy:
                 self.skipped += 1
                 return
-            self._busy.add(key)
+            self._busy |= keys
         start = boottime_ns()
         fault = Fault(self, p, pod, self.testbed.targets()[number] if count else None)
         try:
@@ -133,7 +139,7 @@ class Rounds:
             self.failures.append(f"{p.kind.name}: {traceback.format_exc()}")
         finally:
             with self._lock:
-                self._busy.discard(key)
+                self._busy -= keys
                 self.without_effect += not fault.effective
             if fault.effective:
                 self.history.record("fault", p.kind.name, target, start, boottime_ns())
@@ -187,8 +193,8 @@ class Rounds:
             if status is not None:
                 pod.report_exit(status, "ended", f"{pod.name} has ended", self.history)
                 return False
-            if pod.app.process.poll() is not None:
-                self.failures.append(f"the application of {pod.name} has ended")
+            if (status := pod.app.process.poll()) is not None:
+                self.failures.append(f"the application of {pod.name} has ended with {status}")
         return not self.failures and not self.stopping.is_set()
 
     def _all_answered(self, since):

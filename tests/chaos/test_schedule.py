@@ -8,7 +8,7 @@ import pytest
 
 from chaos import zone_cuts
 from chaos.application import Poller, AttachedPoller, Attachment, Reporter
-from chaos.faults import KINDS, of_store
+from chaos.faults import KINDS, UNRELAYED, of_store
 from chaos.checker import S
 from chaos.report import as_text, command, status
 from chaos.schedule import STORE_TARGETS, plan
@@ -33,11 +33,15 @@ def test_rounds_depend_only_on_the_seed(store):
         assert {p.kind.scenario for p in planned} <= {"", scenario}
 
 
-@pytest.mark.parametrize("store", zone_cuts.KINDS)
-def test_no_other_fault_hits_a_server_during_a_cut(store: str) -> None:
-    rounds = [[p.kind for p in plan("7", n, store, True, 6, 1, 3, cuts=True)[1]] for n in range(60)]
-    beside = [kinds[1:] for kinds in rounds if kinds[0] is zone_cuts.KINDS[store]]
-    assert len(beside) == 20 and any(beside)
+@pytest.mark.parametrize("store", UNRELAYED)
+@pytest.mark.parametrize("long_pauses", (False, True))
+def test_no_other_fault_hits_a_server_during_a_cut_or_pause(store: str, long_pauses: bool) -> None:
+    rounds = [[p.kind for p in plan("7", n, store, True, 6, 1, 3, cuts=True, long_pauses=long_pauses)[1]]
+              for n in range(60)]
+    of_zones = {*zone_cuts.CUTS, *(zone_cuts.PAUSES if long_pauses else [zone_cuts.BRIEF_PAUSE])}
+    assert {kind for kinds in rounds for kind in kinds} - set(KINDS.values()) == of_zones
+    beside = [kinds[1:] for kinds in rounds if kinds[0] in of_zones]
+    assert len(beside) == 30 and any(beside)
     assert not any(kind.on in STORE_TARGETS for kinds in beside for kind in kinds)
 
 

@@ -35,7 +35,9 @@ class Testbed:
     independent = False  # servers are independent, so several may have faults at a time
     shared_network = False  # all pods share one network connection to the servers
     commits_unseen = False  # renewals should commit, but look_for_commits() hasn't seen that yet
-    cuts = False         # some rounds cut off the master's zone
+    cuts = False         # some rounds cut off or pause a zone
+    long_pauses = False  # the run has time for pauses that outlast a failover
+    wait_replicas = 0    # of the current setting
 
     def __init__(self, folder, history, out):
         self.folder, self.history, self.out = folder, history, out
