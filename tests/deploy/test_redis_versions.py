@@ -21,8 +21,9 @@ def program(package: str, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("package", NEWEST)
-def test_a_cut(folder: str, closing: Closing) -> None:  # noqa: F811
-    cuts.cut_off_the_master("sentinel", folder, closing)
+@pytest.mark.parametrize("setup", ["sentinel", "cluster"])
+def test_a_cut(setup: str, folder: str, closing: Closing) -> None:  # noqa: F811
+    cuts.cut_off_the_master(setup, folder, closing)
 
 
 @pytest.mark.parametrize("package", NEWEST)
