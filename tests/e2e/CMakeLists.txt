@@ -194,5 +194,6 @@ if(gavel_timing)
     set_tests_properties(e2e.lock_crowds.${gavel_build_name} e2e.etcd_overload.${gavel_build_name}
         PROPERTIES RUN_SERIAL ON)
     set_property(TEST e2e.lock_crowds.${gavel_build_name} APPEND PROPERTY LABELS long)
-    gavel_e2e(rolling_update 600 e2e/upgrades/test_rolling_update.py) # needs GAVEL_OLD_BIN
+    gavel_e2e(rolling_update 600 e2e/upgrades/test_rolling_update.py
+        e2e/upgrades/test_rollout_gaps.py) # needs GAVEL_OLD_BIN
 endif()
