@@ -64,8 +64,10 @@ BY_UNIT: list[tuple[str, ...]] = [
     ('redis-excuse-inclusive', RULE, 'short_for_ns > from_ns', 'short_for_ns >= from_ns'),
     ('redis-excuse-end-inclusive', RULE, 'short_for_ns > EXCUSE_UNTIL_NS', 'short_for_ns >= EXCUSE_UNTIL_NS'),
     ('redis-excuse-outlasts-a-loss', RULE, 'live != state->live || ', ''),
-    ('redis-excuse-outlasts-a-pass', RULE, 'if (passed || state->short_ns == 0)', 'if (state->short_ns == 0)'),
-    ('redis-each-short-wait-restarts', RULE, 'if (passed || state->short_ns == 0)', 'if (true)'),
+    ('redis-excuse-outlasts-a-pass', RULE, 'if (passed || (', 'if (('),
+    ('redis-each-short-wait-restarts', RULE, 'state->short_ns == 0 && state->for_jobs', 'state->for_jobs'),
+    ('redis-any-short-wait-excuses', RULE, ' && state->for_jobs', ''),
+    ('redis-old-job-lets-a-lock-excuse', RULE, 'state->for_jobs = false;', ''),
     ('redis-jobs-round-down', RULE, '(live + 1) / 2', 'live / 2'),
     # What a Sentinel has heard
     *shifted('forget-sentinel', SENTINEL, 'FORGET_MS {}', 600000, 1),
