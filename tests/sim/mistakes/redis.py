@@ -57,7 +57,9 @@ BY_UNIT: list[tuple[str, ...]] = [
     ('redis-address-half-refused', RULE, 'counted && counts.needed > counts.live',
      'counted && counts.needed >= counts.live'),
     ('redis-only-replica-counted', RULE, 'counts.needed > 0 && ', ''),
+    ('redis-hidden-identity-is-denied', RULE, 'facts->has_info && facts->three_masters', 'facts->three_masters'),
     # Jobs
+    ('redis-jobs-need-the-right', RULE, '.counted = denied', '.counted = false'),
     *shifted('excuse', RULE, 'EXCUSE_FROM_NS ({} * NS_PER_S)', 8, 1),
     *shifted('excuse-in-cluster', RULE, 'EXCUSE_IN_CLUSTER_FROM_NS ({} * NS_PER_S)', 10, 1),
     *shifted('excuse-end', RULE, 'EXCUSE_UNTIL_NS ({} * NS_PER_S)', 60, 1),
