@@ -230,8 +230,8 @@ static struct redis_replica_counts run_script(struct model *model, bool records)
     describe_replicas(model, replication);
     freeReplyObject(redisCommand(kit->context, "MSET TIME %lld CLUSTER %s INFO %s",
                                  (long long)(model->now_ms / SECOND_MS), nodes, replication));
-    kit->counts_voters =
-        model->cluster && majority_must_count(&model->majority, records, model->now_ms * NS_PER_MS);
+    struct instant now = {.boot_ns = model->now_ms * NS_PER_MS};
+    kit->counts_voters = model->cluster && majority_must_count(&model->majority, records, now);
     struct store_request request = kit_request(1);
     kit_expect(kit, OP_RENEW, &request, OUTCOME_NO); /* every script counts in the same way */
     return kit->replicas;
@@ -241,7 +241,7 @@ struct model_answer model_request(struct model *model, enum call_kind kind) {
     struct majority_facts facts = {.voters = model->cluster ? VOTERS_MASTERS : VOTERS_SENTINELS,
                                    .lease = kind == CALL_LEASE,
                                    .records = kind == CALL_RECORDS,
-                                   .sent_ns = model->now_ms * NS_PER_MS,
+                                   .sent.boot_ns = model->now_ms * NS_PER_MS,
                                    .has_info = true,
                                    .counts = run_script(model, kind == CALL_RECORDS),
                                    .three_masters = true,
@@ -259,7 +259,7 @@ struct model_answer model_request(struct model *model, enum call_kind kind) {
         acknowledged += model_replica_acknowledges(model, i);
     }
     bool passed = acknowledged >= majority.replicas;
-    majority_waited(&model->majority, facts.sent_ns, passed, false);
+    majority_waited(&model->majority, facts.sent.boot_ns, passed, false);
     return (struct model_answer){.counts = passed, .waited = true};
 }
 
