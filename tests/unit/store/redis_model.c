@@ -61,6 +61,7 @@ void model_freeze_voter(struct model *model, int index, bool pongs_in_flight) {
     for (int k = 0; k < model->voter_count; k++) {
         struct model_peer *peer = &model->voters[index].peers[k];
         if (pongs_in_flight && peer->ping_ms == 0) {
+            peer->pong_ms = model->now_ms - SECOND_MS; /* it never pings sooner after a pong */
             peer->ping_ms = model->now_ms;
         }
     }
