@@ -1,4 +1,4 @@
-"""Compares this build with the previous release. Both have the default settings, and use the same Redis servers.
+"""Compares this build with the previous release. Both have the default settings, and use the same servers.
 
 A *turn* is a piece of work for one sidecar, such as a lock and its release. It returns when the store has all of it.
 """
@@ -7,10 +7,11 @@ import contextlib
 import dataclasses
 import os
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
+from bench import stores
 from bench.figures import Row, Skipped, at_most, median, number, ratios
-from bench.testbed import DYNAMIC, Testbed
+from bench.testbed import DYNAMIC, Testbed, cpu_ns
 from kit.builds import OLD, UNOPTIMIZED
 from kit.monitor import Monitor
 from kit.redis_cluster import RedisCluster
@@ -20,6 +21,7 @@ from kit.sidecar import Sidecar
 
 ROUND_S = 0.1
 COUNTED_TURNS = 200
+SETTLE_S = 0.001  # for what a sidecar still does after its reply
 SLOWER_MAX = 1.1
 NAMESPACES = ("next", "last")  # equally long, so that the requests are too
 
@@ -50,7 +52,13 @@ def in_cluster(testbed: Testbed) -> Servers:
     return Servers(cluster.url, masters, [node for node in cluster.nodes if node not in masters])
 
 
-SETUPS = {"on a single Redis": single, "under Sentinel": under_sentinel, "in a Cluster": in_cluster}
+def postgres(testbed: Testbed) -> Servers:
+    """Without fsync, whose time would hide a difference."""
+    return Servers(stores.postgres(testbed).url, [])
+
+
+REDIS_SETUPS = {"on a single Redis": single, "under Sentinel": under_sentinel, "in a Cluster": in_cluster}
+SETUPS = {**REDIS_SETUPS, "on PostgreSQL": postgres}
 
 
 def _turn_us(turn: Turn) -> float:
@@ -66,11 +74,12 @@ class Pair:
     """`sidecars` has one of this build, and then one of the previous release. Give the turns in the same order.
     Both programs use shared libraries, because the previous release has no static build here."""
 
-    def __init__(self, testbed: Testbed, where: str) -> None:
+    def __init__(self, testbed: Testbed, where: str, *options: str, **ports: str) -> None:
         self.testbed, self.where = testbed, where
         self.servers = SETUPS[where](testbed)
-        self.sidecars: list[Sidecar] = [testbed.sidecar("--namespace", namespace, store=self.servers.url, binary=binary)
-                                        for namespace, binary in zip(NAMESPACES, (DYNAMIC, OLD.gavel))]
+        self.sidecars: list[Sidecar] = [
+            testbed.sidecar("--namespace", namespace, *options, store=self.servers.url, binary=binary, **ports)
+            for namespace, binary in zip(NAMESPACES, (DYNAMIC, OLD.gavel))]
 
     def _requests(self, turn: Turn, namespace: str) -> float:
         """Counts all commands on the connections that use this namespace. The rounding drops the lease's renewals."""
@@ -96,15 +105,31 @@ class Pair:
             for i in range(self.testbed.rounds(60, 5)):
                 for side in (i % 2, 1 - i % 2):
                     times[side].append(_turn_us(turns[side]))
-        new, old = times
-        return at_most(f"time for {what}, {self.where}", f"{number(median(new))} µs",
+        return self._row(f"time for {what}", *times)
+
+    def step_rows(self, what: str, turns: Sequence[Callable[[], float]]) -> Iterator[Row]:
+        """For one step of a turn, whose time in µs the turn returns. The two alternate in single turns. The sidecar's
+        CPU time is that of the whole turn, and depends less on other load."""
+        times: tuple[list[float], list[float]] = [], []
+        cpu: tuple[list[float], list[float]] = [], []
+        for i in range(self.testbed.rounds(1000, 100)):
+            for side in (i % 2, 1 - i % 2):
+                before_ns = cpu_ns(self.sidecars[side].pid)
+                times[side].append(turns[side]())
+                time.sleep(SETTLE_S)
+                cpu[side].append((cpu_ns(self.sidecars[side].pid) - before_ns) / 1000)
+        yield self._row(f"time for {what}", *times)
+        yield self._row(f"the sidecar's CPU time for {what}, with its end", *cpu)
+
+    def _row(self, what: str, new: list[float], old: list[float]) -> Row:
+        return at_most(f"{what}, {self.where}", f"{number(median(new))} µs",
                        f"{number(median(old))} µs, {OLD.version}", median(ratios(new, old)), SLOWER_MAX)
 
 
-def pairs(testbed: Testbed) -> Iterator[Pair]:
+def pairs(testbed: Testbed, setups: Iterable[str] = REDIS_SETUPS, *options: str, **ports: str) -> Iterator[Pair]:
     """One for each setup. Its servers stop before the next ones start."""
     if OLD.folder == UNOPTIMIZED or not os.path.exists(OLD.gavel):
         raise Skipped("GAVEL_OLD_BIN names no optimized build; see tests/setup/build_old.sh --optimized")
-    for where in SETUPS:
+    for where in setups:
         with Testbed(testbed.quick) as own:
-            yield Pair(own, where)
+            yield Pair(own, where, *options, **ports)
