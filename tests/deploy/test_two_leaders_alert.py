@@ -1,24 +1,17 @@
 """GavelTwoLeaders fires for an overlap, but not while one replica leads after another. promtool plays the histories."""
 
 import dataclasses
-import json
 import string
 from collections.abc import Iterator
 from pathlib import Path
 
-import pytest
-import yaml
-
-from deploy.test_monitoring import MONITORING, promtool, text_of
+from deploy.rule_test import FIRING, INTERVALS, check_rule
 
 Term = tuple[str, int, int, int]  # a leader's pod, its first second, the second after its last, and its token
 
 END = 600
 FLOOR = 10**12
-FIRING = 'ALERTS{alertstate="firing"}'
 HAS_FIRED = f"count_over_time({FIRING}[{END}s])"
-# The seconds between scrapes, and between evaluations. The last pair is Prometheus' default.
-INTERVALS = pytest.mark.parametrize("scrape_s, evaluation_s", [(15, 15), (30, 15), (60, 15), (60, 60)])
 
 
 def terms(order: str, every: int, overlap: int = 0, since: int = 0, until: int = END) -> list[Term]:
@@ -55,20 +48,11 @@ class Election:
 def check(folder: Path, scrape_s: int, evaluation_s: int, elections: dict[str, Election],
           expected: dict[str, list[str]]) -> None:
     """At the end, each query must find exactly the expected elections, in whichever order the pods are scraped."""
-    (rule,) = (rule for rule in yaml.safe_load(text_of(MONITORING, "alerts.yaml"))["groups"][0]["rules"]
-               if rule["alert"] == "GavelTwoLeaders")
-    del rule["annotations"]  # they take time, and alerts_test.yaml checks them
-    (folder / "rules.json").write_text(json.dumps({"groups": [{"name": "gavel", "rules": [rule]}]}))
-    checks = [{"expr": f"group by (election) ({query})", "eval_time": f"{END}s",
-               "exp_samples": [{"labels": f'{{election="{name}"}}', "value": 1} for name in names]}
-              for query, names in expected.items()]
-    tests = [{"name": f"scraped {spread} s apart", "interval": "1s", "promql_expr_test": checks,
-              "input_series": [series for name, election in elections.items()
-                               for series in election.series(name, scrape_s, spread)]}
-             for spread in (scrape_s // 3, scrape_s - 4)]
-    (folder / "test.json").write_text(
-        json.dumps({"rule_files": ["rules.json"], "evaluation_interval": f"{evaluation_s}s", "tests": tests}))
-    assert "SUCCESS" in promtool("test", "rules", str(folder / "test.json"))
+    inputs = {f"scraped {spread} s apart": [series for name, election in elections.items()
+                                            for series in election.series(name, scrape_s, spread)]
+              for spread in (scrape_s // 3, scrape_s - 4)}
+    check_rule(folder, "GavelTwoLeaders", evaluation_s, inputs,
+               [(query, END, names) for query, names in expected.items()])
 
 
 @INTERVALS

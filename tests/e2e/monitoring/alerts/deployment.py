@@ -19,7 +19,7 @@ from kit.sidecar import GAVELCTL, Sidecar, clean_env, run
 
 
 class Deployment:
-    def __init__(self, folder: Path, stack: ExitStack, monitoring: Monitoring, store: Store,
+    def __init__(self, folder: Path, stack: ExitStack, monitoring: Monitoring | None, store: Store,
                  application: type[Application], options: tuple[str, ...]) -> None:
         self.name = folder.name
         self.store = store
@@ -81,7 +81,7 @@ class Deployment:
 
     def wait_scraped(self, pod: Sidecar) -> None:
         query = f'timestamp(gavel_build_info{{job="{self.name}",pod="{pod.identity}"}}) > {time.time()}'
-        wait_until(lambda: self._monitoring.query(query), PATIENCE_S, query, poll=1)
+        wait_until(lambda: not self._monitoring or self._monitoring.query(query), PATIENCE_S, query, poll=1)
 
     def wait_working(self) -> None:
         def progress() -> int:
