@@ -90,7 +90,7 @@ def slow_commits(testbed: Testbed) -> Iterator[Row]:
 
 
 def insert_rate(postgres: Postgres, call: str) -> float:
-    """Runs the transaction of guard-postgres.md with this call for a second, on one connection."""
+    """Runs the transaction of guards.md with this call for a second, on one connection."""
     script = f"""BEGIN;
         SET LOCAL idle_in_transaction_session_timeout = '5s';
         {call};

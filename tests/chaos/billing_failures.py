@@ -65,7 +65,7 @@ class Chain:
         self.standby = closing(standby_of(self.database, f"{folder}/standby"))
         self.store, self.store_replica = (
             (self.database, self.standby) if store == "postgres" else replicated_redis(folder, closing))
-        advice = block_with("tcp_user_timeout", *guides("guard-postgres#if-the-database-is-slow-or-gone"))
+        advice = block_with("tcp_user_timeout", *guides("guards#if-the-database-is-slow-or-gone"))
         self.spec = {"module": "chaos.billing_service", "folder": folder, "guarded": True, "way": way,
                      "poll_s": scaled(1), "connect": advice if deadlines else "psycopg2.connect(url)",
                      "failing": failing}

@@ -1,4 +1,4 @@
-"""Runs the code of the manual's pages on guards as it is printed there, with the real drivers."""
+"""Runs the code of the manual's page on guards, and the files to which it links, with the real drivers."""
 
 import os
 import re
@@ -24,6 +24,7 @@ from kit.readme import FENCING, block_with, text_of
 from kit.sidecar import Sidecar
 
 TOKEN = 1_798_459_200_000
+EXAMPLES = "deploy/example"
 
 # Each program passes the tokens on its input to the page's save(), and prints the result or the error in one line.
 PYTHON_LOOP = """
@@ -76,10 +77,7 @@ for await (const line of createInterface({ input: process.stdin })) {
 }
 """
 JAVA = """
-import java.sql.*;
-import javax.sql.DataSource;
-class Save {
-    FROM_THE_PAGE
+FROM_THE_PAGE
     public static void main(String[] arguments) {
         var source = new org.postgresql.ds.PGSimpleDataSource();
         source.setUrl("jdbc:postgresql://127.0.0.1:" + System.getenv("PGPORT") + "/app?user=app");
@@ -98,17 +96,19 @@ class Save {
 class Driver(NamedTuple):
     command: list[str]  # ends with the program's file
     program: str
-    transaction: str  # the words on the page that make it a transaction
+    example: str  # its path below EXAMPLES
+    transaction: str  # the words in the example that make it a transaction
     autocommit: str = ""  # what replaces them for autocommit
 
 
 DRIVERS = {
-    "django": Driver([sys.executable, "save.py"], DJANGO, "transaction.atomic(), "),
-    "sqlalchemy": Driver([sys.executable, "save.py"], SQLALCHEMY, "Session(engine)",
+    "django": Driver([sys.executable, "save.py"], DJANGO, "drivers/with_django.py", "transaction.atomic()",
+                     "connection.cursor()"),
+    "sqlalchemy": Driver([sys.executable, "save.py"], SQLALCHEMY, "drivers/with_sqlalchemy.py", "Session(engine)",
                          "Session(engine.execution_options(isolation_level='AUTOCOMMIT'))"),
-    "pg": Driver(["node", "save.mjs"], NODE, "await db.query('BEGIN')"),
+    "pg": Driver(["node", "save.mjs"], NODE, "node/service.mjs", "await db.query('BEGIN')"),
     "jdbc": Driver(["java", "-XX:TieredStopAtLevel=1", "-cp", "/usr/share/java/postgresql.jar", "Save.java"], JAVA,
-                   "db.setAutoCommit(false);"),
+                   "drivers/Save.java", "db.setAutoCommit(false);"),
 }
 
 
@@ -153,10 +153,13 @@ def database(postgres: Postgres, closing: Closing) -> PgWire:
 
 
 def printed_for(driver: Driver) -> str:
-    """Node's example is a part of a whole service."""
+    """Node's example is a part of a whole service. The programs above supply Java's main(), and Python's models."""
+    text = text_of(f"{EXAMPLES}/{driver.example}")
     if driver is DRIVERS["pg"]:
-        return re.findall(r"const pool = .*?\n}\n", text_of("deploy/example/node/service.mjs"), re.DOTALL)[0]
-    return block_with(driver.transaction, *FENCING)
+        return re.findall(r"const pool = .*?\n}\n", text, re.DOTALL)[0]
+    if driver is DRIVERS["jdbc"]:
+        return text.removesuffix("}\n")
+    return re.sub("from billing.models import .*", "", text)
 
 
 def wait_for_blocked(database: PgWire, count: int) -> None:
@@ -198,7 +201,7 @@ def test_with_autocommit_the_first_call_fails(driver: Driver, database: PgWire, 
 def test_sqlalchemy_reads_again_after_the_guard(database: PgWire, postgres: Postgres, folder: str, closing: Closing,
                                                 cure: str, read: str) -> None:
     database.ask("SET LOCAL gavel.fenced = on; INSERT INTO charge (token) VALUES (1)")
-    lines = block_with("Session(engine)", *FENCING).replace("session.expire_all()", cure)
+    lines = printed_for(DRIVERS["sqlalchemy"]).replace("session.expire_all()", cure)
     lines = lines.replace("session.begin():", "session.begin():\n            early = session.get(Charge, 1)")
     lines = lines.replace("Charge(token=token)", "Charge(token=session.query(Charge).filter_by(id=1).one().token)")
     application = closing(Application(DRIVERS["sqlalchemy"], lines, folder, postgres))
@@ -233,7 +236,7 @@ def test_the_file_upgrades_a_released_guard(postgres: Postgres, closing: Closing
 def test_a_late_write_during_the_successors_work_is_refused(database: PgWire, postgres: Postgres, folder: str,
                                                             closing: Closing) -> None:
     database.ask("CREATE TABLE report AS SELECT 1 AS id, NULL::text AS text")
-    lines = block_with("def export", *FENCING) + AROUND_LONG_WORK
+    lines = printed_for(DRIVERS["django"]) + AROUND_LONG_WORK
     old = closing(Application(DRIVERS["django"], lines, folder, postgres))
     assert old.save(TOKEN) == "working"
     new = closing(Application(DRIVERS["django"], lines, folder, postgres))
@@ -255,7 +258,7 @@ def test_a_leader_a_job_and_a_lock_race(database: PgWire, postgres: Postgres, st
     monkeypatch.setenv("DATABASE_URL", postgres.url)
     monkeypatch.syspath_prepend(f"{CLIENTS}/python")
     page: dict[str, Any] = {}
-    exec(block_with("def as_leader", *FENCING).replace("FOR UPDATE", row_lock), page)
+    exec(text_of(f"{EXAMPLES}/drivers/same_row.py").replace("FOR UPDATE", row_lock), page)
 
     database.ask("BEGIN; LOCK charge")  # so that all three are past their guards before any of them charges
     with ThreadPoolExecutor() as threads:

@@ -99,7 +99,7 @@ def test_the_first_installation_waits_for_a_writer(folder: str, journal: str) ->
 
 
 def test_the_documented_command_waits_for_a_writer(folder: str) -> None:
-    (command,) = re.findall("`(sqlite3 .*?)`", prose_of("deploy/docs/guides/guard-other-data.md"))
+    (command,) = re.findall("`(sqlite3 .*?)`", prose_of("deploy/docs/guides/guards.md"))
     with contextlib.closing(connect(folder)) as writer:
         execute(writer, "BEGIN IMMEDIATE")
         with subprocess.Popen(command.replace("FILE", f"{folder}/app.db"), shell=True, cwd=CLIENTS) as shell:

@@ -114,7 +114,7 @@ def test_redis_compares_digits(redis):
 
 @pytest.mark.long
 def test_the_guide_s_code_for_redis(redis: Redis) -> None:
-    code = block_with("guarded_set", *guides("guard-other-data")) + "save(2)\nsave(1)"
+    code = block_with("guarded_set", *guides("guards")) + "save(2)\nsave(1)"
     done = subprocess.run([sys.executable, "-c", code], cwd=f"{ROOT}/sidecar/clients/guards", text=True, timeout=60,
                           env={"DATABASE_URL": redis.url}, capture_output=True)
     assert "STALE a newer leader has written with token 2" in done.stderr

@@ -21,8 +21,7 @@ def guides(*names: str) -> tuple[str, ...]:
     return tuple("deploy/docs/guides/{}.md{}{}".format(*name.partition("#")) for name in names)
 
 
-FENCING = (*guides("guard-postgres", "guard-mysql", "guard-other-data"), "deploy/docs/reference/guards.md",
-           "deploy/docs/reference/tokens.md#repair-a-fence")
+FENCING = (*guides("guards"), "deploy/docs/reference/tokens.md#repair-a-fence")
 
 
 def anchor_of(heading: str) -> str:

@@ -1,6 +1,6 @@
 -- Fencing guard for MySQL and MariaDB: refuses the writes of a replaced leader, however late they arrive.
 -- Install it with `mysql DATABASE < mysql.sql`, or give mysql_migration.sql to a migration tool. Running it again is
--- harmless. Then add the triggers that deploy/docs/guides/guard-mysql.md shows, and write like this:
+-- harmless. Then add the triggers that deploy/docs/guides/guards.md shows, and write like this:
 --
 --   START TRANSACTION;
 --   CALL gavel_guard('billing', ?);   -- with the token, before the first read

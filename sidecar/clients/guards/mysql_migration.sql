@@ -1,6 +1,6 @@
 -- The statements of mysql.sql for migration tools, which don't know the mysql client's command for a new delimiter.
 -- Don't let the tool split this file at semicolons. Send it whole, or split it at the two comments between the
--- statements. deploy/docs/guides/guard-postgres.md has examples.
+-- statements. deploy/docs/guides/guards.md has examples.
 
 CREATE TABLE IF NOT EXISTS gavel_fence (
     election    varbinary(255) PRIMARY KEY, -- binary, so that case and trailing spaces count
