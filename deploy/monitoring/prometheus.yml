@@ -1,5 +1,18 @@
 # Finds every gavel sidecar of a Kubernetes cluster. Merge this into your own prometheus.yml. With the Prometheus
 # operator, use podmonitor.yaml instead, which has the same rules.
+#
+# All replicas of one election need the same label `job`. Two Helm releases get different ones, so if they share an
+# election, edit this file or podmonitor.yaml:
+# - With most charts, the releases differ in the pod label app.kubernetes.io/instance. Remove the relabeling rule that
+#   adds this label to `job`.
+# - With the chart gavel, the releases differ in app.kubernetes.io/name. Add a relabeling rule that sets one `job` for
+#   both, just before the rule that adds the prefix `gavel:`. Use this configuration instead of the chart's own PodMonitor.
+#
+# If Prometheus runs outside the cluster, it needs a network route to the pods, and a login for the API server. For the
+# login, add kubeconfig_file under kubernetes_sd_configs.
+#
+# The Prometheus package of Debian 12 can't discover pods. If you use it, replace kubernetes_sd_configs and
+# relabel_configs with static_configs. List each pod as IP:4041, with the label job: "gavel:billing".
 global:
   evaluation_interval: 15s  # the default of 1m delays the alerts
 rule_files: [alerts.yaml]

@@ -10,8 +10,7 @@ from kit.kubernetes import RealKubernetes
 from kit.readme import block_with, guides, text_of
 
 POLICY = "deploy/kubernetes/inject.yaml"
-PAGES = (*guides("add-to-a-deployment", "monitor", "test-a-failure", "long-work#notice-a-crash-sooner"),
-         "deploy/docs/reference/kubernetes.md")
+PAGES = guides("kubernetes", "monitor", "test-a-failure", "long-work#notice-a-crash-sooner")
 LEASE = {"gavel/election": "billing", "gavel/store": "kubernetes"}
 
 

@@ -33,7 +33,7 @@ class NodeStore:
         rules.write_text(f"host all all 127.0.0.1/32 trust\nhost app app {PODS} scram-sha-256\n")
         self.server = Postgres(folder, [f"listen_addresses=127.0.0.1,{NODE}", f"hba_file={rules}"])
         self.server.sql(f"ALTER ROLE app PASSWORD '{PASSWORD}'")
-        (grant,) = re.findall(r"`(GRANT CREATE ON DATABASE .*?)`", prose_of(*guides("add-to-a-deployment")))
+        (grant,) = re.findall(r"`(GRANT CREATE ON DATABASE .*?)`", prose_of(*guides("kubernetes")))
         self.server.sql(grant.replace("DB", "app").replace("USER", "app"))
         self.url = f"postgres://app@{NODE}:{self.server.port}/app"
         self.refusal = "password authentication failed"

@@ -94,6 +94,9 @@ class Reader:
     def follow(self, words: str, leader: str = "") -> str:
         return self.sh(block_with(words, *PAGES), leader)
 
+    def wait_for_rollout(self) -> None:
+        self.sh(block_with("rollout status", page_service.PAGE).splitlines()[-1])
+
     def wake(self, pod: str) -> str:
         """Returns what the application has logged by the time it asks again."""
         logs = f"kubectl logs {pod} -c billing"
@@ -159,7 +162,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         reader.follow(SECRET_COMMANDS[kind])
         reader.follow("sidecar-patch")
         reader.follow("shareProcessNamespace")
-        reader.follow("rollout status")
+        reader.wait_for_rollout()
         wait_until(lambda: len(reader.sh("kubectl get pods -o name").split()) == REPLICAS, PATIENCE_S,
                    "the old pods are gone", poll=1)
         reader.sh(block_with("postgres.sql", page_service.PAGE))
@@ -191,7 +194,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
 
         reader.follow("GAVEL_FOLLOW_PORT")
         reader.follow("GAVEL_VALID_FOR")
-        reader.follow("rollout status")
+        reader.wait_for_rollout()
         reader.next_leader(prometheus, token)
         tokens = reader.tokens()
         assert tokens == sorted(tokens)

@@ -33,7 +33,7 @@ ASK_TIMEOUT_S, TAKEOVER_S = 10, 15
 ON_POSTGRES = [(name, "postgres") for name in EXAMPLES]
 ON_REDIS = [(name, "redis") for name in EXAMPLES if name != "kustomize"]
 IN_A_CLUSTER = [*ON_POSTGRES, ("patch", "redis")]
-ROTATION_PAGES = ("deploy/docs/reference/connections.md#rotate-a-password", "deploy/docs/reference/kubernetes.md")
+ROTATION_PAGES = ("deploy/docs/reference/connections.md#rotate-a-password", "deploy/docs/guides/kubernetes.md")
 LOGIN_CHECK = "status --standalone"
 SKIP_REASON = strict.skip_reason() or (None if find_program("helm") else "helm is not in PATH")
 pytestmark = pytest.mark.skipif(SKIP_REASON is not None, reason=str(SKIP_REASON))

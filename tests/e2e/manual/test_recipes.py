@@ -143,9 +143,9 @@ def test_a_short_ttl_replaces_a_dead_host_sooner(hosts: Hosts) -> None:
 
 
 def test_forwarding_to_the_leader(hosts: Hosts) -> None:
-    section = "leader-service#forward-requests-to-the-leader"
+    section = "kubernetes#forward-requests-to-the-leader"
     (sidecar,) = recipe(section)
-    (program,) = re.findall(r"```python\n(.*?)```", text_of(*guides(section)), re.DOTALL)
+    program = text_of("deploy/example/forward.py")
 
     def start(host: str, port: int, http: str) -> Shell:
         hosts.start(host, sidecar.text.replace("8080", str(port)), GAVEL_HTTP=http)

@@ -3,7 +3,7 @@ kind: Component
 # Prefers a ready pod as the leader to one that is starting, failing or terminating. The overlay "lease" does so
 # already. With the others, list the component service-account before this one, and two-containers after it.
 # The application can then read every pod of its namespace: see "The right to read pods" in
-# deploy/docs/reference/kubernetes.md.
+# deploy/docs/guides/kubernetes.md.
 patches:
   # Changes nothing, but fails if the component service-account is missing.
   - patch: |-

@@ -3,6 +3,7 @@ kind: Component
 # For clusters without native sidecars, with any store. gavel is an ordinary container that starts before the
 # application. Both get SIGTERM at the same time, so gavel has to drain: it keeps the lease until its last answer
 # has expired, and longer while an application is attached. Do not use this in a Job: its pod would never complete.
+# A pod that shuts down waits at most 30 s for announced work.
 # Components apply before patches. If you patch gavel's container, list this in another overlay on top of yours.
 patches:
   # A patch of yours may have put another init container first. Naming gavel's moves that back to the front.

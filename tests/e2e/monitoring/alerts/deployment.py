@@ -1,4 +1,4 @@
-"""Pods that start and stop as those of guides/add-to-a-deployment.md do."""
+"""Pods that start and stop as those of guides/kubernetes.md do."""
 
 import itertools
 import json
