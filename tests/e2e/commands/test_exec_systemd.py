@@ -51,7 +51,7 @@ def test_it_gets_ready_and_stops_with_success(role: str, program: str, start: Ca
         wait_until(unit.main.log, PATIENCE_S, "the command runs")
     assert [unit.receive() for _ in range(5)] == ["WATCHDOG=1"] * 5
     unit.main.stop()
-    (status,) = re.findall(r"^SuccessExitStatus=(\d+)$", text_of("deploy/docs/guides/single-worker.md"), re.MULTILINE)
+    (status,) = re.findall(r"^SuccessExitStatus=(\d+)$", text_of("deploy/docs/guides/exec.md"), re.MULTILINE)
     assert unit.main.process.returncode == int(status)
     assert unit.main.log() == ("works\n" if role == "leader" else "")
 

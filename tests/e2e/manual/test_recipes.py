@@ -28,7 +28,7 @@ def hosts(folder: str, redis: Redis, closing: Closing) -> Hosts:
 
 
 def test_the_connection_test_and_the_four_lines_of_the_readme(hosts: Hosts) -> None:
-    (status,) = re.findall(r"`(gavel status .*?)`", prose_of(*guides("single-worker")))
+    (status,) = re.findall(r"`(gavel status .*?)`", prose_of(*guides("exec")))
     assert hosts.run(status.replace("URL", STORE))
     assert hosts.start("laptop", status.replace("URL", f"redis://127.0.0.1:{free_port()}")).status() != 0
 
@@ -41,7 +41,7 @@ def test_the_connection_test_and_the_four_lines_of_the_readme(hosts: Hosts) -> N
         assert [event for event, *_ in hosts.events()] == ["start", "stop"] * runs
     hosts.start("host-a", f"unset GAVEL_IDENTITY; {election}")
     hosts.wait_for("start host-a")
-    _, members = recipe("single-worker#start-it-on-every-host")
+    _, members = recipe("exec#start-it-on-every-host")
     hosts.wait(lambda: f"{socket.gethostname()}-exec" in hosts.run(members.text))
 
     port = free_port()
@@ -52,14 +52,15 @@ def test_the_connection_test_and_the_four_lines_of_the_readme(hosts: Hosts) -> N
 
 def test_a_single_worker_with_maintenance_a_crash_and_its_history(hosts: Hosts) -> None:
     """A leader that has skipped its first wait marks no release as clean, so this needs the default mode."""
-    worker, members = recipe("single-worker#start-it-on-every-host")
+    worker, members = recipe("exec#start-it-on-every-host")
     first = hosts.start("host-a", worker.text, GAVEL_IDENTITY="host-a-exec", GAVEL_MODE="correctness")
     hosts.wait_for("start host-a")
     hosts.start("host-b", worker.text, GAVEL_IDENTITY="host-b-exec", GAVEL_MODE="correctness")
     hosts.wait_prints(members)
     assert hosts.story() == ["start host-a"]
 
-    *maintenance, history = recipe("move-leadership")
+    *maintenance, history = [block for anchor in ("pause-a-replica", "move-leadership-back", "see-why-leadership-moved")
+                             for block in recipe(f"leadership#{anchor}")]
     for block, leader, changes in zip(maintenance, ("host-b", "host-a"), (2, 3), strict=True):
         assert_prints(block.output, hosts.run(block.text))
         hosts.wait_for(f"start {leader}")
@@ -128,7 +129,7 @@ def test_the_loop_of_the_readme_works_only_after_a_fresh_yes(hosts: Hosts) -> No
 
 def test_a_short_ttl_replaces_a_dead_host_sooner(hosts: Hosts) -> None:
     """With the default ttl, the lease would outlive the host by more than 6 s. The benchmark has the exact time."""
-    (sidecar,) = recipe("fast-takeover")
+    (sidecar,) = recipe("leadership#take-over-within-a-second")
     a, b = free_port(), free_port()
     first = hosts.start("host-a", sidecar.text, GAVEL_HTTP=f"localhost:{a}", GAVEL_MODE="correctness")
     hosts.wait(lambda: request(a, "GET", "/v1/leader")[0] == 200)
@@ -176,7 +177,7 @@ def test_migrations_at_start_up(hosts: Hosts) -> None:
 
 
 def test_partitions(hosts: Hosts) -> None:
-    (script,) = recipe("single-worker#share-partitions-among-hosts")
+    (script,) = recipe("exec#share-partitions-among-hosts")
 
     def consumers() -> list[str]:
         running: dict[str, str] = {}
@@ -213,7 +214,7 @@ def test_a_rate_limited_api(hosts: Hosts) -> None:
 
 
 def test_a_preferred_site(hosts: Hosts) -> None:
-    main, other = recipe("single-worker#prefer-a-replica-or-a-site")
+    main, other = recipe("leadership#prefer-a-replica-or-a-site")
     hosts.start("other", other.text.replace("5m", "1s"))
     hosts.wait_for("start other")
     site = hosts.start("main", main.text)

@@ -16,7 +16,7 @@ SHORTENED = {"raise": {"10s": "3s", "30s": "6s"}, "lower": {"10s": "6s", "5s": "
 
 def rollouts(change: str) -> list[list[str]]:
     """The options of each rollout."""
-    (row,) = re.findall(rf"\| {change} it .*", text_of(*guides("fast-takeover")))
+    (row,) = re.findall(rf"\| {change} it .*", text_of(*guides("leadership#change-the-ttl")))
     return [[SHORTENED[change].get(word, word) for word in cell.split()] for cell in re.findall("`(.*?)`", row)]
 
 
