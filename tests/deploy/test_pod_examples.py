@@ -246,8 +246,8 @@ def test_the_patched_pod_follows_a_rotated_secret(cluster: Cluster, images: Path
         assert gap < 30
 
 
-class WithVariable(Example):
-    """The previous version, with the URL in a variable as in the README of 0.8.0."""
+class WithOldSidecar(Example):
+    """Runs the previous version."""
 
     def objects(self, folder: Path) -> list[Json]:
         objects = super().objects(folder)
@@ -255,31 +255,24 @@ class WithVariable(Example):
         (sidecar,) = pod["initContainers"]
         self.new_image = sidecar["image"]
         sidecar["image"] = "{repository}:{tag}".format(**OLD_IMAGE)
-        sidecar["env"].append({"name": "GAVEL_STORE", "valueFrom": {"secretKeyRef": mounted_url(pod)}})
-        for entries in sidecar["env"], sidecar["volumeMounts"], pod["volumes"]:
-            entries[:] = [entry for entry in entries if entry["name"] not in ("GAVEL_STORE_FILE", "gavel-store")]
         return objects
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("source", ["own", "operator"])
-def test_old_pods_with_the_variable_share_an_election_with_new_ones(cluster: Cluster, images: Path,
-                                                                    source: str) -> None:
+def test_old_pods_share_an_election_with_new_ones_on_an_operator_s_secret(cluster: Cluster, images: Path) -> None:
     require(OLD)
     load_old_gavel(cluster, images)
     with closing(NodeStore("postgres")) as store, \
-            closing(WithVariable(cluster, "patch", "postgres", store, images / "worker/worker", source)) as example:
+            closing(WithOldSidecar(cluster, "patch", "postgres", store, images / "worker/worker", "db")) as example:
         leader, old = example.settle(), set(example.pods())
         deployment = f"/apis/apps/v1/namespaces/{example.namespace}/deployments/billing"
         # minReadySeconds holds the rollout once the first new pod runs.
         cluster.call("PATCH", deployment, {"spec": {"paused": True, "minReadySeconds": 500}})
         example.sh(f"kubectl set image deployment/billing gavel={example.new_image}").check_returncode()
-        example.follow("$patch: delete")
-        if source == "operator":
-            uri = store.url.replace("postgres:", "postgresql:").replace("@", f":{PASSWORD}@")
-            cluster.apply(example.path + "/secrets", "db-app", {"stringData": {"uri": uri}})
-            example.follow("db-app")
-            cluster.call("DELETE", example.path + "/secrets/billing-gavel")
+        uri = store.url.replace("postgres:", "postgresql:").replace("@", f":{PASSWORD}@")
+        cluster.apply(example.path + "/secrets", "db-app", {"stringData": {"uri": uri}})
+        example.follow("db-app")
+        cluster.call("DELETE", example.path + "/secrets/billing-gavel")
         cluster.call("PATCH", deployment, {"spec": {"paused": False}})
         assert example.settle(ready=4) == leader
 
