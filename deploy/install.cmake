@@ -1,5 +1,9 @@
-# Everything that cmake --install installs besides the programs (those are in sidecar/cli). Components:
-# gavel (for images), service (the systemd unit), development (for applications), operations.
+# Everything that cmake --install installs besides the programs (those are in sidecar/cli). --component selects a
+# part: gavel (the programs), service (the systemd unit), development (the clients) or operations (the manual, and files
+# for SQL, monitoring and Kubernetes).
+#
+# systemd finds gavel's files only under the prefix /usr or /usr/local. From any other prefix, copy
+# lib/systemd/system/gavel@.service to /etc/systemd/system, and lib/sysusers.d/gavel.conf to /etc/sysusers.d.
 include(GNUInstallDirs)
 set(gavel_share ${CMAKE_INSTALL_DATADIR}/gavel)
 
