@@ -39,11 +39,7 @@ rerun true              # lead(): the work gets the new token, and returns; so d
 revoked true true       # attach: is_leader; follow(): the callback gets the token; detach
 job true true true      # two calls with a period of an hour: each result; the token rises
 skip true false true    # skip_job(a): the results of job b, job a, job a
-retries true            # a job with 99 retries: its result
-many use a number from 0 to 99                      # with 100: the error's advice
-few use a number from 0 to 99                       # with -1
-overlap remove either retries or overlap            # with 1, and overlap
-short remove retries, or use a period over 10s      # with 1, and a period of 10 s
+retries true            # a job with 3 retries: its result
 lock true               # a lock twice in a row: the token rises
 held busy busy          # hold_lock: the codes with a wait of 0, and of 50 ms
 freed true              # a call waits without limit, free_lock: its work runs

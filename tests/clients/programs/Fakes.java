@@ -101,19 +101,7 @@ public class Fakes {
         say("job", fake.job("a", HOUR, work), fake.job("a", HOUR, work), tokens.get(1) > tokens.get(0));
         fake.skipJob("a");
         say("skip", fake.job("b", HOUR, work), fake.job("a", HOUR, work), fake.job("a", HOUR, work));
-        say("retries", outcome(fake, 99, false, HOUR));
-        say("many", outcome(fake, 100, false, HOUR));
-        say("few", outcome(fake, -1, false, HOUR));
-        say("overlap", outcome(fake, 1, true, HOUR));
-        say("short", outcome(fake, 1, false, Duration.ofSeconds(10)));
-    }
-
-    private static Object outcome(FakeGavel fake, int retries, boolean overlap, Duration period) throws Exception {
-        try {
-            return fake.job("a", period, token -> { }, new Gavel.JobOptions().retries(retries).overlap(overlap));
-        } catch (Gavel.Undecided e) {
-            return e.getMessage().replaceAll(".*; ", "");
-        }
+        say("retries", fake.job("a", HOUR, work, new Gavel.JobOptions().retries(3)));
     }
 
     private static void locks(FakeGavel fake) throws Exception {

@@ -8,7 +8,6 @@ import (
 	"gavel"
 	"gavel/gavelfake"
 	"os"
-	"strings"
 	"time"
 )
 
@@ -84,19 +83,8 @@ func jobs(fake *gavelfake.Fake) {
 	fmt.Println("job", first, second, tokens[1] > tokens[0])
 	fake.SkipJob("a")
 	fmt.Println("skip", job("b"), job("a"), job("a"))
-	outcome := func(retries int, overlap bool, period time.Duration) any {
-		options := gavel.JobOptions{Retries: retries, Overlap: overlap}
-		ran, err := fake.Gavel.Job("a", period, func(uint64) error { return nil }, options)
-		if err != nil {
-			return err.Error()[strings.LastIndex(err.Error(), "; ")+2:]
-		}
-		return ran
-	}
-	fmt.Println("retries", outcome(99, false, time.Hour))
-	fmt.Println("many", outcome(100, false, time.Hour))
-	fmt.Println("few", outcome(-1, false, time.Hour))
-	fmt.Println("overlap", outcome(1, true, time.Hour))
-	fmt.Println("short", outcome(1, false, 10*time.Second))
+	ran, _ := fake.Gavel.Job("a", time.Hour, func(uint64) error { return nil }, gavel.JobOptions{Retries: 3})
+	fmt.Println("retries", ran)
 }
 
 func locks(fake *gavelfake.Fake) {

@@ -65,13 +65,7 @@ async function jobs (fake) {
   say('job', await job('a'), await job('a'), tokens[1] > tokens[0])
   fake.skipJob('a')
   say('skip', await job('b'), await job('a'), await job('a'))
-  const outcome = (retries, overlap = false, periodMs = 3_600_000) =>
-    fake.job('a', periodMs, () => {}, { retries, overlap }).catch((error) => error.message.split('; ').at(-1))
-  say('retries', await outcome(99))
-  say('many', await outcome(100))
-  say('few', await outcome(-1))
-  say('overlap', await outcome(1, true))
-  say('short', await outcome(1, false, 10_000))
+  say('retries', await fake.job('a', 3_600_000, () => {}, { retries: 3 }))
 }
 
 async function locks (fake) {

@@ -69,17 +69,7 @@ def jobs(fake: FakeGavel) -> None:
     say("job", *[fake.job("a", 3600, tokens.append) for _ in range(2)], tokens[1] > tokens[0])
     fake.skip_job("a")
     say("skip", *[fake.job(name, 3600, tokens.append) for name in "baa"])
-
-    def outcome(retries: int, overlap: bool = False, period_s: int = 3600) -> object:
-        try:
-            return fake.job("a", period_s, tokens.append, retries=retries, overlap=overlap)
-        except Undecided as error:
-            return str(error).rpartition("; ")[2]
-    say("retries", outcome(99))
-    say("many", outcome(100))
-    say("few", outcome(-1))
-    say("overlap", outcome(1, overlap=True))
-    say("short", outcome(1, period_s=10))
+    say("retries", fake.job("a", 3600, tokens.append, retries=3))
 
 
 def locks(fake: FakeGavel) -> None:

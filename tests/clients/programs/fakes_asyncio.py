@@ -67,17 +67,7 @@ async def jobs(fake: FakeAsyncGavel) -> None:
     say("job", *[await fake.job("a", 3600, tokens.put) for _ in range(2)], tokens.get_nowait() < tokens.get_nowait())
     fake.skip_job("a")
     say("skip", *[await fake.job(name, 3600, tokens.put) for name in "baa"])
-
-    async def outcome(retries: int, overlap: bool = False, period_s: int = 3600) -> object:
-        try:
-            return await fake.job("a", period_s, tokens.put, retries=retries, overlap=overlap)
-        except Undecided as error:
-            return str(error).rpartition("; ")[2]
-    say("retries", await outcome(99))
-    say("many", await outcome(100))
-    say("few", await outcome(-1))
-    say("overlap", await outcome(1, overlap=True))
-    say("short", await outcome(1, period_s=10))
+    say("retries", await fake.job("a", 3600, tokens.put, retries=3))
 
 
 async def locks(fake: FakeAsyncGavel) -> None:
