@@ -85,7 +85,7 @@ gavel_job import 1m echo continues
     script = closing(Script(folder, text, fake.path, shell=shell))
     assert script.wait() == 0 and script.output[1:] == ["no", "continues"]
     assert script.output[0].endswith("knows no leader yet; `gavelctl status` says why")
-    assert all(re.search(rb" 60000 0(,command=[0-9]+,codes)? a\n", line) for _, line in fake.jobs)
+    assert all(re.search(rb" 60000 0(,command=[0-9]+)? a\n", line) for _, line in fake.jobs)
 
 
 @pytest.mark.parametrize("shell", SHELLS)
