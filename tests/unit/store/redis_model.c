@@ -260,7 +260,7 @@ struct model_answer model_request(struct model *model, enum call_kind kind) {
         acknowledged += model_replica_acknowledges(model, i);
     }
     bool passed = acknowledged >= majority.replicas;
-    majority_waited(&model->majority, facts.sent.boot_ns, passed, false);
+    majority_waited(&model->majority, facts.sent.boot_ns, passed, acknowledged, false);
     return (struct model_answer){.counts = passed, .waited = true};
 }
 
