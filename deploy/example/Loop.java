@@ -22,7 +22,11 @@ public class Loop {
         sidecar.setConnectTimeout(1000);
         sidecar.setReadTimeout(1000);
         try {
-            return sidecar.getResponseCode() == 200 ? sidecar.getHeaderFieldLong("Fencing-Token", 0) : 0;
+            int status = sidecar.getResponseCode();
+            if (status != 200 && status != 503) { // a follower gets 503
+                throw new IOException("gavel answers with status " + status);
+            }
+            return sidecar.getHeaderFieldLong("Fencing-Token", 0);
         } finally {
             sidecar.disconnect();
         }

@@ -21,7 +21,10 @@ def ask(work: str, failures: int) -> int:
     """Returns the fencing token, or 0 for a no."""
     with closing(HTTPConnection(os.getenv("GAVEL_HTTP", "localhost:4040"), timeout=1)) as sidecar:
         sidecar.request("GET", f"/v1/leader?work={work}&failing={failures >= 3}")
-        return int(sidecar.getresponse().getheader("Fencing-Token", 0))
+        reply = sidecar.getresponse()
+        if reply.status not in (200, 503):  # a follower gets 503
+            raise RuntimeError(f"gavel: {reply.read().decode()}")
+        return int(reply.getheader("Fencing-Token", 0))
 
 
 def poll(piece: Callable[[int], None], work: str) -> None:

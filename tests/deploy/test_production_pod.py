@@ -200,6 +200,7 @@ def one_crash(billing: Billing, stack: ExitStack) -> float:
 def crash_loop(billing: Billing, stack: ExitStack) -> float:
     first = billing.next_piece()
     billing.outcome_on = lambda pod: "crash" if pod == first.pod else "commit"
+    billing.next_piece("crash")
     billing.next_piece()
     billing.work_for(90)  # the broken pod must not stop the work again
     billing.check_charges()
