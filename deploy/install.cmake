@@ -39,7 +39,7 @@ install(DIRECTORY ${CMAKE_SOURCE_DIR}/sidecar/clients DESTINATION ${gavel_share}
     PATTERN gavel.pc.in EXCLUDE
     PATTERN java/target EXCLUDE
     PATTERN __pycache__ EXCLUDE
-    PATTERN README.md EXCLUDE)
+    PATTERN *.md EXCLUDE) # installed with the manual, where their links work
 
 set(GAVEL_ZSH_DIR ${CMAKE_INSTALL_DATADIR}/zsh/site-functions CACHE STRING "Folder for zsh's completion")
 foreach(program gavel gavelctl)

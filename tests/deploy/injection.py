@@ -10,7 +10,7 @@ from kit.kubernetes import RealKubernetes
 from kit.readme import block_with, guides, text_of
 
 POLICY = "deploy/kubernetes/inject.yaml"
-PAGES = guides("kubernetes", "monitor", "test-a-failure", "long-work#notice-a-crash-sooner")
+PAGES = guides("kubernetes", "monitor", "test-a-failure", "polling#notice-a-crash-sooner")
 LEASE = {"gavel/election": "billing", "gavel/store": "kubernetes"}
 
 

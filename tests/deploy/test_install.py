@@ -47,6 +47,7 @@ def test_installed_files(destination):
                  "share/gavel/clients/node/gavel_fake.mjs", "share/gavel/clients/java/FakeGavel.java",
                  "share/gavel/clients/c/example.c", "share/gavel/clients/guards/postgres.sql",
                  "share/gavel/clients/guards/redis.lua", "share/doc/gavel/LICENSE", "share/doc/gavel/README.md",
+                 "share/doc/gavel/sidecar/clients/socket.md",
                  "share/doc/gavel/deploy/docs/README.md", "share/doc/gavel/deploy/docs/reference/alerts.md"):
         assert name in files, name
     assert [f for f in files if f.endswith("libgavel_page.a")]

@@ -14,10 +14,9 @@ from e2e.support.crew import PATIENCE_S
 from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
 from kit.daemon import Daemon
-from kit.readme import ROOT, block_with, guides
+from kit.readme import ROOT, block_with, guides, text_of
 from kit.sidecar import GAVELCTL, Sidecar, clean_env
 
-LONG_WORK, CLIENTS = guides("long-work", "client-libraries")
 OUTAGE_S = 14
 RESUMES_WITHIN_S = 5
 # Replaces print(). With WARM_UP_S, the work also fails for that long under each new token. With CRASHES, it ends
@@ -65,13 +64,17 @@ def python(code: str) -> list[str]:
     return [sys.executable, "-Bc", WORK + code]
 
 
+def example_loop(piece: str, http_port: int) -> str:
+    """The whole program deploy/example/loop.py, with this expression as its work. It needs no database."""
+    code = replace_once(text_of("deploy/example/loop.py"), "poll(charge,", f"poll(lambda token: {piece},")
+    return replace_once(replace_once(code, 'os.getenv("DATABASE_URL")', '"unused"'), "4040", str(http_port))
+
+
 def printed_loops() -> dict[str, Loop]:
-    long_work = replace_once(block_with("?work=", LONG_WORK), "sleep(20)", "sleep(0.1)")
-    client = block_with("gavel.run(work)", CLIENTS)
-    reporting = replace_once(client, "gavel = Gavel()", block_with("def report(", LONG_WORK) + "gavel = Gavel()")
-    gunicorn = block_with("gavel_thread", CLIENTS) + GUNICORN
+    client = block_with("gavel.run(work)", *guides("clients"))
+    reporting = text_of("deploy/example/report_failures.py")
+    gunicorn = text_of("deploy/example/gunicorn_client.py") + GUNICORN
     return {"readme": Loop(python(block_with("while True:", "README.md")), attaches=False, sends_failing=True),
-            "long-work": Loop(python(long_work), attaches=False, sends_failing=True),
             "service": Loop(python(SERVICE), attaches=False, sends_failing=True),
             "client": Loop(python(client), attaches=True, sends_failing=False),
             "client-reporting": Loop(python(reporting), attaches=True, sends_failing=True),

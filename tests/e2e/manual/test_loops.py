@@ -58,7 +58,7 @@ def long_outage(pair: Pair, loop: Loop) -> float:
 class Situation(NamedTuple):
     play: Callable[[Pair, Loop], float]
     limit: float
-    limit_with_failing: float  # the guide to long work names the prices of `failing`
+    limit_with_failing: float  # the guide to polling names the prices of `failing`
     figure: str = "work resumes after {:.1f} s"
     store: str = "redis"
 
@@ -103,7 +103,7 @@ def test_a_broken_client_that_reports_is_replaced(folder: str, redis: Redis, clo
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["readme", "long-work"])
+@pytest.mark.parametrize("name", ["readme", "service"])
 def test_a_leader_that_crashes_in_each_piece_is_replaced(name: str, folder: str, redis: Redis,
                                                          closing: Closing) -> None:
     """It is back within a second, so --ask-timeout never notices. test_production.py has the other loops."""

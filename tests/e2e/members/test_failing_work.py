@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from e2e.manual.loops import example_loop
 from e2e.members.test_asking import BROWSERS, finding, wait_member
 from e2e.support.crew import PATIENCE_S, Crew, ctl_ok, members_of, wait_change
 from e2e.support.replicas import Closing
@@ -14,8 +15,6 @@ from kit.daemon import Daemon
 from kit.readme import block_with
 from kit.sidecar import GAVEL, Sidecar
 from kit.violation import in_time
-
-LOOPS = {"short": ("while True:", "README.md"), "long": ("?work=", "deploy/docs/guides/long-work.md")}
 
 
 def reason(pod: Sidecar) -> object:
@@ -60,7 +59,8 @@ def store(*words, flush):
     open("{pod.identity}.stored", "a").write(f"{{words[-1]}} ")
 print = store
 """
-    code = block_with(*LOOPS[loop]).replace("4040", str(pod.http_port)).replace("sleep(20)", "pass")
+    code = {"short": block_with("while True:", "README.md").replace("4040", str(pod.http_port)),
+            "long": example_loop("print(token, flush=True)", pod.http_port)}[loop]
     return Daemon([sys.executable, "-c", work + code], f"{folder}/{pod.identity}.loop", cwd=folder)
 
 

@@ -1,7 +1,7 @@
 apiVersion: kustomize.config.k8s.io/v1alpha1
 kind: Component
 # For an application that asks each second, with any store. Another pod takes over if the leader's application has not
-# asked for 10 s, because it has crashed or hangs. It must announce longer work: see deploy/docs/guides/long-work.md.
+# asked for 10 s, because it has crashed or hangs. It must announce longer work: see deploy/docs/guides/polling.md.
 # Without this component, a hung application keeps leading. So does a crashed application, unless you use the
 # component follow-pod or the overlay "lease".
 # List two-containers after this component.
