@@ -1,4 +1,5 @@
-"""A loop that works only on the leader. Copy this file, install psycopg2, and put your work into charge()."""
+"""A loop that works only on the leader. Copy this file, install psycopg2, and put your work into charge().
+Set DATABASE_URL to the database of your data, which may also be gavel's store."""
 
 import logging
 import os
@@ -57,7 +58,7 @@ def guarded(fence: str, token: int) -> Iterator[Any]:
 
 
 def charge(token: int) -> None:
-    with guarded("billing", token) as sql:  # read and write only in here
+    with guarded("billing", token) as sql:  # read and write only in here, and never pause for 5 s
         sql.execute("SET LOCAL statement_timeout = '15s'")
         sql.execute("INSERT INTO charge SELECT count(*) + 1, %s FROM charge", [token])
 
