@@ -13,6 +13,7 @@ from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.http_jobs import delete, post, verdict
+from kit.redis_server import Redis
 from kit.schedule import end_of, job
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, run
 from kit.stores import STORES
@@ -21,6 +22,7 @@ pytestmark = pytest.mark.quick
 
 Start = Callable[..., Sidecar]
 AT_ONCE = ("--http-jobs", "--mode", "efficiency", "--drain", "none")
+JOBS_KEY = "gavel:{default/a}:jobs"
 OVERLAP = "runs that may overlap are never repeated; remove either retries or overlap"
 TOO_SHORT = "remove retries, or use a period over 10s"
 
@@ -83,6 +85,24 @@ def test_a_failure_says_how_many_repeats_are_left(start: Start, words: list[str]
     assert re.search(rf"REPEATS LEFT +IF CALLED BEFORE\n.* - +-\n.* {left} +{before or '-'}\n", table), table
     assert f"the job x has failed; {text}" in pod.request("/ui/status").body.decode()
     assert [event["detail"] for event in wait_until(lambda: pod.event("job-repeats-left"))] == [text]
+
+
+def test_a_success_after_a_failed_repeat_ends_the_repeats(start: Start, redis: Redis, folder: str) -> None:
+    a = start("pod-a", *AT_ONCE)
+    first = post(a, retries=3)
+    a.freeze()
+    record = redis.cli("HMGET", JOBS_KEY, "job.mail")[0]
+    redis.cli("HSET", JOBS_KEY, "job.mail", record.replace(" 60000 ", " 500 "))  # a shorter lease saves a minute
+    clock = ClockShim(folder)
+    clock.step(60)
+    b = start("pod-b", *AT_ONCE, env=clock.env)
+    assert delete(b, post(b, retries=3), status=3) == 204
+    b.ask("jobs")  # after this read, no change of the record makes pod-b read the history again
+    a.thaw()
+    assert delete(a, first) == 204
+    wait_until(lambda: "no repeats are left" in a.ask("jobs"))
+    clock.step(120)
+    assert verdict(post(b, retries=3)) == "409 done"
 
 
 def test_no_repeats_are_left_after_half_a_period(start: Start, folder: str) -> None:

@@ -3,6 +3,7 @@
 #include "jobs_world.h"
 
 #include "base/clock.h"
+#include "jobs/key.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -10,6 +11,14 @@
 
 static bool is_stale(const struct request *request) {
     return world.hosts[request->host].stale_ns > world.now_ns;
+}
+
+static bool is_watched_history(const char *name) {
+    static char hash[JOB_HASH_LENGTH + 1];
+    if (hash[0] == '\0') {
+        job_key_hash(&WATCHED[strlen("job.")], hash);
+    }
+    return strncmp(name, "runs.", 5) == 0 && strcmp(name + 5, hash) == 0;
 }
 
 static void execute_one(const struct request *request, struct store_record_copy *copy) {
@@ -23,6 +32,9 @@ static void execute_one(const struct request *request, struct store_record_copy 
     }
     asked->result = RECORD_WRITTEN;
     records_set(asked->name, is_stale(request), asked->text);
+    if (is_watched_history(asked->name) && asked->text != NULL && !is_stale(request)) {
+        check_history(asked->text);
+    }
     if (strcmp(asked->name, WATCHED) == 0) {
         const char *text = asked->text != NULL ? asked->text : "nothing";
         trace("%s writes%s%s: %s", world.hosts[request->host].name,
