@@ -124,6 +124,14 @@ def test_the_replica_whose_run_has_failed_lets_the_others_call_first(start: Star
     assert boottime_ns() - began_ns >= 2 * S
 
 
+def test_a_lone_replica_repeats_its_run_within_a_short_wait(start: Start, folder: str) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+    assert delete(pod, post(pod, retries=1), status=3) == 204
+    clock.step(60)
+    wait_until(lambda: verdict(post(pod, retries=1, wait="1s")) == "200", 10, "a call gets the repeat")
+
+
 def test_a_call_that_cannot_repeat_the_run_causes_no_mail(start: Start) -> None:
     pod = start("pod-a", *AT_ONCE)
     assert end_of(job(pod, "x", "1h", "-c", "exit 3"))[0] == 3
