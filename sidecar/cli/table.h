@@ -10,7 +10,7 @@ struct json_t;
  * the terminal. */
 
 #define CELL_SIZE 768
-#define COLUMNS_MAX 13
+#define COLUMNS_MAX 11
 
 struct column {
     const char *label, *member;

@@ -22,9 +22,8 @@ struct board_job {
     int64_t success_ms, period_ms;
     int64_t first_ms;        /* the earliest start that is known */
     int64_t overdue_ms;      /* --overdue-after; 0: not given */
-    unsigned retries_left;   /* repeats of the last run, should it fail */
     int64_t retry_before_ms; /* a repeat needs a call before; 0: no --retries */
-    char retry_hint[128];    /* the same in words, if the last run has failed; else "" */
+    char retry_hint[192];    /* the repeats that are left, if the last run has failed; else "" */
     struct board_run runs[BOARD_RUNS_MAX]; /* the newest first */
     size_t run_count;                      /* at least 1 */
 };

@@ -7,7 +7,8 @@ struct json_t;
 void jobs_print(const struct json_t *reply);
 void jobs_print_runs(const struct json_t *reply);
 
-/* Prints to stderr the cure for each job that runs too often. */
+/* Prints to stderr the cure for each job that runs too often, and the repeats of each failed one.
+ */
 void jobs_print_warnings(const struct json_t *reply);
 
 /* Prints how old the reply to `jobs` is, if it says so. */

@@ -74,16 +74,16 @@ def test_a_failure_says_how_many_repeats_are_left(start: Start, words: list[str]
     began = time.time()
     _, message = end_of(job(pod, "x", "1h", "--retries", "2", *words))
     plain, shown = json.loads(run(GAVELCTL, "jobs", "--json", "--socket", pod.socket_path).stdout)["jobs"]
-    assert (plain["retries_left"], plain["retry_before"], shown["retries_left"]) == (None, None, left)
-    text, before = "no repeats are left", shown["retry_before"]
+    text = "no repeats are left"
     if left:
+        [before] = re.findall(r"before (\S+)", message)
         assert began - 1 < datetime.fromisoformat(before.replace("Z", "+00:00")).timestamp() - 1800 < time.time()
-        text = (f"2 repeats are left, and each needs a later call before {before}, "
-                "because gavel never calls a job itself")
+        text = (f"2 repeats are left, and each needs a later call before {before} (with retries, and at least 5 s "
+                "after the failed call), because gavel never calls a job itself")
     assert (plain["retry_hint"], shown["retry_hint"]) == (None, text)
     assert message.endswith(f"x: the run {outcome}; {text}\n"), message
-    table = run(GAVELCTL, "jobs", "--socket", pod.socket_path).stdout
-    assert re.search(rf"REPEATS LEFT +IF CALLED BEFORE\n.* - +-\n.* {left} +{before or '-'}\n", table), table
+    warnings = run(GAVELCTL, "jobs", "--socket", pod.socket_path).stderr
+    assert warnings == f'warning: the last run of the job "x" has failed; {text}\n'
     assert f"the job x has failed; {text}" in pod.request("/ui/status").body.decode()
     assert [event["detail"] for event in wait_until(lambda: pod.event("job-repeats-left"))] == [text]
 
@@ -110,9 +110,9 @@ def test_no_repeats_are_left_after_half_a_period(start: Start, folder: str) -> N
     clock = ClockShim(folder)
     pod = start("pod-a", *AT_ONCE, env=clock.env)
     assert delete(pod, post(pod, retries=2), status=3) == 204
-    for at_s, left in (0, 2), (1800, 0):
+    for at_s, left in (0, "2"), (1800, "no"):
         clock.step(at_s)
-        assert pod.request("/v1/elections/a/jobs").json()["jobs"][0]["retries_left"] == left
+        assert pod.request("/v1/elections/a/jobs").json()["jobs"][0]["retry_hint"].startswith(f"{left} repeats")
 
 
 def test_the_replica_whose_run_has_failed_lets_the_others_call_first(start: Start, folder: str) -> None:
