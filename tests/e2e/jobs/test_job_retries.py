@@ -10,9 +10,11 @@ from datetime import datetime
 import pytest
 
 from e2e.support.replicas import Closing
+from kit.builds import OLD, require
 from kit.clock import S, boottime_ns, wait_until
 from kit.clockshim import ClockShim
 from kit.http_jobs import delete, post, verdict
+from kit.redis_server import Redis
 from kit.schedule import end_of, job
 from kit.sidecar import GAVEL, GAVELCTL, Sidecar, run
 from kit.stores import STORES
@@ -21,6 +23,7 @@ pytestmark = pytest.mark.quick
 
 Start = Callable[..., Sidecar]
 AT_ONCE = ("--http-jobs", "--mode", "efficiency", "--drain", "none")
+JOBS_KEY = "gavel:{default/a}:jobs"
 OVERLAP = "runs that may overlap are never repeated; remove either retries or overlap"
 TOO_SHORT = "remove retries, or use a period over 10s"
 
@@ -71,27 +74,45 @@ def test_a_failure_says_how_many_repeats_are_left(start: Start, words: list[str]
     began = time.time()
     _, message = end_of(job(pod, "x", "1h", "--retries", "2", *words))
     plain, shown = json.loads(run(GAVELCTL, "jobs", "--json", "--socket", pod.socket_path).stdout)["jobs"]
-    assert (plain["retries_left"], plain["retry_before"], shown["retries_left"]) == (None, None, left)
-    text, before = "no repeats are left", shown["retry_before"]
+    text = "no repeats are left"
     if left:
+        [before] = re.findall(r"before (\S+)", message)
         assert began - 1 < datetime.fromisoformat(before.replace("Z", "+00:00")).timestamp() - 1800 < time.time()
-        text = (f"2 repeats are left, and each needs a later call before {before}, "
-                "because gavel never calls a job itself")
+        text = (f"2 repeats are left, and each needs a later call before {before} (with retries, and at least 5 s "
+                "after the failed call), because gavel never calls a job itself")
     assert (plain["retry_hint"], shown["retry_hint"]) == (None, text)
     assert message.endswith(f"x: the run {outcome}; {text}\n"), message
-    table = run(GAVELCTL, "jobs", "--socket", pod.socket_path).stdout
-    assert re.search(rf"REPEATS LEFT +IF CALLED BEFORE\n.* - +-\n.* {left} +{before or '-'}\n", table), table
+    warnings = run(GAVELCTL, "jobs", "--socket", pod.socket_path).stderr
+    assert warnings == f'warning: the last run of the job "x" has failed; {text}\n'
     assert f"the job x has failed; {text}" in pod.request("/ui/status").body.decode()
     assert [event["detail"] for event in wait_until(lambda: pod.event("job-repeats-left"))] == [text]
+
+
+def test_a_success_after_a_failed_repeat_ends_the_repeats(start: Start, redis: Redis, folder: str) -> None:
+    a = start("pod-a", *AT_ONCE)
+    first = post(a, retries=3)
+    a.freeze()
+    record = redis.cli("HMGET", JOBS_KEY, "job.mail")[0]
+    redis.cli("HSET", JOBS_KEY, "job.mail", record.replace(" 60000 ", " 500 "))  # a shorter lease saves a minute
+    clock = ClockShim(folder)
+    clock.step(60)
+    b = start("pod-b", *AT_ONCE, env=clock.env)
+    assert delete(b, post(b, retries=3), status=3) == 204
+    b.ask("jobs")  # after this read, no change of the record makes pod-b read the history again
+    a.thaw()
+    assert delete(a, first) == 204
+    wait_until(lambda: "no repeats are left" in a.ask("jobs"))
+    clock.step(120)
+    assert verdict(post(b, retries=3)) == "409 done"
 
 
 def test_no_repeats_are_left_after_half_a_period(start: Start, folder: str) -> None:
     clock = ClockShim(folder)
     pod = start("pod-a", *AT_ONCE, env=clock.env)
     assert delete(pod, post(pod, retries=2), status=3) == 204
-    for at_s, left in (0, 2), (1800, 0):
+    for at_s, left in (0, "2"), (1800, "no"):
         clock.step(at_s)
-        assert pod.request("/v1/elections/a/jobs").json()["jobs"][0]["retries_left"] == left
+        assert pod.request("/v1/elections/a/jobs").json()["jobs"][0]["retry_hint"].startswith(f"{left} repeats")
 
 
 def test_the_replica_whose_run_has_failed_lets_the_others_call_first(start: Start, folder: str) -> None:
@@ -102,6 +123,14 @@ def test_the_replica_whose_run_has_failed_lets_the_others_call_first(start: Star
     began_ns = boottime_ns()
     assert verdict(post(pod, retries=1)) == "200"
     assert boottime_ns() - began_ns >= 2 * S
+
+
+def test_a_lone_replica_repeats_its_run_within_a_short_wait(start: Start, folder: str) -> None:
+    clock = ClockShim(folder)
+    pod = start("pod-a", *AT_ONCE, env=clock.env)
+    assert delete(pod, post(pod, retries=1), status=3) == 204
+    clock.step(60)
+    wait_until(lambda: verdict(post(pod, retries=1, wait="1s")) == "200", 10, "a call gets the repeat")
 
 
 def test_a_call_that_cannot_repeat_the_run_causes_no_mail(start: Start) -> None:
@@ -124,3 +153,11 @@ def test_a_wrong_option_is_explained(start: Start, period_s: int, retries: str, 
         reply = post(pod, once_per=f"{period_s}s", retries=retries)
         detail = reply.json()["detail"]
         assert reply.status == 400 and f"retries={retries}" in detail and fix in detail, detail
+
+
+@pytest.mark.full
+def test_a_sidecar_without_the_option_asks_for_an_upgrade(start: Start) -> None:  # PREVIOUS(0.15.0)
+    require(OLD)
+    pod = start("pod-a", *AT_ONCE, binary=OLD.gavel)
+    status, text = end_of(job(pod, "x", "1h", "--retries", "2", "--", "echo", "runs"))
+    assert status != 0 and text.endswith("this sidecar doesn't know --retries; upgrade it first\n"), text
