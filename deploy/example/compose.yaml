@@ -1,4 +1,4 @@
-# Two replicas of the service, each with its sidecar. See "The example service" in deploy/docs/guides/compose.md.
+# Two replicas of the service, each with its sidecar. See "Under Compose" in deploy/example/README.md.
 name: gavel-example
 
 x-database: &database postgresql://postgres:example@postgres/postgres

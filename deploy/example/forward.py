@@ -1,6 +1,6 @@
 """A server whose followers redirect writes to the leader. It uses gavel's Python client.
 
-See "Forward requests to the leader" in deploy/docs/guides/kubernetes.md.
+forward.md shows how to start its sidecar.
 """
 
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer

@@ -91,7 +91,7 @@ def _library(folder: Path, store: str) -> list[Json]:
 def _kustomize(folder: Path, store: str) -> list[Json]:
     assert store == "postgres"
     shutil.copytree(strict.KUSTOMIZE, folder / "deploy/kubernetes")
-    return _sh(block_with("kubectl kustomize", "deploy/docs/guides/kubernetes.md#with-kustomize"), folder)
+    return _sh(block_with("kubectl kustomize", "deploy/kubernetes/README.md#with-kustomize"), folder)
 
 
 # Each takes an empty folder and the kind of store.

@@ -24,6 +24,7 @@ pytestmark = pytest.mark.long
 
 GUIDE = "deploy/docs/guides/compose.md"
 OVER_HTTP, OVER_THE_SOCKET = f"{GUIDE}#over-http", f"{GUIDE}#with-a-client-library-or-gavelctl"
+EXAMPLE = "deploy/example/README.md#under-compose"
 DEMO = Path(ROOT, "docker/compose.yaml")
 IMAGES = {name: service["image"] for name, service in yaml.safe_load(DEMO.read_text())["services"].items()}
 BUILD_S = 2400
@@ -195,13 +196,13 @@ print(socket.socket().connect_ex(("{host}", {port})))'""") == "0"
 
 def test_the_example_service_charges_reports_and_refunds(engine: Engine) -> None:
     with closing(Project(engine, Path(ROOT, "deploy/example/compose.yaml"))) as example:
-        assert "Building gavel" not in engine.sh(printed("example/compose.yaml up"), timeout=BUILD_S)
+        assert "Building gavel" not in engine.sh(printed("example/compose.yaml up", EXAMPLE), timeout=BUILD_S)
         recover(example, "the engine restarts", lambda _: engine.restart())
         take_over(example, "stop billing-1 gavel-1", "up -d")
         wait_until(lambda: "wrote a report" in example.compose("logs"), 150, "the job runs", poll=2)
         each_once = "SELECT count(*) = count(DISTINCT invoice) FROM charge"
         assert example.compose(f"exec postgres psql -U postgres -Atc '{each_once}'") == "t"
-        output = engine.sh(printed("refund"))
+        output = engine.sh(printed("refund", EXAMPLE))
         assert "charged invoice 1 " in output and "refunded invoice 1" in output
 
 

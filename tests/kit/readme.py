@@ -13,7 +13,7 @@ README = os.path.join(ROOT, "README.md")
 PATCH = "deploy/kubernetes/sidecar-patch.yaml"
 INSTALL_PAGE = "deploy/docs/guides/install.md"
 PAGES = ("README.md", *sorted(str(page.relative_to(ROOT)) for page in Path(ROOT, "deploy/docs").rglob("*.md")),
-         "tests/README.md", "tests/bench/README.md")
+         "deploy/kubernetes/README.md", "deploy/example/forward.md", "tests/README.md", "tests/bench/README.md")
 
 
 def guides(*names: str) -> tuple[str, ...]:

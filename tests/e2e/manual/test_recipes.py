@@ -144,8 +144,7 @@ def test_a_short_ttl_replaces_a_dead_host_sooner(hosts: Hosts) -> None:
 
 
 def test_forwarding_to_the_leader(hosts: Hosts) -> None:
-    section = "kubernetes#forward-requests-to-the-leader"
-    (sidecar,) = recipe(section)
+    (sidecar,) = blocks_in(text_of("deploy/example/forward.md"))
     program = text_of("deploy/example/forward.py")
 
     def start(host: str, port: int, http: str) -> Shell:

@@ -84,7 +84,7 @@ def test_the_first_event_of_each_kind_counts(folder: str, closing: Closing) -> N
 
 
 def test_the_manual_s_rule_gives_a_canary_the_job_of_the_stable_pods(folder: str, closing: Closing) -> None:
-    (rule,) = re.findall(r"- \{.*-primary.*", text_of("deploy/docs/guides/kubernetes.md"))
+    (rule,) = re.findall(r"- \{.*-primary.*", text_of("deploy/kubernetes/README.md#canaries"))
     rule = rule.replace("Label", "_label")
     config = Path(shutil.copytree(f"{ROOT}/deploy/monitoring", f"{folder}/deploy/monitoring"), "prometheus.yml")
     config.write_text(re.sub(r'( +)- .*"gavel:\$1"', lambda line: f"{line[1]}{rule}\n{line[0]}", config.read_text()))
