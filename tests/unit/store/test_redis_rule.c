@@ -151,7 +151,7 @@ static void cut(struct world *world) {
     struct model *model = &world->model;
     choose_sides_for_failover(world, false);
     begin_cut(world);
-    /* scheduled-jobs.md excepts the first half of a longer node timeout. */
+    /* sidecar/jobs/README.md excepts the first half of a longer node timeout. */
     if (model->replicas[0].outside && (!model->cluster || model->timeout_ms <= SECONDS(15))) {
         world->jobs_lost_ms = model->now_ms;
     }
