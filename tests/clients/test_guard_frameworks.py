@@ -17,7 +17,7 @@ import pytest
 from clients.fences import read_guard
 from clients.sql_race import TOKEN, execute
 from kit.mysql_server import Mysql, running
-from kit.readme import FENCING, block_with
+from kit.readme import FENCING, block_with, text_of
 
 CALL = "CALL gavel_guard('billing', {})"
 WRITE = "INSERT INTO charge (token) VALUES (0)"
@@ -103,15 +103,15 @@ def database(request: pytest.FixtureRequest, mysql_servers: Callable[[str], Mysq
             laravel={"driver": "mysql", "unix_socket": server.socket, "username": "root"})
 
 
-def write_migration(path: Path, database: Database, words: str, addition: str) -> None:
+def write_migration(path: Path, database: Database, code: str, addition: str) -> None:
     path.parent.mkdir(parents=True)
-    path.write_text(block_with(words, *FENCING).replace("postgres.sql", database.file) + addition)
+    path.write_text(code.replace("postgres.sql", database.file) + addition)
     path.with_name(database.file).write_text(read_guard(database.file))
 
 
 def migrate_with_django(database: Database, folder: Path) -> None:
     migration = folder / "billing/migrations/0002_guard.py"
-    write_migration(migration, database, "migrations.RunSQL",
+    write_migration(migration, database, block_with("migrations.RunSQL", *FENCING),
                     f"    operations += [migrations.RunSQL({database.triggers!r})]\n")
     migration.with_name("__init__.py").touch()
     migration.with_name("0001_initial.py").write_text(EMPTY_MIGRATION)
@@ -121,7 +121,7 @@ def migrate_with_django(database: Database, folder: Path) -> None:
 
 def migrate_with_alembic(database: Database, folder: Path) -> None:
     triggers = "".join(f"    op.execute({statement!r})\n" for statement in database.triggers)
-    write_migration(folder / "versions/guard.py", database, "from alembic",
+    write_migration(folder / "versions/guard.py", database, text_of("deploy/example/drivers/alembic_migration.py"),
                     triggers + "revision, down_revision = 'guard', None\n")
     (folder / "env.py").write_text(ALEMBIC)
     (folder / "alembic.ini").write_text("[alembic]\nscript_location = .\n")

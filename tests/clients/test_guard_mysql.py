@@ -12,7 +12,7 @@ from clients.fences import read_guard
 from clients.released_guards import released_guard
 from clients.sql_race import TOKEN, execute, race
 from kit.mysql_server import Mysql, running
-from kit.readme import FENCING, block_with, prose_of
+from kit.readme import FENCING, block_with, prose_of, text_of
 
 GUARD = read_guard("mysql.sql")
 TRIGGERS = block_with("CALL gavel_require_guard", *FENCING)  # with their table
@@ -160,10 +160,10 @@ def test_the_documented_timeouts_end_a_frozen_leader(server: Mysql, connect: Con
 
 def test_the_installation_ends_with_the_refusals_on_the_page(server: Mysql, connect: Connect) -> None:
     add_charge(server)
-    done = subprocess.run([*server.client("app"), "--force"], input=block_with("START TRANSACTION; CALL", *FENCING),
-                          capture_output=True, text=True, timeout=60)
+    script = text_of("deploy/example/refused_on_mysql.sql")
+    done = subprocess.run([*server.client("app"), "--force"], input=script, capture_output=True, text=True, timeout=60)
     errors = re.findall("^ERROR.*", re.sub(r" at line \d+", "", done.stderr), re.MULTILINE)
-    assert errors == block_with("ERROR 1644", *FENCING).splitlines()
+    assert errors == re.findall("ERROR 1644.*", script) != []
     assert execute(connect(), "BEGIN", CALL.format(TOKEN), "SELECT token FROM charge") == [(2,)]
 
 

@@ -92,10 +92,10 @@ def connect(server: Postgres, closing: Closing) -> Connect:
     return connect_as
 
 
-def run_from_page(server: Postgres, words: str, **variables: int) -> None:
+def run_script(server: Postgres, script: str, **variables: int) -> None:
     options = [f"--set={name}={value}" for name, value in variables.items()]
     subprocess.run([psql_program(), "-Xq", "--set=ON_ERROR_STOP=1", *options, server.url],
-                   input=block_with(words, *FENCING), text=True, check=True, timeout=30)
+                   input=script, text=True, check=True, timeout=30)
 
 
 def test_both_calls_refuse_lower_tokens_on_the_same_row(connect: Connect) -> None:
@@ -287,7 +287,7 @@ def test_a_jump_is_taken_for_a_lock_s_token_until_the_fence_is_raised(connect: C
     client.commit(guard(OLD))
     client.assert_refused("22023 .* looks like a lock's", guard(OLD * 10))
     client.commit(guard(OLD))
-    run_from_page(server, "SELECT gavel_fence(", token=OLD * 10)
+    run_script(server, block_with("SELECT gavel_fence(", *FENCING), token=OLD * 10)
     client.commit(guard(OLD * 10))
 
 
@@ -296,7 +296,7 @@ def test_lowering_a_fence_lets_only_the_present_leader_in(connect: Connect, serv
     client.commit(guard(OLD * 10))
     client.assert_refused("55000", guard(NEW))
     for token in (NEW, OLD):  # a second, outdated repair changes nothing
-        run_from_page(server, ":wrong", token=token, wrong=OLD * 10)
+        run_script(server, block_with(":wrong", *FENCING), token=token, wrong=OLD * 10)
     client.assert_refused("55000", guard(OLD))
     client.commit(guard(NEW))
 
@@ -306,7 +306,7 @@ def test_cleaning_up_lets_no_forgotten_token_pass(connect: Connect, server: Post
     recent, ancient = (int(time.time() - days * 86400) * 1000 for days in (6, 8))
     client.commit(guard(ancient), guard(ancient * 10, "lock/a"), guard(recent * 10, "lock/b"))
     for _ in range(2):
-        run_from_page(server, "token_too_old")
+        run_script(server, text_of("deploy/example/clean_fences.sql"))
     assert server.sql("SELECT election FROM gavel_fence ORDER BY 1").split() == ["billing", "lock/b"]
     client.assert_refused("23514 .*token_too_old", guard(ancient * 10 - 1, "lock/a"))
     client.commit(guard(ancient), guard(recent * 10, "lock/a"))
@@ -317,6 +317,6 @@ def test_a_cleanup_that_times_out_forgets_nothing(connect: Connect, server: Post
     client = connect()
     client.commit(guard(2, "lock/a"))
     client.begin(guard(OLD))
-    run_from_page(server, "token_too_old", ON_ERROR_STOP=0, ON_ERROR_ROLLBACK=1)
+    run_script(server, text_of("deploy/example/clean_fences.sql"), ON_ERROR_STOP=0, ON_ERROR_ROLLBACK=1)
     client.ask("COMMIT")
     client.assert_refused("55000", guard(1, "lock/a"))
