@@ -181,6 +181,7 @@ static void report(struct request *request) {
             violate("%s gives up on a store that is only slow", host->name);
         }
         host->unsure_ns = world.now_ns;
+        check_failed_request(host);
     } else if (!is_stale(request)) {
         for (size_t i = 0; i < request->count; i++) {
             learn_token(host, &request->copies[i].record);
