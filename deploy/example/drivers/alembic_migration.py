@@ -1,7 +1,6 @@
 """Installs the guard with Alembic. Copy this into a new revision, and postgres.sql next to it.
 
-For MySQL, use mysql_migration.sql instead. Alembic's autogenerate will propose to drop gavel_fence, which has no model.
-Exclude the table with include_name in env.py.
+For MySQL, use mysql_migration.sql instead.
 """
 
 from pathlib import Path
