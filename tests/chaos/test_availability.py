@@ -55,6 +55,7 @@ def test_only_a_missing_leader_allows_a_second_try(answers: list[Run], failures:
     history.checker.runs += answers
     history.record("period", "slow store", 1 * S, 6 * S, S, [])
     history.record("healed", 10 * S, None, 20 * S)
+    history.record("violation", "work stalled", 30 * S, "the pods outside the zone went 20 s without a leader")
     kinds = {finding.kind for finding in history.violations()}
     assert kinds >= set(report.NO_LEADER)
     assert report.is_ordinary({"violations": [{"kind": k} for k in kinds], "harness_failures": failures}) == ordinary
