@@ -1,5 +1,6 @@
 # The gavel image: the static gavel and gavelctl, the CAs and the guards. It has no shell and no package manager, and
 # runs as user 65532 with a read-only root.
+# With `podman run --read-only`, add `--read-only-tmpfs=false`, or /run belongs to root.
 #
 #   DOCKER_BUILDKIT=1 docker build -f docker/Dockerfile -t gavel:0.16.0 --build-arg REVISION=$(git rev-parse --short=12 HEAD) .
 #
