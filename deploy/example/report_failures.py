@@ -1,5 +1,6 @@
 """A loop with gavel's Python client that lets another replica try if its work keeps failing.
 
+Each report gets a yes, which adds up to 2 s to a takeover after a shutdown or a crash.
 See "Report failures" in deploy/docs/guides/clients.md.
 """
 
