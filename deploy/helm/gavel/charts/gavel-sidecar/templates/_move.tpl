@@ -25,7 +25,7 @@ Refuses an upgrade in which old and new pods would not compete for the same lock
   {{- if and $change (not $cutOff) }}
     {{- fail (cat "this upgrade" (print $change ",") "so old and new pods could each elect a leader."
           "First scale to 0 replicas, and wait until the pods are gone."
-          "If it is the same store, or you have cut the old pods off from theirs, add"
+          "If it is the same store, or you have cut the old pods off from theirs and their leases and jobs have ended, add"
           (printf "--set %s.allowMoveInRevision=%v" .settings.key .release.Revision)) }}
   {{- end }}
 {{- end }}
