@@ -2,7 +2,7 @@
 
 Only what the manual shows is stable, so a name that leaves the manual is no longer promised to users. A word is a name
 if the old manual shows it as code, and the old product defines it (see DEFINITIONS). It must still be on a page, as
-code. If a release removes a name from the product, it is enough that the upgrade page says so.
+code. A name that a release removes from the product only has to appear in upgrading.md.
 
 A chart's value or a pod's annotation may instead be in the file that explains it, if a page names that file.
 
