@@ -187,7 +187,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         reader.follow("set image", crashed)
         leader, token = reader.next_leader(prometheus, token)
         queries = re.findall(r"^\| `(\S*gavel_.*?)`", text_of(*PAGES), re.MULTILINE)
-        for query, pods in zip(queries, [{leader}, {leader}, {crashed}, {frozen, crashed}, set()], strict=True):
+        for query, pods in zip(queries, [{leader}, {crashed}, {frozen, crashed}, set()], strict=True):
             wait_until(lambda: {series["pod"] for series in prometheus.query(query)} == pods, 60, query, poll=0.5)
         assert prometheus.query('ALERTS{alertstate="firing",severity="critical"}') == []
         assert "not-asked" in reader.follow("gavelctl history", crashed)
