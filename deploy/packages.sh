@@ -187,12 +187,8 @@ configure_and_build() {
     fi
     mkdir -p "build/$preset"
     echo "$options" >"$stamp.new" # later changes are newer than this
-    settings="--preset $preset"
-    case $preset:$(cmake --version) in
-    'release:cmake version 3.20.'*) settings='-B build/release -DCMAKE_C_COMPILER=gcc' ;; # the presets need 3.21
-    esac
     # shellcheck disable=SC2086
-    if cmake $settings $options >"$log" 2>&1 </dev/null &&
+    if cmake --preset "$preset" $options >"$log" 2>&1 </dev/null &&
         cmake --build "build/$preset" -j "$(nproc)" $targets >>"$log" 2>&1 </dev/null; then
         [ -n "$targets" ] || mv "$stamp.new" "$stamp"
         return 0

@@ -11,7 +11,7 @@ prefix=$root/usr
 
 # CMake and Python are apart, because they need other versions of libuv, libcurl and OpenSSL.
 fetch_from_conda() {
-    micromamba create -qy -p "$root/cmake" -c conda-forge cmake=3.20.2
+    micromamba create -qy -p "$root/cmake" -c conda-forge cmake=3.21
     micromamba create -qy -p "$root/python" -c conda-forge python=3.10 pytest=6.2 # as on Ubuntu 22.04
     micromamba create -qy -p "$prefix" -c conda-forge gcc_impl_linux-64=11 sysroot_linux-64=2.34 openssl=3.0 \
         libuv=1.42.0 libpq=13 libhiredis=1.0 gnutls

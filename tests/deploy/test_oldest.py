@@ -64,7 +64,7 @@ def build(tools: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_the_build_uses_them_without_a_warning(tools: Path, build: Path) -> None:
     log = (build.parent / "logs/release.log").read_text()
     assert "warning" not in log.replace("/warnings.c", "").lower()
-    assert "cmake version 3.20." in with_tools(tools, build, "cmake --version")
+    assert "cmake version 3.21." in with_tools(tools, build, "cmake --version")
     version = output(build / "gavel", "--version")
     for part in ("GNU 11.", "libuv 1.42.", "hiredis 1.0.", "libpq 13.", "libmicrohttpd 0.9.72", "libcurl 7.74.",
                  "OpenSSL 3.0.", "jansson 2.13."):

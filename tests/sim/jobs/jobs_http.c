@@ -93,6 +93,7 @@ void httpd_reply_header(struct httpd_reply *reply, const char *name, const char 
     va_list arguments;
     (void)reply;
     (void)name;
+    (void)format;
     va_start(arguments, format);
     granted_token = va_arg(arguments, uint64_t);
     va_end(arguments);

@@ -280,7 +280,7 @@ static void connecting_failed(const struct pg_pool_entry *entry, const struct pg
         struct pg_pool_client *client = &pool->clients[i];
         if (client->waiting_since_ns != 0) {
             client->waiting_since_ns = 0;
-            client->unreachable(client->context, reply);
+            client->connect_failed(client->context, reply);
         }
     }
 }

@@ -23,7 +23,7 @@ struct pg_pool_client {
     /* If the connection was lost, the reply has failed. */
     void (*replied)(void *context, const struct pg_reply *reply);
     /* The client was waiting for a connection, and none could be opened. */
-    void (*unreachable)(void *context, const struct pg_reply *reply);
+    void (*connect_failed)(void *context, const struct pg_reply *reply);
     void *context;
     int64_t patience_ns; /* how long it waits for the other client before the spare opens */
     int64_t keep_ns;     /* how long the connection stays open after its reply, at least */
