@@ -34,9 +34,9 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - uses: actions/setup-node@v4 # Debian's is too old for the generator of OpenAPI clients
+      - uses: actions/setup-node@v4 # Debian's is too old
         with:
-          node-version: 20
+          node-version: 26
       - uses: actions/cache/restore@v4
         id: cache
         with:

@@ -1,4 +1,4 @@
-// `npm pack` runs this. It writes CommonJS copies of the client and its fake, because Node 18 cannot require() an
+// `npm pack` runs this. It writes CommonJS copies of the client and its fake, because Jest cannot require() an
 // ES module. With --clean it removes them.
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 
