@@ -2,7 +2,7 @@
 # sh tests/bench/run.sh [--dynamic] [--quick] [GROUP...]
 #
 # Benchmarks the static gavel against theoretical limits and similar programs. Takes about 40 minutes on two
-# processors; nothing else should be running. Installs missing packages and the programs to compare
+# processors; nothing else should be running. Needs Node 26. Installs missing packages and the programs to compare
 # with. If one is unavailable, its rows are marked as skipped. Writes a table and a plot to
 # build/bench/results/bench.md and bench.svg.
 #
@@ -44,9 +44,7 @@ install_without_services || echo "SKIPPED: cannot install strace"
 need_command valgrind valgrind
 install_without_services || echo "SKIPPED: cannot install valgrind"
 fetch_etcd || echo "SKIPPED: cannot install etcd"
-need_command node nodejs
-command -v npm >/dev/null 2>&1 || missing="$missing npm"
-install_without_services || echo "SKIPPED: cannot install node and npm"
+require_node
 if [ ! -d "$peers/node_modules/redlock" ] || [ ! -d "$peers/node_modules/redis-semaphore" ]; then
     cp tests/bench/peers/package.json "$peers/"
     (cd "$peers" && timeout 120 npm install --no-audit --no-fund --loglevel=error >npm.log 2>&1) ||

@@ -14,7 +14,7 @@ from kit.readme import ROOT
 
 TOOLS = os.path.join(ROOT, "build", "tools", "kubernetes")
 KUBECTL = os.path.join(TOOLS, "kubectl")
-TSC = os.path.join(TOOLS, "node_modules", "typescript", "lib", "tsc.js")
+TSC = os.path.join(ROOT, "build", "tools", "tsc")
 KUSTOMIZE = os.path.join(ROOT, "deploy", "kubernetes")
 TYPES = {  # (apiVersion, kind): (module, interface)
     ("apps/v1", "Deployment"): ("kubernetes-models/apps/v1/Deployment", "IDeployment"),
@@ -74,10 +74,8 @@ def problems(objects, folder):
         os.symlink(os.path.join(TOOLS, "node_modules"), os.path.join(folder, "node_modules"))
     with open(os.path.join(folder, "tsconfig.json"), "w", encoding="utf-8") as f:
         json.dump({"files": ["objects.ts"], "compilerOptions": {
-            "noEmit": True, "strict": True, "skipLibCheck": True, "types": [], "target": "es2020",
-            "lib": ["es2020"], "module": "commonjs", "moduleResolution": "node"}}, f)
-    done = subprocess.run(["node", TSC, "-p", folder], capture_output=True, text=True, timeout=120,
-                          cwd=folder)
+            "noEmit": True, "strict": True, "skipLibCheck": True, "types": [], "module": "preserve"}}, f)
+    done = subprocess.run([TSC, "-p", folder], capture_output=True, text=True, timeout=120, cwd=folder)
     found = [line for line in done.stdout.splitlines() if "error TS" in line]
     assert bool(found) == (done.returncode != 0), done.stdout + done.stderr
     return found

@@ -49,8 +49,6 @@ EXPECTED: list[tuple[str, Callable[[], bool], str]] = [
      r"runsc cannot run here"),
     ("npm's registry is unreachable", lambda: fails("npm view --prefer-online --fetch-retries=0 typescript version"),
      r"cannot download from npm|(pm2|swagger-typescript-api) is not in PATH"),
-    ("Node is older than version 20, as in Debian 12", lambda: not fails("node --version | grep -q '^v1[0-9][.]'"),
-     r"needs Node 20"),
     ("the machine has no systemd", lambda: not os.path.exists("/lib/systemd/systemd"),
      r"no systemd-(analyze|tmpfiles)"),
     ("the machine has no IPv6", lambda: fails("grep -qw lo /proc/net/if_inet6"), r"no IPv6"),

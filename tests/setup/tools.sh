@@ -102,13 +102,21 @@ fetch_conda() {
     fi
 }
 
-# fetch_npm PROGRAM VERSION: a program from the npm package of the same name.
+# Debian's Node is too old, so we can't install it.
+require_node() {
+    [ "$(node -p 'parseInt(process.versions.node) >= 26' 2>/dev/null)" = true ] && return 0
+    echo "This needs Node 26 or later in PATH, with npm. Get it from https://nodejs.org." >&2
+    return 1
+}
+
+# fetch_npm PACKAGE VERSION [PROGRAM]: the program has the package's name by default.
 fetch_npm() {
-    command -v "$1" >/dev/null 2>&1 && return 0
+    program=${3:-$1}
+    grep -qs "\"version\": \"$2\"" "$tools/npm/node_modules/$1/package.json" && return 0
     if npm install --prefix "$tools/npm" --ignore-scripts --no-audit --no-fund --loglevel=error "$1@$2"; then
-        ln -sf "$tools/npm/node_modules/.bin/$1" "$tools"
+        ln -sf "$tools/npm/node_modules/.bin/$program" "$tools"
     else
-        echo "Some tests need $1 in PATH"
+        echo "Some tests need $program in PATH"
     fi
 }
 
