@@ -26,7 +26,7 @@ from results.reasons import read_reasons
 from results.summary import summarize_cases
 
 STARTING = re.compile(r" +Start +\d+: |Internal ctest changing|Test project ")
-CLOSING = re.compile(r"\d+% tests passed, ")
+CLOSING = re.compile(r"\d+% tests passed\b")
 TESTS_FAILED = 8
 
 
