@@ -42,8 +42,6 @@ def start(testbed, command, **kwargs):
 
 def redlock(testbed):
     """Returns the process, or why it cannot run."""
-    if which("node") is None:
-        return "node is not installed (package nodejs)"
     if not os.path.isdir(f"{PEERS}/node_modules/redlock"):
         return "npm could not install redlock"
     process = start(testbed, ["node", HERE + "/peers/redlock.js", PEERS, str(testbed.redis.port),

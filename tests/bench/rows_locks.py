@@ -279,7 +279,6 @@ def peer_rows(site: Site, away: Site, resting: Site) -> Iterator[Row]:
 
 
 def locks(testbed: Testbed) -> Iterator[Row]:
-    need("node", "nodejs")
     resting = start_site(testbed, stores.redis, sidecars=1)
     away = start_site(testbed, distant_redis)
     sites = {}

@@ -10,7 +10,7 @@ from bench.lock_users import User, compete, with_sidecar
 from bench.rows_idle import PEERS
 from bench.rows_locks import MANY, rate
 from bench.stores import Store
-from bench.testbed import Testbed, need
+from bench.testbed import Testbed
 from kit.clock import boottime_ns
 from kit.locker import Locker
 from kit.stores import FiveNodes, RedlockStore
@@ -41,7 +41,6 @@ def rates(testbed: Testbed, pair: tuple[User, User], callers: int) -> tuple[str,
 
 
 def redlock(testbed: Testbed) -> Iterator[Row]:
-    need("node", "nodejs")
     if not os.path.isdir(f"{PEERS}/node_modules/redlock"):
         raise Skipped("npm could not install redlock")
     away = testbed.closing(Testbed(testbed.quick))

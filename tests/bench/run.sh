@@ -21,6 +21,7 @@ case ${1-} in -h | --help) sed -n '2,15s/^# \{0,1\}//p' tests/bench/run.sh; exit
 build=build/bench peers=$PWD/build/bench-peers results=$PWD/build/bench/results
 mkdir -p "$results" "$peers"
 
+require_node
 need_to_build
 need_command ninja ninja-build
 need_command python3 python3
@@ -44,12 +45,9 @@ install_without_services || echo "SKIPPED: cannot install strace"
 need_command valgrind valgrind
 install_without_services || echo "SKIPPED: cannot install valgrind"
 fetch_etcd || echo "SKIPPED: cannot install etcd"
-require_node
-if [ ! -d "$peers/node_modules/redlock" ] || [ ! -d "$peers/node_modules/redis-semaphore" ]; then
-    cp tests/bench/peers/package.json "$peers/"
-    (cd "$peers" && timeout 120 npm install --no-audit --no-fund --loglevel=error >npm.log 2>&1) ||
-        echo "SKIPPED: npm cannot install redlock and redis-semaphore; see $peers/npm.log"
-fi
+cp tests/bench/peers/package.json "$peers/"
+(cd "$peers" && timeout 120 npm install --no-audit --no-fund --loglevel=error >npm.log 2>&1) ||
+    echo "SKIPPED: npm cannot install redlock and redis-semaphore; see $peers/npm.log"
 
 build() {
     cmake --preset release -B $build -G Ninja -DGAVEL_TESTS=OFF -DGAVEL_BENCH=ON && cmake --build $build

@@ -40,9 +40,9 @@ CLIENTS = os.path.join(HERE, "..", "..", "sidecar", "clients")
 BUILT = os.path.join(BIN, "tests", "clients")
 # GAVEL_LANGUAGES="go java" selects languages.
 REQUESTED = tuple(os.environ.get("GAVEL_LANGUAGES", "c python go node java sh").split())
-MISSING = {language: f"SKIPPED: {language}: {program} is not installed (package {package})"
-           for language, program, package in (("go", "go", "golang-go"), ("node", "node", "nodejs"),
-                                              ("java", "javac", "default-jdk-headless"))
+MISSING = {language: f"SKIPPED: {language}: {program} is not installed ({needed})"
+           for language, program, needed in (("go", "go", "package golang-go"), ("node", "node", "version 26"),
+                                             ("java", "javac", "package default-jdk-headless"))
            if language in REQUESTED and not shutil.which(program)}
 LANGUAGES = tuple(x for x in REQUESTED if x not in MISSING)
 # The shell client has no attachment of its own: `gavelctl exec` attaches for it.

@@ -36,13 +36,13 @@ TYPES = {  # (apiVersion, kind): (module, interface)
 
 def skip_reason():
     """Why manifests cannot be checked here, or None if they can."""
-    if not os.path.exists(KUBECTL) or not os.path.exists(TSC):
+    if not os.path.exists(KUBECTL):
         try:
             with open(os.path.join(ROOT, "build", "tools", "no-kubernetes"), encoding="utf-8") as f:
                 return "no kubectl and Kubernetes API types: " + f.read().strip()
         except FileNotFoundError:
             return "no kubectl and Kubernetes API types; run sh tests/deploy/prepare.sh"
-    return None if shutil.which("node") else "node is not installed"
+    return None if os.path.exists(TSC) else "tsc is not in build/tools"
 
 
 def render(overlay):

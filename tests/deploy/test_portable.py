@@ -20,7 +20,7 @@ from kit.ports import free_port
 from kit.readme import ROOT, text_of
 from kit.sidecar import BIN, GAVEL, Sidecar, clean_env, run
 
-TRIPLET = output("gcc", "-dumpmachine").strip()
+TRIPLET = output("gcc", "-print-multiarch").strip()
 MUSL = Path("/usr/lib", TRIPLET.replace("gnu", "musl"))
 needs_musl = pytest.mark.skipif(not shutil.which("musl-gcc"), reason="musl-gcc is not in PATH")
 

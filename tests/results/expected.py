@@ -48,7 +48,7 @@ EXPECTED: list[tuple[str, Callable[[], bool], str]] = [
     ("gVisor is installed, but does not support this kernel", lambda: bool(shutil.which("runsc")),
      r"runsc cannot run here"),
     ("npm's registry is unreachable", lambda: fails("npm view --prefer-online --fetch-retries=0 typescript version"),
-     r"cannot download from npm|(pm2|swagger-typescript-api) is not in PATH"),
+     r"cannot download from npm|(pm2|swagger-typescript-api) is not in PATH|tsc is not in"),
     ("the machine has no systemd", lambda: not os.path.exists("/lib/systemd/systemd"),
      r"no systemd-(analyze|tmpfiles)"),
     ("the machine has no IPv6", lambda: fails("grep -qw lo /proc/net/if_inet6"), r"no IPv6"),

@@ -102,7 +102,7 @@ fetch_conda() {
     fi
 }
 
-# Debian's Node is too old, so we can't install it.
+# Debian's Node is too old, so the user has to install a newer one.
 require_node() {
     [ "$(node -p 'parseInt(process.versions.node) >= 26' 2>/dev/null)" = true ] && return 0
     echo "This needs Node 26 or later in PATH, with npm. Get it from https://nodejs.org." >&2
