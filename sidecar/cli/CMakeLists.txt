@@ -7,7 +7,7 @@ add_library(gavel_client STATIC
     commands/resign.c commands/status.c commands/steer.c commands/wait.c commands/watch.c
     supervisor/children.c supervisor/command.c supervisor/descriptor.c supervisor/environment.c supervisor/guard.c
     supervisor/inherited.c supervisor/notice.c supervisor/signals.c supervisor/supervisor.c supervisor/terminal.c)
-target_compile_options(gavel_client PRIVATE ${JANSSON_CFLAGS})
+target_include_directories(gavel_client SYSTEM PUBLIC ${JANSSON_INCLUDE_DIRS})
 target_link_libraries(gavel_client PUBLIC
     gavel_flags gavel_plain gavel_names gavel_claim gavel_application ${JANSSON_LDFLAGS})
 
