@@ -28,6 +28,7 @@ pytestmark = [pytest.mark.long, pytest.mark.skipif(REASON is not None, reason=st
 
 def copy_with_libraries(path: str, name: str, root: Path) -> None:
     libraries = re.findall(r"(/\S+) \(", subprocess.check_output(["ldd", path], text=True))
+    libraries.append("/etc/ld.so.cache")  # without it, the loader looks only in its default folders
     for file, place in ((path, f"/usr/bin/{name}"), *zip(libraries, libraries)):
         target = root / place.lstrip("/")
         target.parent.mkdir(parents=True, exist_ok=True)
