@@ -1,4 +1,5 @@
-"""The guide's jobs with retries under a real kubelet. A pod is lost during its run, and one other pod does the work."""
+"""Jobs with retries and without a due time, as the manual of 0.16.0 sets them up, under a real kubelet. A pod is lost
+during its run, and one other pod does the work."""
 
 import json
 import shutil
@@ -17,13 +18,45 @@ from deploy.node_store import PASSWORD, NodeStore
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
 from kit.json_http import Json
-from kit.readme import block_with, guides, with_example
+from kit.readme import with_example
 from kit.sidecar import GAVEL, run
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(skip_reason() is not None, reason=str(skip_reason()))]
 
-CRONJOB = yaml.safe_load(block_with("kind: CronJob", *guides("scheduled-jobs#later-calls-from-a-cronjob")))
-STORE_SETTINGS = yaml.safe_load(block_with("GAVEL_STORE", *guides("scheduled-jobs#in-a-kubernetes-cronjob")))
+CRONJOB = """
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: invoices}
+spec:
+  schedule: "0 2 * * *"
+  jobTemplate:
+    spec:
+      backoffLimit: 3
+      activeDeadlineSeconds: 39600
+      podReplacementPolicy: Failed
+      template:
+        spec:
+          restartPolicy: Never
+          containers:
+            - name: invoices
+              image: billing:1
+              command: [gavel, job, invoices, --standalone, --election, billing, --once-per, 1d, --retries, "3",
+                        --, send-invoices]
+              env:
+                - {name: GAVEL_STORE, valueFrom: {secretKeyRef: {name: billing-gavel, key: url}}}
+                - {name: GAVEL_PG_SCHEMA,
+                   valueFrom: {secretKeyRef: {name: billing-gavel, key: pg-schema, optional: true}}}
+                - {name: GAVEL_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+"""
+# That manual has hour="2-7", minute="*/10".
+SCHEDULER = """
+from apscheduler.schedulers.background import BackgroundScheduler
+from sidecar import run_once
+
+scheduler = BackgroundScheduler()
+scheduler.add_job(run_once, "cron", second="*/10", args=("backup", "1d", "3h", backup), kwargs={"retries": "3"})
+scheduler.start()
+"""
 IMAGE = "billing:1"
 PYTHON_IMAGE = "localhost/python:1"  # its pods mount the machine's /usr
 
@@ -140,10 +173,9 @@ def delete_by_force(workload: Workload, pod: str) -> None:
 
 def cronjob(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
     """Returns the name of the job, once no more calls will come."""
-    manifest = json.loads(json.dumps(CRONJOB))
+    manifest = yaml.safe_load(CRONJOB)
     manifest["spec"]["schedule"] = f"{time.localtime(time.time() + 70).tm_min} * * * *"
     pod = manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    pod["containers"][0].update(STORE_SETTINGS)
     workload.mount(pod)
     batch = f"/apis/batch/v1/namespaces/{workload.namespace}"
     workload.cluster.call("POST", f"{batch}/cronjobs?fieldValidation=Strict", manifest)
@@ -159,8 +191,7 @@ def cronjob(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
 
 def deployment(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
     """Returns the name of the job, once each pod has skipped it after the success."""
-    schedule = with_example(block_with("apscheduler", *guides("scheduled-jobs#later-calls-from-your-application")))
-    program = APPLICATION.format(schedule=schedule.replace('hour="2-7", minute="*/10"', 'second="*/10"'))
+    program = APPLICATION.format(schedule=with_example(SCHEDULER))
     pod = sidecar_patch()["spec"]
     pod["containers"] = [{"name": "app", "image": PYTHON_IMAGE, "command": ["/usr/bin/python3", "-c", program]}]
     workload.mount(pod, usr="/usr")
