@@ -1,5 +1,5 @@
-"""The guide to jobs over HTTP under a real kubelet: two pods, each with two gunicorn workers and their schedulers.
-The sidecar has the patch's container and the guide's arguments. Only the job's period and ttl are shorter."""
+"""A job over HTTP without a due time, under a real kubelet: two pods, each with two gunicorn workers and their schedulers.
+The sidecar has the patch's container and the recipe's arguments. Only the job's period and ttl are shorter."""
 
 import os
 import re
@@ -19,13 +19,13 @@ from deploy.helm_release import PATIENCE_S, is_ready, load_gavel
 from deploy.node_store import PASSWORD, NodeStore
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
-from kit.http_jobs import GUIDE
 from kit.json_http import Json
 from kit.prometheus import write_hasty_alerts
-from kit.readme import block_with, with_example
+from kit.readme import WITHOUT_DUE, block_with, with_example
 
 pytestmark = pytest.mark.long
 
+RECIPE = f"{WITHOUT_DUE}#over-http"
 KINDS = ("redis", "postgres")
 IMAGE = "localhost/scheduler:1"
 PERIOD_S, TTL_S, WORK_S = 15, 8, 3
@@ -51,7 +51,7 @@ def import_orders(token):
 
 def load_application(cluster: Cluster, root: Path) -> None:
     """Python and its libraries come from the node's /usr."""
-    schedule = block_with("apscheduler", GUIDE).replace('minute="*/5"', f'second="*/{PERIOD_S}"')
+    schedule = block_with("apscheduler", RECIPE).replace('minute="*/5"', f'second="*/{PERIOD_S}"')
     schedule = schedule.replace('"5m", "30m"', f'"{PERIOD_S}s", "{TTL_S}s"')
     (root / "app.py").write_text(APPLICATION + with_example(schedule))
     for link in "lib", "lib64":
@@ -86,7 +86,7 @@ class Deployment:
 
         spec = EXAMPLES["patch"](state, kind)[0]["spec"]
         pod = spec["template"]["spec"]
-        pod["initContainers"][0].update(yaml.safe_load(block_with("--http-jobs", GUIDE)))
+        pod["initContainers"][0].update(yaml.safe_load(block_with("--http-jobs", RECIPE)))
         pod["volumes"] += [{"name": "usr", "hostPath": {"path": "/usr"}},
                            {"name": "state", "hostPath": {"path": str(state)}}]
         pod["containers"][0].update(

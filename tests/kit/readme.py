@@ -11,6 +11,7 @@ from typing import NamedTuple
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 README = os.path.join(ROOT, "README.md")
 PATCH = "deploy/kubernetes/sidecar-patch.yaml"
+WITHOUT_DUE = "tests/kit/jobs_without_due.md"
 INSTALL_PAGE = "deploy/docs/guides/install.md"
 PAGES = ("README.md", *sorted(str(page.relative_to(ROOT)) for page in Path(ROOT, "deploy/docs").rglob("*.md")),
          "deploy/kubernetes/README.md", "deploy/example/forward.md", "tests/README.md", "tests/bench/README.md")

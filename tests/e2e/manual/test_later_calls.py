@@ -1,4 +1,4 @@
-"""Plays the guide's schedules for a job with retries, on a clock that jumps from call to call.
+"""Plays the schedules for a job with retries and no due time, on a clock that jumps from call to call.
 deploy/test_job_retries.py runs the CronJob."""
 
 import configparser
@@ -15,7 +15,7 @@ from unittest import mock
 import pytest
 
 from kit.clockshim import ClockShim
-from kit.readme import block_with, guides, text_of, with_example
+from kit.readme import WITHOUT_DUE, block_with, text_of, with_example
 from kit.sidecar import GAVEL, Sidecar, run
 
 CronTrigger = pytest.importorskip("apscheduler.triggers.cron").CronTrigger
@@ -32,7 +32,7 @@ Schedule = tuple[list[datetime], list[str]]  # the times of the calls until END,
 
 
 def section(name: str) -> str:
-    return guides(f"scheduled-jobs#later-calls-from-{name}")[0]
+    return f"{WITHOUT_DUE}#later-calls-from-{name}"
 
 
 def times_of(trigger: Any) -> list[datetime]:
