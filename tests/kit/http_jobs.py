@@ -5,7 +5,6 @@ from urllib.parse import quote, urlencode
 
 from kit.sidecar import Reply, Sidecar
 
-GUIDE = "deploy/docs/guides/scheduled-jobs.md#over-http"
 WAITING_MAX = 1024  # requests
 PATIENCE_S = 100
 
