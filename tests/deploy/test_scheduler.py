@@ -1,4 +1,4 @@
-"""A job over HTTP without a due time, under a real kubelet: two pods, each with two gunicorn workers and their schedulers.
+"""A job over HTTP without a due time, under a real kubelet: two pods, each with two gunicorn workers and schedulers.
 The sidecar has the patch's container and the recipe's arguments. Only the job's period and ttl are shorter."""
 
 import os
