@@ -126,6 +126,30 @@ def check_retries(pods: list[Sidecar]) -> None:
                    f"{pod.identity} shows {started}", POLL_S)
 
 
+def check_due(pods: list[Sidecar]) -> None:
+    """Only the calls on this version's sidecar name their due time, which is on the hour."""
+    new, old = sorted(pods, key=lambda pod: pod.binary != NEW.gavel)
+    first_s = int(time.time()) // 3600 * 3600 - 5 * 3600
+
+    def call_at(pod: Sidecar, minute: int, status: int = 0, retries: int = 0) -> str:
+        with contextlib.closing(RawCall(pod)) as call:
+            if pod is new:  # at the real time, hours late
+                call.ask("settle", HOUR_MS, due=str(first_s + minute * 60))
+            else:
+                call.ask("settle", HOUR_MS, (first_s + minute * 60) * 1000, retries)
+            verdict: str = call.answer().split()[0]
+            if verdict == "run":
+                call.end(status)
+        return verdict
+
+    assert [call_at(new, 0, status=3), call_at(old, 1)] == ["run", "done"]
+    wait_until(lambda: call_at(new, 0) == "run", PATIENCE_S, "the failed run is repeated", 0.5)
+    assert [call_at(new, 0), call_at(old, 2), call_at(old, 60), call_at(new, 60)] == ["done", "done", "run", "done"]
+    assert [call_at(new, 120, status=3), call_at(old, 180), call_at(new, 120)] == ["run", "run", "done"]
+    if "retries" in old.ask("job x 0 0 0 0"):  # its usage; then it repeats the failure of a named due time
+        assert [call_at(new, 240, status=3), call_at(old, 241, retries=3), call_at(new, 240)] == ["run", "run", "done"]
+
+
 def run_report(pod: Sidecar, end: str) -> None:
     """`end` is a status, perhaps with "timed-out"."""
     now_ms = time.time_ns() // 1_000_000
