@@ -43,8 +43,8 @@ def records(redis: Redis) -> dict[str, str]:
             if text and not name.startswith(("member.", "leader."))}
 
 
-def record(days_ago: int, period_ms: int = HOUR_MS, lease_ms: int = 60_000, ended: bool = True) -> str:
-    at = now_ms() - days_ago * DAY_MS
+def record(days_ago: float, period_ms: int = HOUR_MS, lease_ms: int = 60_000, ended: bool = True) -> str:
+    at = now_ms() - round(days_ago * DAY_MS)
     return f"1 {at} x {at} {at} {at * ended} {at * ended} {period_ms} {lease_ms} {int(ended)} 0 1 5 pod-x"
 
 
