@@ -208,7 +208,7 @@ async def test_a_run_that_is_granted_during_close_fails(fake: FakeSidecar, gavel
     job = asyncio.create_task(gavel.job("import", 60, work))
     await asyncio.sleep(0)
     call, = gavel._gavel._jobs
-    assert call.decision.result(20) == 7  # this blocks the loop, so the work cannot start yet
+    assert call.decision.result(20) == (7,)  # this blocks the loop, so the work cannot start yet
     await gavel.close()
     with pytest.raises(client.Undecided, match="closed"):
         await job

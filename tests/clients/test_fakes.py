@@ -40,6 +40,8 @@ revoked true true       # attach: is_leader; follow(): the callback gets the tok
 job true true true      # two calls with a period of an hour: each result; the token rises
 skip true false true    # skip_job(a): the results of job b, job a, job a
 retries true            # a job with 3 retries: its result
+due 2000-01-01T00:00:00.000Z    # a job with the due time "any time": what its work gets
+due 2027-01-08T01:00:00.000Z    # the same after set_due
 lock true               # a lock twice in a row: the token rises
 held busy busy          # hold_lock: the codes with a wait of 0, and of 50 ms
 freed true              # a call waits without limit, free_lock: its work runs

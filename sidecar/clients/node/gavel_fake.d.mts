@@ -19,6 +19,9 @@ export class FakeGavel extends Gavel {
   /** Makes the next call of this job find that another replica has run it. */
   skipJob (name: string): void
 
+  /** From now on, the work of every job with `due` gets this due time, whichever one the call names. */
+  setDue (due: string): void
+
   /** Lets another replica hold all slots of this lock until freeLock(). Local holders may finish first. */
   holdLock (name: string): void
 

@@ -102,6 +102,10 @@ public class Fakes {
         fake.skipJob("a");
         say("skip", fake.job("b", HOUR, work), fake.job("a", HOUR, work), fake.job("a", HOUR, work));
         say("retries", fake.job("a", HOUR, work, new Gavel.JobOptions().retries(3)));
+        for (int call = 0; call < 2; call++) {
+            fake.jobDue("a", HOUR, "any time", (token, due) -> say("due", due));
+            fake.setDue("2027-01-08T01:00:00.000Z");
+        }
     }
 
     private static void locks(FakeGavel fake) throws Exception {

@@ -188,7 +188,11 @@ public final class Program {
     }
 
     private static void workOnJob(long token) {
-        say("working", token);
+        workOnDue(token, "");
+    }
+
+    private static void workOnDue(long token, String due) {
+        say("working", token, due);
         exitIfAsked();
         FINISH.acquireUninterruptibly();
         if (System.getenv("FAILS") != null) {
@@ -201,11 +205,17 @@ public final class Program {
         Duration period = Duration.ofMillis(Long.parseLong(System.getenv().getOrDefault("JOB_PERIOD_MS", "60000")));
         try {
             String name = System.getenv().getOrDefault("JOB_NAME", "import");
-            int retries = Integer.parseInt(System.getenv().getOrDefault("JOB_RETRIES", "0"));
+            String retries = System.getenv("JOB_RETRIES");
+            String due = System.getenv("JOB_DUE");
             boolean others = System.getenv("JOB_OPTIONS") != null;
-            if (others || retries != 0) {
-                say("job", gavel.job(name, period, Program::workOnJob, new Gavel.JobOptions().retries(retries)
-                    .overlap(others).overdueAfter(Duration.ofDays(others ? 4 : 0))));
+            if (others || retries != null || due != null) {
+                Gavel.JobOptions options =
+                    new Gavel.JobOptions().overlap(others).overdueAfter(Duration.ofDays(others ? 4 : 0));
+                if (retries != null) {
+                    options.retries(Integer.parseInt(retries));
+                }
+                say("job", due == null ? gavel.job(name, period, Program::workOnJob, options)
+                    : gavel.jobDue(name, period, due, Program::workOnDue, options));
                 return;
             }
             say("job", gavel.job(name, period, Program::workOnJob, false, election,

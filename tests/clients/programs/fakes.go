@@ -85,6 +85,13 @@ func jobs(fake *gavelfake.Fake) {
 	fmt.Println("skip", job("b"), job("a"), job("a"))
 	ran, _ := fake.Gavel.Job("a", time.Hour, func(uint64) error { return nil }, gavel.JobOptions{Retries: 3})
 	fmt.Println("retries", ran)
+	for call := 0; call < 2; call++ {
+		fake.JobDue(background, "a", time.Hour, "any time", func(_ uint64, due string) error {
+			fmt.Println("due", due)
+			return nil
+		})
+		fake.SetDue("2027-01-08T01:00:00.000Z")
+	}
 }
 
 func locks(fake *gavelfake.Fake) {

@@ -66,6 +66,10 @@ async function jobs (fake) {
   fake.skipJob('a')
   say('skip', await job('b'), await job('a'), await job('a'))
   say('retries', await fake.job('a', 3_600_000, () => {}, { retries: 3 }))
+  for (let call = 0; call < 2; call++) {
+    await fake.job('a', 3_600_000, ({ due }) => say('due', due), { due: 'any time' })
+    fake.setDue('2027-01-08T01:00:00.000Z')
+  }
 }
 
 async function locks (fake) {

@@ -70,6 +70,9 @@ def jobs(fake: FakeGavel) -> None:
     fake.skip_job("a")
     say("skip", *[fake.job(name, 3600, tokens.append) for name in "baa"])
     say("retries", fake.job("a", 3600, tokens.append, retries=3))
+    for _ in range(2):
+        fake.job("a", 3600, lambda _, due: print("due", due), due="any time")
+        fake.set_due("2027-01-08T01:00:00.000Z")
 
 
 def locks(fake: FakeGavel) -> None:

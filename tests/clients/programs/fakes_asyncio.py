@@ -69,6 +69,12 @@ async def jobs(fake: FakeAsyncGavel) -> None:
     say("skip", *[await fake.job(name, 3600, tokens.put) for name in "baa"])
     say("retries", await fake.job("a", 3600, tokens.put, retries=3))
 
+    async def work(_: int, due: str) -> None:
+        print("due", due)
+    for _ in range(2):
+        await fake.job("a", 3600, work, due="any time")
+        fake.set_due("2027-01-08T01:00:00.000Z")
+
 
 async def locks(fake: FakeAsyncGavel) -> None:
     say("lock", await locked(fake) < await locked(fake))

@@ -103,15 +103,24 @@ func runJob(ctx context.Context, g *gavel.Gavel) {
 		options.Overlap, options.OverdueAfter = true, 96*time.Hour
 	}
 	fmt.Sscan(os.Getenv("JOB_RETRIES"), &options.Retries)
-	ran, err := g.JobContext(ctx, name, period, func(token uint64) error {
-		fmt.Println("working", token)
+	if os.Getenv("JOB_RETRIES") == "0" {
+		options.Retries = gavel.NoRetries
+	}
+	work := func(token uint64, due string) error {
+		fmt.Println("working", token, due)
 		exitIf("EXITS")
 		<-finish
 		if os.Getenv("FAILS") != "" {
 			return errFails
 		}
 		return nil
-	}, options)
+	}
+	var ran bool
+	if due, named := os.LookupEnv("JOB_DUE"); named {
+		ran, err = g.JobDue(ctx, name, period, due, work, options)
+	} else {
+		ran, err = g.JobContext(ctx, name, period, func(token uint64) error { return work(token, "") }, options)
+	}
 	if errors.Is(err, gavel.ErrUndecided) || errors.Is(err, context.Canceled) {
 		fmt.Println("job undecided", err)
 	} else if ran && err == errFails {

@@ -32,8 +32,8 @@ async function work ({ token, signal }) {
   return 'returned'
 }
 
-async function workOnJob ({ token }) {
-  say('working', token)
+async function workOnJob ({ token, due = '' }) {
+  say('working', token, due)
   if (process.env.EXITS) throw 'not an Error'
   await finish.promise
   renew()
@@ -45,6 +45,7 @@ function runJob () {
   const periodMs = Number(process.env.JOB_PERIOD_MS ?? 60000)
   const options = process.env.JOB_OPTIONS ? { overlap: true, overdueAfterMs: 345_600_000 } : {}
   options.retries = process.env.JOB_RETRIES
+  options.due = process.env.JOB_DUE
   gavel.job(process.env.JOB_NAME ?? 'import', periodMs, workOnJob, { timeoutMs, ...options }).then((ran) => say('job', ran),
     (e) => e.name === 'Undecided' ? say('job', 'undecided', e.message) : say('job', e.name === 'RangeError' ? 'failed' : e))
 }

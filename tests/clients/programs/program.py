@@ -85,8 +85,8 @@ def run():
         say("refused")
 
 
-def work_on_job(token):
-    say("working", token)
+def work_on_job(*run: object) -> None:
+    say("working", *run)
     exit_if_asked()
     finish.wait()
     finish.clear()
@@ -99,7 +99,10 @@ def run_job():
         timeout = int(os.environ.get("JOB_TIMEOUT_MS", 60000)) / 1000
         options = {"overlap": True, "overdue_after": timedelta(days=4)} if "JOB_OPTIONS" in os.environ else {}
         if "JOB_RETRIES" in os.environ:
-            options["retries"] = os.environ["JOB_RETRIES"]
+            retries = os.environ["JOB_RETRIES"]
+            options["retries"] = int(retries) if retries.isdecimal() else retries
+        if "JOB_DUE" in os.environ:
+            options["due"] = os.environ["JOB_DUE"]
         name = os.environ.get("JOB_NAME", "import")
         period = timedelta(milliseconds=int(os.environ.get("JOB_PERIOD_MS", 60000)))
         say("job", str(gavel.job(name, period, work_on_job, timeout=timeout, **options)).lower())

@@ -21,7 +21,7 @@ run_job() {
     status=0
     why=$(gavel_job "${JOB_NAME:-import}" "${JOB_PERIOD_MS:-60000}ms" --timeout "${JOB_TIMEOUT_MS:-60000}ms" \
         ${JOB_OPTIONS:+--overlap --overdue-after 4d} ${JOB_RETRIES:+--retries "$JOB_RETRIES"} \
-        -- sh "$here/job.sh" 2>&1 >&3) || status=$?
+        ${JOB_DUE:+--due "$JOB_DUE"} -- sh "$here/job.sh" 2>&1 >&3) || status=$?
     case $status in
     0) if [ -e "$finish.ran" ]; then echo job true; else echo job false; fi ;;
     125) echo job undecided "$why" ;;

@@ -9,6 +9,9 @@ async function main (): Promise<void> {
   await gavel.job('import', 60_000, () => console.log('work'), { now: true })
   const fake = new FakeGavel()
   await fake.job('import', 60_000, () => {}, { retries: 3 })
+  await fake.job('import', 60_000, ({ due }) => due.length, { due: '02:00Z', retries: 0 })
+  // @ts-expect-error: only a call that names its due time gets one
+  await fake.job('import', 60_000, ({ due }) => due)
   if (!(fake instanceof Gavel) || !await locked(fake)) throw new Error('the fake does not work')
 }
 

@@ -22,4 +22,5 @@ with Gavel() as gavel:
     wrong: str = gavel.token()  # type: ignore[assignment]  # --strict fails unless this is an error
 assert asyncio.run(call_job())
 fake: Gavel = FakeGavel()
+assert fake.job("import", 60, lambda token, due: due.upper(), due="02:00Z", retries=0)
 assert not fake.is_leader() and asyncio.run(take_lock(FakeAsyncGavel())) > 0
