@@ -4,6 +4,8 @@ right that the manual names."""
 import re
 import tempfile
 import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 from kit.cluster import NODE, PODS
@@ -37,6 +39,19 @@ class NodeStore:
         self.server.sql(grant.replace("DB", "app").replace("USER", "app"))
         self.url = f"postgres://app@{NODE}:{self.server.port}/app"
         self.refusal = "password authentication failed"
+
+    @property
+    def url_with_password(self) -> str:
+        return self.url.replace("@", f":{PASSWORD}@")
+
+    @contextmanager
+    def outage(self) -> Iterator[None]:
+        """The server shuts down, and starts again with its data."""
+        if isinstance(self.server, Redis):
+            self.server.cli("CONFIG", "SET", "save", "3600 1")  # with any such rule, it saves when it stops
+        self.server.stop()
+        yield
+        self.server.start()
 
     def change_password(self, password: str) -> None:
         """Open connections stay logged in."""

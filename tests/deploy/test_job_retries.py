@@ -2,23 +2,23 @@
 during its run, and one other pod does the work."""
 
 import json
-import shutil
 import time
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from contextlib import closing
 from pathlib import Path
 
 import pytest
 import yaml
 
-from deploy.helm_release import PATIENCE_S, is_ready, load_gavel
+from deploy.helm_release import PATIENCE_S, is_ready
 from deploy.injection import sidecar_patch
-from deploy.node_store import PASSWORD, NodeStore
+from deploy.job_namespace import JobNamespace, load_job_images
+from deploy.node_store import NodeStore
 from kit.clock import wait_until
 from kit.cluster import Cluster, skip_reason
-from kit.json_http import Json
-from kit.readme import with_example
+from kit.readme import WITHOUT_DUE, block_with, with_example
+from kit.side_by_side import side_by_side
 from kit.sidecar import GAVEL, run
 
 pytestmark = [pytest.mark.long, pytest.mark.skipif(skip_reason() is not None, reason=str(skip_reason()))]
@@ -48,17 +48,6 @@ spec:
                    valueFrom: {secretKeyRef: {name: billing-gavel, key: pg-schema, optional: true}}}
                 - {name: GAVEL_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
 """
-# That manual has hour="2-7", minute="*/10".
-SCHEDULER = """
-from apscheduler.schedulers.background import BackgroundScheduler
-from sidecar import run_once
-
-scheduler = BackgroundScheduler()
-scheduler.add_job(run_once, "cron", second="*/10", args=("backup", "1d", "3h", backup), kwargs={"retries": "3"})
-scheduler.start()
-"""
-IMAGE = "billing:1"
-PYTHON_IMAGE = "localhost/python:1"  # its pods mount the machine's /usr
 
 # In both programs, the first run never finishes. This one is slow to stop, so that an evicted pod's run shows a sign of
 # life after Kubernetes' backoff of 10 s. A replacement that starts too early would then skip the job.
@@ -93,42 +82,18 @@ signal.pause()
 
 @pytest.fixture(scope="module")
 def cluster(own_network: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    folder = tmp_path_factory.mktemp("images")
     with closing(Cluster(str(tmp_path_factory.mktemp("cluster")))) as started:
-        load_gavel(started, folder)
-        programs = folder / "gavel/usr/bin"
-        for name in "dash", "sleep":
-            shutil.copy(f"/bin/{name}", programs)
-        (programs / "send-invoices").write_text(SEND_INVOICES)
-        (programs / "send-invoices").chmod(0o755)
-        started.load(f"docker.io/library/{IMAGE}", folder / "gavel", {"Env": ["PATH=/usr/bin"]})
-        (folder / "python").mkdir()
-        for name in "lib", "lib64":
-            (folder / "python" / name).symlink_to(f"usr/{name}")
-        started.load(PYTHON_IMAGE, folder / "python", {"Env": ["TZ=UTC"]})
+        load_job_images(started, tmp_path_factory.mktemp("images"), SEND_INVOICES)
         yield started
 
 
-class Workload:
-    """A namespace with its own store, and a folder in which the pods note what they do."""
-
+class Workload(JobNamespace):
     def __init__(self, cluster: Cluster, namespace: str, store: NodeStore) -> None:
-        self.cluster, self.namespace, self._store = cluster, namespace, store
-        self.pods_path = f"/api/v1/namespaces/{namespace}/pods"
-        self._shared = Path(cluster.folder, namespace)
+        self._store, self._shared = store, Path(cluster.folder, namespace)
         self._shared.mkdir()
         for name in "events", "calls":
             (self._shared / name).touch()
-        cluster.apply("/api/v1/namespaces", namespace, {})
-        cluster.apply(f"/api/v1/namespaces/{namespace}/secrets", "billing-gavel",
-                      {"stringData": {"url": store.url.replace("@", f":{PASSWORD}@")}})
-
-    def mount(self, pod: Json, **more: str) -> None:
-        """Gives the pod's container /shared, and more folders of the machine for reading."""
-        for name, path in {"shared": str(self._shared), **more}.items():
-            pod.setdefault("volumes", []).append({"name": name, "hostPath": {"path": path}})
-            pod["containers"][0].setdefault("volumeMounts", []).append(
-                {"name": name, "mountPath": f"/{name}", "readOnly": name != "shared"})
+        super().__init__(cluster, namespace, store, self._shared)
 
     def notes(self, name: str) -> list[list[str]]:
         return [line.split() for line in (self._shared / name).read_text().splitlines()]
@@ -155,11 +120,7 @@ class Workload:
 
 
 def kill(workload: Workload, pod: str) -> None:
-    def running() -> list[Json]:
-        statuses = workload.cluster.call("GET", f"{workload.pods_path}/{pod}")["status"].get("containerStatuses", [])
-        return [status for status in statuses if "running" in status["state"]]
-    workload.wait(running, "the pod's status has its container")
-    workload.cluster.kill_container(running()[0])
+    workload.cluster.kill_container(workload.containers(pod)[0])
 
 
 def evict(workload: Workload, pod: str) -> None:
@@ -175,14 +136,11 @@ def cronjob(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
     """Returns the name of the job, once no more calls will come."""
     manifest = yaml.safe_load(CRONJOB)
     manifest["spec"]["schedule"] = f"{time.localtime(time.time() + 70).tm_min} * * * *"
-    pod = manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"]
-    workload.mount(pod)
-    batch = f"/apis/batch/v1/namespaces/{workload.namespace}"
-    workload.cluster.call("POST", f"{batch}/cronjobs?fieldValidation=Strict", manifest)
+    workload.add_cronjob(manifest)
     workload.lose_the_running_pod(fault)
 
     def outcome() -> set[str]:
-        (job,) = workload.cluster.call("GET", f"{batch}/jobs")["items"]
+        (job,) = workload.cluster.call("GET", f"{workload.batch_path}/jobs")["items"]
         return {condition["type"] for condition in job["status"].get("conditions", [])} & {"Complete", "Failed"}
     workload.wait(outcome, "the Job ends")
     assert outcome() == {"Complete"}
@@ -191,19 +149,15 @@ def cronjob(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
 
 def deployment(workload: Workload, fault: Callable[[Workload, str], None]) -> str:
     """Returns the name of the job, once each pod has skipped it after the success."""
-    program = APPLICATION.format(schedule=with_example(SCHEDULER))
-    pod = sidecar_patch()["spec"]
-    pod["containers"] = [{"name": "app", "image": PYTHON_IMAGE, "command": ["/usr/bin/python3", "-c", program]}]
-    workload.mount(pod, usr="/usr")
-    labels = {"app": "billing"}
-    workload.cluster.apply(f"/apis/apps/v1/namespaces/{workload.namespace}/deployments", "billing", {"spec": {
-        "replicas": 2, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}})
+    schedule = with_example(block_with("apscheduler", f"{WITHOUT_DUE}#later-calls-from-your-application"))
+    program = APPLICATION.format(schedule=schedule.replace('hour="2-7", minute="*/10"', 'second="*/10"'))
+    workload.add_deployment(sidecar_patch()["spec"], program, replicas=2)
     workload.lose_the_running_pod(fault)
     workload.wait(lambda: any(ran == "True" for _, ran in workload.notes("calls")), "a run succeeds")
     count = len(workload.notes("calls"))
 
     def all_have_called_twice() -> bool:
-        pods = list(filter(is_ready, workload.cluster.call("GET", workload.pods_path)["items"]))
+        pods = list(filter(is_ready, workload.pods()))
         callers = [name for name, _ in workload.notes("calls")[count:]]
         return len(pods) == 2 and all(callers.count(pod["metadata"]["name"]) >= 2 for pod in pods)
     workload.wait(all_have_called_twice, "both pods call again")
@@ -226,11 +180,7 @@ def play(cluster: Cluster, case: str) -> float:
 
 @pytest.fixture(scope="module")
 def played(cluster: Cluster, request: pytest.FixtureRequest) -> Iterator[dict[str, Future[float]]]:
-    """The cases mostly wait, so all that were selected run at once."""
-    cases = [item.callspec.id for item in request.session.items if "played" in getattr(item, "fixturenames", ())
-             and item.module is request.module]
-    with ThreadPoolExecutor(len(cases)) as pool:
-        yield {case: pool.submit(play, cluster, case) for case in cases}
+    yield from side_by_side(request, lambda case: play(cluster, case))
 
 
 @pytest.mark.parametrize("case", CASES)
