@@ -43,6 +43,10 @@ def _program(name: str) -> str:
     return os.path.abspath(str(find_program(name)))
 
 
+def _id_of(status: Json) -> str:
+    return str(status["containerID"]).removeprefix("containerd://")
+
+
 class Cluster(RealKubernetes):
     """`logs` is the node's /var/log. stop() and freeze() affect only the API server."""
 
@@ -79,7 +83,11 @@ class Cluster(RealKubernetes):
 
     def kill_container(self, status: Json) -> None:
         """`status` is the container's entry in the status of its pod."""
-        self._ctr("tasks", "kill", "--signal", "SIGKILL", status["containerID"].removeprefix("containerd://"))
+        self._ctr("tasks", "kill", "--signal", "SIGKILL", _id_of(status))
+
+    def freeze_container(self, status: Json) -> None:
+        """Stops all its processes. Kubernetes still shows it as running."""
+        self._ctr("tasks", "kill", "--all", "--signal", "SIGSTOP", _id_of(status))
 
     def _ctr(self, *arguments: str, data: bytes = b"") -> None:
         subprocess.run([_program("ctr"), "--address", self._home / "containerd.sock", "--namespace", "k8s.io",
