@@ -25,7 +25,7 @@ from kit.sidecar import GAVEL, run
 
 PATIENCE_S = 360
 SHORT_PERIOD_S = 240
-SHORT_OUTAGE_S = 20  # a CronJob's pod tries for only a minute to record its success, which is then repeated
+OUTAGE_S = 100  # longer than a run's lease
 
 # The first run lasts until the test sends its exit status. The others succeed at once.
 WORK = """#!/usr/bin/dash
@@ -183,7 +183,7 @@ def dead_node(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
     return [Run(scene.due, "start", "interrupted"), Run(scene.due, "start succeed", "succeeded")]
 
 
-def long_outage(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
+def failure_in_outage(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
     """The work fails in it, as if it used the same server. The store is away until a later call has given up."""
     with scene.store.outage():
         since = time.time()
@@ -193,11 +193,11 @@ def long_outage(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
     return [Run(scene.due, "start fail", "failed|interrupted"), Run(scene.due, "start succeed", "succeeded")]
 
 
-def short_outage(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
+def success_in_outage(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
     """The work succeeds in it, so it must not be repeated."""
     with scene.store.outage():
         scene.end_first_run(0)
-        time.sleep(SHORT_OUTAGE_S)
+        time.sleep(OUTAGE_S)
     return [Run(scene.due, "start succeed", "succeeded")]
 
 
@@ -219,8 +219,8 @@ def late_resume(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
     return [Run(due, "start succeed", "succeeded") for due in (*earlier, missed, missed + scene.period_s)]
 
 
-FAULTS = {"killed": killed, "dead-node": dead_node, "long-outage": long_outage, "short-outage": short_outage,
-          "late-resume": late_resume}
+FAULTS = {"killed": killed, "dead-node": dead_node, "failure-in-outage": failure_in_outage,
+          "success-in-outage": success_in_outage, "late-resume": late_resume}
 
 
 def cases_of(*schedulers: str) -> list[str]:
