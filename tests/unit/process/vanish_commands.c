@@ -43,6 +43,9 @@ const struct command commands[] = {
     {.request = {NODE_A, "GET /v1/elections/billing?index=$I&wait=20s"},
      .contrary = {NODE_A, "resign"},
      .replies = {"held", "resumed", "HTTP 200"}},
+    {.request = {NODE_B, "GET /v1/leader?work=0s&sleep=20s"},
+     .contrary = {NODE_A, "resign"},
+     .replies = {"held", "resumed", "HTTP 204"}},
 
     /* Members */
     {.request = {NODE_A, "members"}},
@@ -153,7 +156,7 @@ const struct command commands[] = {
      .contrary = {NODE_A, "resume c"},
      .replies = {"ok", "store-unavailable"}},
 
-    /* Routes that are never held */
+    /* Requests that are never held */
     {.request = {NODE_A, "GET /"}},
     {.request = {NODE_A, "GET /v1/leader"}},
     {.request = {NODE_A, "GET /v1/elections"}},
