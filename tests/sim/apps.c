@@ -77,12 +77,7 @@ static void stop_work(struct world *world, struct host *host) {
     }
     host->app.token = 0;
     host->app.until_ns = 0;
-    for (int i = 0; i < world->validity_count; i++) {
-        struct validity *validity = &world->validities[i];
-        if (validity->host == host->index && validity->app && validity->epoch == host->epoch) {
-            validity->end_ns = 0;
-        }
-    }
+    checks_end_validity(world, host, READER_APP);
 }
 
 /* The application checks on its own connection. While it is attached, its validities are recorded
@@ -98,7 +93,7 @@ static void check(struct world *world, struct host *host) {
     *until_ns = handouts.until_ns;
     host->handouts.doubted_ns = handouts.doubted_ns;
     world_count(world, STAT_APP_READS);
-    checks_app_answer(world, host, now, &answer, true);
+    checks_answer(world, host, now, &answer, READER_APP);
     if (!answer.leader) {
         return;
     }

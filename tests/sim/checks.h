@@ -28,11 +28,10 @@ void checks_applied(struct world *world, const struct message *message,
 
 /* Checks a reader's answer against P1, P2 and P3. */
 void checks_answer(struct world *world, struct host *host, struct instant now,
-                   const struct answer *answer);
+                   const struct answer *answer, enum reader reader);
 
-/* The same for the attached application, which has its own connection. */
-void checks_app_answer(struct world *world, struct host *host, struct instant now,
-                       const struct answer *answer, bool app);
+/* Call when that reader of the process no longer relies on its yes. */
+void checks_end_validity(struct world *world, const struct host *host, enum reader reader);
 
 /* The application may work until `end_ns`, its deadline to stop. */
 void checks_app_validity(struct world *world, const struct host *host, int64_t end_ns);

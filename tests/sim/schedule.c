@@ -35,6 +35,9 @@ void schedule_print(const struct schedule *schedule) {
     if (schedule->lasting) {
         printf("--lasting ");
     }
+    if (schedule->gives_back) {
+        printf("--give-back ");
+    }
     printf("%s%s%s--seed %llu", schedule->sessions ? "--sessions " : "",
            schedule->cas ? "--cas " : "", schedule->members ? "--members " : "",
            (unsigned long long)schedule->seed);

@@ -32,9 +32,10 @@ enum schedule_part {
 struct schedule {
     uint64_t seed;
     bool cas; /* on a compare-and-swap record; otherwise the seed chooses one of the other stores */
-    bool sessions; /* on a lock that belongs to a connection */
-    bool members;  /* hosts also run a group */
-    bool lasting;  /* see lasting.h */
+    bool sessions;   /* on a lock that belongs to a connection */
+    bool members;    /* hosts also run a group */
+    bool lasting;    /* see lasting.h */
+    bool gives_back; /* see readers.c */
     bool trace;
     unsigned parts_off; /* one bit per part */
     bool left_out[2 * FAULTS_MAX];

@@ -16,6 +16,8 @@
  *   sim ... --loops                     instead, applications crash in loops or warm up
  *   sim ... --asking                    instead, applications that only poll start, stall and die
  *   sim ... --work                      instead, such applications work for a while on each yes
+ *   sim ... --sleep                     instead, they sleep in the sidecar, behind a bad proxy
+ *   sim ... --give-back                 most readers are a loop that gives its yeses back
  *   sim ... --strained                  skip all seeds but those with a slow or throttled store
  *   sim ... --off PARTS --without LIST  leave out parts and faults, to replay a shrunk schedule
  *   sim ... --whole                     do not shrink a failing schedule
@@ -29,6 +31,7 @@
 #include "map.h"
 #include "members_asking.h"
 #include "members_loops.h"
+#include "members_sleep.h"
 #include "members_work.h"
 #include "shares.h"
 #include "shrink.h"
@@ -150,6 +153,18 @@ static bool read_work(char **words) {
     return true;
 }
 
+static bool read_sleep(char **words) {
+    (void)words;
+    options.run_cluster = sleep_run;
+    return true;
+}
+
+static bool read_give_back(char **words) {
+    (void)words;
+    options.schedule.gives_back = true;
+    return true;
+}
+
 static bool read_asking(char **words) {
     (void)words;
     options.run_cluster = asking_run;
@@ -190,17 +205,29 @@ static const struct {
     int words;
     bool (*read)(char **words);
 } flags[] = {
-    {"--seed", 1, read_seed},       {"--seeds", 2, read_seeds},
-    {"--seconds", 1, read_seconds}, {"--hours", 1, read_hours},
-    {"--least", 1, read_least},     {"--beside", 2, read_beside},
-    {"--off", 1, read_off},         {"--without", 1, read_without},
-    {"--trace", 0, read_trace},     {"--whole", 0, read_whole},
-    {"--cas", 0, read_cas},         {"--strained", 0, read_strained},
-    {"--members", 0, read_members}, {"--spread", 0, read_spread},
-    {"--loops", 0, read_loops},     {"--sessions", 0, read_sessions},
-    {"--asking", 0, read_asking},   {"--lasting", 0, read_lasting},
-    {"--work", 0, read_work},       {"--map", 0, read_map},
+    {"--seed", 1, read_seed},
+    {"--seeds", 2, read_seeds},
+    {"--seconds", 1, read_seconds},
+    {"--hours", 1, read_hours},
+    {"--least", 1, read_least},
+    {"--beside", 2, read_beside},
+    {"--off", 1, read_off},
+    {"--without", 1, read_without},
+    {"--trace", 0, read_trace},
+    {"--whole", 0, read_whole},
+    {"--cas", 0, read_cas},
+    {"--strained", 0, read_strained},
+    {"--members", 0, read_members},
+    {"--spread", 0, read_spread},
+    {"--loops", 0, read_loops},
+    {"--sessions", 0, read_sessions},
+    {"--asking", 0, read_asking},
+    {"--lasting", 0, read_lasting},
+    {"--work", 0, read_work},
+    {"--map", 0, read_map},
     {"--cells", 1, read_cells},
+    {"--sleep", 0, read_sleep},
+    {"--give-back", 0, read_give_back},
 };
 
 /* False: invalid. */
@@ -229,7 +256,7 @@ static bool read_options(int count, char **words) {
 static int usage(void) {
     fputs("usage: sim (--seed N | --seeds FROM COUNT | --seconds S | --hours H | "
           "--beside FROM COUNT)\n           [--cas] [--members] [--spread] [--loops] [--asking]"
-          " [--work] [--strained] [--sessions] [--lasting]"
+          " [--work] [--sleep]\n           [--give-back] [--strained] [--sessions] [--lasting]"
           "\n           [--least N] [--trace] [--whole] [--off PARTS] [--without LIST]\n"
           "       sim --map [--cells PREFIX] [--seed N | --seeds FROM COUNT] [--trace]\n",
           stderr);
