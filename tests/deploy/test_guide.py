@@ -193,7 +193,6 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
         assert "not-asked" in reader.follow("gavelctl history", crashed)
 
         reader.follow("GAVEL_FOLLOW_PORT")
-        reader.follow("GAVEL_VALID_FOR")
         reader.wait_for_rollout()
         reader.next_leader(prometheus, token)
         tokens = reader.tokens()
