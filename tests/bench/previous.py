@@ -126,10 +126,14 @@ class Pair:
                        f"{number(median(old))} µs, {OLD.version}", median(ratios(new, old)), SLOWER_MAX)
 
 
-def pairs(testbed: Testbed, setups: Iterable[str] = REDIS_SETUPS, *options: str, **ports: str) -> Iterator[Pair]:
-    """One for each setup. Its servers stop before the next ones start."""
+def require_old() -> None:
     if OLD.folder == UNOPTIMIZED or not os.path.exists(OLD.gavel):
         raise Skipped("GAVEL_OLD_BIN names no optimized build; see tests/setup/build_old.sh --optimized")
+
+
+def pairs(testbed: Testbed, setups: Iterable[str] = REDIS_SETUPS, *options: str, **ports: str) -> Iterator[Pair]:
+    """One for each setup. Its servers stop before the next ones start."""
+    require_old()
     for where in setups:
         with Testbed(testbed.quick) as own:
             yield Pair(own, where, *options, **ports)

@@ -7,9 +7,12 @@ alone, the kernel makes a check on a socket take 10 or 65 us.
 import json
 import re
 import subprocess
+from collections.abc import Iterator
 
-from bench.figures import at_least, at_most, median, number, p99, ratios, split, spread, without_goal
+from bench.figures import Row, at_least, at_most, median, number, p99, ratios, split, spread, without_goal
+from bench.previous import pairs
 from bench.testbed import Testbed, need, output_lines, program
+from kit.builds import OLD
 from kit.sidecar import Sidecar
 
 
@@ -54,9 +57,8 @@ def throughput(testbed, sidecar, name, kind, clients, ours, theirs, peer, goal):
     with testbed.pinned(sidecar, apart=clients > 1):
         rates = split(output_lines("ask", "many", kind, clients, testbed.rounds(30, 8), 200, *ours,
                                    *theirs))
-    pairs = ratios(rates[0], rates[1])
     return at_least(name, f"{number(median(rates[0]) / 1000)} k/s",
-                    f"{number(median(rates[1]) / 1000)} k/s, {peer}", median(pairs), goal)
+                    f"{number(median(rates[1]) / 1000)} k/s, {peer}", median(ratios(rates[0], rates[1])), goal)
 
 
 def socket_many(testbed):
@@ -78,6 +80,21 @@ def http(testbed):
         yield throughput(testbed, sidecar, f"HTTP check, keep-alive, {clients} client{'s' * (clients > 1)}",
                          "http", clients, (str(sidecar.http_port), request), (port, request),
                          "libmicrohttpd, a fixed reply", goal)
+
+
+def http_beside_previous(testbed: Testbed) -> Iterator[Row]:
+    blocks = testbed.rounds(200, 20)
+    for pair in pairs(testbed, ["on a single Redis"], "--ask-timeout", "10s", http="localhost:0"):
+        for sidecar in pair.sidecars:
+            sidecar.wait_leader(30)
+        for path in "/v1/leader", "/v1/leader?work=20s&failing=false":
+            request = f"GET {path} HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n"
+            targets = [word for sidecar in pair.sidecars for word in (sidecar.http_port, request)]
+            with testbed.pinned(*pair.sidecars):
+                times = split(output_lines("ask", "one", "http", blocks, 500, *targets))
+            new, old = (by_block(times[i], blocks, median) for i in (0, 1))
+            yield at_most(f"GET {path}, keep-alive, p50", f"{number(median(new) / 1000)} µs",
+                          f"{number(median(old) / 1000)} µs, {OLD.version}", median(ratios(new, old)), 1.05)
 
 
 def page(testbed):
@@ -110,4 +127,4 @@ def page_calls(path):
 
 
 GROUPS = [("socket check, one client", socket_one), ("socket check, 64 clients", socket_many),
-          ("HTTP check", http), ("page check", page)]
+          ("HTTP check", http), ("previous/checking", http_beside_previous), ("page check", page)]

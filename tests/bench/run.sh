@@ -25,6 +25,7 @@ require_node
 need_to_build
 need_command ninja ninja-build
 need_command python3 python3
+need_module yaml python3-yaml
 need_command openssl openssl
 need_redis
 install_without_services
