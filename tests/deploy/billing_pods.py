@@ -27,6 +27,7 @@ from kit.postgres_server import Postgres
 from kit.readme import ROOT, block_with, text_of
 
 REPLICAS = 3
+AT_ONCE = 5  # more Deployments would request all of two processors, and leave no room for a rollout
 PIECE_S = 4  # longer than a handover and the guard's eviction, but below the transaction's idle timeout
 STEADY_S = 12  # a leader hands over only to a pod whose application has asked for one whole --ask-timeout
 CRASH_AFTER_S = 0.1
