@@ -5,7 +5,7 @@
 #include "base/error.h"
 #include "base/log.h"
 
-#define STORE_RISK_SIZE 192
+#define STORE_RISK_SIZE 256
 
 /* How a store is doing, for metrics, `gavel status` and the log. The store's caller owns it and
  * zeroes it at the start. The store updates it through the functions below. */
