@@ -112,10 +112,11 @@ class BehindAddress(Zones):
 
     def promote(self) -> None:
         """Takes the replica that has the most data, as a provider would."""
-        other, new = sorted(self.servers[1:], key=lambda replica: int(
+        *others, new = sorted(self.servers[1:], key=lambda replica: int(
             replica.cli("INFO", "replication").split("slave_repl_offset:")[1].split()[0]))
         new.cli("REPLICAOF", "NO", "ONE")
-        other.cli("REPLICAOF", "127.0.0.1", new.port)
+        for other in others:
+            other.cli("REPLICAOF", "127.0.0.1", new.port)
         self.address.reappear(new.port)
 
 

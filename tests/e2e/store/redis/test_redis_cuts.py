@@ -55,7 +55,7 @@ def cut_off_the_master(setup: str, folder: str, closing: Closing) -> None:
 
 
 @pytest.mark.parametrize("setup", ["sentinel", *(
-    pytest.param(setup, marks=pytest.mark.long) for setup in ("sentinel-pair", "cluster", "address"))])
+    pytest.param(setup, marks=pytest.mark.long) for setup in ("sentinel-pair", "cluster", "address", "address-pair"))])
 def test_the_zone_of_the_master_is_cut_off(setup: str, folder: str, closing: Closing) -> None:
     cut_off_the_master(setup, folder, closing)
 
