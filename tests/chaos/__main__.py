@@ -12,7 +12,8 @@ import tempfile
 import threading
 import traceback
 
-from chaos import private, report
+from chaos import pair, private, report
+from chaos.jobs import Jobs
 from chaos.lasting import LastingRounds
 from chaos.lasting_faults import LASTING, TTL_S
 from chaos.lock_rounds import LockRounds
@@ -45,6 +46,7 @@ def parse_arguments(words):
     parser.add_argument("--store", choices=sorted(TESTBEDS), required=True)
     parser.add_argument("--no-standby", action="store_true", help="PostgreSQL is a single server")
     parser.add_argument("--pgbouncer", choices=POOL_MODES, help="PostgreSQL is behind PgBouncer in this mode")
+    parser.add_argument("--two-pods", action="store_true")
     length = parser.add_mutually_exclusive_group()
     length.add_argument("--seconds", type=float, default=60.0)
     length.add_argument("--hours", type=float)
@@ -63,6 +65,8 @@ def parse_arguments(words):
         parser.error("--no-standby is only for --store postgres, without --lasting")
     if options.pgbouncer and (options.store != "postgres" or options.lasting):
         parser.error("--pgbouncer is only for --store postgres, without --lasting")
+    if options.two_pods and options.store != "pair":
+        parser.error("--two-pods is only for --store pair")
     if options.lasting and options.store not in LASTING:
         parser.error(f"--lasting has no faults for {options.store}; use one of {', '.join(LASTING)}")
     if options.hours:
@@ -144,7 +148,7 @@ class Chaos:
         if self.options.pgbouncer:
             self.testbed.pool_mode = self.options.pgbouncer
         setting = self._draw()
-        for number in range(PODS):
+        for number in range(len(setting.ttls_ms)):
             spec = {"election": "a", "seed": self.options.seed, "attach": setting.attached[number],
                     "resource": self.resource.redis.unix_path, "guard": self.resource.guard}
             if self.options.locks:
@@ -159,7 +163,7 @@ class Chaos:
     def _draw(self):
         last = self.settings[-1] if self.settings else None
         setting = draw(self.options.seed, len(self.settings), self.options.store, self.options.mode, last,
-                       self.options.old)
+                       self.options.old, 2 if self.options.two_pods else PODS)
         if self.options.lasting:
             ttl_ms = TTL_S * 1000  # with the defaults' proportions, which leave time for a comeback
             setting = dataclasses.replace(setting, ttls_ms=(ttl_ms,) * PODS, wait_ms=ttl_ms, valid_for_ms=ttl_ms // 5,
@@ -183,6 +187,7 @@ class Chaos:
             pod.spec["attach"] = setting.attached[number]
             pod.start_sidecar()
             pod.start_app()
+        self.testbed.settle()
 
     def _add(self, item):
         self.closing.append(item)
@@ -233,6 +238,8 @@ class Chaos:
     def run(self):
         self.prepare()
         self.rounds.wait_first()
+        if isinstance(self.testbed, pair.Pair):
+            self.rounds.jobs = self._add(Jobs(self.pods, self.history))
         self.began = boottime_ns()
         self.history.record("run", self.options.store, self.options.seed, str(self.settings[0]))
         self.over = threading.Event()
@@ -253,6 +260,8 @@ class Chaos:
             if renew_at < boottime_ns() < end:
                 self._renew()
                 renew_at = boottime_ns() + int(self.options.renew * S)
+        if self.rounds.jobs:
+            self.rounds.jobs.close()
         for pod in self.pods:
             pod.app.kill()
         self.history.record("locks_rest")
@@ -269,7 +278,8 @@ class Chaos:
             "lasted_s": (boottime_ns() - self.began) / S, "began_ns": self.began,
             "settings": [str(s) for s in self.settings], "skipped": self.skipped, "old": self.options.old,
             "lasting": self.lasting and self.lasting.took_s, "pgbouncer": self.options.pgbouncer,
-            "commits_unseen": self.testbed.commits_unseen})
+            "commits_unseen": self.testbed.commits_unseen, "two_pods": self.options.two_pods,
+            "jobs": (jobs := self.rounds.jobs) and {"due": jobs.due_times, "runs": jobs.runs}})
         text = report.as_text(found, self.history)
         report.write(self.options.out, found, text, self.history, [p.name for p in self.pods])
         print(text)
@@ -294,7 +304,7 @@ def main():
     again = ["--store", options.store, "--seconds", str(options.seconds), "--seed", options.seed,
              "--out", options.out, "--mode", options.mode, "--renew", str(options.renew)]
     again += ["--locks"] * options.locks + ["--old"] * options.old + ["--lasting"] * options.lasting
-    again += ["--no-standby"] * options.no_standby
+    again += ["--no-standby"] * options.no_standby + ["--two-pods"] * options.two_pods
     if options.pgbouncer:
         again += ["--pgbouncer", options.pgbouncer]
     reason = private.enter(again)

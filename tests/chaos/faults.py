@@ -27,7 +27,7 @@ if typing.TYPE_CHECKING:
 LEASES = ("kubernetes", "kube-apiserver")
 CAS = ("etcd", *LEASES)
 RELAYED = ("redis", "redlock", "postgres", *CAS)
-UNRELAYED = ("sentinel", "cluster")  # the servers announce their own addresses
+UNRELAYED = ("sentinel", "cluster", "pair")  # pods connect to the servers themselves
 NETWORKED = (*UNRELAYED, *RELAYED)
 EVERYWHERE = ("local", *NETWORKED)
 NOT_DONE = (AssertionError, *UNREACHABLE)  # the record is missing, or the server has not recovered yet
@@ -69,7 +69,7 @@ def _no_effect_if(fault, *errors):
         fault.no_effect()
 
 
-def _stopped(fault, process):
+def stopped(fault, process):
     with _no_effect_if(fault, ProcessLookupError):
         process.send_signal(signal.SIGSTOP)
     try:
@@ -95,7 +95,7 @@ def _throttled(fault, stop, go):
 # Sidecars.
 @kind("sidecar frozen", "sidecar", weight=2)
 def _(fault):
-    _stopped(fault, fault.pod.sidecar.process)
+    stopped(fault, fault.pod.sidecar.process)
 
 
 @kind("sidecar throttled", "sidecar")
@@ -150,7 +150,7 @@ def _(fault: "Fault") -> None:
 # Applications.
 @kind("application frozen", "application", weight=2)
 def _(fault):
-    _stopped(fault, fault.pod.app.process)
+    stopped(fault, fault.pod.app.process)
 
 
 @kind("application throttled", "application", weight=0.5)
@@ -367,7 +367,7 @@ def _(fault):
 
 @kind("replica frozen", "server", ("sentinel",))
 def _(fault):
-    _stopped(fault, fault.rng.choice(fault.testbed.replicas()).process)
+    stopped(fault, fault.rng.choice(fault.testbed.replicas()).process)
 
 
 @kind("sentinel killed", "sentinel", ("sentinel",))
@@ -380,7 +380,7 @@ def _(fault):
 
 @kind("sentinel frozen", "sentinel", ("sentinel",))
 def _(fault):
-    _stopped(fault, fault.rng.choice(fault.testbed.sentinel_setup.sentinels).process)
+    stopped(fault, fault.rng.choice(fault.testbed.sentinel_setup.sentinels).process)
 
 
 # PostgreSQL.
@@ -502,7 +502,7 @@ def _(fault: "Fault") -> None:
 
 @kind("API server's etcd frozen", "server", ("kube-apiserver",))
 def _(fault: "Fault") -> None:
-    _stopped(fault, fault.server.etcd.nodes[0].process)
+    stopped(fault, fault.server.etcd.nodes[0].process)
 
 
 @kind("API server misbehaves", "server", ("kubernetes",), weight=3)

@@ -17,9 +17,9 @@ HELD_SHARE_MIN = 0.1  # of the faults must begin while a lock is held
 INTERFACES = ("socket", *OF_ATTACHMENT, "http", "page")
 
 
-def command(store, seed, seconds, mode, locks=False, old=False, lasting=False, pgbouncer=None):
+def command(store, seed, seconds, mode, locks=False, old=False, lasting=False, pgbouncer=None, two_pods=False):
     return (f"sh tests/chaos/run.sh --store {store} --seed {seed} --seconds {seconds:g} --mode {mode}"
-            + " --locks" * locks + " --old" * old + " --lasting" * lasting
+            + " --locks" * locks + " --old" * old + " --lasting" * lasting + " --two-pods" * two_pods
             + (f" --pgbouncer {pgbouncer}" if pgbouncer else ""))
 
 
@@ -65,6 +65,8 @@ def gaps(found):
     missing = [text for key, text in required.items() if not found[key]]
     if found["lasted_s"] < found["asked_s"] and not found["violations"]:
         missing.append(f"it ended after {found['lasted_s']:.0f} of {found['asked_s']:g} s")
+    if found.get("jobs") and not found["jobs"]["runs"]:
+        missing.append("no job ran")
     if found.get("commits_unseen"):
         missing.append("no renewal was seen to commit")
     if undecided > max(1, rounds // 4):
@@ -139,6 +141,8 @@ def as_text(found, history):
     lines += [f"  with a {fault} there was a leader {percent:g} % of the time"
               for fault, percent in found["percent_with_leader"].items()]
     lines += _lock_lines(found["locks"]) if found.get("locks") else []
+    if found.get("jobs"):
+        lines.append(f"  {found['jobs']['runs']:,} runs of jobs for {found['jobs']['due']:,} due times")
     if found["two_masters"]:
         lines.append(f"  there were two masters {found['two_masters']} times, which gavel's promises "
                      f"exclude; {found['excused']} violations at these times are not counted")
@@ -153,7 +157,8 @@ def as_text(found, history):
         lines += ["", *(f"{v['kind']}: {v['text'].splitlines()[0]}" for v in found["violations"])]
         lines.append("To repeat: " + command(found["store"], found["seed"], found["asked_s"], found["mode"],
                                              bool(found.get("locks")), bool(found.get("old")),
-                                             found.get("lasting") is not None, found.get("pgbouncer")))
+                                             found.get("lasting") is not None, found.get("pgbouncer"),
+                                             bool(found.get("two_pods"))))
     return "\n".join(lines)
 
 

@@ -1,8 +1,8 @@
 #!/bin/sh
-# sh tests/chaos/run.sh --store redis|sentinel|cluster|redlock|postgres|local|etcd|kubernetes|kube-apiserver
+# sh tests/chaos/run.sh --store redis|pair|sentinel|cluster|redlock|postgres|local|etcd|kubernetes|kube-apiserver
 #                       [--seconds N | --hours H] [--seed S] [--out DIR]
 #                       [--mode correctness|efficiency] [--renew SECONDS] [--locks | --lasting] [--old] [--no-standby]
-#                       [--pgbouncer session|transaction]
+#                       [--pgbouncer session|transaction] [--two-pods]
 #
 # Runs three sidecars with their applications on a real store, and injects random faults: partitions,
 # packet loss, delays, half-open connections, frozen and throttled processes, kill -9, restarts,
@@ -23,6 +23,10 @@
 # As root, on sentinel and cluster, it also cuts off or pauses a whole machine, and the other pods must go
 # on working. A run of 120 s or more has pauses of over a minute.
 #
+# `pair` is a Redis with one replica behind one name. As root, it cuts off either server, with or without a
+# pod. The pods also call jobs, and none may run twice. Work may stop only if the replica is cut off with one
+# of --two-pods.
+#
 # Before the timed rounds it checks that there is a leader while the store is slow or throttled.
 #
 # --locks adds workers that take named locks, and leaves out the slow store. No lock may have too many
@@ -39,7 +43,7 @@
 set -eu
 cd "$(dirname "$0")/../.."
 . tests/setup/tools.sh
-case ${1-} in '' | -h | --help) sed -n '2,38s/^# \{0,1\}//p' tests/chaos/run.sh; exit 64 ;; esac
+case ${1-} in '' | -h | --help) sed -n '2,42s/^# \{0,1\}//p' tests/chaos/run.sh; exit 64 ;; esac
 
 [ -n "${GAVEL_BIN-}" ] || need_to_build_tests
 need_command cc gcc

@@ -15,6 +15,7 @@ from kit.clock import MS, S, boottime_ns, wait_until
 
 STORE_TARGETS = ("server", "disk", "sentinel")
 NETWORK_TARGETS = ("link", "relay")
+VOTERS_STAY_S = 1  # a sidecar that signs off just before a cut would leave the majority to the old master
 ANSWER_S = 60  # without faults, each application gets an answer on each interface within this time
 
 
@@ -34,16 +35,17 @@ def plan(seed, number, store, root, length, ttl_s, pods, locks=False, cuts=False
     kinds = [k for k in of_store(store, root, locks) if k.scenario in ("", scenario)]
     if locks and number % 2 == 0:  # many faults of servers close the table, and later ones then meet no holder
         kinds = [k for k in kinds if k.on != "server"]
-    planned = []
+    planned, first_at = [], 0.0
     count = max(2, round(length * rng.choice((1.0, 2.0, 3.5))))
-    if cuts and (of_zone := zone_cuts.of_round(number, long_pauses)):
+    if cuts and (of_zone := zone_cuts.of_round(store, number, long_pauses)):
         planned.append(Planned(0, of_zone, rng.choice((-1, -1, -1, rng.randrange(pods))),
                                ttl_s * rng.uniform(2, 4), f"{seed}/{number}/cut"))
         kinds = [k for k in kinds if k.on not in STORE_TARGETS]
+        first_at = VOTERS_STAY_S if store == "pair" else 0
         if of_zone is not zone_cuts.BRIEF_PAUSE:
             length, count = zone_cuts.ROUND_S[store], rng.choice((0, 3, 10))
     for i in range(count):
-        at = rng.uniform(0, length * 0.8)
+        at = rng.uniform(first_at, length * 0.8)
         seconds = ttl_s * 10 ** rng.uniform(-0.8, 0.5)
         planned.append(Planned(at, rng.choices(kinds, [k.weight for k in kinds])[0],
                                rng.choice((-1, -1, *range(pods))),
@@ -79,6 +81,7 @@ class Rounds:
     def __init__(self, testbed, pods, history, store, seed, latency):
         self.testbed, self.pods, self.history = testbed, pods, history
         self.store, self.seed, self.latency = store, seed, latency
+        self.jobs = None         # a Jobs, if the run has them
         self.stopping = threading.Event()
         self.others_ended = threading.Event()  # all faults of this round but the first
         self.failures = history.failures

@@ -9,7 +9,8 @@ TTLS_MS = {    # longer for stores whose requests take longer with all servers o
     "redlock": (1000, 1000, 1500, 2000), "postgres": (1000, 1000, 1500, 2000),
     "redis": (600, 1000, 1000, 1500), "sentinel": (600, 1000, 1000, 1500),
     "local": (600, 1000, 1000, 1500), "etcd": (1000, 1000, 1500, 2000),
-    "kubernetes": (2000, 2000, 2500), "kube-apiserver": (2000, 2000, 2500), "cluster": (600, 1000, 1000, 1500)}
+    "kubernetes": (2000, 2000, 2500), "kube-apiserver": (2000, 2000, 2500), "cluster": (600, 1000, 1000, 1500),
+    "pair": (1000, 1500, 3000, 6000)}  # a voter with a long ttl polls rarely
 VALID_FOR_MS = (200, 2000, 2000)
 DRAIN_MS = (1000, 3000)
 ATTACHED = 0.6      # probability that an application attaches
@@ -55,19 +56,19 @@ class Setting:
                 f"{sum(self.attached)} attached, {sum(self.requires)} with --require-app{replicas}{margins}")
 
 
-def draw(seed, number, store, mode, before=None, old=False):
+def draw(seed, number, store, mode, before=None, old=False, pods=PODS):
     """The setting with this number. `before` is the previous one. An `old` sidecar trusts the server's clock, so it
     can miss a step that exceeds the leader's smaller margin."""
     rng = random.Random(f"{seed}/setting {number}")
     ttl = rng.choice(TTLS_MS[store])
-    ttls = [ttl] * PODS
+    ttls = [ttl] * pods
     if rng.random() < MIXED:
-        ttls[rng.randrange(PODS)] = ttl * 3 // 2
+        ttls[rng.randrange(pods)] = ttl * 3 // 2
     valid_for, drain = rng.choice(VALID_FOR_MS), rng.choice(DRAIN_MS)
     if store == "local":
         # The lock is free once the process ends, so it must drain for the whole validity.
         drain = max(drain, min(valid_for, max(ttls)) + PAGES_MS)
-    attached = tuple(rng.random() < ATTACHED for _ in range(PODS))
+    attached = tuple(rng.random() < ATTACHED for _ in range(pods))
     return Setting(
         ttls_ms=tuple(ttls), wait_ms=max(*ttls, *(before.ttls_ms if before else ())),
         valid_for_ms=valid_for, drain_ms=drain, attached=attached,

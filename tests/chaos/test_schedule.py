@@ -6,7 +6,7 @@ import xml.etree.ElementTree
 
 import pytest
 
-from chaos import zone_cuts
+from chaos import pair, zone_cuts  # noqa: F401 (adds its testbed)
 from chaos.application import Poller, AttachedPoller, Attachment, Reporter
 from chaos.faults import KINDS, UNRELAYED, of_store
 from chaos.checker import S
@@ -39,6 +39,8 @@ def test_no_other_fault_hits_a_server_during_a_cut_or_pause(store: str, long_pau
     rounds = [[p.kind for p in plan("7", n, store, True, 6, 1, 3, cuts=True, long_pauses=long_pauses)[1]]
               for n in range(60)]
     of_zones = {*zone_cuts.CUTS, *(zone_cuts.PAUSES if long_pauses else [zone_cuts.BRIEF_PAUSE])}
+    if store == "pair":
+        of_zones = {*zone_cuts.CUTS, zone_cuts.REPLICA_ALONE_CUT_OFF}
     assert {kind for kinds in rounds for kind in kinds} - set(KINDS.values()) == of_zones
     beside = [kinds[1:] for kinds in rounds if kinds[0] in of_zones]
     assert len(beside) == 30 and any(beside)

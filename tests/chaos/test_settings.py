@@ -7,7 +7,7 @@ from kit.sidecar import GAVEL, run
 
 STORES = {"redis": "redis://h", "sentinel": "redis+sentinel://h:1/m", "postgres": "postgres://u@h/d",
           "redlock": "redlock:redis://a,redis://b,redis://c", "etcd": "etcd://h", "cluster": "redis://h",
-          "kubernetes": "kubernetes:http://h", "kube-apiserver": "kubernetes:http://h"}
+          "kubernetes": "kubernetes:http://h", "kube-apiserver": "kubernetes:http://h", "pair": "redis://h"}
 
 
 def draw_many(store, count=60):

@@ -9,6 +9,7 @@ faults hit only pods.
 """
 
 import contextlib
+import dataclasses
 import functools
 import signal
 import subprocess
@@ -23,9 +24,9 @@ from kit.clock import S, boottime_ns
 if typing.TYPE_CHECKING:
     from chaos.schedule import Fault
 
-ROUND_S = {"sentinel": 12, "cluster": 18}  # so that the other faults also meet the failover
+ROUND_S = {"sentinel": 12, "cluster": 18, "pair": 12}  # so that the other faults also meet the failover
 FAILOVER_S = 40
-CLOSED_S = 10       # a new master grants no locks for this long
+CLOSED_S = 10       # a new master grants no locks or jobs for this long
 NOTICED_S = 12      # by then gavel counts a replica as silent
 BRIEF_S = (0.3, 3)  # too short for a failover
 LONG_S = 65         # a master drops its replicas after 60 s
@@ -39,13 +40,15 @@ def _wait_for(fault: "Fault", condition: Callable[[], object], seconds: float = 
         fault.wait(0.1)
 
 
-def _missing_work(fault: "Fault", since: int) -> list[str]:
+def _missing_work(fault: "Fault", zone: Zone, since: int) -> list[str]:
     """What the pods outside the zone haven't had since then."""
-    history, inside = fault.rounds.history, fault.pod.name
+    history, inside = fault.rounds.history, fault.pod.name if zone.has_pod else None
     leader = history.leader(since)
     missing = [] if leader and leader[0] != inside else ["a leader"]
     if fault.testbed.locks and not any(pod != inside and at > since for (pod, _), at in history.last_grants().items()):
         missing.append("a lock")
+    if (jobs := fault.rounds.jobs) and not any(pod != inside and at > since for pod, at in jobs.last_runs.items()):
+        missing.append("a job")
     return missing
 
 
@@ -54,11 +57,11 @@ def _expect_work(fault: "Fault", zone: Zone, situation: str) -> None:
     if zone.is_needed:
         return
     rounds = fault.rounds
-    missing = functools.partial(_missing_work, fault, boottime_ns())
+    missing = functools.partial(_missing_work, fault, zone, boottime_ns())
     _wait_for(fault, lambda: not missing() or rounds.others_ended.is_set())
     if not missing():
         return
-    at, bound_s = boottime_ns(), rounds.bound_s() + CLOSED_S * fault.testbed.locks
+    at, bound_s = boottime_ns(), rounds.bound_s() + CLOSED_S * bool(fault.testbed.locks or rounds.jobs)
     outcome, _ = rounds.wait_for(lambda: None if missing() else boottime_ns(), at, int(bound_s * S))
     rounds.undecided += outcome is Outcome.UNDECIDED
     if outcome is Outcome.FAILED:
@@ -77,7 +80,7 @@ def _expect_work_without_master(fault: "Fault", zone: Zone) -> None:
 
 @contextlib.contextmanager
 def _cut(fault: "Fault", zone: Zone) -> Iterator[None]:
-    fault.testbed.hosts.cut(zone.host, fault.testbed.first_pod + fault.pod.number)
+    fault.testbed.hosts.cut(zone.host, *[fault.testbed.first_pod + fault.pod.number] * zone.has_pod)
     try:
         yield
     finally:
@@ -117,9 +120,10 @@ def _over_a_minute(fault: "Fault", zone: Zone) -> None:
 
 # The faults.
 def _master_cut_off(fault: "Fault", zone: Zone) -> None:
-    """In half of the cuts, its servers are frozen until the failover, so that their timeouts start too late."""
+    """In half of the cuts, its servers are frozen until the failover, so that their timeouts start too late. The
+    sidecars' vote needs a master that runs."""
     with _cut(fault, zone):
-        if fault.rng.random() < 0.5:
+        if fault.rng.random() < 0.5 and fault.rounds.store != "pair":
             with _frozen(fault, (server.process for server in zone.servers)):
                 _wait_failover(fault, zone)
         _expect_work_without_master(fault, zone)
@@ -130,6 +134,10 @@ def _replica_cut_off(fault: "Fault", zone: Zone) -> None:
     with _cut(fault, zone):
         fault.wait(NOTICED_S)
         _expect_work(fault, zone, "with a replica cut off")
+
+
+def _replica_alone_cut_off(fault: "Fault", zone: Zone) -> None:
+    _replica_cut_off(fault, dataclasses.replace(zone, is_needed=False, has_pod=False))
 
 
 def _paused_briefly(fault: "Fault", zone: Zone) -> None:
@@ -177,6 +185,7 @@ def _pause(name: str, play: Callable[..., None], *length: Length) -> Kind:
 
 MASTER_CUT_OFF = _kind("master's zone cut off", _master_cut_off)
 REPLICA_CUT_OFF = _kind("replica's zone cut off", _replica_cut_off, of_master=False)
+REPLICA_ALONE_CUT_OFF = _kind("replica cut off without a pod", _replica_alone_cut_off, of_master=False)
 BRIEF_PAUSE = _pause("briefly", _paused_briefly)
 # A run has time for only a few of these, so it plays them in turn.
 CUTS = (MASTER_CUT_OFF, REPLICA_CUT_OFF, MASTER_CUT_OFF)
@@ -189,8 +198,12 @@ PAUSES = (_pause("for over a minute, thaws inside a cut", _thawed_inside_cut, _o
           _pause("until the failover", _paused_without_cut, _expect_work_without_master))
 
 
-def of_round(number: int, long_pauses: bool) -> Kind | None:
-    """Of every four rounds, the second has a cut and the third a pause."""
+def of_round(store: str, number: int, long_pauses: bool) -> Kind | None:
+    """Of every four rounds, the second has a cut and the third a pause. The sidecars' vote can't see a pause, so a pair
+    gets another cut instead."""
     turn, place = divmod(number, 4)
-    kinds = {1: CUTS, 2: PAUSES if long_pauses else (BRIEF_PAUSE,)}.get(place)
+    places = {1: CUTS, 2: PAUSES if long_pauses else (BRIEF_PAUSE,)}
+    if store == "pair":
+        places = {1: (MASTER_CUT_OFF,), 2: (REPLICA_CUT_OFF, REPLICA_ALONE_CUT_OFF)}
+    kinds = places.get(place)
     return kinds[turn % len(kinds)] if kinds else None

@@ -17,10 +17,11 @@ class Zone:
     host: int
     servers: Sequence[Redis]
     is_replaced: Callable[[], bool]  # the master
-    is_needed: bool = False          # without it, --redis-wait-replicas stops all work
+    is_needed: bool = False          # without it, --redis-wait-replicas or the sidecars' vote stops all work
+    has_pod: bool = True
 
 
-def _follows(replica: Redis, master: Redis) -> bool:
+def follows(replica: Redis, master: Redis) -> bool:
     with contextlib.suppress(OSError):  # a Sentinel closes the connections of a server that it reconfigures
         return bool(replica.cli("ROLE")[2:4] == [master.port, "connected"])
     return False
@@ -29,7 +30,7 @@ def _follows(replica: Redis, master: Redis) -> bool:
 @contextlib.contextmanager
 def _under_sentinel(fault: "Fault", of_master: bool) -> Iterator[Zone]:
     testbed, setup = fault.testbed, fault.testbed.sentinel_setup
-    wait_until(lambda: all(_follows(replica, testbed.master()) for replica in testbed.replicas()), 60,
+    wait_until(lambda: all(follows(replica, testbed.master()) for replica in testbed.replicas()), 60,
                "the replicas follow the master")
     testbed.wait_failover_ended()
     old = testbed.master()
@@ -43,7 +44,7 @@ def _under_sentinel(fault: "Fault", of_master: bool) -> Iterator[Zone]:
     if new is not old:
         with contextlib.suppress(OSError):
             old.cli("REPLICAOF", testbed.host, new.port)  # the Sentinels would take another 10 s
-        wait_until(lambda: _follows(old, testbed.master()), 60, "the old master is a replica")
+        wait_until(lambda: follows(old, testbed.master()), 60, "the old master is a replica")
     testbed.cut_off = None
 
 

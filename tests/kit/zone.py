@@ -27,6 +27,15 @@ def _nft(rules: str) -> None:
     subprocess.run(["nft", "-f", "-"], input=rules + "\n", text=True, check=True)
 
 
+def redirect(port: int, targets: dict[str, int]) -> None:
+    """From now on, new connections that arrive at this port go to another one, which depends on their source address.
+    The first source that matches counts. Call it only in a private network."""
+    chain = f"ip names port_{port}"
+    _nft("\n".join([
+        "add table ip names", f"add chain {chain} {{ type nat hook prerouting priority -100; }}", f"flush chain {chain}",
+        *(f"add rule {chain} ip saddr {source} tcp dport {port} dnat to :{to}" for source, to in targets.items())]))
+
+
 def _libc(function: str, *arguments: int) -> None:
     if getattr(ctypes.CDLL(None, use_errno=True), function)(*arguments) != 0:
         raise OSError(ctypes.get_errno(), f"{function}: {os.strerror(ctypes.get_errno())}")
