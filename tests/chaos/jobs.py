@@ -46,8 +46,9 @@ class Jobs:
 
     def _call(self, job: str) -> None:
         self.due_times += 1
+        words = [job, "--once-per", f"{PERIOD_S}s", "--", "echo", "ran"]
         self._open.append(Due(job, boottime_ns(), {pod.name: subprocess.Popen(
-            [GAVELCTL, "job", "--socket", pod.sidecar.socket_path, job, "--once-per", f"{PERIOD_S}s", "--", "echo", "ran"],
+            [GAVELCTL, "job", "--socket", pod.sidecar.socket_path, *words],
             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
             for pod in self.pods}))
 

@@ -1,5 +1,5 @@
-"""A Redis master with one replica behind one name, as most providers run it. The harness plays the provider: it promotes
-the replica and moves the name. In a cut, it can neither stop the old master nor move the name for the pod beside it.
+"""A Redis master with one replica behind one name. The harness plays the provider: it promotes the replica and moves
+the name. In a cut, it can neither stop the old master nor move the name for the pod beside it.
 
 The name is a port that the firewall redirects. So, as with DNS, only new connections follow it.
 """

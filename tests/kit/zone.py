@@ -32,7 +32,8 @@ def redirect(port: int, targets: dict[str, int]) -> None:
     The first source that matches counts. Call it only in a private network."""
     chain = f"ip names port_{port}"
     _nft("\n".join([
-        "add table ip names", f"add chain {chain} {{ type nat hook prerouting priority -100; }}", f"flush chain {chain}",
+        "add table ip names", f"add chain {chain} {{ type nat hook prerouting priority -100; }}",
+        f"flush chain {chain}",
         *(f"add rule {chain} ip saddr {source} tcp dport {port} dnat to :{to}" for source, to in targets.items())]))
 
 

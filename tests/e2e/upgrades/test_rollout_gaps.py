@@ -101,7 +101,8 @@ def test_an_update_and_its_rollback_pause_work_only_briefly(setup: str, hangs: b
             wait_until(lambda: lag_s(zones.servers[0]) == 0, PATIENCE_S, "the replica is back", poll=0.2)
             wait_sampled(sampler, pods)
         gaps = gaps_s(sampler.changes)[before:]
-        text = (f"{setup}{', whose replica hangs' * hangs}, {what}: no leader for {', '.join(f'{gap:.2f}' for gap in gaps)} s, "
+        text = (f"{setup}{', whose replica hangs' * hangs}, {what}: "
+                f"no leader for {', '.join(f'{gap:.2f}' for gap in gaps)} s, "
                 f"and no holder of the lock for up to {max(lock_gaps):.2f} s")
         print(text)
         assert gaps, "the leader never changed"
