@@ -103,6 +103,13 @@ def replica_stops(deployment: Deployment) -> Iterator[None]:
     deployment.store.replica.start()
 
 
+def host_of_replica_and_leader_dies(deployment: Deployment) -> Iterator[None]:
+    deployment.store.replica.freeze()  # a dead host closes no connection
+    deployment.leader().kill9()
+    yield
+    deployment.store.primary.cli("DEL", *deployment.store.primary.cli("KEYS", "gavel:*:sidecars"))
+
+
 def on_a_full_redis(other: Fault) -> Fault:
     def fault(deployment: Deployment) -> Iterator[None]:
         deployment.store.primary.cli("CONFIG", "SET", "maxmemory", "1")
@@ -190,6 +197,8 @@ ROWS = {
     "wrong-password": Row(SingleRedis, Poller, password_changes, "GavelStoreDownForAll", "password", True),
     "replica-missing": Row(RedisWithReplica, Poller, replica_stops, "GavelNoLeader", "--redis-wait-replicas", True,
                            (*ASK_TIMEOUT, "--redis-wait-replicas", "1")),
+    "vote-lost": Row(RedisWithReplica, Poller, host_of_replica_and_leader_dies, "GavelNoLeader", "half of the sidecars",
+                     True),
     "standby-missing": Row(SynchronousPostgres, Poller, replica_stops, "GavelNoLeader", "--pg-synchronous", True,
                            (*ASK_TIMEOUT, "--pg-synchronous")),
     "two-leaders": Row(SinglePostgres, Poller, a_pod_has_another_lease, "GavelTwoLeaders", critical=True),
