@@ -18,6 +18,7 @@ struct store_status {
     char problem[ERROR_TEXT_SIZE]; /* the last one, readable, without secrets; empty if none */
     /* Why the defaults leave two leaders possible in a failover, and the cure; else empty. */
     char risk[STORE_RISK_SIZE];
+    char refusal[ERROR_TEXT_SIZE]; /* holds a store_event.why_no_lease that is not a constant */
     struct node_counters node_counts;
 
     size_t problem_about; /* private, like the rest */
