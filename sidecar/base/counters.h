@@ -17,6 +17,7 @@ enum counter_code {
     CODE_400,
     CODE_404,
     CODE_405,
+    CODE_413,
     CODE_414,
     CODE_421,
     CODE_500,
