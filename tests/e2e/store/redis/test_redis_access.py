@@ -79,7 +79,7 @@ def test_sends_the_full_script_without_evalsha(redis, start_with, timely):
 @pytest.mark.parametrize("rights,words", [
     (("+@all", "-eval", "-evalsha"), ("gavel needs EVAL", "NOPERM", "'eval' command")),
     (("+@all", "-set"), ("gavel needs EVAL", "refuses SET in a script", "can't run this command")),
-    (("+@all", "-time"), ("refuses TIME in a script",)),
+    (("+@all", "-time"), ("gavel needs EVAL", "refuses TIME in a script")),
     (("+@all", "resetkeys", "~other:*"), ("the keys gavel:*", "NOPERM", "keys")),
 ], ids=["no EVAL", "no SET", "no TIME", "no key"])
 def test_insufficient_permissions_are_reported(redis, start_with, rights, words):

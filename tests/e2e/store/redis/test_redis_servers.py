@@ -61,6 +61,12 @@ def test_server_without_script_evalsha_and_info(folder, closing, start):
     assert redis.lease() is None, "the lock was not released"
 
 
+def test_server_without_time(folder, closing, start):
+    redis = closing(Redis(folder + "/renamed", ["--rename-command", "TIME", ""]))
+    a = start("pod-a", *QUICK, store=redis.url)
+    wait_reason(a, "store-refused", "gavel needs another store", "refuses TIME in a script", state="unknown")
+
+
 def test_server_without_eval(folder, closing, start):
     redis = closing(Redis(folder + "/renamed", [
         "--rename-command", "EVALSHA", "", "--rename-command", "EVAL", ""]))
