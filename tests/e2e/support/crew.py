@@ -49,10 +49,13 @@ class Crew:
         return found
 
     def wait_acquainted(self) -> None:
-        """Waits until each sidecar counts all but the leader as standbys."""
+        """Waits until each sidecar knows of a holder, and counts all others as standbys."""
         pods = self.running()
-        wait_until(lambda: all(pod.status(self.elections[0])["standbys"] == len(pods) - 1 for pod in pods),
-                   PATIENCE_S, "all know each other", poll=0.05)
+
+        def knows_all(pod: Sidecar) -> bool:
+            status = pod.status(self.elections[0])
+            return bool(status["holder"]) and status["standbys"] == len(pods) - 1
+        wait_until(lambda: all(map(knows_all, pods)), PATIENCE_S, "all know each other", poll=0.05)
 
     def wait_listed(self, leader: Sidecar) -> None:
         """A leader is no standby, and on a slow store it may write its record long after its grant."""
