@@ -77,8 +77,9 @@ def test_the_unit_names_the_program_under_the_prefix_of_the_installation(tmp_pat
 
 
 @pytest.mark.parametrize("flags, expected", [
-    ("", ["-O2", "-fstack-protector-strong", "-D_FORTIFY_SOURCE=2"]),
-    ("-O3 -fstack-protector-all -D_FORTIFY_SOURCE=3", ["-O3", "-fstack-protector-all", "-D_FORTIFY_SOURCE=3"]),
+    ("", ["_FORTIFY_SOURCE 3", "__OPTIMIZE__ 1", "__SSP_STRONG__ 3"]),
+    ("-Os -fstack-protector-all -D_FORTIFY_SOURCE=2",
+     ["_FORTIFY_SOURCE 2", "__OPTIMIZE_SIZE__ 1", "__OPTIMIZE__ 1", "__SSP_ALL__ 2"]),
 ])
 def test_a_plain_build_is_hardened_and_keeps_the_flags_of_packagers(tmp_path, flags, expected):
     build_type = ["-DCMAKE_BUILD_TYPE=None"] if flags else []
@@ -87,8 +88,17 @@ def test_a_plain_build_is_hardened_and_keeps_the_flags_of_packagers(tmp_path, fl
     assert done.returncode == 0, done.stdout + done.stderr
     with open(tmp_path / "compile_commands.json", encoding="utf-8") as f:
         command = [c["command"] for c in json.load(f) if c["file"].endswith("/sidecar/main.c")][0].split()
-    assert [w for w in command if re.match("-O|-fstack|-D_FORTIFY", w)] == expected
+    macros = run(*command[:command.index("-o")], "-dM", "-E", "-xc", os.devnull).stdout
+    assert sorted(re.findall(r"#define ((?:_FORTIFY_SOURCE|__OPTIMIZE|__SSP).*)", macros)) == expected
     assert not [w for w in command if w == "-Werror"]
+
+
+def test_an_old_compiler_is_refused(tmp_path: Path) -> None:
+    compiler = tmp_path / "cc"
+    compiler.write_text('#!/bin/sh\nexec gcc -U__GNUC__ -D__GNUC__=15 -w "$@"\n')
+    compiler.chmod(0o755)
+    done = run("cmake", "-S", ROOT, "-B", str(tmp_path / "build"), f"-DCMAKE_C_COMPILER={compiler}", timeout=120)
+    assert done.returncode != 0 and "needs GCC 16 or later" in " ".join(done.stderr.split()), done
 
 
 def test_a_plain_build_says_how_to_get_the_tests(tmp_path: Path) -> None:
