@@ -3,7 +3,6 @@
 
 #include "election/instant.h"
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /* Reads CLOCK_BOOTTIME first, then CLOCK_REALTIME. Never uv_now(), which is cached. */

@@ -1,7 +1,6 @@
 #ifndef GAVEL_BASE_CLOCK_WATCH_H
 #define GAVEL_BASE_CLOCK_WATCH_H
 
-#include <stdbool.h>
 #include <uv.h>
 
 /* Reports when CLOCK_REALTIME is set and when the host resumes from a suspend, without polling.

@@ -2,7 +2,6 @@
 #define GAVEL_BASE_HANDLES_H
 
 #include <assert.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

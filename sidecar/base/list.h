@@ -2,7 +2,6 @@
 #define GAVEL_BASE_LIST_H
 
 #include <assert.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 /* A doubly linked list whose links are members of its items. A zeroed list is empty. */

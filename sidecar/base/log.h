@@ -1,7 +1,6 @@
 #ifndef GAVEL_BASE_LOG_H
 #define GAVEL_BASE_LOG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 #ifndef GAVEL_BASE_PARSE_H
 #define GAVEL_BASE_PARSE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 #ifndef GAVEL_BASE_SECRET_H
 #define GAVEL_BASE_SECRET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

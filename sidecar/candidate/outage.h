@@ -1,7 +1,6 @@
 #ifndef GAVEL_CANDIDATE_OUTAGE_H
 #define GAVEL_CANDIDATE_OUTAGE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define OUTAGE_PROBLEMS_MAX 4

@@ -1,7 +1,6 @@
 #ifndef GAVEL_CLI_WHEN_H
 #define GAVEL_CLI_WHEN_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <time.h>
 

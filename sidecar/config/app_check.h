@@ -3,8 +3,6 @@
 
 #include "base/error.h"
 
-#include <stdbool.h>
-
 /* Returns whether --app-check may request this URL: http:// on localhost, 127.x.x.x or [::1]. If
  * not, `error` is a phrase that follows the value. */
 #define APP_CHECK_PATH_MAX 400

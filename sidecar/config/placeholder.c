@@ -1,7 +1,6 @@
 #include "config/placeholder.h"
 
 #include <ctype.h>
-#include <stdbool.h>
 #include <string.h>
 
 /* Longer forms come first. */

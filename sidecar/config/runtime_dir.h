@@ -1,7 +1,6 @@
 #ifndef GAVEL_CONFIG_RUNTIME_DIR_H
 #define GAVEL_CONFIG_RUNTIME_DIR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

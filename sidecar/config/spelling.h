@@ -3,7 +3,6 @@
 
 #include "base/trim.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Suggestions for mistyped names. libc only, reentrant. */

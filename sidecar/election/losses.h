@@ -1,7 +1,6 @@
 #ifndef GAVEL_ELECTION_LOSSES_H
 #define GAVEL_ELECTION_LOSSES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define LOSSES_ALLOWED 2 /* in a short time, since one failover may reset a connection twice */

@@ -1,8 +1,6 @@
 #ifndef GAVEL_JOBS_NAME_H
 #define GAVEL_JOBS_NAME_H
 
-#include <stdbool.h>
-
 /* What a job may be called. Needs only libc, so gavelctl can use it. */
 #define JOB_NAME_MAX 200 /* bytes */
 #define JOB_NAME_SHAPE                                                                             \

@@ -1,7 +1,6 @@
 #ifndef GAVEL_JOBS_WORDS_H
 #define GAVEL_JOBS_WORDS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,7 +1,6 @@
 #ifndef GAVEL_NET_PATIENCE_H
 #define GAVEL_NET_PATIENCE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* How long to wait for a reply before a request is sent again. A server that was just slow gets

@@ -1,7 +1,6 @@
 #ifndef GAVEL_PROCESS_OWNER_H
 #define GAVEL_PROCESS_OWNER_H
 
-#include <stdbool.h>
 #include <uv.h>
 
 /*

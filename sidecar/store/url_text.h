@@ -1,7 +1,6 @@
 #ifndef GAVEL_STORE_URL_TEXT_H
 #define GAVEL_STORE_URL_TEXT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* Puts the parts of a parsed URL together for people. Zero `length` at the start. A text that is

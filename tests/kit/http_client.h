@@ -1,7 +1,6 @@
 #ifndef GAVEL_TESTS_HTTP_CLIENT_H
 #define GAVEL_TESTS_HTTP_CLIENT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

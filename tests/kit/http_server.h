@@ -2,7 +2,6 @@
 #define GAVEL_TESTS_HTTP_SERVER_H
 
 #include <openssl/ssl.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <uv.h>

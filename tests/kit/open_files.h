@@ -1,7 +1,6 @@
 #ifndef GAVEL_TESTS_KIT_OPEN_FILES_H
 #define GAVEL_TESTS_KIT_OPEN_FILES_H
 
-#include <stdbool.h>
 #include <sys/resource.h>
 
 /* A login's usual soft limit of 1,024 files is too low for a crowd of clients. */

@@ -3,7 +3,6 @@
 
 /* A server that kit/serve.py runs for a test. It ends with the test. All functions block. */
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <sys/types.h>
 

@@ -1,7 +1,6 @@
 #ifndef GAVEL_SEARCH_SEEN_H
 #define GAVEL_SEARCH_SEEN_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* The states that the search has reached, by their hash. Returns false if this one was reached

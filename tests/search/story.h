@@ -1,8 +1,6 @@
 #ifndef GAVEL_SEARCH_STORY_H
 #define GAVEL_SEARCH_STORY_H
 
-#include <stdbool.h>
-
 /* A schedule in words. Replicas are A, B and C, and the servers of Redlock X, Y and Z. */
 
 extern bool story_is_told;

@@ -1,7 +1,6 @@
 #ifndef GAVEL_SIM_RNG_H
 #define GAVEL_SIM_RNG_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -1,8 +1,6 @@
 #ifndef GAVEL_CLI_COMMANDS_FLOCK_SYNTAX_H
 #define GAVEL_CLI_COMMANDS_FLOCK_SYNTAX_H
 
-#include <stdbool.h>
-
 /*
  * Rewrites a command line of flock(1) for arguments_parse(): splits joined letters, shortens long
  * names, and puts "--" before the command. That starts at the first word after NAME that is neither

@@ -1,8 +1,6 @@
 #ifndef GAVEL_CLI_SUPERVISOR_DESCRIPTOR_H
 #define GAVEL_CLI_SUPERVISOR_DESCRIPTOR_H
 
-#include <stdbool.h>
-
 /* Sends one byte on a Unix socket, and with it a copy of `fd` unless that is -1. Doesn't wait. */
 bool descriptor_send(int channel, int fd);
 

@@ -1,7 +1,6 @@
 #ifndef GAVEL_CLI_SUPERVISOR_NOTICE_H
 #define GAVEL_CLI_SUPERVISOR_NOTICE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /*

@@ -155,7 +155,7 @@ void terminal_child_stopped(int number) {
 /* --- The listener ----------------------------------------------------------------------------- */
 
 /* All signals are blocked. */
-static _Noreturn void run_listener(const sigset_t *all, pid_t parent) {
+[[noreturn]] static void run_listener(const sigset_t *all, pid_t parent) {
     const struct timespec tick = {.tv_nsec = TICK_NS};
     bool command_waits = false; /* the command is stopped until it gets the terminal */
     (void)prctl(PR_SET_NAME, "gavel-terminal", 0, 0, 0);

@@ -1,7 +1,6 @@
 #ifndef GAVEL_CLI_SUPERVISOR_TERMINAL_H
 #define GAVEL_CLI_SUPERVISOR_TERMINAL_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 /*

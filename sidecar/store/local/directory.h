@@ -3,8 +3,6 @@
 
 #include "base/error.h"
 
-#include <stdbool.h>
-
 /* Describes a failed file operation; fits store_event.text. */
 struct problem {
     char text[ERROR_TEXT_SIZE];

@@ -130,7 +130,7 @@ static void handle_event(struct watch *watch, const struct inotify_event *event)
 }
 
 void watch_read(struct watch *watch) {
-    _Alignas(struct inotify_event) char buffer[4096];
+    alignas(struct inotify_event) char buffer[4096];
     for (int i = 0; i < READS_MAX && watch->wd >= 0; i++) {
         ssize_t length = read(watch->fd, buffer, sizeof buffer);
         if (length < 0 && errno != EAGAIN && errno != EINTR) {

@@ -3,7 +3,6 @@
 
 #include "base/timer.h"
 
-#include <stdbool.h>
 #include <uv.h>
 
 /*

@@ -1,7 +1,6 @@
 #ifndef GAVEL_STORE_POSTGRES_KEY_H
 #define GAVEL_STORE_POSTGRES_KEY_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /*

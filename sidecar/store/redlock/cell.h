@@ -1,7 +1,6 @@
 #ifndef GAVEL_STORE_REDLOCK_CELL_H
 #define GAVEL_STORE_REDLOCK_CELL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /*

@@ -4,7 +4,6 @@
 #include "base/error.h"
 #include "store/redlock/quorum.h"
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

@@ -1,7 +1,6 @@
 #ifndef GAVEL_BENCH_ASK_H
 #define GAVEL_BENCH_ASK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -5,7 +5,6 @@
  * that the kernel needs little time to end it.
  */
 #include <inttypes.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>

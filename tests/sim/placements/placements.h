@@ -1,8 +1,6 @@
 #ifndef GAVEL_SIM_PLACEMENTS_H
 #define GAVEL_SIM_PLACEMENTS_H
 
-#include <stdbool.h>
-
 /*
  * Tries every placement of a few faults in a simulator's world. See README.md.
  *

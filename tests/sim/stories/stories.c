@@ -38,7 +38,7 @@ struct play {
     struct tally tally;
 };
 
-static _Noreturn void refuse(const char *title, const char *problem, const char *text) {
+[[noreturn]] static void refuse(const char *title, const char *problem, const char *text) {
     fprintf(stderr, "%s: %s: %s\n", title, problem, text);
     exit(64);
 }

@@ -25,7 +25,7 @@ static struct pages *pages;
 static page_word *page; /* the writer's own mapping, because another one would hide races */
 static _Atomic uint64_t finished; /* number of the last finished change */
 static _Atomic bool over;
-static _Thread_local uint64_t finished_at_clock;
+static thread_local uint64_t finished_at_clock;
 
 static void fail(const char *what) {
     fprintf(stderr, "%s\n", what);

@@ -1,8 +1,6 @@
 #ifndef GAVEL_TESTS_NAMES_KIT_H
 #define GAVEL_TESTS_NAMES_KIT_H
 
-#include <stdbool.h>
-
 /*
  * Replaces the system's lookups, getaddrinfo(), in programs linked with this library. Numeric
  * addresses still work.

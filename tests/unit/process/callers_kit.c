@@ -54,10 +54,10 @@ static struct caller *caller_of(struct MHD_Connection *connection) {
 }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier, cert-dcl37-c, cert-dcl51-cpp) */
-__typeof__(uv_try_write) __wrap_uv_try_write, __real_uv_try_write;
-__typeof__(MHD_suspend_connection) __wrap_MHD_suspend_connection, __real_MHD_suspend_connection;
-__typeof__(MHD_resume_connection) __wrap_MHD_resume_connection, __real_MHD_resume_connection;
-__typeof__(MHD_queue_response) __wrap_MHD_queue_response, __real_MHD_queue_response;
+typeof(uv_try_write) __wrap_uv_try_write, __real_uv_try_write;
+typeof(MHD_suspend_connection) __wrap_MHD_suspend_connection, __real_MHD_suspend_connection;
+typeof(MHD_resume_connection) __wrap_MHD_resume_connection, __real_MHD_resume_connection;
+typeof(MHD_queue_response) __wrap_MHD_queue_response, __real_MHD_queue_response;
 
 int __wrap_uv_try_write(uv_stream_t *stream, const uv_buf_t buffers[], unsigned count) {
     char line[LINE_MAX_BYTES];

@@ -118,11 +118,11 @@ void sidecars_settle(void) {
 const struct store_type *__wrap_store_for_url(const char *url, struct error *error);
 void __wrap_random_bytes(void *bytes, size_t count);
 int __wrap_uv_run(uv_loop_t *loop, uv_run_mode mode);
-__typeof__(uv_signal_start) __wrap_uv_signal_start;
-__typeof__(socket_create) __wrap_socket_create, __real_socket_create;
-__typeof__(socket_close) __wrap_socket_close, __real_socket_close;
-__typeof__(http_create) __wrap_http_create, __real_http_create;
-__typeof__(group_init) __wrap_group_init, __real_group_init;
+typeof(uv_signal_start) __wrap_uv_signal_start;
+typeof(socket_create) __wrap_socket_create, __real_socket_create;
+typeof(socket_close) __wrap_socket_close, __real_socket_close;
+typeof(http_create) __wrap_http_create, __real_http_create;
+typeof(group_init) __wrap_group_init, __real_group_init;
 
 static struct node *newest(void) {
     return &nodes[world.started - 1];

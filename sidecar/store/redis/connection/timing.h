@@ -1,7 +1,6 @@
 #ifndef GAVEL_STORE_REDIS_CONNECTION_TIMING_H
 #define GAVEL_STORE_REDIS_CONNECTION_TIMING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define REDIS_ROUND_TRIPS 8 /* that are remembered */
