@@ -34,7 +34,7 @@ static inline void list_remove(struct list *list, struct list_link *link) {
     assert((link == list->last) == (link->next == NULL));
     *(link == list->first ? &list->first : &link->previous->next) = link->next;
     *(link == list->last ? &list->last : &link->next->previous) = link->previous;
-    *link = (struct list_link){0};
+    *link = (struct list_link){};
 }
 
 static inline void *list_item_at(struct list_link *link, size_t offset) {

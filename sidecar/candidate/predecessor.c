@@ -14,7 +14,7 @@ struct other_holder {
 
 void predecessor_clear(struct predecessor *predecessor) {
     free(predecessor->other);
-    *predecessor = (struct predecessor){0};
+    *predecessor = (struct predecessor){};
 }
 
 void predecessor_watch(struct predecessor *predecessor, const struct store_event *event) {

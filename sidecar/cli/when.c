@@ -4,7 +4,7 @@
 #include <string.h>
 
 bool when_parse(const char *text, time_t *at) {
-    struct tm fields = {0};
+    struct tm fields = {};
     if (text == NULL || strptime(text, "%Y-%m-%dT%H:%M:%S", &fields) == NULL) {
         return false;
     }

@@ -8,7 +8,7 @@
 #define DISTANCE_MAX 2
 
 size_t spelling_distance(struct span typed, const char *name) {
-    unsigned char table[LETTERS_MAX + 1][LETTERS_MAX + 1] = {{0}}; /* for each pair of prefixes */
+    unsigned char table[LETTERS_MAX + 1][LETTERS_MAX + 1] = {{}}; /* for each pair of prefixes */
     size_t length = strlen(name);
     if (typed.length > LETTERS_MAX || length > LETTERS_MAX) {
         return LETTERS_MAX;

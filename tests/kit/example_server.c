@@ -135,7 +135,7 @@ static void on_timer(struct timer *timer) {
 
 void example_client_init(struct example_client *client, uv_loop_t *loop,
                          struct open_handles *handles) {
-    *client = (struct example_client){0};
+    *client = (struct example_client){};
     timer_init(&client->timer, loop, handles, on_timer, client);
     list_append(&server.clients, &client->link);
 }

@@ -58,7 +58,7 @@ static bool brings_a_change(const struct gavel_page_answer *now,
 }
 
 static void follow(struct gavel_page *page, int64_t until_ns) {
-    struct gavel_page_answer last = {0};
+    struct gavel_page_answer last = {};
     int64_t last_send_ns = 0;
     int64_t last_receive_ns = 0;
     bool last_printed = true;

@@ -39,7 +39,7 @@ static void spawn(struct served *server, const char *name, const char *const *op
 }
 
 bool served_start(struct served *server, const char *name, const char *const *options) {
-    *server = (struct served){0};
+    *server = (struct served){};
     spawn(server, name, options);
     for (;;) {
         char line[600];

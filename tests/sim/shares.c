@@ -68,7 +68,7 @@ static void plan_cluster(struct cluster *cluster) {
 
 bool shares_run(const struct schedule *schedule, struct stats *stats) {
     static struct cluster cluster;
-    unsigned kills[REPLICAS_MAX] = {0};
+    unsigned kills[REPLICAS_MAX] = {};
     cluster_begin(&cluster, schedule);
     plan_cluster(&cluster);
     for (int i = 0; i < cluster.replica_count; i++) {

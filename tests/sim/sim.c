@@ -352,7 +352,7 @@ int main(int count, char **words) {
     if (options.map) {
         return draw_map();
     }
-    struct stats stats = {.counts = {0}};
+    struct stats stats = {.counts = {}};
     bool violated = play(&stats);
     if (violated && !options.beside && options.run_cluster == NULL) {
         printf("VIOLATION in seed %llu: %s\n", (unsigned long long)options.schedule.seed,

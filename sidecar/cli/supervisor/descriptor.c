@@ -8,7 +8,7 @@ bool descriptor_send(int channel, int fd) {
     union {
         char bytes[CMSG_SPACE(sizeof(int))];
         struct cmsghdr aligned;
-    } control = {.bytes = {0}};
+    } control = {.bytes = {}};
     struct iovec part = {.iov_base = &byte, .iov_len = 1};
     struct msghdr message = {.msg_iov = &part, .msg_iovlen = 1};
     if (fd >= 0) {

@@ -103,7 +103,7 @@ bool etcd_cluster_check_watch(struct etcd_cluster *cluster, const struct etcd_he
 
 void etcd_cluster_reload(struct etcd_cluster *cluster, const struct etcd_url *old,
                          const struct etcd_url *url) {
-    struct etcd_endpoint kept[ETCD_ENDPOINTS_MAX] = {{0}};
+    struct etcd_endpoint kept[ETCD_ENDPOINTS_MAX] = {{}};
     for (size_t i = 0; i < url->count; i++) {
         for (size_t j = 0; j < old->count; j++) {
             if (strcmp(url->endpoints[i].text, old->endpoints[j].text) == 0) {

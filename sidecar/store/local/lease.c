@@ -351,7 +351,7 @@ static int64_t longest_ttl_ns(const struct local_lease *lease, const struct loca
  * grant, and the reply is filled in. */
 static bool grant(struct local_lease *lease, struct local_lease_job *job,
                   const struct directory_files *files) {
-    struct record record = {0};
+    struct record record = {};
     struct problem problem;
     enum record_result found = record_read(files, &record, &problem);
     uint64_t token;

@@ -89,7 +89,7 @@ static bool next_holder(struct span *rest, char *holder) {
 bool record_parse(const char *text, size_t length, struct record *record, const char **why) {
     struct span rest = {text, length};
     struct span version;
-    struct record read = {0};
+    struct record read = {};
     uint64_t clean, longest_ttl_ns, written_ms;
 
     if (length > RECORD_TEXT_MAX) {

@@ -178,7 +178,7 @@ static bool execute(const struct directory *directory, struct folder *folder,
         problem_set_errno(problem, "cannot sync", folder->path, "..", errno);
         return false;
     }
-    struct problem damage = {0};
+    struct problem damage = {};
     for (size_t i = 0; i < job->count; i++) {
         struct store_record_copy *copy = &job->records[i];
         read_text(folder, copy, &damage);

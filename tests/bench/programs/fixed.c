@@ -68,7 +68,7 @@ static void watch(struct server *server) {
 }
 
 int main(int argc, char **argv) {
-    struct server server = {0};
+    struct server server = {};
     if (argc != 2) {
         return 64;
     }

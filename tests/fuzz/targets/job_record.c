@@ -14,7 +14,7 @@ static void require(bool condition) {
 
 /* The rule must cope with it, and write only what can be read again. */
 static void apply_rule(const struct job_record *record) {
-    struct job_memory memory = {0};
+    struct job_memory memory = {};
     struct job_call call = {.id = "1", .at_ms = 1800000000000, .period_ms = 60000};
     char text[STORE_RECORD_TEXT_MAX + 1];
     int64_t until_ns;

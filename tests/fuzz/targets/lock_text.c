@@ -14,7 +14,7 @@ static void require(bool condition) {
 }
 
 static void check_session(const struct lock_session *session) {
-    struct lock_session again = {0};
+    struct lock_session again = {};
     char *text = lock_session_format(session);
     require(session->lease_ms >= 0 && session->lease_ms <= LOCK_LEASE_MAX_MS);
     require(lock_session_parse(&again, text, strlen(text)) && again.beat == session->beat &&
@@ -28,7 +28,7 @@ static void check_entry(const struct lock_entry *entry) {
         require(entry->user_count == 0);
         return;
     }
-    struct lock_entry again = {0};
+    struct lock_entry again = {};
     char *text = lock_entry_format(entry);
     require(lock_entry_parse(&again, text, strlen(text)) && again.slots == entry->slots &&
             again.user_count == entry->user_count);
@@ -60,8 +60,8 @@ static void take_all(struct lock_table *table, const struct lock_entry *entry) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct span input = {(const char *)data, size};
-    struct lock_session single = {0};
-    struct lock_table table = {0};
+    struct lock_session single = {};
+    struct lock_table table = {};
     if (lock_session_parse(&single, input.text, size)) {
         check_session(&single);
     }

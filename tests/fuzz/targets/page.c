@@ -61,7 +61,7 @@ static void check_answer(const struct gavel_page_answer *answer, const char *hol
 /* Input: BOOTTIME, REALTIME, doubted_ns, the lag of REALTIME_COARSE, one byte for
  * sequence_step, then the page. */
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    int64_t times[4] = {0};
+    int64_t times[4] = {};
     struct page_host host = {.boot_id = {1, 2}, .time_namespace = 3, .has_boot_offset = true};
     page = calloc(1, GAVEL_PAGE_BYTES);
     require(page != NULL);

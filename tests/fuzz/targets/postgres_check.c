@@ -27,7 +27,7 @@ static const char *read_line(struct input *input) {
 /* A line "~" is a NULL. */
 static PGresult *read_result(struct input *input, const char *const *columns, int rows) {
     PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
-    PGresAttDesc descriptions[16] = {{0}};
+    PGresAttDesc descriptions[16] = {{}};
     int width = 0;
     require(result != NULL);
     for (; columns[width] != NULL; width++) {

@@ -53,7 +53,7 @@ static size_t read_text(struct input *input, const char **text) {
 
 static PGresult *read_result(struct input *input) {
     PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
-    PGresAttDesc descriptions[16] = {{0}};
+    PGresAttDesc descriptions[16] = {{}};
     int width = 1 + (int)(read_byte(input) % 15);
     unsigned first = read_byte(input);
     require(result != NULL);
@@ -139,7 +139,7 @@ static void play(struct pg_election *election, struct input *input) {
         bool locks = pg_request_needs_lease_connection(&election->op) &&
                      (election->op.stage != PG_STAGE_ROW_QUEUED || (flags & 64) == 0);
         struct instant now = {.boot_ns = (flags & 128) != 0 ? 2 * NS_PER_S : 1};
-        struct pg_lock_part job = {0};
+        struct pg_lock_part job = {};
         if (locks) {
             job = pg_request_send_lock(election, now);
         } else {

@@ -62,8 +62,8 @@ static void on_arrival(const struct event *event) {
         return;
     }
     struct store_call call = call_of(request);
-    struct store_event parsed = {0};
-    bool valid = codec_of(request)->parse(&(struct redis_shared){0}, &call, raw, &parsed);
+    struct store_event parsed = {};
+    bool valid = codec_of(request)->parse(&(struct redis_shared){}, &call, raw, &parsed);
     *reply = parsed.reply;
     if (!valid) {
         violate("a reply of node %d is not valid", event->index);

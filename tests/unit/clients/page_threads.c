@@ -135,7 +135,7 @@ int main(int argc, char **argv) {
     uint64_t changes = argc > 1 ? strtoull(argv[1], NULL, 10) : 20000;
     pthread_t writer;
     pthread_t readers[READERS];
-    uint64_t consistent[READERS] = {0};
+    uint64_t consistent[READERS] = {};
     make_page();
     write_number(0);
     for (int i = 0; i < READERS; i++) {

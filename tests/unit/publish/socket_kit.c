@@ -156,7 +156,7 @@ void rig_lead(struct rig *rig, size_t election, uint64_t token, int64_t good_for
     view.token = token;
     view.valid_for_ns = 2 * NS_PER_S;
     view.holder[0] = '\0';
-    view.lease = (struct lease){0};
+    view.lease = (struct lease){};
     lease_extend(&view.lease, clock_now(), good_for_ns);
     board_publish(&rig->board, &rig->entries[election], &view, changed);
 }
@@ -299,7 +299,7 @@ void peer_expect_prefix(struct rig *rig, struct peer *peer, const char *prefix) 
 
 struct leader_line peer_expect_leader(struct rig *rig, struct peer *peer) {
     const char *line = peer_line(rig, peer);
-    unsigned long long numbers[3] = {0};
+    unsigned long long numbers[3] = {};
     bool fits = strncmp(line, "leader", 6) == 0;
     const char *at = line + 6;
     for (size_t i = 0; i < 3 && fits; i++) {

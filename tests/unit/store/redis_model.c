@@ -73,7 +73,7 @@ void model_restart_first_voter(struct model *model) {
             .hello_ms = model->now_ms, .pong_ms = model->now_ms, .ping_ms = model->now_ms};
     }
     if (model->cluster) {
-        model->majority = (struct redis_majority){0};
+        model->majority = (struct redis_majority){};
         for (int i = 0; i < model->replica_count; i++) {
             model->replicas[i].attached = false;
         }
