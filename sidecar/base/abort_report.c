@@ -13,9 +13,8 @@
     "check the limits on memory and threads, and that getrandom is allowed; otherwise report a "   \
     "bug"
 
-static void on_abort(int number, siginfo_t *info, void *context) {
+static void on_abort(int number, siginfo_t *info, void *) {
     int last_errno = errno;
-    (void)context;
     if (info->si_pid == getpid()) {    /* another sender may have interrupted any function */
         (void)alarm(REPORT_TIMEOUT_S); /* libc may have aborted while it held a lock */
         if (log_is_active()) {

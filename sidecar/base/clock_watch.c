@@ -16,9 +16,8 @@ static bool arm(int fd) {
            errno == ECANCELED;
 }
 
-static void on_readable(uv_poll_t *poll, int status, int events) {
+static void on_readable(uv_poll_t *poll, int status, int) {
     struct clock_watch *watch = poll->data;
-    (void)events;
     if (status < 0 || !arm(watch->fd)) {
         clock_watch_close(watch);
     }

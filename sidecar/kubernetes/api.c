@@ -51,11 +51,10 @@ static void on_work(uv_work_t *work) {
     }
 }
 
-static void on_read(uv_work_t *work, int status) {
+static void on_read(uv_work_t *work, int) {
     struct kube_api *api = work->data;
     struct reading *reading = api->reading;
     uint64_t suppressed;
-    (void)status;
     if (reading->authorization != NULL) {
         memory_free_secret(api->authorization);
         api->target.authorization = api->authorization = reading->authorization;

@@ -19,9 +19,8 @@ static void on_done(struct lock_reader *reader, struct json_writer *json, const 
     client_send_json(client, json);
 }
 
-static void start(struct client *client, const struct span words[WORDS_MAX], size_t count) {
+static void start(struct client *client, const struct span words[WORDS_MAX], size_t) {
     (void)words; /* a name may contain spaces */
-    (void)count;
     struct span name = client->request;
     (void)span_cut(&name, ' ');
     if (name.length > 0 && !lock_name_is_valid(name.text, name.length)) {

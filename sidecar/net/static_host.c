@@ -21,9 +21,7 @@ int init_openssl(uint64_t options,
                  const OPENSSL_INIT_SETTINGS *settings) __asm__("__real_OPENSSL_init_ssl");
 
 /* OpenSSL would load a provider, or an engine that libpq's sslkey names. */
-void *refuse_library(const char *path, int flags) {
-    (void)path;
-    (void)flags;
+void *refuse_library(const char *, int) {
     return NULL;
 }
 

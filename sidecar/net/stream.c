@@ -86,9 +86,8 @@ static void report_down(struct stream *stream, const char *why) {
     }
 }
 
-static void on_allocate(uv_handle_t *handle, size_t wanted, uv_buf_t *buffer) {
+static void on_allocate(uv_handle_t *handle, size_t, uv_buf_t *buffer) {
     struct stream *stream = handle->data;
-    (void)wanted;
     *buffer = uv_buf_init(stream->buffer, sizeof stream->buffer);
 }
 

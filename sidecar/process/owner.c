@@ -5,10 +5,9 @@
 #include <errno.h>
 #include <sys/socket.h>
 
-static void on_readable(uv_poll_t *handle, int status, int events) {
+static void on_readable(uv_poll_t *handle, int status, int) {
     struct owner *owner = handle->data;
     char byte;
-    (void)events;
     ssize_t got = recv(owner->link, &byte, 1, MSG_DONTWAIT);
     if (status == 0 && got < 0 && (errno == EAGAIN || errno == EINTR)) {
         return;

@@ -72,8 +72,7 @@ static void send_status(struct timer *timer) {
     timer_start_after(timer, REFRESH_NS);
 }
 
-static void on_changed(struct board_observer *observer, struct board_entry *entry) {
-    (void)entry;
+static void on_changed(struct board_observer *observer, struct board_entry *) {
     struct unit_status *status =
         (struct unit_status *)((char *)observer - offsetof(struct unit_status, observer));
     int64_t due_ns = clock_now().boot_ns + DELAY_NS;

@@ -73,10 +73,9 @@ static void on_timer(struct timer *timer) {
     timer_start(timer, next_ns);
 }
 
-static void on_board_changed(struct board_observer *observer, struct board_entry *entry) {
+static void on_board_changed(struct board_observer *observer, struct board_entry *) {
     struct waiters *waiters =
         (struct waiters *)((char *)observer - offsetof(struct waiters, observer));
-    (void)entry;
     if (!list_is_empty(&waiters->list)) {
         wake_by(waiters, 0); /* reply later: we are inside board_publish() */
     }

@@ -26,33 +26,27 @@ bool kit_server_start(struct contract_space *space, char *why, size_t why_size) 
     return started;
 }
 
-void kit_server_stop(struct contract_space *space) {
-    (void)space;
+void kit_server_stop(struct contract_space *) {
     served_stop(&server);
 }
 
-void kit_server_freeze(struct contract_space *space) {
-    (void)space;
+void kit_server_freeze(struct contract_space *) {
     served_command(&server, "freeze");
 }
 
-void kit_server_thaw(struct contract_space *space) {
-    (void)space;
+void kit_server_thaw(struct contract_space *) {
     served_command(&server, "thaw");
 }
 
-void kit_server_disconnect(struct contract_space *space) {
-    (void)space;
+void kit_server_disconnect(struct contract_space *) {
     served_command(&server, "disconnect");
 }
 
-void kit_server_damage(struct contract_space *space, const char *namespace_, const char *election,
+void kit_server_damage(struct contract_space *, const char *namespace_, const char *election,
                        const char *record) {
-    (void)space;
     served_command(&server, "damage %s %s %s", namespace_, election, record);
 }
 
-void kit_server_touch(struct contract_space *space, const char *namespace_, const char *election) {
-    (void)space;
+void kit_server_touch(struct contract_space *, const char *namespace_, const char *election) {
     served_command(&server, "touch %s %s", namespace_, election);
 }

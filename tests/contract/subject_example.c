@@ -12,33 +12,28 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
     return true;
 }
 
-static void stop(struct contract_space *space) {
-    (void)space;
+static void stop(struct contract_space *) {
     example_server_clear();
 }
 
-static void freeze(struct contract_space *space) {
-    (void)space;
+static void freeze(struct contract_space *) {
     example_server_freeze(true);
 }
 
-static void thaw(struct contract_space *space) {
-    (void)space;
+static void thaw(struct contract_space *) {
     example_server_freeze(false);
 }
 
-static void damage(struct contract_space *space, const char *namespace_, const char *election,
+static void damage(struct contract_space *, const char *namespace_, const char *election,
                    const char *record) {
     char key[EXAMPLE_NAME_MAX], text[STORE_RECORD_TEXT_MAX + 2] = "";
-    (void)space;
     (void)snprintf(key, sizeof key, "%s/%s", election, record);
     memset(text, 'x', sizeof text - 1);
     example_server_put(namespace_, key, text);
 }
 
-static void touch(struct contract_space *space, const char *namespace_, const char *election) {
+static void touch(struct contract_space *, const char *namespace_, const char *election) {
     char bucket[EXAMPLE_NAME_MAX];
-    (void)space;
     (void)snprintf(bucket, sizeof bucket, "%s/%s", namespace_, election);
     example_server_touch(bucket);
 }

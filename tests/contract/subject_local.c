@@ -42,10 +42,7 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
     return true;
 }
 
-static int remove_one(const char *path, const struct stat *status, int type, struct FTW *walk) {
-    (void)status;
-    (void)type;
-    (void)walk;
+static int remove_one(const char *path, const struct stat *, int, struct FTW *) {
     return remove(path);
 }
 
@@ -70,9 +67,7 @@ static void block(uv_work_t *work) {
     uv_mutex_unlock(&test_folder->mutex);
 }
 
-static void blocked(uv_work_t *work, int status) {
-    (void)work;
-    (void)status;
+static void blocked(uv_work_t *, int) {
 }
 
 static void freeze(struct contract_space *space) {

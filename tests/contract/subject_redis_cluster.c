@@ -17,29 +17,24 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
     return started;
 }
 
-static void stop(struct contract_space *space) {
-    (void)space;
+static void stop(struct contract_space *) {
     served_stop(&cluster);
 }
 
-static void freeze(struct contract_space *space) {
-    (void)space;
+static void freeze(struct contract_space *) {
     served_command(&cluster, "freeze");
 }
 
-static void thaw(struct contract_space *space) {
-    (void)space;
+static void thaw(struct contract_space *) {
     served_command(&cluster, "thaw");
 }
 
-static void disconnect(struct contract_space *space) {
-    (void)space;
+static void disconnect(struct contract_space *) {
     served_command(&cluster, "disconnect");
 }
 
-static void damage(struct contract_space *space, const char *namespace_, const char *election,
+static void damage(struct contract_space *, const char *namespace_, const char *election,
                    const char *record) {
-    (void)space;
     served_command(&cluster, "damage %s %s %s", namespace_, election, record);
 }
 

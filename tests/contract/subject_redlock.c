@@ -13,8 +13,7 @@
 
 static struct redis_server *servers[NODES];
 
-static void stop(struct contract_space *space) {
-    (void)space;
+static void stop(struct contract_space *) {
     for (size_t i = 0; i < NODES; i++) {
         if (servers[i] != NULL) {
             redis_server_stop(servers[i]);
@@ -37,30 +36,26 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
     return true;
 }
 
-static void freeze(struct contract_space *space) {
-    (void)space;
+static void freeze(struct contract_space *) {
     for (size_t i = 0; i < NODES; i++) {
         redis_server_signal(servers[i], SIGSTOP);
     }
 }
 
-static void thaw(struct contract_space *space) {
-    (void)space;
+static void thaw(struct contract_space *) {
     for (size_t i = 0; i < NODES; i++) {
         redis_server_signal(servers[i], SIGCONT);
     }
 }
 
-static void disconnect(struct contract_space *space) {
-    (void)space;
+static void disconnect(struct contract_space *) {
     for (size_t i = 0; i < NODES; i++) {
         redis_server_run(servers[i], "CLIENT KILL TYPE normal");
     }
 }
 
-static void damage(struct contract_space *space, const char *namespace_, const char *election,
+static void damage(struct contract_space *, const char *namespace_, const char *election,
                    const char *record) {
-    (void)space;
     char text[STORE_RECORD_TEXT_MAX + 2] = "";
     memset(text, 'x', STORE_RECORD_TEXT_MAX + 1);
     for (size_t i = 0; i < NODES; i++) {
@@ -71,8 +66,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
     }
 }
 
-static void open_tables(struct contract_space *space, const char *namespace_) {
-    (void)space;
+static void open_tables(struct contract_space *, const char *namespace_) {
     for (size_t i = 0; i < NODES; i++) {
         redis_server_run(servers[i], "EVAL %s 1 gavel:{%s}:votes",
                          "redis.call('SELECT', 3) "

@@ -72,8 +72,7 @@ int clock_gettime(clockid_t id, struct timespec *out) {
     return 0;
 }
 
-int gettimeofday(struct timeval *restrict out, void *restrict zone) {
-    (void)zone;
+int gettimeofday(struct timeval *restrict out, void *restrict) {
     struct timespec now;
     int result = clock_gettime(CLOCK_REALTIME, &now);
     out->tv_sec = now.tv_sec;

@@ -159,9 +159,8 @@ static bool parse(const char *url, struct store_url *parsed, struct error *error
 }
 
 /* A real store would use the new login here, and refuse a URL that leads to other locks. */
-static bool reload(struct store *store, const struct store_access *access, struct error *error) {
+static bool reload(struct store *, const struct store_access *access, struct error *error) {
     struct store_url parsed;
-    (void)store;
     return parse(access->url, &parsed, error);
 }
 

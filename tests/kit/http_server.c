@@ -138,15 +138,13 @@ static void take_ciphertext(struct peer *peer, size_t size) {
     ERR_clear_error();
 }
 
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer) {
+static void on_alloc(uv_handle_t *handle, size_t, uv_buf_t *buffer) {
     struct peer *peer = handle->data;
-    (void)suggested;
     *buffer = uv_buf_init(peer->input, sizeof peer->input);
 }
 
-static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *buffer) {
+static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *) {
     struct peer *peer = stream->data;
-    (void)buffer;
     if (count < 0) {
         close_peer(peer, false);
     } else if (count > 0 && peer->ssl != NULL) {

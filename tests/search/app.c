@@ -38,8 +38,7 @@ static int64_t lease_left_ns(const struct replica *replica) {
     return lease_remaining_ns(&replica->election.view.lease, replica->now);
 }
 
-static void work(struct world *world, int who, int at) {
-    (void)at;
+static void work(struct world *world, int who, int) {
     struct replica *replica = &world->replicas[who];
     int64_t left_ns = lease_left_ns(replica);
     TELL("%c's application may work for %.1f s", replica_name(who), (double)left_ns / 1e9);
@@ -48,8 +47,7 @@ static void work(struct world *world, int who, int at) {
     replica->handouts.app_until_ns = replica->now.boot_ns + left_ns;
 }
 
-static void stop(struct world *world, int who, int at) {
-    (void)at;
+static void stop(struct world *world, int who, int) {
     struct app *app = &world->replicas[who].app;
     uint64_t token = app->revoked;
     TELL("%c's application stops, and sends done", replica_name(who));
@@ -65,8 +63,7 @@ static void stop(struct world *world, int who, int at) {
     }
 }
 
-static void read_done(struct world *world, int who, int at) {
-    (void)at;
+static void read_done(struct world *world, int who, int) {
     struct app *app = &world->replicas[who].app;
     uint64_t token = app->done;
     TELL("%c reads its application's done", replica_name(who));
@@ -74,14 +71,12 @@ static void read_done(struct world *world, int who, int at) {
     send(world, who, APP_DONE, token);
 }
 
-static void beat(struct world *world, int who, int at) {
-    (void)at;
+static void beat(struct world *world, int who, int) {
     TELL("%c's application beats again", replica_name(who));
     send(world, who, APP_BEATS, 0);
 }
 
-static void fail(struct world *world, int who, int at) {
-    (void)at;
+static void fail(struct world *world, int who, int) {
     int kind = choose(3);
     if (kind == 0) {
         TELL("%c's application misses its beat", replica_name(who));

@@ -121,14 +121,12 @@ static enum status explore(void) {
 
 static sigjmp_buf after_trap;
 
-static void leave_search(int number) {
-    (void)number;
+static void leave_search(int) {
     siglongjmp(after_trap, 1);
 }
 
-static void report_trap(int number) {
+static void report_trap(int) {
     static const char text[] = "VIOLATION: an assertion fails, or a change of state is illegal\n";
-    (void)number;
     ssize_t written = write(STDOUT_FILENO, text, sizeof text - 1);
     (void)written;
     _exit(STATUS_VIOLATION);

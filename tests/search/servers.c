@@ -54,8 +54,7 @@ const char *servers_describe(const struct lock_request *request, const struct ke
 
 /* --- Moves ------------------------------------------------------------------------------------ */
 
-static void flush(struct world *world, int who, int node) {
-    (void)who;
+static void flush(struct world *world, int, int node) {
     world->nodes[node].record = (struct lock_record){.present = false};
     if (is_postgres()) {
         TELL("the election's row is deleted");
@@ -65,8 +64,7 @@ static void flush(struct world *world, int who, int node) {
     }
 }
 
-static void restart(struct world *world, int who, int node) {
-    (void)who;
+static void restart(struct world *world, int, int node) {
     bool empty = choose(2) == 1;
     TELL("%s restarts %s its data", server_name(node), empty ? "without" : "with");
     if (empty) {
@@ -105,8 +103,7 @@ struct backup servers_use_backup(struct world *world, int at) {
     return backup;
 }
 
-static void restore(struct world *world, int who, int at) {
-    (void)who;
+static void restore(struct world *world, int, int at) {
     const char *name = servers_backup_name(world, at);
     struct backup backup = servers_use_backup(world, at);
     int node = backup.node;
@@ -147,15 +144,13 @@ static void spare_replicas(struct world *world, int node, int64_t step_ns) {
     }
 }
 
-static void step_forward(struct world *world, int who, int node) {
-    (void)who;
+static void step_forward(struct world *world, int, int node) {
     int64_t step_ns = choose(2) == 0 ? tick_ns() : scope.grid * tick_ns();
     step_clock(world, node, step_ns);
     spare_replicas(world, node, step_ns);
 }
 
-static void step_back(struct world *world, int who, int node) {
-    (void)who;
+static void step_back(struct world *world, int, int node) {
     step_clock(world, node, -scope.grid * tick_ns());
 }
 

@@ -76,8 +76,7 @@ static bool restore(struct world *world, unsigned age) {
     return false;
 }
 
-static void remove_foreign(struct world *world, const struct message *message) {
-    (void)message;
+static void remove_foreign(struct world *world, const struct message *) {
     if (world->cas.record.state == CAS_FOREIGN) {
         cas_server_put(world, (struct cas_record){.state = CAS_ABSENT}, "hand");
     }
@@ -156,8 +155,7 @@ static void restore_under_leader(struct world *world, const struct message *mess
     scenario_done(world);
 }
 
-static void stop_and_restore(struct world *world, const struct message *message) {
-    (void)message;
+static void stop_and_restore(struct world *world, const struct message *) {
     int64_t time_ns = scenario_ttl_share(world, 100, 120);
     go_down(world, time_ns);
     world_call(world, time_ns, restore_while_down, 0, (uint64_t)rng_between(&world->rng, 1, 4));

@@ -53,8 +53,7 @@ void scenario_late_acquire(struct world *world, const struct message *message) {
 
 /* --- A follower gets no replies for long, and meanwhile the server's clock steps -------------- */
 
-static void silence_step(struct world *world, const struct message *message) {
-    (void)message;
+static void silence_step(struct world *world, const struct message *) {
     struct host *leader = scenario_find_leader(world);
     struct host *other = &world->hosts[world->scenario.other];
     if (leader && leader != other) {

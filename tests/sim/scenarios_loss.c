@@ -8,8 +8,7 @@
 
 /* --- The leader is cut off, then the key is lost ---------------------------------------------- */
 
-static void lose_now(struct world *world, const struct message *message) {
-    (void)message;
+static void lose_now(struct world *world, const struct message *) {
     faults_lose_key(world, rng_index(&world->rng, LOSSES));
     scenario_done(world);
 }
@@ -47,8 +46,7 @@ static bool fall_back_by(struct world *world, int kind) {
     }
 }
 
-static void fall_back_now(struct world *world, const struct message *message) {
-    (void)message;
+static void fall_back_now(struct world *world, const struct message *) {
     fall_back_by(world, world->scenario.kind);
     scenario_done(world);
 }

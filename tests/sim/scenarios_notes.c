@@ -50,8 +50,7 @@ static void start_comeback(struct world *world, struct host *leader) {
 
 /* --- A host sleeps on its notes while another leads, and the store forgets that --------------- */
 
-static void forget_grant(struct world *world, const struct message *message) {
-    (void)message;
+static void forget_grant(struct world *world, const struct message *) {
     const struct store_copy *copy = &world->scenario.copy;
     int kind = rng_index(&world->rng, 3);
     if (kind == 0) {

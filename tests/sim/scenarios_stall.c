@@ -24,21 +24,18 @@ static bool all_commit(const struct world *world) {
     return true;
 }
 
-static void recover(struct world *world, const struct message *message) {
-    (void)message;
+static void recover(struct world *world, const struct message *) {
     scenario_done(world);
 }
 
-static void stop_old_primary(struct world *world, const struct message *message) {
-    (void)message;
+static void stop_old_primary(struct world *world, const struct message *) {
     world_trace(world, "  store: the replaced primary stops");
     session_stop_old_primary(world);
     scenario_done(world);
 }
 
 /* The leader stays with the old primary. Most other hosts lose their connections. */
-static void replace(struct world *world, const struct message *message) {
-    (void)message;
+static void replace(struct world *world, const struct message *) {
     if (world->stall.server != world->servers) {
         scenario_done(world); /* another fault has ended the stall */
         return;

@@ -111,86 +111,72 @@ static bool read_without(char **words) {
     return schedule_read_without(&options.schedule, words[0]);
 }
 
-static bool read_trace(char **words) {
-    (void)words;
+static bool read_trace(char **) {
     options.schedule.trace = true;
     return true;
 }
 
-static bool read_cas(char **words) {
-    (void)words;
+static bool read_cas(char **) {
     options.schedule.cas = true;
     return true;
 }
 
-static bool read_sessions(char **words) {
-    (void)words;
+static bool read_sessions(char **) {
     options.schedule.sessions = true;
     return true;
 }
 
-static bool read_lasting(char **words) {
-    (void)words;
+static bool read_lasting(char **) {
     options.schedule.lasting = true;
     return true;
 }
 
-static bool read_members(char **words) {
-    (void)words;
+static bool read_members(char **) {
     options.schedule.members = true;
     return true;
 }
 
-static bool read_spread(char **words) {
-    (void)words;
+static bool read_spread(char **) {
     options.run_cluster = shares_run;
     return true;
 }
 
-static bool read_work(char **words) {
-    (void)words;
+static bool read_work(char **) {
     options.run_cluster = work_run;
     return true;
 }
 
-static bool read_sleep(char **words) {
-    (void)words;
+static bool read_sleep(char **) {
     options.run_cluster = sleep_run;
     return true;
 }
 
-static bool read_give_back(char **words) {
-    (void)words;
+static bool read_give_back(char **) {
     options.schedule.gives_back = true;
     return true;
 }
 
-static bool read_asking(char **words) {
-    (void)words;
+static bool read_asking(char **) {
     options.run_cluster = asking_run;
     return true;
 }
 
-static bool read_loops(char **words) {
-    (void)words;
+static bool read_loops(char **) {
     options.run_cluster = loops_run;
     return true;
 }
 
-static bool read_strained(char **words) {
-    (void)words;
+static bool read_strained(char **) {
     options.strained = true;
     return true;
 }
 
-static bool read_whole(char **words) {
-    (void)words;
+static bool read_whole(char **) {
     options.whole = true;
     return true;
 }
 
-static bool read_map(char **words) {
-    (void)words;
+static bool read_map(char **) {
     options.map = true;
     return true;
 }

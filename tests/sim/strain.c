@@ -15,8 +15,7 @@ static void set_round_trip(struct world *world, int64_t mean_ns) {
     world->network.max_ns = mean_ns * 3 / 4;
 }
 
-static void slow_down(struct world *world, const struct message *message) {
-    (void)message;
+static void slow_down(struct world *world, const struct message *) {
     set_round_trip(world, world->plan.ttl_max_ns / 4);
 }
 
@@ -30,8 +29,7 @@ static int64_t handover_ns(const struct world *world) {
     return (1 + HANDOVER_TTLS) * plan->ttl_max_ns + (nameless || early ? plan->wait_ns : 0);
 }
 
-static void hand_over(struct world *world, const struct message *message) {
-    (void)message;
+static void hand_over(struct world *world, const struct message *) {
     int leader = readers_leader(world);
     if (leader >= 0) {
         faults_leave(world, &world->hosts[leader], false);

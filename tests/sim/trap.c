@@ -6,8 +6,7 @@
 
 static const uint64_t *current_seed;
 
-static void on_trap(int number) {
-    (void)number;
+static void on_trap(int) {
     char text[] = "VIOLATION in seed 00000000000000000000: the core ended the process\n";
     uint64_t seed = *current_seed;
     for (char *digit = strchr(text, ':') - 1; *digit == '0'; digit--) {

@@ -131,8 +131,7 @@ static void settle(struct world *world, const struct message *message) {
 }
 
 /* Ends all faults. */
-static void calm_down(struct world *world, const struct message *message) {
-    (void)message;
+static void calm_down(struct world *world, const struct message *) {
     world_trace(world, "the faults are over");
     int64_t usual_ns = world->network.max_ns;
     world->network = (struct network){.min_ns = world->network.min_ns, .max_ns = usual_ns};

@@ -187,8 +187,7 @@ void etcd_survey_reset(struct etcd_survey *survey) {
 }
 
 /* rest_setup.inspect. Failures are not logged: the elections report those that matter. */
-static bool inspect(void *context, const struct rest_attempt *attempt, struct rest_reply *reply) {
-    (void)context;
+static bool inspect(void *, const struct rest_attempt *attempt, struct rest_reply *reply) {
     if (reply->status != 200) {
         error_set(&reply->problem, "%s has not named its cluster", attempt->base);
     }

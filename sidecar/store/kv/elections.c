@@ -253,8 +253,7 @@ static void on_answered(struct kv_call *call, struct kv_answer *answer) {
     advance(exchange, &record, answer->written, answer->rerouted);
 }
 
-static void on_refused(struct kv_call *call, const char *why) {
-    (void)why;
+static void on_refused(struct kv_call *call, const char *) {
     transact((struct exchange *)call, CAS_READ);
 }
 

@@ -180,9 +180,8 @@ static void on_answered(struct kv_call *call, struct kv_answer *answer) {
     }
 }
 
-static void on_refused(struct kv_call *call, const char *why) {
+static void on_refused(struct kv_call *call, const char *) {
     struct kv_txn *txn = &((struct exchange *)call)->txn;
-    (void)why;
     kv_items_finish(&txn->expected);
     kv_items_finish(&txn->changes);
     call->kv->ops->transact(call);

@@ -147,9 +147,8 @@ void watch_read(struct watch *watch) {
     }
 }
 
-static void on_readable(uv_poll_t *poll, int status, int events) {
+static void on_readable(uv_poll_t *poll, int status, int) {
     struct watch *watch = poll->data;
-    (void)events;
     if (status < 0 && watch->wd >= 0) {
         lose_watch(watch, uv_strerror(status));
     }

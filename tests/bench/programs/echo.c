@@ -15,15 +15,12 @@ static void on_closed(uv_handle_t *handle) {
     free(handle);
 }
 
-static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer) {
-    (void)handle;
-    (void)suggested;
+static void on_alloc(uv_handle_t *, size_t, uv_buf_t *buffer) {
     *buffer = uv_buf_init(malloc(512), 512);
 }
 
-static void on_written(uv_write_t *request, int status) {
+static void on_written(uv_write_t *request, int) {
     struct writing *writing = (struct writing *)request;
-    (void)status;
     free(writing->buffer.base);
     free(writing);
 }

@@ -16,16 +16,10 @@ struct server {
     uv_timer_t timer;
 };
 
-static enum MHD_Result answer(void *context, struct MHD_Connection *connection, const char *url,
-                              const char *method, const char *version, const char *upload,
-                              size_t *upload_size, void **request) {
+static enum MHD_Result answer(void *context, struct MHD_Connection *connection, const char *,
+                              const char *, const char *, const char *, size_t *, void **request) {
     static int seen;
     struct server *server = context;
-    (void)url;
-    (void)method;
-    (void)version;
-    (void)upload;
-    (void)upload_size;
     if (*request == NULL) { /* the first call has only the headers */
         *request = &seen;
         return MHD_YES;
@@ -49,9 +43,7 @@ static void on_timer(uv_timer_t *timer) {
     run(timer->data);
 }
 
-static void on_readable(uv_poll_t *poll, int status, int events) {
-    (void)status;
-    (void)events;
+static void on_readable(uv_poll_t *poll, int, int) {
     run(poll->data);
 }
 

@@ -21,8 +21,7 @@ static bool is_final(int status) {
     return status == 101 || (status >= 200 && status <= 999);
 }
 
-static void on_chunk(void *context, int status, const char *bytes, size_t size) {
-    (void)context;
+static void on_chunk(void *, int status, const char *bytes, size_t size) {
     require(is_final(status));
     require(size > 0 && bytes[size] == '\0');
 }

@@ -53,15 +53,13 @@ struct observed {
     bool imitates; /* the input has NO_SERVER, and a message may quote it */
 };
 
-static void on_passed(void *context) {
-    (void)context;
+static void on_passed(void *) {
     abort();
 }
 
-static void on_failed(void *context, enum pg_failure failure, const char *text) {
+static void on_failed(void *context, enum pg_failure, const char *text) {
     struct observed *observed = context;
     const struct pg_peer *peer = &observed->check->peer;
-    (void)failure;
     observed->failures++;
     require(strlen(text) < PG_TEXT_MAX);
     require(strncmp(text, WHERE, strlen(WHERE)) == 0 && text[strlen(WHERE)] != '\0');
@@ -107,8 +105,7 @@ static void play(struct pg_session_check *check, struct observed *observed, stru
     }
 }
 
-static void on_empty(void *context) {
-    (void)context;
+static void on_empty(void *) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {

@@ -16,8 +16,7 @@ static void require(bool condition) {
 }
 
 /* Replaces the real connection. */
-bool redis_stream_send(struct redis_stream *stream, char *bytes, size_t size) {
-    (void)stream;
+bool redis_stream_send(struct redis_stream *, char *bytes, size_t size) {
     require(size > 0);
     free(bytes);
     return true;

@@ -45,8 +45,7 @@ static void let_go(struct caller *caller, int64_t after_ns) {
 }
 
 /* It unlocks, gives up waiting, or dies. */
-static void on_end(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_end(struct world *, const struct message *message) {
     struct caller *caller = caller_of(message);
     if (caller == NULL || caller->released_in != 0) {
         return;
@@ -80,8 +79,7 @@ void caller_end_after(const struct caller *caller, int64_t after_ns) {
 }
 
 /* The sidecar closes the connection. A holder doesn't notice. */
-static void on_abandon(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_abandon(struct world *, const struct message *message) {
     struct caller *caller = caller_of(message);
     if (caller == NULL || !caller->attached || host_puts_off(caller->host, message)) {
         return;
@@ -96,8 +94,7 @@ static void on_abandon(struct world *unused, const struct message *message) {
 }
 
 /* An operator breaks its lock. The holders hang, so they work until their last deadline. */
-static void on_break(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_break(struct world *, const struct message *message) {
     const struct caller *stuck = caller_of(message);
     if (stuck == NULL || !stuck->attached || host_puts_off(stuck->host, message)) {
         return;
@@ -253,8 +250,7 @@ struct caller *caller_add(struct host *host, int name, int64_t wait_ns) {
     return caller;
 }
 
-static void on_arrival(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_arrival(struct world *, const struct message *message) {
     struct message next = *message;
     if (world.now_ns >= world.end_ns || world.calls_left-- <= 0) {
         return;
@@ -268,8 +264,7 @@ static void on_arrival(struct world *unused, const struct message *message) {
 }
 
 /* Many wait for one lock in one sidecar. */
-static void on_crowd(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_crowd(struct world *, const struct message *message) {
     struct message next = *message;
     if (world.now_ns < world.end_ns && next.code-- > 0) {
         caller_add(&world.hosts[0], 0, NEVER_NS);

@@ -86,21 +86,18 @@ static void storm(struct host *host) {
     disturb(host->storm_ns);
 }
 
-static void fail_all(struct host *unused) {
-    (void)unused;
+static void fail_all(struct host *) {
     void (*fail)(struct host *) = chance(500) ? cut : storm;
     for (int i = 0; i < world.host_count; i++) {
         fail(&world.hosts[i]);
     }
 }
 
-static void lose_table(struct host *unused) {
-    (void)unused;
+static void lose_table(struct host *) {
     store_lose();
 }
 
-static void on_copy_used(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_copy_used(struct world *, const struct message *message) {
     store_use_copy(message->flag);
 }
 
@@ -113,18 +110,15 @@ static void use_copy_later(bool moves) {
     }
 }
 
-static void move_table(struct host *unused) {
-    (void)unused;
+static void move_table(struct host *) {
     use_copy_later(!world.one_server);
 }
 
-static void set_table_back(struct host *unused) {
-    (void)unused;
+static void set_table_back(struct host *) {
     use_copy_later(false);
 }
 
-static void step_store_clock(struct host *unused) {
-    (void)unused;
+static void step_store_clock(struct host *) {
     store_step_clock(random_step_ns());
 }
 
@@ -133,8 +127,7 @@ static void (*const faults[])(struct host *) = {
     storm,     fail_all, lose_table,    move_table, set_table_back,  step_store_clock};
 #define KINDS ((int)(sizeof faults / sizeof faults[0]))
 
-static void cut_all(struct host *unused) {
-    (void)unused;
+static void cut_all(struct host *) {
     for (int i = 0; i < world.host_count; i++) {
         cut(&world.hosts[i]);
     }
@@ -171,8 +164,7 @@ void faults_offer(struct host *host, bool has_sent) {
     }
 }
 
-static void on_fault(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_fault(struct world *, const struct message *message) {
     struct message next = *message;
     struct host *host = random_host();
     int kind = rng_index(&world.rng, KINDS);
@@ -190,8 +182,7 @@ static void on_fault(struct world *unused, const struct message *message) {
 }
 
 /* Other writers win for a while, at times for longer than a step may take. */
-static void on_rivals(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_rivals(struct world *, const struct message *message) {
     struct message next = *message;
     struct host *host = random_host();
     if (world.now_ns >= world.end_ns) {
@@ -205,8 +196,7 @@ static void on_rivals(struct world *unused, const struct message *message) {
 }
 
 /* Begins or ends a cut that lasts as long as the calls. It excuses the others for one lease. */
-static void on_isolation(struct world *unused, const struct message *message) {
-    (void)unused;
+static void on_isolation(struct world *, const struct message *message) {
     struct host *host = &world.hosts[0];
     host->isolated = !host->isolated;
     disturb(world.now_ns);

@@ -78,8 +78,7 @@ static void on_storm(const struct event *event) {
     }
 }
 
-static void on_end(const struct event *event) {
-    (void)event;
+static void on_end(const struct event *) {
     TRACE("the faults are over");
     world.mishaps = 0;
     for (int i = 0; i < world.node_count; i++) {

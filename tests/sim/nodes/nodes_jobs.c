@@ -45,21 +45,17 @@ const char *clock_format(int64_t real_ms, char text[CLOCK_TEXT_SIZE]) {
     return text;
 }
 
-void log_write(enum log_level level, const char *event, const struct log_field *fields,
-               size_t count) {
-    (void)level, (void)fields, (void)count;
+void log_write(enum log_level, const char *event, const struct log_field *, size_t) {
     TRACE("%s logs %s", current->name, event);
 }
 
-bool log_allow(struct log_limit *limit, int64_t interval_ms, uint64_t *suppressed) {
-    (void)limit, (void)interval_ms;
+bool log_allow(struct log_limit *, int64_t, uint64_t *suppressed) {
     *suppressed = 0;
     return false;
 }
 
-void timer_init(struct timer *timer, uv_loop_t *loop, struct open_handles *handles,
+void timer_init(struct timer *timer, uv_loop_t *, struct open_handles *,
                 void (*fired)(struct timer *timer), void *context) {
-    (void)loop, (void)handles;
     assert(current->timer_count < TIMERS_MAX);
     *timer = (struct timer){.fired = fired, .context = context, .due_ns = NEVER_NS};
     current->timers[current->timer_count++] = timer;
@@ -91,9 +87,8 @@ static void on_batch_done(void *context, struct store_event *event) {
     batch->done(batch, event);
 }
 
-void store_submit_batch(struct store *store, struct store_batch *batch) {
+void store_submit_batch(struct store *, struct store_batch *batch) {
     struct flight *flight = flights[current - world.hosts];
-    (void)store;
     flight += flight->batch != NULL;
     assert(flight->batch == NULL);
     *flight = (struct flight){current, batch};

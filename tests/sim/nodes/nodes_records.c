@@ -46,16 +46,14 @@ static void add_version(int parent, bool is_mark, char text[16]) {
     (void)snprintf(text, 16, "%d", records.count++);
 }
 
-static void mark_loss(char text[STORE_RECORD_TEXT_MAX + 1], uint32_t mark) {
-    (void)mark;
+static void mark_loss(char text[STORE_RECORD_TEXT_MAX + 1], uint32_t) {
     if (world.weather == WEATHER_MINORITY && world.now_ns > 5 * NS_PER_S) {
         violate("a minority causes a loss mark");
     }
     add_version(version_of(text), true, text);
 }
 
-static bool is_sure(const char *text, const char *server) {
-    (void)server;
+static bool is_sure(const char *text, const char *) {
     return !records.versions[version_of(text)].is_mark;
 }
 
@@ -131,11 +129,10 @@ static void on_done(void *context, struct store_event *event) {
     }
 }
 
-static bool act(struct host *host, const char *verb, const char *argument) {
+static bool act(struct host *host, const char *verb, const char *) {
     static const struct record_rules rules = {
         .mark_loss = mark_loss, .is_newer = is_newer, .is_sure = is_sure, .supersedes = supersedes};
     struct user *user = &records.users[host - world.hosts];
-    (void)argument;
     user->record = (struct store_record){.name = "r", .replace = strcmp(verb, "reads") != 0};
     if (user->seen != MISSING) {
         (void)snprintf(user->expected, sizeof user->expected, "%d", user->seen);

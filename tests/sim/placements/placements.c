@@ -56,9 +56,8 @@ bool placements_has(const char *feature) {
     return contains((const char *const *)search.features, feature);
 }
 
-static void on_abort(int number) {
+static void on_abort(int) {
     static const char reason[] = ": an assertion has failed\n";
-    (void)number;
     (void)!write(STDOUT_FILENO, schedule.title, strlen(schedule.title));
     (void)!write(STDOUT_FILENO, reason, sizeof reason - 1);
     _exit(1);

@@ -28,8 +28,7 @@ static pthread_t runner;
 static atomic_bool stalled, resumed, worked;
 
 /* Stands for a thread that gets no processor. */
-static void stall(int number) {
-    (void)number;
+static void stall(int) {
     atomic_store(&stalled, true);
     (void)poll(NULL, 0, 200);
     atomic_store(&resumed, true);
@@ -93,8 +92,7 @@ static void assert_cancelled(void) {
     assert_non_null(cancelled);
 }
 
-static void detach_waits_for_run(void **state) {
-    (void)state;
+static void detach_waits_for_run(void **) {
     struct gavel *gavel = start_stalled_run();
     gavel_detach(gavel);
     assert_true(atomic_load(&resumed));
@@ -102,8 +100,7 @@ static void detach_waits_for_run(void **state) {
     assert_cancelled();
 }
 
-static void destroy_waits_for_a_stopped_run(void **state) {
-    (void)state;
+static void destroy_waits_for_a_stopped_run(void **) {
     struct gavel *gavel = start_stalled_run();
     gavel_stop(gavel);
     gavel_destroy(gavel);
@@ -113,8 +110,7 @@ static void destroy_waits_for_a_stopped_run(void **state) {
 
 static struct gavel *_Atomic signalled;
 
-static void detach_in_handler(int number) {
-    (void)number;
+static void detach_in_handler(int) {
     gavel_detach(signalled);
 }
 
@@ -144,8 +140,7 @@ static void wait_until_idle(void) {
 
 /* The signal comes before the sidecar's reply, while another process is attached, on a follower,
  * and on a former leader. */
-static void detach_returns_in_a_handler_that_has_interrupted_run(void **state) {
-    (void)state;
+static void detach_returns_in_a_handler_that_has_interrupted_run(void **) {
     static const char *const replies[] = {"", "error busy it is taken\n", "ok\n", "ok\n"};
     struct sigaction action = {.sa_handler = detach_in_handler};
     assert_int_equal(sigaction(SIGUSR1, &action, NULL), 0);
@@ -172,9 +167,7 @@ static void detach_returns_in_a_handler_that_has_interrupted_run(void **state) {
     }
 }
 
-static void ignore_revocation(void *context, uint64_t token) {
-    (void)context;
-    (void)token;
+static void ignore_revocation(void *, uint64_t) {
 }
 
 static void attach_with_callback(struct gavel *gavel) {
@@ -183,8 +176,7 @@ static void attach_with_callback(struct gavel *gavel) {
 
 /* The client is still reading empty lines when it is detached, and finds the revocation behind
  * them after the thread for on_revoke has ended. */
-static void detach_returns_if_a_revocation_is_unread(void **state) {
-    (void)state;
+static void detach_returns_if_a_revocation_is_unread(void **) {
     static char padding[50000];
     memset(padding, '\n', sizeof padding);
     for (int round = 0; round < 10; round++) {

@@ -22,10 +22,7 @@ const char *tls_kit_folder(void) {
     return folder;
 }
 
-static int remove_one(const char *path, const struct stat *status, int type, struct FTW *walk) {
-    (void)status;
-    (void)type;
-    (void)walk;
+static int remove_one(const char *path, const struct stat *, int, struct FTW *) {
     return remove(path);
 }
 

@@ -128,9 +128,7 @@ static struct node *newest(void) {
     return &nodes[world.started - 1];
 }
 
-const struct store_type *__wrap_store_for_url(const char *url, struct error *error) {
-    (void)url;
-    (void)error;
+const struct store_type *__wrap_store_for_url(const char *, struct error *) {
     return &example_store_type;
 }
 

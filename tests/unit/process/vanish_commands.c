@@ -242,8 +242,7 @@ static void check_methods(const char *path) {
     }
 }
 
-static void check_complete(void *context) {
-    (void)context;
+static void check_complete(void *) {
     for (const struct node *node = nodes; node < nodes + NODES; node++) {
         for (size_t i = 0; node->verbs[i] != NULL; i++) {
             require_command(node->verbs[i]);

@@ -22,8 +22,7 @@ static void on_doubt(void *context, size_t election) {
     fixture->doubts[election]++;
 }
 
-static void on_lock_space(void *context, size_t election, char *text, size_t size) {
-    (void)context;
+static void on_lock_space(void *, size_t election, char *text, size_t size) {
     snprintf(text, size, "run-id/0/gavel:{default/%zu}", election);
 }
 

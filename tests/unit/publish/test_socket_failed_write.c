@@ -11,8 +11,7 @@ static void keep(struct client *client, struct board_entry *entry) {
     kept = client;
 }
 
-static void count_gone(struct client *client) {
-    (void)client;
+static void count_gone(struct client *) {
     gone_calls++;
 }
 

@@ -54,9 +54,8 @@ static char *copy_text(const redisReply *text) {
     return text->len > 0 ? memory_text_part(text->str, text->len) : NULL;
 }
 
-static bool parse_cells(struct redis_shared *shared, const struct store_call *call,
-                        const redisReply *raw, struct store_event *event) {
-    (void)shared;
+static bool parse_cells(struct redis_shared *, const struct store_call *call, const redisReply *raw,
+                        struct store_event *event) {
     struct node_batch *request = (struct node_batch *)call->batch;
     struct store_batch *batch = &request->batch;
     if (!redis_reply_parse(raw, OP_RECORDS, &event->reply) ||

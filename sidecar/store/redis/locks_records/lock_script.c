@@ -330,9 +330,8 @@ static void parse_claims(struct lock_table *table, struct span lines) {
     }
 }
 
-static bool parse_votes(struct redis_shared *shared, const struct store_call *call,
-                        const redisReply *raw, struct store_event *event) {
-    (void)shared;
+static bool parse_votes(struct redis_shared *, const struct store_call *call, const redisReply *raw,
+                        struct store_event *event) {
     struct node_step *request = (struct node_step *)call->step;
     struct lock_step *step = &request->step;
     if (!parse_head(raw, step, &event->reply)) {
