@@ -13,6 +13,7 @@ char *metrics_text(const struct board *board, const struct counters *counters,
                    const struct store_status *store, size_t *length);
 
 /* Without elections, nothing is sent to the store while no locks are wanted. */
-bool metrics_store_is_known(const struct board *board, const struct counters *counters);
+[[nodiscard]] bool metrics_store_is_known(const struct board *board,
+                                          const struct counters *counters);
 
 #endif

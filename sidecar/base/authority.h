@@ -30,8 +30,8 @@ enum authority_result {
 enum authority_result authority_parse_host(struct span text, uint16_t default_port,
                                            struct authority_host *host);
 /* Whether the host is exactly an IP address. Writes its 4 bytes, or 16 if it has brackets. */
-bool authority_ip_address(const struct authority_host *host, unsigned char bytes[16]);
+[[nodiscard]] bool authority_ip_address(const struct authority_host *host, unsigned char bytes[16]);
 /* Whether the host is 127.x.x.x or ::1. */
-bool authority_is_loopback(const struct authority_host *host);
+[[nodiscard]] bool authority_is_loopback(const struct authority_host *host);
 
 #endif

@@ -10,7 +10,7 @@ struct instant clock_now(void);
 
 /* Reads how far a process's time namespace moves its CLOCK_BOOTTIME. A `pid` of 0 means this
  * process. Returns false if /proc does not show that. */
-bool clock_boot_offset(pid_t pid, int64_t *offset_ns);
+[[nodiscard]] bool clock_boot_offset(pid_t pid, int64_t *offset_ns);
 
 #define CLOCK_TEXT_SIZE sizeof "2026-12-01T20:36:54.879Z"
 

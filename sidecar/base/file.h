@@ -16,7 +16,8 @@ struct file_content {
 /* Reads a regular file of at most `max` bytes. On failure, returns false with `error` as a phrase
  * that follows the path; `content` is then empty. Blocks on disk I/O, but never on a FIFO.
  * Re-entrant. */
-bool file_read(const char *path, size_t max, struct file_content *content, struct error *error);
+[[nodiscard]] bool file_read(const char *path, size_t max, struct file_content *content,
+                             struct error *error);
 /* Overwrites the contents, which may be secret, and frees them. */
 void file_content_finish(struct file_content *content);
 

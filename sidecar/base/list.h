@@ -13,7 +13,7 @@ struct list {
     struct list_link *first, *last;
 };
 
-static inline bool list_is_empty(const struct list *list) {
+[[nodiscard]] static inline bool list_is_empty(const struct list *list) {
     return list->first == NULL;
 }
 

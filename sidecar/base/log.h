@@ -32,7 +32,7 @@ void log_setup(bool json, enum log_level min_level);
 /* Logs nothing from now on, and keeps no copy of stderr. */
 void log_silence(void);
 /* Whether the log is set up and not silenced. */
-bool log_is_active(void);
+[[nodiscard]] bool log_is_active(void);
 /* Call this with each password or token that is sent to a server. From then on, the log replaces it
  * with "***" in every field. A short one is ignored: it may be a common word, such as "postgres",
  * and masking that word everywhere would give it away. A server's own message also reaches HTTP and
@@ -48,6 +48,6 @@ struct log_limit {
     int64_t next_ns;
     uint64_t suppressed;
 };
-bool log_allow(struct log_limit *limit, int64_t interval_ms, uint64_t *suppressed);
+[[nodiscard]] bool log_allow(struct log_limit *limit, int64_t interval_ms, uint64_t *suppressed);
 
 #endif

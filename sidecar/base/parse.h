@@ -9,7 +9,7 @@
 
 /* Parses a whole decimal number from 0 to `max`: digits only, without a sign or spaces. On failure,
  * returns false and leaves *number as it is. */
-bool parse_whole(const char *text, size_t length, uint64_t max, uint64_t *number);
+[[nodiscard]] bool parse_whole(const char *text, size_t length, uint64_t max, uint64_t *number);
 
 /* A piece of a longer text. */
 struct span {
@@ -18,15 +18,16 @@ struct span {
 };
 
 struct span span_of(const char *text);
-bool span_is(struct span span, const char *text);
-bool span_has(struct span span, char c);
+[[nodiscard]] bool span_is(struct span span, const char *text);
+[[nodiscard]] bool span_has(struct span span, char c);
 /* Removes the text before the first `separator` from *rest, with the separator, and returns it. */
 struct span span_cut(struct span *rest, char separator);
 /* The same for a number. */
-bool span_cut_whole(struct span *rest, char separator, uint64_t max, uint64_t *number);
+[[nodiscard]] bool span_cut_whole(struct span *rest, char separator, uint64_t max,
+                                  uint64_t *number);
 
 /* Parses exactly `count` bytes as lower-case hex digits, as format_hex() writes them. */
-bool parse_hex(const char *text, size_t length, unsigned char *bytes, size_t count);
+[[nodiscard]] bool parse_hex(const char *text, size_t length, unsigned char *bytes, size_t count);
 /* Writes 2 * count digits and a NUL. */
 void format_hex(const unsigned char *bytes, size_t count, char *text);
 

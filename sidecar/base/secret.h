@@ -13,25 +13,25 @@
 
 /* Whether it contains "password=", "passwd=" or "pwd=". Stores refuse names that do, so a wider
  * rule would break URLs that work. */
-bool secret_names_password(const char *text);
+[[nodiscard]] bool secret_names_password(const char *text);
 
 /* Whether it has a setting with the name of any secret, as in "?access_token=x" or "--pass x". The
  * stores accept and ignore many settings of other clients, so they cannot report those. */
-bool secret_is_named(const char *text);
+[[nodiscard]] bool secret_is_named(const char *text);
 
 /* For an argument or an option's value: whether it looks like credentials or a private key. */
-bool secret_in_value(const char *text);
+[[nodiscard]] bool secret_in_value(const char *text);
 /* As text_quote(), but returns SECRET_HIDDEN for such a value. `size` must be at least 9. */
 const char *secret_quote(const char *text, char *out, size_t size);
 
 /* For an argument that belongs to no option, and may be any part of a connection string. */
-bool secret_in_stray_argument(const char *text);
+[[nodiscard]] bool secret_in_stray_argument(const char *text);
 
 /* For the path of a file with a secret: whether it may be the secret itself. */
-bool secret_in_place_of_path(const char *text);
+[[nodiscard]] bool secret_in_place_of_path(const char *text);
 
 /* For a store's URL, in a program without stores: whether any store may find a secret in it. */
-bool secret_in_store_url(const char *url);
+[[nodiscard]] bool secret_in_store_url(const char *url);
 
 /* For the URL of an application: the length of its start that may be shown. That leaves out a whole
  * query with a secret, and is 0 if the URL may have a login. */

@@ -33,7 +33,7 @@ void timer_start(struct timer *timer, int64_t due_ns);
 void timer_start_after(struct timer *timer, int64_t delay_ns);
 void timer_stop(struct timer *timer);
 /* For `fired`: whether the timer is so late that the loop was blocked, or the process frozen. */
-bool timer_fired_after_stall(const struct timer *timer);
+[[nodiscard]] bool timer_fired_after_stall(const struct timer *timer);
 /* After this, starting it has no effect. */
 void timer_close(struct timer *timer);
 

@@ -13,6 +13,6 @@ struct span value_trim(const char *text);
 struct span value_trim_lines(const char *text);
 
 /* Whether the text is "off" or what YAML makes of it: "false", "no", in any case. */
-bool value_is_off(const char *text);
+[[nodiscard]] bool value_is_off(const char *text);
 
 #endif

@@ -18,7 +18,7 @@ struct outage {
 
 /* Call it for each reply, with an empty `problem` for a good one. If it returns true, *suppressed
  * is the number of problems that were skipped since the last line. */
-bool outage_should_log(struct outage *outage, const char *problem, int64_t now_ns,
-                       uint64_t *suppressed);
+[[nodiscard]] bool outage_should_log(struct outage *outage, const char *problem, int64_t now_ns,
+                                     uint64_t *suppressed);
 
 #endif

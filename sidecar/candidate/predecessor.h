@@ -23,7 +23,8 @@ void predecessor_log(const struct predecessor *predecessor, const char *election
                      const char *identity, const struct store_reply *grant,
                      const struct view *view);
 /* Whether there was an earlier lease, and nothing shows that it was released. */
-bool predecessor_failed(const struct predecessor *predecessor, const struct store_reply *grant);
+[[nodiscard]] bool predecessor_failed(const struct predecessor *predecessor,
+                                      const struct store_reply *grant);
 void predecessor_clear(struct predecessor *predecessor);
 
 #endif

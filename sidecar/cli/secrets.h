@@ -10,7 +10,7 @@
  * configuration is loaded. `flags` ends with NULL. */
 void secrets_hide_flags(char *const *flags);
 
-bool secrets_in_url(const char *url);
+[[nodiscard]] bool secrets_in_url(const char *url);
 
 /* In the command, once the sidecar is forked: gives up the variables and descriptors that lead to
  * files with secrets. */

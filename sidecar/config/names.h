@@ -6,10 +6,10 @@
 #define NAME_SHAPE "1 to 100 of A-Z a-z 0-9 . _ -, starting with a letter or digit"
 
 /* Whether `text` can name an election or a namespace: NAME_SHAPE. */
-bool name_is_valid(const char *text);
+[[nodiscard]] bool name_is_valid(const char *text);
 
 /* Whether `text` can identify a holder: 1 to 128 printable ASCII characters without spaces or
  * quotes. "-" and "?" are refused because they have a meaning in replies. */
-bool name_is_identity(const char *text);
+[[nodiscard]] bool name_is_identity(const char *text);
 
 #endif

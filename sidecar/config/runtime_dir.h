@@ -29,28 +29,28 @@ enum runtime_role { RUNTIME_SIDECAR, RUNTIME_CLIENT };
 
 /* Writes the directory's path without creating it. False: there is no such directory, or `path` is
  * too small. */
-bool runtime_directory(const struct runtime_places *places, enum runtime_role role, char *path,
-                       size_t size);
+[[nodiscard]] bool runtime_directory(const struct runtime_places *places, enum runtime_role role,
+                                     char *path, size_t size);
 
 /* Writes the path of the socket in it. */
-bool runtime_socket(const struct runtime_places *places, enum runtime_role role, char *path,
-                    size_t size);
+[[nodiscard]] bool runtime_socket(const struct runtime_places *places, enum runtime_role role,
+                                  char *path, size_t size);
 
 /* Writes the path of the fallback directory. False: `path` is too small. */
-bool runtime_fallback(const struct runtime_places *places, char *path, size_t size);
+[[nodiscard]] bool runtime_fallback(const struct runtime_places *places, char *path, size_t size);
 
 /* Whether this is a directory, and no link, that this user owns and nobody else can write to.
  * Whoever owns the fallback could replace the socket and the pages. */
-bool runtime_is_private(const char *path);
+[[nodiscard]] bool runtime_is_private(const char *path);
 
 /* Whether `path` is the fallback directory, or a file in it. */
-bool runtime_is_fallback(const struct runtime_places *places, const char *path);
+[[nodiscard]] bool runtime_is_fallback(const struct runtime_places *places, const char *path);
 
 /* Creates the directory if it is missing. Under any umask, the application's user can reach the
  * socket and the pages in it, whose own modes decide. False: errno is set. */
-bool runtime_directory_make(const char *path);
+[[nodiscard]] bool runtime_directory_make(const char *path);
 
 /* The same for the fallback, which only its owner can enter. EEXIST: it is not private. */
-bool runtime_fallback_make(const char *path);
+[[nodiscard]] bool runtime_fallback_make(const char *path);
 
 #endif

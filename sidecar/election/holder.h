@@ -11,6 +11,7 @@ int64_t holder_since_ms(const struct store_reply *reply);
 
 /* Sets the view's holder from a NO. Returns whether it has our `identity`, which may be NULL. Such
  * a holder is shown as IDENTITY~NONCE. */
-bool holder_show(struct view *view, const struct store_reply *reply, const char *identity);
+[[nodiscard]] bool holder_show(struct view *view, const struct store_reply *reply,
+                               const char *identity);
 
 #endif

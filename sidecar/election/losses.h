@@ -16,7 +16,7 @@ struct losses {
 };
 
 /* Whether we leave the lock to the others, because we keep losing it. */
-bool losses_require_handover(const struct election *election);
+[[nodiscard]] bool losses_require_handover(const struct election *election);
 
 /* Our grant has expired, or was lost with its connection. */
 void losses_count(struct election *election, int64_t now_ns);

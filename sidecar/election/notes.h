@@ -59,7 +59,7 @@ void notes_check_clocks(struct notes *notes, struct instant now);
 /* We no longer want to lead. */
 void notes_give_up(struct notes *notes);
 /* The application has stopped working under `token`. True if the own note was waiting for that. */
-bool notes_app_done(struct notes *notes, uint64_t token);
+[[nodiscard]] bool notes_app_done(struct notes *notes, uint64_t token);
 /* Learns from a NO to an acquire. */
 void notes_look(struct notes *notes, const struct store_reply *reply, int64_t arrived_ns);
 
@@ -70,13 +70,14 @@ struct shortcut notes_redeem(struct notes *notes, const struct store_reply *repl
                              int64_t answers_end_ns);
 
 /* Whether our own note is about the grant in this row, and our application has stopped. */
-bool notes_own_fits(const struct own_note *own, const struct lock_row *row);
+[[nodiscard]] bool notes_own_fits(const struct own_note *own, const struct lock_row *row);
 /* Whether a standalone server still has the row as we wrote it. */
-bool notes_is_our_last_write(const struct own_note *own, const struct lock_row *row,
-                             const char *server);
+[[nodiscard]] bool notes_is_our_last_write(const struct own_note *own, const struct lock_row *row,
+                                           const char *server);
 /* Whether the reply shows the row that `seen` is about, on the same server and connection. */
-bool notes_row_is_unchanged(const struct row_notes *seen, const struct store_reply *reply);
+[[nodiscard]] bool notes_row_is_unchanged(const struct row_notes *seen,
+                                          const struct store_reply *reply);
 /* Whether the silent note is complete. */
-bool notes_holder_was_silent(const struct row_notes *seen, int64_t wait_ns);
+[[nodiscard]] bool notes_holder_was_silent(const struct row_notes *seen, int64_t wait_ns);
 
 #endif

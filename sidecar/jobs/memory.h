@@ -56,10 +56,11 @@ void job_clear_memory(struct job_memory *memory);
 
 /* Returns whether the store lacks *record, which is `newest` or else the empty record of a new job.
  * It gets `loss_mark`. */
-bool job_must_restore(const struct job_memory *memory, const struct job_record *stored,
-                      uint32_t loss_mark, struct job_record *record);
+[[nodiscard]] bool job_must_restore(const struct job_memory *memory,
+                                    const struct job_record *stored, uint32_t loss_mark,
+                                    struct job_record *record);
 
 /* Whether the newest record may still prevent a double run, so that a loss must be noticed soon. */
-bool job_can_prevent_a_run(const struct job_memory *memory, int64_t now_ms);
+[[nodiscard]] bool job_can_prevent_a_run(const struct job_memory *memory, int64_t now_ms);
 
 #endif

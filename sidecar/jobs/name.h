@@ -6,6 +6,6 @@
 #define JOB_NAME_SHAPE                                                                             \
     "1 to 200 bytes of UTF-8 without spaces or control characters, not starting with -"
 
-bool job_name_is_valid(const char *name);
+[[nodiscard]] bool job_name_is_valid(const char *name);
 
 #endif

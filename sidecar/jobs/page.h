@@ -7,12 +7,14 @@
  * so that a sidecar that has just started knows the jobs that others have run. */
 
 /* Copies the next key and moves *at past it. Returns false at the end. */
-bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]);
+[[nodiscard]] bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]);
 
 /* Writes the page with one more key. Returns false if there is no room. NULL: an empty page. */
-bool job_page_add(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]);
+[[nodiscard]] bool job_page_add(const char *page, const char *key,
+                                char text[STORE_RECORD_TEXT_MAX + 1]);
 
 /* Writes the page without the key. Returns false if it isn't there. */
-bool job_page_remove(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]);
+[[nodiscard]] bool job_page_remove(const char *page, const char *key,
+                                   char text[STORE_RECORD_TEXT_MAX + 1]);
 
 #endif

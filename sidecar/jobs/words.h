@@ -8,8 +8,8 @@
  * returns false if that word is missing or out of bounds. */
 #define WORDS_TIME_MAX_MS INT64_C(100000000000000) /* in the year 5138 */
 
-bool words_number(const char **at, uint64_t most, uint64_t *number);
-bool words_time(const char **at, int64_t *time_ms);
-bool words_text(const char **at, char *text, size_t size);
+[[nodiscard]] bool words_number(const char **at, uint64_t most, uint64_t *number);
+[[nodiscard]] bool words_time(const char **at, int64_t *time_ms);
+[[nodiscard]] bool words_text(const char **at, char *text, size_t size);
 
 #endif

@@ -20,7 +20,7 @@
 struct label;
 
 /* Whether the text is a KEY=VALUE that Kubernetes accepts. */
-bool label_check(const char *text, struct error *error);
+[[nodiscard]] bool label_check(const char *text, struct error *error);
 
 /* `text` and the pod's name must be valid. Reads the pod's files, so call it at the start. On NULL,
  * `error` is set. *warnings has WARNING_LABEL_FAILED while our pod can't be patched. */
@@ -32,8 +32,8 @@ void label_update(struct label *label, const struct view *view);
 
 /* Returns false if there is no removal to wait for. Otherwise calls `done` once the attempt has
  * ended or taken too long, at the latest after `timeout_ns`, and never before it returns. */
-bool label_await_removal(struct label *label, int64_t timeout_ns, void (*done)(void *context),
-                         void *context);
+[[nodiscard]] bool label_await_removal(struct label *label, int64_t timeout_ns,
+                                       void (*done)(void *context), void *context);
 
 /* Cancels requests and the wait. The label frees itself once its handles are closed. */
 void label_close(struct label *label);

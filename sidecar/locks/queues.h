@@ -38,8 +38,8 @@ struct lock_queues {
 };
 
 /* Returns whether it is the only one that waits for this name. */
-bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *name,
-                int64_t now_ns);
+[[nodiscard]] bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *name,
+                              int64_t now_ns);
 /* Fails a call that was never added. */
 void queues_refuse(struct lock_queues *queues, struct lock_call *call, enum call_cause cause);
 /* Forgets a call in any state. Its slot stays taken until `keep_until_ns`, if that is not 0. */
@@ -87,7 +87,7 @@ size_t asking_begin(struct lock_queues *queues, struct lock_change *changes, siz
 void asking_learn_stale(struct lock_queues *queues, bool any, bool unnamed);
 /* For a step that safety_accept() has accepted. Returns whether a change was held back for lack of
  * a token. */
-bool asking_answered(struct lock_queues *queues, const struct lock_step *step);
+[[nodiscard]] bool asking_answered(struct lock_queues *queues, const struct lock_step *step);
 /* The table has no room for our session, but a stale one may be the reason. */
 void asking_put_off(struct lock_queues *queues);
 /* The queues that got no answer ask again. */

@@ -68,10 +68,11 @@ void session_count_if_stopped(struct session *session, const struct lock_call *c
 
 /* Returns true if it has filled in the step, apart from the callbacks and `context`. Submit it
  * then, and pass its reply to session_stepped(). There is one at a time. */
-bool session_step(struct session *session, struct lock_step *step, struct instant now);
+[[nodiscard]] bool session_step(struct session *session, struct lock_step *step,
+                                struct instant now);
 /* lock_step.renewed */
-bool session_renewed(struct session *session, struct lock_step *step, struct instant sent,
-                     struct instant now);
+[[nodiscard]] bool session_renewed(struct session *session, struct lock_step *step,
+                                   struct instant sent, struct instant now);
 void session_stepped(struct session *session, const struct lock_step *step,
                      const struct store_event *event, struct instant now);
 /* BOOTTIME; NEVER_NS: it has nothing to do. */
@@ -82,13 +83,13 @@ void session_turn(struct session *session, uint64_t id, const char *name);
 /* Refuses waiting and new calls, and extends no more validity. */
 void session_drain(struct session *session, struct instant now);
 /* All is released and the session deleted, or there is no hope for that. */
-bool session_has_drained(const struct session *session, struct instant now);
+[[nodiscard]] bool session_has_drained(const struct session *session, struct instant now);
 
 /* Whether the table needs work that takes longer than a private sidecar's command may have run. */
-bool session_has_chores(const struct session *session);
+[[nodiscard]] bool session_has_chores(const struct session *session);
 /* After the drain: watches the table again, without a session, to do that work. There must be no
  * more calls. Returns false if there is nothing to do, or the drain has not succeeded. */
-bool session_linger(struct session *session, struct instant now);
+[[nodiscard]] bool session_linger(struct session *session, struct instant now);
 
 /* --- When steps are due: pace.c --------------------------------------------------------------- */
 
@@ -100,6 +101,6 @@ int64_t pace_poll_due_ns(const struct session *session);
 /* When it deletes its session, and stops sending steps. */
 int64_t pace_leave_due_ns(const struct session *session);
 /* lock_step.can_wait */
-bool pace_can_wait(const struct session *session);
+[[nodiscard]] bool pace_can_wait(const struct session *session);
 
 #endif

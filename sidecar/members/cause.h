@@ -16,6 +16,6 @@ enum member_cause cause_find(const struct group *group);
 enum member_cause cause_of_app(const struct group *group);
 /* Whether that cause is more than a slow start, so that a leader may step down for it. The result
  * means nothing for CAUSE_NONE. */
-bool cause_is_conclusive(const struct group *group);
+[[nodiscard]] bool cause_is_conclusive(const struct group *group);
 
 #endif

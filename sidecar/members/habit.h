@@ -16,11 +16,11 @@ void habit_note_ask(struct group *group, bool bridged);
 /* The longest pause of an application that asks too rarely for --ask-timeout, or else 0. */
 int64_t habit_rare_pause_ns(const struct group *group);
 /* Whether --ask-timeout has passed, and the application has at most made one burst of asks. */
-bool habit_never_asks(const struct group *group);
+[[nodiscard]] bool habit_never_asks(const struct group *group);
 /* Whether our application used to poll, and has stopped or only just resumed. `asked_long`: it has
  * now kept asking for one --ask-timeout. */
-bool habit_has_stopped(struct group *group, bool asked_long);
+[[nodiscard]] bool habit_has_stopped(struct group *group, bool asked_long);
 /* Whether the record shows an application that polls steadily. */
-bool habit_keeps_asking(const struct member_record *record);
+[[nodiscard]] bool habit_keeps_asking(const struct member_record *record);
 
 #endif

@@ -30,7 +30,7 @@ void history_write(struct group *group);
 void history_exchanged(struct group *group);
 
 /* Whether the store lacks something that we know. */
-bool history_is_unsaved(const struct group *group);
+[[nodiscard]] bool history_is_unsaved(const struct group *group);
 
 void history_finish(struct history *history);
 

@@ -15,7 +15,7 @@ void work_end(const struct group *group, struct candidacy *candidacy);
 
 /* Whether the last WORK_UNENDED_REPORTED pieces may all have ended in a crash. A healthy loop with
  * long pieces and no work=0s looks the same, so this is no reason to step down. */
-bool work_is_not_ended(const struct candidacy *candidacy);
+[[nodiscard]] bool work_is_not_ended(const struct candidacy *candidacy);
 
 /* Ends work whose time is over, and work that the election has overtaken. */
 void work_step(struct group *group, struct candidacy *candidacy);
@@ -30,14 +30,14 @@ void work_settle(struct group *group, struct candidacy *candidacy);
 /* Until when a step down has to wait, which may be in the past; 0: no work is announced. */
 int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy);
 /* Whether we hold the lock, and have to keep it for now. If so, the group is stepped at the end. */
-bool work_defers_step_down(struct group *group, const struct candidacy *candidacy);
+[[nodiscard]] bool work_defers_step_down(struct group *group, const struct candidacy *candidacy);
 /* Whether the application is at work for any election. */
-bool work_is_in_progress(struct group *group);
+[[nodiscard]] bool work_is_in_progress(struct group *group);
 
 #define WORK_TEXT_SIZE (IDENTITY_MAX + RECORD_ELECTION_SIZE + 80)
 
 /* Describes the work that defers our step down in this election, or in any of ALL_ELECTIONS.
  * Returns false if there is none. The text stays the same while that work lasts. */
-bool work_describe(struct group *group, size_t election, char text[WORK_TEXT_SIZE]);
+[[nodiscard]] bool work_describe(struct group *group, size_t election, char text[WORK_TEXT_SIZE]);
 
 #endif

@@ -28,8 +28,8 @@ struct listen_set {
 
 /* Binds and listens; port 0 means any free port. `option` is the name used in errors ("--http"). On
  * failure, returns false with `error` set and no socket open. */
-bool listen_open(struct listen_set *set, const char *option, const char *host, uint16_t port,
-                 struct error *error);
+[[nodiscard]] bool listen_open(struct listen_set *set, const char *option, const char *host,
+                               uint16_t port, struct error *error);
 
 void listen_close(struct listen_set *set);
 

@@ -11,11 +11,11 @@ struct origin {
 };
 
 /* If the text starts with http:// or https://, moves past that and sets *tls. */
-bool origin_skip_scheme(const char **text, bool *tls);
+[[nodiscard]] bool origin_skip_scheme(const char **text, bool *tls);
 
 /* Parses "HOST[:PORT][/]". `port` is the default. On failure, `error` quotes none of the text,
  * which may be a misplaced password. */
-bool origin_parse(struct origin *origin, const char *text, size_t size, bool tls, uint16_t port,
-                  struct error *error);
+[[nodiscard]] bool origin_parse(struct origin *origin, const char *text, size_t size, bool tls,
+                                uint16_t port, struct error *error);
 
 #endif

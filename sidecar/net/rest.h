@@ -106,7 +106,7 @@ void rest_hold(struct rest *rest, bool hold);
 void rest_close(struct rest *rest);
 void rest_free(struct rest *rest);
 
-static inline bool rest_failed(const struct rest_reply *reply) {
+[[nodiscard]] static inline bool rest_failed(const struct rest_reply *reply) {
     return reply->problem.text[0] != '\0';
 }
 
@@ -116,6 +116,7 @@ const char *rest_tls_advice(const struct rest_attempt *attempt);
 /* A string member; "" if there is none. `object` may be NULL. */
 const char *rest_text(const json_t *object, const char *name);
 /* A string member that has a whole number from 0 to `max`. */
-bool rest_number(const json_t *object, const char *name, uint64_t max, uint64_t *number);
+[[nodiscard]] bool rest_number(const json_t *object, const char *name, uint64_t max,
+                               uint64_t *number);
 
 #endif

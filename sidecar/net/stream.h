@@ -40,10 +40,10 @@ void stream_set_owner(struct stream *stream, const struct stream_events *events,
 
 /* Sends data, once the stream is open. Returns false if the connection is lost. The owner must then
  * close the stream; on_down is not called. */
-bool stream_send(struct stream *stream, const char *bytes, size_t size);
+[[nodiscard]] bool stream_send(struct stream *stream, const char *bytes, size_t size);
 
 /* Whether the peer has accepted the connection. The TLS handshake may still be running. */
-bool stream_is_accepted(const struct stream *stream);
+[[nodiscard]] bool stream_is_accepted(const struct stream *stream);
 
 /* What the stream is still waiting for when a timeout expires. A static string. */
 const char *stream_timeout_reason(const struct stream *stream);

@@ -31,8 +31,8 @@ struct owner {
 };
 
 /* `ended` is called once. `readers_gone`: nobody is left who may trust an answer of ours. */
-bool owner_watch(struct owner *owner, uv_loop_t *loop,
-                 void (*ended)(void *context, bool readers_gone), void *context);
+[[nodiscard]] bool owner_watch(struct owner *owner, uv_loop_t *loop,
+                               void (*ended)(void *context, bool readers_gone), void *context);
 void owner_ready(const struct owner *owner);
 /* Prints a line for the user, unless there is a log. */
 void owner_tell(const struct owner *owner, const char *text);

@@ -89,7 +89,7 @@ void client_program(const struct client *client, char *text, size_t size);
 
 /* False while earlier output is unsent, and after a failed write. Always true when a dialogue
  * starts. */
-bool client_can_send(const struct client *client);
+[[nodiscard]] bool client_can_send(const struct client *client);
 /* Sends whole lines. The write fails unless client_can_send(). A failed write never calls the
  * dialogue: further output is dropped, and the loop closes the connection later. */
 void client_send(struct client *client, const char *text, size_t length);
@@ -105,7 +105,7 @@ void client_send_error(struct client *client, const char *code, const char *text
 /* The same, and closes the connection. It calls `gone` before it returns. */
 void client_refuse(struct client *client, const char *code, const char *text);
 /* If the sidecar is shutting down, sends that error and returns true. */
-bool client_reject_in_drain(struct client *client);
+[[nodiscard]] bool client_reject_in_drain(struct client *client);
 
 /* Calls `woken` at this BOOTTIME. Requires client_can_send(), and unsent output cancels it. */
 void client_wake_at(struct client *client, int64_t at_ns);

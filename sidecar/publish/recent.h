@@ -59,7 +59,7 @@ uint64_t recent_count(const struct board *board, enum recent_kind kind, int minu
 /* In how many different minutes of that time it has happened. */
 int recent_count_minutes(const struct board *board, enum recent_kind kind, int minutes);
 /* Whether the loop has been late for several heartbeats. */
-bool recent_loop_lags(const struct recent *recent);
+[[nodiscard]] bool recent_loop_lags(const struct recent *recent);
 
 /* The election's view is replaced. */
 void recent_observe(struct recent *recent, struct recent_election *election,
@@ -69,8 +69,8 @@ void recent_app_failed(struct recent_election *election, const char *failure, st
 /* The leader changes, and it is no planned handover. */
 void recent_unplanned_change(struct recent_election *election, struct instant now);
 
-bool recent_is_flapping(const struct recent_election *election, int64_t now_ns);
-bool recent_has_many_faults(const struct recent_election *election, int64_t now_ns);
+[[nodiscard]] bool recent_is_flapping(const struct recent_election *election, int64_t now_ns);
+[[nodiscard]] bool recent_has_many_faults(const struct recent_election *election, int64_t now_ns);
 /* NULL: there was none within RECENT_MINUTES. */
 const char *recent_app_failure(const struct recent_election *election, int64_t now_ns);
 

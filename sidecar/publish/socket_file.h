@@ -23,8 +23,8 @@ struct socket_file {
 /* Creates the socket in one step: when it appears at its path, it is listening and has its final
  * mode. Replaces an existing socket only if connecting to it is refused. On failure, returns false
  * with `error` set and only the lock file left behind. */
-bool socket_file_open(struct socket_file *file, const char *path, unsigned mode,
-                      struct error *error);
+[[nodiscard]] bool socket_file_open(struct socket_file *file, const char *path, unsigned mode,
+                                    struct error *error);
 
 /* Removes the socket file unless it has been replaced, then releases the lock. */
 void socket_file_close(struct socket_file *file);

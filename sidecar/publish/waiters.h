@@ -27,7 +27,8 @@ struct wait {
 void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles *handles,
                   struct httpd *httpd, struct board *board, struct counters *counters);
 /* Holds the request that `reply` is for. Returns false if too many requests are waiting. */
-bool waiters_hold(struct waiters *waiters, struct wait wait, struct httpd_reply *reply);
+[[nodiscard]] bool waiters_hold(struct waiters *waiters, struct wait wait,
+                                struct httpd_reply *reply);
 /* Call it once the server has closed. */
 void waiters_close(struct waiters *waiters);
 

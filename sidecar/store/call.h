@@ -91,7 +91,7 @@ void store_init(struct store *store, const struct store_type *type,
  *
  * From within the call's own `start`, the reply is copied and delivered later. The texts of records
  * and the table of a step are not copied. */
-bool store_finish(struct store_call *call, struct store_event *event);
+[[nodiscard]] bool store_finish(struct store_call *call, struct store_event *event);
 
 /* Moves the deadline of a call that has `expire`. */
 void store_call_set_deadline(struct store_call *call, int64_t deadline_ns);

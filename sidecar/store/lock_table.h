@@ -80,9 +80,9 @@ struct lock_entry *lock_table_add_entry(struct lock_table *table, const char *na
 void lock_entry_add_user(struct lock_entry *entry, struct lock_user user);
 
 /* By the wall clock alone: whether its beat is within its lease of this time. */
-bool lock_session_is_fresh(const struct lock_session *session, int64_t now_us);
+[[nodiscard]] bool lock_session_is_fresh(const struct lock_session *session, int64_t now_us);
 /* Whether this session waits, and a free slot is kept for it. */
-bool lock_entry_is_turn_of(const struct lock_entry *entry, uint64_t session);
+[[nodiscard]] bool lock_entry_is_turn_of(const struct lock_entry *entry, uint64_t session);
 
 /* For a table that stays in memory: frees what is deleted, and clears each `changed`. */
 void lock_table_settle(struct lock_table *table);

@@ -17,18 +17,19 @@
 /* Writes a NUL too. Returns `text`. */
 const char *lock_id_format(uint64_t id, char text[LOCK_ID_DIGITS + 1]);
 /* 0 is not valid. */
-bool lock_id_parse(const char *text, size_t length, uint64_t *id);
+[[nodiscard]] bool lock_id_parse(const char *text, size_t length, uint64_t *id);
 
 char *lock_session_format(const struct lock_session *session);
-bool lock_session_parse(struct lock_session *session, const char *text, size_t length);
+[[nodiscard]] bool lock_session_parse(struct lock_session *session, const char *text,
+                                      size_t length);
 
 char *lock_entry_format(const struct lock_entry *entry);
 /* On failure, the entry is `damaged` and has no users. */
-bool lock_entry_parse(struct lock_entry *entry, const char *text, size_t length);
+[[nodiscard]] bool lock_entry_parse(struct lock_entry *entry, const char *text, size_t length);
 
 /* These add items that have two lines each: the ID or name, and the text. A lock whose name is not
  * valid is skipped. */
-bool lock_sessions_parse(struct lock_table *table, struct span lines);
+[[nodiscard]] bool lock_sessions_parse(struct lock_table *table, struct span lines);
 void lock_entries_parse(struct lock_table *table, struct span lines);
 
 #endif

@@ -6,6 +6,6 @@
  * names, and puts "--" before the command. That starts at the first word after NAME that is neither
  * an option nor its value. Call it once. Prints a usage error on false.
  */
-bool flock_translate(int *argc, char ***argv);
+[[nodiscard]] bool flock_translate(int *argc, char ***argv);
 
 #endif

@@ -8,7 +8,8 @@
 #define JOB_FAILURE_SIZE 256
 
 /* Asks the sidecar. If so, `text` says how the run has failed, and which repeats are left. */
-bool job_last_run_has_failed(const struct arguments *arguments, char text[JOB_FAILURE_SIZE]);
+[[nodiscard]] bool job_last_run_has_failed(const struct arguments *arguments,
+                                           char text[JOB_FAILURE_SIZE]);
 
 /* Reports the sidecar's `done` or `busy`, and returns the exit status. `due_ms` is the due time
  * that the call has named, or 0. */

@@ -75,11 +75,11 @@ void command_print(const struct command *command, const char *format, ...)
 
 /* Starts the guard, and returns in the supervisor. Set `rules` and `guard.on_end` first, and zero
  * the rest. This and command_start() print an error on false. */
-bool command_prepare(struct command *command);
-bool command_start(struct command *command, uint64_t token);
+[[nodiscard]] bool command_prepare(struct command *command);
+[[nodiscard]] bool command_start(struct command *command, uint64_t token);
 
 /* The command or one of its descendants has not ended yet. */
-static inline bool command_runs(const struct command *command) {
+[[nodiscard]] static inline bool command_runs(const struct command *command) {
     return command->run.running;
 }
 
@@ -88,7 +88,7 @@ void command_extend(struct command *command, const struct gavel_line *line);
 /* Takes over an "extend" line, which gives a command that is shutting down more time. */
 void command_extend_shutdown(struct command *command, const struct gavel_line *line);
 /* Whether it does not run, and enough of the lease is left to start it. */
-bool command_can_start(const struct command *command);
+[[nodiscard]] bool command_can_start(const struct command *command);
 /* The lease has ended or is about to: sends SIGTERM, once. */
 void command_lose_lease(struct command *command);
 /* The same, and the lease's deadline is now at most `left_ns` away. */
@@ -102,7 +102,7 @@ void command_time_out(struct command *command, int64_t grace_ns);
 void command_forward(struct command *command, int number);
 
 /* Enforces the rules. Returns true once, when the run has ended. */
-bool command_watch(struct command *command);
+[[nodiscard]] bool command_watch(struct command *command);
 /* Call this before each sleep. Gives the guard the current deadline, and returns when
  * command_watch() is due. */
 int64_t command_arm(struct command *command);

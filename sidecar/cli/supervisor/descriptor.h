@@ -2,6 +2,6 @@
 #define GAVEL_CLI_SUPERVISOR_DESCRIPTOR_H
 
 /* Sends one byte on a Unix socket, and with it a copy of `fd` unless that is -1. Doesn't wait. */
-bool descriptor_send(int channel, int fd);
+[[nodiscard]] bool descriptor_send(int channel, int fd);
 
 #endif

@@ -39,6 +39,6 @@ void notice_reset(struct notice *notice);
 void notice_set(struct notice *notice, enum wait_cause cause, const char *text, int64_t now_ns);
 
 /* Returns whether to print notice->text now. */
-bool notice_take(struct notice *notice, int64_t now_ns);
+[[nodiscard]] bool notice_take(struct notice *notice, int64_t now_ns);
 
 #endif

@@ -11,6 +11,6 @@ void signals_reset(void);
 void signals_survive_full_log(void);
 
 /* Whether this signal ends a subcommand that has no command to forward it to. */
-bool signal_is_fatal(int number);
+[[nodiscard]] bool signal_is_fatal(int number);
 
 #endif

@@ -11,12 +11,12 @@
 
 /* Call it in the guard before it forks, with SIGTTOU blocked. `name` starts each message. */
 void terminal_open(const char *name);
-bool terminal_is_open(void);
+[[nodiscard]] bool terminal_is_open(void);
 /* Whether there was a terminal, and it has gone. */
-bool terminal_has_hung_up(void);
+[[nodiscard]] bool terminal_has_hung_up(void);
 
 /* The guard has received a signal; `typed`: from the kernel. Returns false to forward it. */
-bool terminal_takes_signal(int number, bool typed);
+[[nodiscard]] bool terminal_takes_signal(int number, bool typed);
 
 /* Starts the listener in the new group of the command. Call it before the command runs. */
 void terminal_share(pid_t group);
@@ -25,7 +25,7 @@ void terminal_child_stopped(int number);
 /* A child has been reaped. After the command itself, the caller gets the terminal back. */
 void terminal_child_ended(pid_t child);
 /* Whether the command has got Ctrl-C straight from the terminal. Call it after its end. */
-bool terminal_has_interrupted_command(void);
+[[nodiscard]] bool terminal_has_interrupted_command(void);
 /* All its descendants have ended too. */
 void terminal_end_sharing(void);
 /* The guard is gone, so its shell takes the terminal. */

@@ -37,15 +37,15 @@ enum etcd_verdict etcd_cluster_check(struct etcd_cluster *cluster, size_t endpoi
                                      const struct etcd_header *header, int64_t sent_ns,
                                      int64_t now_ns);
 /* The same for a watch, which can't change the cluster or its term. */
-bool etcd_cluster_check_watch(struct etcd_cluster *cluster, const struct etcd_header *header,
-                              int64_t now_ns);
+[[nodiscard]] bool etcd_cluster_check_watch(struct etcd_cluster *cluster,
+                                            const struct etcd_header *header, int64_t now_ns);
 
 /* The endpoint has named its cluster. */
 void etcd_cluster_identify(struct etcd_cluster *cluster, size_t endpoint, uint64_t id);
 /* Whether the endpoints lead to several clusters. If so, `pair` gets two that differ. */
-bool etcd_cluster_is_mixed(const struct etcd_cluster *cluster, size_t pair[2]);
+[[nodiscard]] bool etcd_cluster_is_mixed(const struct etcd_cluster *cluster, size_t pair[2]);
 /* Whether requests may go to this endpoint. */
-bool etcd_cluster_allows(const struct etcd_cluster *cluster, size_t endpoint);
+[[nodiscard]] bool etcd_cluster_allows(const struct etcd_cluster *cluster, size_t endpoint);
 /* Keeps what is known about the endpoints that both URLs have. */
 void etcd_cluster_reload(struct etcd_cluster *cluster, const struct etcd_url *old,
                          const struct etcd_url *url);

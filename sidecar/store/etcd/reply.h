@@ -12,9 +12,9 @@ struct etcd_login {
 };
 
 struct etcd_header etcd_reply_header(const json_t *json);
-bool etcd_reply_wants_login(const struct rest_reply *reply);
+[[nodiscard]] bool etcd_reply_wants_login(const struct rest_reply *reply);
 /* Whether a login has failed because authentication is off. */
-bool etcd_reply_needs_no_login(const struct rest_reply *reply);
+[[nodiscard]] bool etcd_reply_needs_no_login(const struct rest_reply *reply);
 /* The header line for the token of a login, for memory_free_secret(); NULL: it has none. */
 char *etcd_reply_authorization(const struct rest_reply *reply);
 /* Fills in the problem of a failed attempt. The login is concealed in it. */

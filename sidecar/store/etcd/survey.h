@@ -21,7 +21,7 @@ struct etcd_survey *etcd_survey_create(const struct etcd_survey_setup *setup);
 /* Asks soon if anything is unknown. The first call starts the first wait. */
 void etcd_survey_continue(struct etcd_survey *survey);
 /* Whether other requests should wait for the first answers. */
-bool etcd_survey_is_starting(const struct etcd_survey *survey);
+[[nodiscard]] bool etcd_survey_is_starting(const struct etcd_survey *survey);
 /* Drops the requests in flight, because the URL has changed. */
 void etcd_survey_reset(struct etcd_survey *survey);
 /* Free it once the store's handles are closed. */

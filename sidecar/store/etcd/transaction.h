@@ -20,7 +20,7 @@ json_t *etcd_set(json_t *key, const char *text);
 json_t *etcd_transaction(json_t *conditions, json_t *then, json_t *otherwise);
 
 /* Whether the transaction's conditions were met. */
-bool etcd_succeeded(const struct rest_reply *reply);
+[[nodiscard]] bool etcd_succeeded(const struct rest_reply *reply);
 /* The result of the etcd_get() at this index, borrowed; NULL: the reply has none. */
 const json_t *etcd_got(const struct rest_reply *reply, size_t index);
 

@@ -19,10 +19,11 @@ struct etcd_url {
     char prefix[ETCD_TEXT_MAX + 2]; /* ends in a slash */
 };
 
-bool etcd_url_claims(const char *text);
+[[nodiscard]] bool etcd_url_claims(const char *text);
 /* `text` must be claimed. On failure, `error` quotes none of it. */
-bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error);
+[[nodiscard]] bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error);
 /* store_type.parse */
-bool etcd_url_describe(const char *text, struct store_url *parsed, struct error *error);
+[[nodiscard]] bool etcd_url_describe(const char *text, struct store_url *parsed,
+                                     struct error *error);
 
 #endif

@@ -41,18 +41,18 @@ struct rest_call *leases_watch(const struct leases *leases, const char *name, co
                                struct rest_request request);
 
 /* Whether the reply says that the Lease does not exist. */
-bool leases_not_found(const struct rest_reply *reply);
+[[nodiscard]] bool leases_not_found(const struct rest_reply *reply);
 /* Whether a write was refused because the Lease had changed or gone. */
-bool leases_conflict(const struct rest_reply *reply);
+[[nodiscard]] bool leases_conflict(const struct rest_reply *reply);
 /* Whether a JSON patch was refused, and a write by version may still work. */
-bool leases_patch_refused(const struct rest_reply *reply);
+[[nodiscard]] bool leases_patch_refused(const struct rest_reply *reply);
 
 /* NULL if this is not a Lease with a usable version. */
 const char *kube_lease_version(const json_t *lease);
 const json_t *kube_lease_annotations(const json_t *lease);
 
 /* Returns false if it is not a Lease. */
-bool kube_lease_parse(const json_t *lease, struct cas_record *record);
+[[nodiscard]] bool kube_lease_parse(const json_t *lease, struct cas_record *record);
 /* The changes that make a Lease hold the record. `now_ns` is REALTIME. */
 json_t *kube_lease_format(const struct cas_record *record, int64_t margin_ns, int64_t now_ns);
 

@@ -19,6 +19,7 @@ json_t *kube_locks_creation(const struct kv_txn *txn);
 
 /* Returns false if it is not a Lease. Those of the locks in `asked` that have a foreign value
  * become damaged ones; it may be NULL. */
-bool kube_locks_parse(const json_t *lease, const struct kv_items *asked, struct kv_view *view);
+[[nodiscard]] bool kube_locks_parse(const json_t *lease, const struct kv_items *asked,
+                                    struct kv_view *view);
 
 #endif

@@ -17,7 +17,7 @@ void cas_text_parse(const char *text, size_t size, struct cas_record *record);
 
 /* Only for the states that gavel writes. */
 const char *cas_state_name(enum cas_state state);
-bool cas_state_parse(const char *name, enum cas_state *state);
+[[nodiscard]] bool cas_state_parse(const char *name, enum cas_state *state);
 
 /* Rounded up. */
 int64_t cas_ttl_ms(const struct cas_record *record);

@@ -62,7 +62,7 @@ struct kv_view {
 
 const char *kv_kind_name(enum kv_kind kind);
 /* Whether gavel could have chosen this name. It needs no NUL. */
-bool kv_name_is_valid(enum kv_kind kind, const char *name, size_t length);
+[[nodiscard]] bool kv_name_is_valid(enum kv_kind kind, const char *name, size_t length);
 
 /* Borrowed; NULL: there is none. */
 json_t *kv_item(const struct kv_items *items, enum kv_kind kind, const char *name);
@@ -75,8 +75,8 @@ void kv_items_put_text(struct kv_items *items, enum kv_kind kind, const char *na
 void kv_items_apply(struct kv_items *items, const struct kv_items *changes);
 /* Copies the items, also those that are null. */
 void kv_items_merge(struct kv_items *items, const struct kv_items *more);
-bool kv_items_match(const struct kv_items *items, const struct kv_items *expected);
-bool kv_items_are_empty(const struct kv_items *items);
+[[nodiscard]] bool kv_items_match(const struct kv_items *items, const struct kv_items *expected);
+[[nodiscard]] bool kv_items_are_empty(const struct kv_items *items);
 void kv_items_drop(struct kv_items *items, enum kv_kind kind);
 /* Leaves it zeroed. */
 void kv_items_finish(struct kv_items *items);
@@ -84,10 +84,11 @@ void kv_items_finish(struct kv_items *items);
 /* Such texts sort like their numbers. Returns `text`. */
 const char *kv_token_format(uint64_t token, char text[KV_TOKEN_SIZE]);
 /* Raises *token to the item's number. `item` may be NULL. False: it is damaged. */
-bool kv_token_raise(uint64_t *token, const json_t *item);
+[[nodiscard]] bool kv_token_raise(uint64_t *token, const json_t *item);
 
 /* Sets epoch, open and token. The bid of the session `except` is left out. False: damaged. */
-bool kv_view_load_head(const struct kv_view *view, uint64_t except, struct lock_table *table);
+[[nodiscard]] bool kv_view_load_head(const struct kv_view *view, uint64_t except,
+                                     struct lock_table *table);
 /* The item HEAD_TABLE for `table`, whose epoch is a new ID unless it is `old_epoch`. */
 json_t *kv_view_format_head(const struct kv_view *view, const struct lock_table *table,
                             uint64_t old_epoch);

@@ -9,7 +9,7 @@
  * when this first sees it. */
 int64_t kv_claims_wait_until_ns(struct kv_run *run, int64_t now_ns);
 /* Whether the view has a claim of this step. */
-bool kv_claims_has_own(const struct kv_run *run);
+[[nodiscard]] bool kv_claims_has_own(const struct kv_run *run);
 /* Makes the planned write delete the claims that it ends, and perhaps leave ours if it fails. */
 void kv_claims_add(struct kv_run *run, int64_t now_ns);
 /* The step needs no write after all, so the others would wait in vain. Turns run->txn into a write

@@ -44,15 +44,15 @@
 /* A request has been answered. */
 void kv_pace_time_request(struct kv_run *run);
 /* Whether a request of this step has probably queued at the server. */
-bool kv_pace_has_queued(const struct kv_run *run);
-bool kv_pace_is_crowded(const struct kv_run *run);
+[[nodiscard]] bool kv_pace_has_queued(const struct kv_run *run);
+[[nodiscard]] bool kv_pace_is_crowded(const struct kv_run *run);
 
 /* Whether the session needs a beat even if the next write fails. */
-bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns);
+[[nodiscard]] bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns);
 /* Whether the server is congested, there are over 15 sessions, and several are late to renew. */
-bool kv_pace_others_are_late(const struct kv_run *run);
+[[nodiscard]] bool kv_pace_others_are_late(const struct kv_run *run);
 /* Whether the next write is to fail if the table has changed at all. */
-bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns);
+[[nodiscard]] bool kv_pace_gives_way(const struct kv_run *run, int64_t now_ns);
 /* A random pause of at most `max_ns` before the step tries again. Each call makes it grow. */
 int64_t kv_pace_back_off_ns(struct kv_run *run, int64_t max_ns, int64_t now_ns);
 /* The step has its verdict. Returns lock_step_result.pause_ns. */

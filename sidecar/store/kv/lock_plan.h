@@ -92,9 +92,9 @@ enum kv_next kv_plan_step(const struct kv_plan *plan, struct kv_txn *txn);
 /* The second write of a step whose bid was too low. */
 void kv_plan_raise(const struct kv_plan *plan, uint64_t token, struct kv_txn *txn);
 /* Whether the table has the step's epoch, and its attempt as the session's beat. */
-bool kv_view_has_beat(const struct kv_view *view, const struct lock_step *step);
+[[nodiscard]] bool kv_view_has_beat(const struct kv_view *view, const struct lock_step *step);
 /* Whether the session holds the lock or waits for it. */
-bool kv_view_has_user(const struct kv_view *view, const char *name, uint64_t session);
+[[nodiscard]] bool kv_view_has_user(const struct kv_view *view, const char *name, uint64_t session);
 /* Leaves it zeroed. */
 void kv_txn_finish(struct kv_txn *txn);
 

@@ -47,7 +47,7 @@ static inline uint64_t kv_random_id(void) {
     return id | 1;
 }
 
-static inline bool kv_can_renew(const struct lock_step *step) {
+[[nodiscard]] static inline bool kv_can_renew(const struct lock_step *step) {
     return step->renewed != NULL && step->session != 0 && !step->leave;
 }
 

@@ -38,23 +38,23 @@ struct directory_files {
 #define DIRECTORY_FILE_MAX (DIRECTORY_NAME_MAX + 8)
 
 /* Validates the URL without accessing the disk. */
-bool directory_check(const char *url, struct error *error);
+[[nodiscard]] bool directory_check(const char *url, struct error *error);
 
 /* Whether the name of a namespace or an election can be used in file names. */
-bool directory_name_valid(const char *name);
+[[nodiscard]] bool directory_name_valid(const char *name);
 
 /* Creates DIR (its parent must exist) and DIR/NS with mode 0700, and checks that they are usable.
  * Without `create`, as for a guest, it is enough that this user could create them. Blocks briefly.
  * Logs a warning about file systems with limits. On false, error says what to do, and there is
  * nothing to free. */
-bool directory_init(struct directory *directory, const char *url, const char *namespace_,
-                    bool create, struct error *error);
+[[nodiscard]] bool directory_init(struct directory *directory, const char *url,
+                                  const char *namespace_, bool create, struct error *error);
 void directory_finish(struct directory *directory);
 
 /* Opens DIR/NS and checks its file system. `create` creates the folder again if it is missing.
  * Returns a descriptor, or -1 with problem set; errno is ENOENT if the folder does not exist. */
 int directory_open(const struct directory *directory, bool create, struct problem *problem);
 /* Whether this user could create a missing DIR/NS. On false, problem is set. */
-bool directory_may_create(const struct directory *directory, struct problem *problem);
+[[nodiscard]] bool directory_may_create(const struct directory *directory, struct problem *problem);
 
 #endif

@@ -35,7 +35,8 @@ struct record {
 /* Returns the length of the text, which has no terminating NUL. */
 size_t record_format(const struct record *record, char text[RECORD_TEXT_MAX]);
 /* On false, `why` is a static string and the record is unchanged. */
-bool record_parse(const char *text, size_t length, struct record *record, const char **why);
+[[nodiscard]] bool record_parse(const char *text, size_t length, struct record *record,
+                                const char **why);
 
 enum record_result {
     RECORD_READ,
@@ -49,7 +50,7 @@ enum record_result record_read(const struct directory_files *files, struct recor
                                struct problem *problem);
 /* Replaces the record atomically. On true it is durable. On false, problem is set, and the file
  * holds either the old or the new record. */
-bool record_write(const struct directory_files *files, const struct record *record,
-                  struct problem *problem);
+[[nodiscard]] bool record_write(const struct directory_files *files, const struct record *record,
+                                struct problem *problem);
 
 #endif

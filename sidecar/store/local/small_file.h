@@ -25,13 +25,15 @@ enum small_file_result small_file_read(const struct small_file *file, char *text
 
 /* Replaces the file atomically, by way of a file with the name `temporary`. On true it is durable.
  * On false, problem is set, and the file has either the old or the new text. */
-bool small_file_replace(const struct small_file *file, const char *temporary, const char *text,
-                        size_t length, struct problem *problem);
+[[nodiscard]] bool small_file_replace(const struct small_file *file, const char *temporary,
+                                      const char *text, size_t length, struct problem *problem);
 /* The same, but the caller syncs the folder. */
-bool small_file_replace_no_folder_sync(const struct small_file *file, const char *temporary,
-                                       const char *text, size_t length, struct problem *problem);
+[[nodiscard]] bool small_file_replace_no_folder_sync(const struct small_file *file,
+                                                     const char *temporary, const char *text,
+                                                     size_t length, struct problem *problem);
 /* The same without any sync. After a crash of the host, the file may be empty or hold zeros. */
-bool small_file_replace_volatile(const struct small_file *file, const char *temporary,
-                                 const char *text, size_t length, struct problem *problem);
+[[nodiscard]] bool small_file_replace_volatile(const struct small_file *file, const char *temporary,
+                                               const char *text, size_t length,
+                                               struct problem *problem);
 
 #endif

@@ -6,7 +6,7 @@
 
 /* Returns whether this user could use or create the files of one part, see records.h. `text` says
  * why not, or what is missing. Blocks, so it runs in the thread pool. */
-bool trial_run(const struct directory *directory, const char *election, enum store_trial trial,
-               struct problem *text);
+[[nodiscard]] bool trial_run(const struct directory *directory, const char *election,
+                             enum store_trial trial, struct problem *text);
 
 #endif

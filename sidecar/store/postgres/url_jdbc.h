@@ -4,7 +4,7 @@
 #include "store/url.h"
 
 /* Whether pgJDBC takes this parameter as a demand for TLS: "ssl=true", or "ssl" without an =. */
-bool pg_jdbc_demands_tls(const struct url_parameter *parameter);
+[[nodiscard]] bool pg_jdbc_demands_tls(const struct url_parameter *parameter);
 
 /*
  * Returns a copy of a JDBC URL whose values mean to libpq what they meant to pgJDBC. `query` points

@@ -42,11 +42,11 @@ struct redis_url {
 
 /* Whether the scheme is redis:, rediss:, redis+unix:, redis+sentinel:, rediss+sentinel:, valkey: or
  * valkeys:, even if the rest is invalid. */
-bool redis_url_claims(const char *text);
+[[nodiscard]] bool redis_url_claims(const char *text);
 
 /* On failure, returns false, and `error` has the problem and the fix. It never contains a part of
  * the URL, because with a missing delimiter any part may be the password. */
-bool redis_url_parse(const char *text, struct redis_url *url, struct error *error);
+[[nodiscard]] bool redis_url_parse(const char *text, struct redis_url *url, struct error *error);
 
 /* Puts the URL together again, without the password. A text that is too long ends in "...". */
 void redis_url_show(const struct redis_url *url, char *text, size_t size);

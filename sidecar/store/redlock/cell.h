@@ -17,7 +17,7 @@ struct cell {
 };
 
 /* `stored` is NULL if the node has no cell. cell->text points into it. False: it is damaged. */
-bool cell_parse(const char *stored, struct cell *cell);
+[[nodiscard]] bool cell_parse(const char *stored, struct cell *cell);
 /* The result is to be released with free(). */
 char *cell_format(const struct cell *cell);
 

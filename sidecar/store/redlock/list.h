@@ -23,11 +23,12 @@ struct redlock_list {
 };
 
 /* True for any redlock: URL, valid or not. */
-bool redlock_list_claims(const char *url);
+[[nodiscard]] bool redlock_list_claims(const char *url);
 
 /* On failure, `error` gives the number of the node and the remedy, but no part of the URL. Call
  * redlock_list_finish() in either case. */
-bool redlock_list_parse(const char *url, struct redlock_list *list, struct error *error);
+[[nodiscard]] bool redlock_list_parse(const char *url, struct redlock_list *list,
+                                      struct error *error);
 void redlock_list_finish(struct redlock_list *list);
 
 #endif

@@ -22,13 +22,13 @@ struct reading {
 };
 
 /* Whether there is no majority without nodes that hide their identity. */
-bool reading_is_anonymous(const struct fan_task *task);
+[[nodiscard]] bool reading_is_anonymous(const struct fan_task *task);
 /* `index` has the record's place in the request to each node. */
 void reading_init(struct reading *seen, const struct fan_task *task, const size_t *index);
 /* The record's text, or NULL. `doubtful` is set if that needs a loss mark. `rules` may be NULL. */
 const char *reading_choose_text(const struct reading *seen, const struct record_rules *rules,
                                 bool *doubtful);
 /* Whether another writer has the promises of a majority, and is not done yet. */
-bool reading_has_rival(const struct reading *seen, uint64_t our_ballot);
+[[nodiscard]] bool reading_has_rival(const struct reading *seen, uint64_t our_ballot);
 
 #endif

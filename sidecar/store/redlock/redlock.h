@@ -14,6 +14,6 @@
 extern const struct store_type redlock_store_type;
 
 /* Whether no node has a request in flight. A reply needs only a majority, so it may come sooner. */
-bool redlock_is_idle(const struct store *base);
+[[nodiscard]] bool redlock_is_idle(const struct store *base);
 
 #endif

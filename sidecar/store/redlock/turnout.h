@@ -21,7 +21,7 @@ const struct lock_change *turnout_result(const struct fan_task *task, size_t nod
 struct claim_count turnout_count_claim(const struct fan_task *task, unsigned voting,
                                        const struct claim *claim);
 /* Whether a majority has a counter of at least `token`. */
-bool turnout_has_token(const struct fan_task *task, unsigned made_it, uint64_t token);
+[[nodiscard]] bool turnout_has_token(const struct fan_task *task, unsigned made_it, uint64_t token);
 /* The nodes that can't have lost a beat whose lease was still running when we sent. */
 unsigned turnout_witnesses(const struct fan_task *task, const struct voters *voters,
                            unsigned surveyed, int64_t lease_ms);

@@ -32,7 +32,7 @@ struct pg_hold {
 
 /* If we have a place, we keep it for another ttl. */
 void pg_hold_extend(struct pg_hold *hold, const struct pg_params *params, int64_t now_ns);
-bool pg_hold_must_ask(const struct pg_hold *hold, int64_t now_ns);
+[[nodiscard]] bool pg_hold_must_ask(const struct pg_hold *hold, int64_t now_ns);
 void pg_hold_asked(struct pg_hold *hold, const struct pg_params *params, int64_t now_ns);
 /* The question also sets the session's timeout, so a new session makes it due. */
 void pg_hold_new_session(struct pg_hold *hold);

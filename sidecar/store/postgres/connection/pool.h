@@ -95,7 +95,8 @@ struct pg_pool {
 void pg_pool_init(struct pg_pool *pool, struct open_handles *handles);
 /* Returns whether the client can send now. If not, it counts as waiting, and the pool connects
  * through `route` if that helps. */
-bool pg_pool_ask_to_send(struct pg_pool *pool, enum pg_client id, const struct pg_route *route);
+[[nodiscard]] bool pg_pool_ask_to_send(struct pg_pool *pool, enum pg_client id,
+                                       const struct pg_route *route);
 /* The client has nothing more to send. It still gets the reply to a message in flight. */
 void pg_pool_stop_waiting(struct pg_pool *pool, enum pg_client id);
 /* Sends one transaction after pg_pool_ask_to_send() has returned true, and frees its text. If the
@@ -116,7 +117,7 @@ void pg_pool_keep_for_advice(struct pg_pool *pool, int64_t keep_ns);
 /* Reserves one connection for the rows for this long, because renewals have no time to wait for
  * records. These use the spare, unless the server refuses it. */
 void pg_pool_reserve(struct pg_pool *pool, int64_t time_ns);
-bool pg_pool_is_reserved(const struct pg_pool *pool);
+[[nodiscard]] bool pg_pool_is_reserved(const struct pg_pool *pool);
 /* Closes the connections on which no client is waiting for a reply. */
 void pg_pool_close_unused(struct pg_pool *pool);
 /* Why a client is still waiting for a connection. */

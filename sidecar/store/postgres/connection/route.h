@@ -8,11 +8,11 @@
 #include "store/store.h"
 
 /* Reads no files and resolves no names. */
-bool pg_url_parse(const char *url, struct store_url *parsed, struct error *error);
+[[nodiscard]] bool pg_url_parse(const char *url, struct store_url *parsed, struct error *error);
 /* Whether both valid URLs name the same database, or the same service; and the same host and port.
  */
-bool pg_url_same_database(const char *one, const char *other);
-bool pg_url_same_host(const char *one, const char *other);
+[[nodiscard]] bool pg_url_same_database(const char *one, const char *other);
+[[nodiscard]] bool pg_url_same_host(const char *one, const char *other);
 /* Lists the libpq environment variables that are set, for the log. Empty if none are. */
 void pg_url_environment(char *names, size_t size);
 
@@ -71,14 +71,14 @@ void pg_route_init(struct pg_route *route, uv_loop_t *loop, struct open_handles 
 /* Uses this URL, user and password from now on. */
 void pg_route_set_access(struct pg_route *route, const struct store_access *access);
 /* Starts a round by reading the URL into `target`. On false, `text` says what is wrong with it. */
-bool pg_route_begin(struct pg_route *route, char text[PG_TEXT_MAX]);
+[[nodiscard]] bool pg_route_begin(struct pg_route *route, char text[PG_TEXT_MAX]);
 /* Moves to the next address. After PG_ROUTE_RESOLVING, call it again from `resolved`. */
 enum pg_route_next pg_route_next(struct pg_route *route);
 /* Whether this round has no further address or host. */
-bool pg_route_is_last(const struct pg_route *route);
+[[nodiscard]] bool pg_route_is_last(const struct pg_route *route);
 /* Opens a connection to the current address. */
-bool pg_route_open(const struct pg_route *route, struct pg_link *link, enum pg_failure *failure,
-                   char text[PG_TEXT_MAX]);
+[[nodiscard]] bool pg_route_open(const struct pg_route *route, struct pg_link *link,
+                                 enum pg_failure *failure, char text[PG_TEXT_MAX]);
 /* Formats a message about the current address: "10.0.0.7:5432: WHAT". */
 void pg_route_blame_address(const struct pg_route *route, const char *what, char text[PG_TEXT_MAX]);
 /* The same for a timeout, with the name in the URL: "db.example:5432: WHAT". */

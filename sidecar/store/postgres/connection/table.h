@@ -17,24 +17,25 @@ enum pg_table_state pg_table_check(const struct pg_table *table, const struct pg
                                    const char *role, const struct pg_reply *reply,
                                    char text[PG_TEXT_MAX]);
 /* The same for a trial, see records.h. Returns whether the role could use or create the table. */
-bool pg_table_try(const struct pg_table *table, const struct pg_params *params, const char *role,
-                  const struct pg_reply *reply, char text[PG_TEXT_MAX]);
+[[nodiscard]] bool pg_table_try(const struct pg_table *table, const struct pg_params *params,
+                                const char *role, const struct pg_reply *reply,
+                                char text[PG_TEXT_MAX]);
 /* Records the result of a check. Returns true, and says why in `text`, if the table is missing and
  * must not be created yet. A table that vanishes is probably being restored, and pg_restore fails
  * if it finds one of its tables. */
-bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *params,
-                        const struct pg_reply *reply, enum pg_table_state state,
-                        char text[PG_TEXT_MAX]);
+[[nodiscard]] bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *params,
+                                      const struct pg_reply *reply, enum pg_table_state state,
+                                      char text[PG_TEXT_MAX]);
 /* What pg_sql_create() needs to know, according to the same reply. */
 struct pg_creation pg_table_creation(const struct pg_reply *reply);
 /* Logs a warning and returns true if the reply to pg_sql_exposed() names tables. */
-bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit);
+[[nodiscard]] bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *limit);
 /* Logs a warning if the reply to pg_sql_create() names publications. That is no reason to refuse,
  * because change capture has such publications too, and accepts new tables. */
 void pg_table_report_published(const struct pg_reply *reply);
 /* Whether the reply to pg_sql_create() shows that we or another sidecar have created the table or
  * its schema. The other one may have wanted another table, so it can take two attempts. */
 #define PG_CREATIONS_MAX 2
-bool pg_table_was_created(const struct pg_reply *reply);
+[[nodiscard]] bool pg_table_was_created(const struct pg_reply *reply);
 
 #endif

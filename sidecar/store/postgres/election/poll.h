@@ -35,7 +35,7 @@ enum pg_depth pg_poll_depth(const struct pg_poll_cache *cache, const struct pg_p
                             const struct store_request *request, int64_t now_ns);
 /* Whether the reply to pg_sql_poll() shows, for its part `i`, that `answer` still holds. If not,
  * it is forgotten. */
-bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
-                      const struct pg_reply *reply, size_t i, int64_t now_ns);
+[[nodiscard]] bool pg_poll_confirms(struct pg_poll_cache *cache, enum pg_depth depth,
+                                    const struct pg_reply *reply, size_t i, int64_t now_ns);
 
 #endif

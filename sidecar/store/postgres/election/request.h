@@ -87,12 +87,12 @@ struct pg_decision {
     char text[PG_TEXT_MAX];
 };
 
-static inline bool pg_renewals_need_row(const struct pg_params *params) {
+[[nodiscard]] static inline bool pg_renewals_need_row(const struct pg_params *params) {
     return params->options->transaction;
 }
 
 /* Whether a probe on the lease connection must commit, because it alone may renew the lease. */
-static inline bool pg_probe_commits(const struct pg_election *election) {
+[[nodiscard]] static inline bool pg_probe_commits(const struct pg_election *election) {
     return election->params->commits && election->grant.minted &&
            !pg_renewals_need_row(election->params);
 }
@@ -101,7 +101,7 @@ static inline bool pg_probe_commits(const struct pg_election *election) {
 
 /* Queues a new request. `op` must be filled in. */
 void pg_request_begin(struct pg_election *election);
-bool pg_request_needs_lease_connection(const struct pg_op *op);
+[[nodiscard]] bool pg_request_needs_lease_connection(const struct pg_op *op);
 /* These two are called just before the request's message is sent. */
 struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct instant now);
 struct pg_row_part pg_request_send_row(struct pg_election *election, struct instant now,

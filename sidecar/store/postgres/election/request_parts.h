@@ -12,7 +12,7 @@
 #define PG_TTL_MAX_MS 3600000 /* the longest --ttl */
 
 /* Whether we hold the lock, and for the nonce of this request. */
-static inline bool pg_owns_grant(const struct pg_election *election) {
+[[nodiscard]] static inline bool pg_owns_grant(const struct pg_election *election) {
     return election->grant.held &&
            memcmp(election->grant.nonce, election->op.request.nonce, NONCE_BYTES) == 0;
 }
@@ -27,13 +27,13 @@ static inline int64_t pg_parse_ttl(const char *text) {
     return ms <= PG_TTL_MAX_MS ? (int64_t)ms * NS_PER_MS : 0;
 }
 
-static inline bool pg_has_row(const PGresult *keys, int row) {
+[[nodiscard]] static inline bool pg_has_row(const PGresult *keys, int row) {
     return pg_value(keys, row, "nonce")[0] != '\0';
 }
 
 /* Whether the row still belongs to this grant. */
-static inline bool pg_row_matches_grant(const struct pg_election *election, const char *nonce,
-                                        const char *token) {
+[[nodiscard]] static inline bool pg_row_matches_grant(const struct pg_election *election,
+                                                      const char *nonce, const char *token) {
     char own[2 * NONCE_BYTES + 1];
     format_hex(election->grant.nonce, NONCE_BYTES, own);
     return strcmp(nonce, own) == 0 && pg_parse_number(token) == election->grant.token;

@@ -7,14 +7,15 @@
 
 /* Reads the results that sql_named_locks.h describes. False: gavel's statements can't have returned
  * this. No I/O. */
-bool pg_named_read_epoch(struct lock_step *step, const PGresult *epoch);
-bool pg_named_read_verdict(struct lock_step *step, const PGresult *verdict);
+[[nodiscard]] bool pg_named_read_epoch(struct lock_step *step, const PGresult *epoch);
+[[nodiscard]] bool pg_named_read_verdict(struct lock_step *step, const PGresult *verdict);
 /* Adds to `table`. Items whose keys gavel can't have written are left out. */
-bool pg_named_read_items(struct lock_table *table, const PGresult *items);
+[[nodiscard]] bool pg_named_read_items(struct lock_table *table, const PGresult *items);
 /* Tries the step on the items of a look. True: it would alter no lock, and has its results, apart
  * from a survey. False: it must be sent as a write. */
-bool pg_named_read_look(struct lock_step *step, const PGresult *items, int64_t now_us);
+[[nodiscard]] bool pg_named_read_look(struct lock_step *step, const PGresult *items,
+                                      int64_t now_us);
 /* Decodes the key of a lock, which is also the payload of a notification. */
-bool pg_named_read_name(const char *key, char name[LOCK_NAME_MAX + 1]);
+[[nodiscard]] bool pg_named_read_name(const char *key, char name[LOCK_NAME_MAX + 1]);
 
 #endif

@@ -64,8 +64,9 @@ void redis_scout_reload(struct redis_scout *scout);
 
 /* For the handshake of another connection. Returns false unless the reply to CLUSTER SLOTS is from
  * our cluster. */
-bool redis_scout_recognizes(const struct redis_scout *scout, struct redis_handshake *handshake,
-                            const redisReply *reply);
+[[nodiscard]] bool redis_scout_recognizes(const struct redis_scout *scout,
+                                          struct redis_handshake *handshake,
+                                          const redisReply *reply);
 
 /* No callbacks after this. The map stays until redis_scout_finish(). */
 void redis_scout_close(struct redis_scout *scout);

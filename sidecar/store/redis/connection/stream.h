@@ -25,10 +25,10 @@ void redis_stream_set_owner(struct redis_stream *stream, const struct redis_stre
 void redis_stream_expect_map(struct redis_stream *stream, bool expects);
 
 /* Sends a command from redis_command() and frees it. The result is that of stream_send(). */
-bool redis_stream_send(struct redis_stream *stream, char *bytes, size_t size);
+[[nodiscard]] bool redis_stream_send(struct redis_stream *stream, char *bytes, size_t size);
 
 /* See stream_is_accepted() and stream_timeout_reason(). */
-bool redis_stream_is_accepted(const struct redis_stream *stream);
+[[nodiscard]] bool redis_stream_is_accepted(const struct redis_stream *stream);
 const char *redis_stream_timeout_reason(const struct redis_stream *stream);
 
 /* Closes the connection at once and drops unsent commands. */

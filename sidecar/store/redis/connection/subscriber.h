@@ -65,7 +65,7 @@ void redis_subscriber_move(struct redis_subscriber *subscriber);
 /* Connects at once, if there is no connection: the way to the server or the login have changed. */
 void redis_subscriber_reload(struct redis_subscriber *subscriber);
 /* Returns false while a subscription is being set up. */
-bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber);
+[[nodiscard]] bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber);
 /* No callbacks after this. */
 void redis_subscriber_close(struct redis_subscriber *subscriber);
 

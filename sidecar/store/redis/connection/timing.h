@@ -21,7 +21,7 @@ void redis_timing_connected(struct redis_timing *timing, int64_t connect_ns, int
 void redis_timing_replied(struct redis_timing *timing, int64_t round_trip_ns);
 
 /* Whether each round trip uses up a noticeable part of a lease. */
-bool redis_timing_is_slow(const struct redis_timing *timing);
+[[nodiscard]] bool redis_timing_is_slow(const struct redis_timing *timing);
 /* The silence after which a connection may be dead, for a request with this patience. */
 int64_t redis_timing_silence_ns(const struct redis_timing *timing, int64_t patience_ns);
 /* Enough time to connect, unless the server has become slower. At least `min_ns`. */

@@ -18,6 +18,7 @@ const char *redis_votes_key(const char *namespace_, char key[REDIS_NAME_SIZE]);
 extern const struct redis_codec redis_votes_codec;
 
 /* Parses the text of a message on the channel, "ID NAME". *name points into it. */
-bool redis_locks_read_turn(const redisReply *text, uint64_t *session, const char **name);
+[[nodiscard]] bool redis_locks_read_turn(const redisReply *text, uint64_t *session,
+                                         const char **name);
 
 #endif
