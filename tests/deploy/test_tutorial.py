@@ -38,7 +38,7 @@ def copy_with_libraries(path: str, name: str, root: Path) -> None:
 def load_images(cluster: Cluster, folder: Path) -> None:
     load_gavel(cluster, folder)
     copy_with_libraries(str(find_program("redis-server")), "redis-server", folder / "redis")
-    cluster.load("docker.io/library/redis:7", folder / "redis",
+    cluster.load("docker.io/library/redis:8", folder / "redis",
                  {"Entrypoint": ["/usr/bin/redis-server", "--protected-mode", "no"]})
     copy_with_libraries(sys.executable, "python3", folder / "python")
     library = sysconfig.get_path("stdlib")
