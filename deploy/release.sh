@@ -37,6 +37,14 @@ expect_version() {
     expect "the version of $*" "$("$@" --version | sed -n 1p)" "$program $version ($revision)"
 }
 
+# expect_new_gcc FILE...: Debian's own objects in a program name an older one too.
+expect_new_gcc() {
+    for file; do
+        readelf --string-dump .comment "$file" | grep -qE 'GCC: .*\) (1[6-9]|[2-9][0-9])\.' ||
+            fail "$file was not built by GCC 16 or later; remove build and try again"
+    done
+}
+
 check_source() {
     [ -z "$(git status --porcelain)" ] || fail "there are uncommitted changes; commit or stash them"
     for tag in $(git tag --points-at HEAD --list 'v[0-9]*'); do
@@ -72,6 +80,7 @@ build_package() {
     rm -rf "$work/root"
     dpkg-deb --extract "$package" "$work/root"
     expect_version gavel run "$work/root/usr/bin/gavel"
+    expect_new_gcc "$work/root/usr/bin/gavel" "$work/root/usr/bin/gavelctl"
     sh tests/lint/hardening.sh "$work/root/usr/bin/gavel" "$work/root/usr/bin/gavelctl"
     for page in "$work"/root/usr/share/man/man1/*; do
         warnings=$(LC_ALL=C.UTF-8 man --warnings -l "$page" 2>&1 >/dev/null)
@@ -115,6 +124,7 @@ build_static() {
     sed 's,/usr/bin/gavel,/usr/local/bin/gavel,' deploy/systemd/gavel@.service >"$folder/gavel@.service"
     expect_version gavel run "$folder/gavel"
     expect_version gavelctl run "$folder/gavelctl"
+    expect_new_gcc "$folder/gavel" "$folder/gavelctl"
     sh tests/lint/hardening.sh "$folder/gavel" "$folder/gavelctl"
     pack "$name.tar.gz" "$folder"
 }

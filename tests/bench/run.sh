@@ -29,6 +29,7 @@ need_module yaml python3-yaml
 need_command openssl openssl
 need_redis
 install_without_services
+use_toolchain
 
 # Programs to compare with. Each is installed separately, so that one failure does not affect the others.
 need_postgres

@@ -46,7 +46,7 @@ cd "$(dirname "$0")/../.."
 case ${1-} in '' | -h | --help) sed -n '2,42s/^# \{0,1\}//p' tests/chaos/run.sh; exit 64 ;; esac
 
 [ -n "${GAVEL_BIN-}" ] || need_to_build_tests
-need_command cc gcc
+[ -z "${GAVEL_BIN-}" ] || need_command cc gcc
 need_command python3 python3
 need_redis
 case " $* " in *postgres*) need_postgres ;; esac
