@@ -10,7 +10,7 @@ static const struct cli_command own_commands[] = {
     {"run", CLI_ELECT, "run the sidecar", cli_run},
     {"config", CLI_SETTINGS, "check and print the configuration for run", cli_config},
     {"key", CLI_SETTINGS, "print the PostgreSQL keys of elections", cli_key},
-    {.name = NULL},
+    {.name = nullptr},
 };
 
 int main(int argc, char **argv) {

@@ -30,5 +30,5 @@ static void on_abort(int number, siginfo_t *info, void *) {
 void abort_report_install(void) {
     struct sigaction action = {.sa_sigaction = on_abort,
                                .sa_flags = (int)(SA_SIGINFO | SA_RESETHAND)};
-    (void)sigaction(SIGABRT, &action, NULL);
+    (void)sigaction(SIGABRT, &action, nullptr);
 }

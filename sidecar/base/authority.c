@@ -10,7 +10,7 @@
 /* What precedes the first `c`; all of it if there is none. */
 static struct span before(struct span span, char c) {
     const char *found = memchr(span.text, c, span.length);
-    return (struct span){span.text, found != NULL ? (size_t)(found - span.text) : span.length};
+    return (struct span){span.text, found != nullptr ? (size_t)(found - span.text) : span.length};
 }
 
 /* What follows the first `c`; nothing if there is none. */
@@ -21,7 +21,7 @@ static struct span after(struct span span, char c) {
 
 static bool has_only(struct span span, const char *characters) {
     for (size_t i = 0; i < span.length; i++) {
-        if (span.text[i] == '\0' || strchr(characters, span.text[i]) == NULL) {
+        if (span.text[i] == '\0' || strchr(characters, span.text[i]) == nullptr) {
             return false;
         }
     }

@@ -52,11 +52,11 @@ bool clock_boot_offset(pid_t pid, int64_t *offset_ns) {
     ssize_t length = read(fd, text, sizeof text - 1);
     (void)close(fd);
     char *at = strstr(text, "boottime "); /* then seconds and nanoseconds */
-    if (unshared || length <= 0 || at == NULL) {
+    if (unshared || length <= 0 || at == nullptr) {
         return false;
     }
     *offset_ns = strtoll(at + strlen("boottime "), &at, 10) * NS_PER_S;
-    *offset_ns += strtoll(at, NULL, 10);
+    *offset_ns += strtoll(at, nullptr, 10);
     return true;
 }
 

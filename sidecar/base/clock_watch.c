@@ -12,7 +12,7 @@
  * Setting it again resets that, and reports the cancellation as an error. */
 static bool arm(int fd) {
     const struct itimerspec never = {.it_value = {.tv_sec = FAR_FUTURE_S}};
-    return timerfd_settime(fd, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &never, NULL) == 0 ||
+    return timerfd_settime(fd, TFD_TIMER_ABSTIME | TFD_TIMER_CANCEL_ON_SET, &never, nullptr) == 0 ||
            errno == ECANCELED;
 }
 
@@ -44,7 +44,7 @@ void clock_watch_start(struct clock_watch *watch, uv_loop_t *loop, void (*change
 void clock_watch_close(struct clock_watch *watch) {
     if (watch->active) {
         watch->active = false;
-        uv_close((uv_handle_t *)&watch->poll, NULL);
+        uv_close((uv_handle_t *)&watch->poll, nullptr);
         close(watch->fd);
     }
 }

@@ -28,7 +28,7 @@ void conceal_whole(char *text, const char *secret) {
 }
 
 void conceal(char *text, const char *secret) {
-    if (secret == NULL) {
+    if (secret == nullptr) {
         return;
     }
     conceal_whole(text, secret);

@@ -37,7 +37,7 @@ void counters_transition(struct election_counters *counters, enum election_state
 
 void counters_finish(struct election_counters *counters) {
     free(counters->transitions);
-    *counters = (struct election_counters){.transitions = NULL};
+    *counters = (struct election_counters){.transitions = nullptr};
 }
 
 static const struct {

@@ -75,7 +75,7 @@ static const char *parse_part(const char **text, size_t *first_unit, int64_t *ns
     *ns += (int64_t)number * units[unit].ns + fraction_ns(fraction, fraction_count, units[unit].ns);
     *first_unit = unit + 1;
     *text = unit_text + strlen(units[unit].name);
-    return *ns > MAX_NS ? too_long : NULL;
+    return *ns > MAX_NS ? too_long : nullptr;
 }
 
 const char *duration_parse(const char *text, int64_t *ns) {
@@ -83,12 +83,12 @@ const char *duration_parse(const char *text, int64_t *ns) {
     size_t first_unit = 0;
     do {
         const char *problem = parse_part(&text, &first_unit, &sum_ns);
-        if (problem != NULL) {
+        if (problem != nullptr) {
             return problem;
         }
     } while (*text != '\0');
     *ns = sum_ns;
-    return NULL;
+    return nullptr;
 }
 
 const char *duration_format(int64_t ns, char *text, size_t size) {

@@ -66,7 +66,7 @@ static bool read_open(int fd, size_t max, struct file_content *content, struct e
 }
 
 bool file_read(const char *path, size_t max, struct file_content *content, struct error *error) {
-    *content = (struct file_content){.bytes = NULL};
+    *content = (struct file_content){.bytes = nullptr};
     /* O_NONBLOCK: opening a FIFO would block. */
     int fd = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK | O_NOCTTY);
     if (fd < 0) {
@@ -79,9 +79,9 @@ bool file_read(const char *path, size_t max, struct file_content *content, struc
 }
 
 void file_content_finish(struct file_content *content) {
-    if (content->bytes != NULL) {
+    if (content->bytes != nullptr) {
         explicit_bzero(content->bytes, content->size);
     }
     free(content->bytes);
-    *content = (struct file_content){.bytes = NULL};
+    *content = (struct file_content){.bytes = nullptr};
 }

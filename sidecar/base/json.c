@@ -15,7 +15,7 @@ static char *reserve(struct json_writer *json, size_t length) {
     if (length > json->size - json->length) {
         if (json->fixed) {
             json->overflow = true;
-            return NULL;
+            return nullptr;
         }
         json->size = 2 * json->size + length + ROOM_MIN;
         json->text = memory_grow(json->text, json->size, 1);
@@ -25,7 +25,7 @@ static char *reserve(struct json_writer *json, size_t length) {
 
 static void append(struct json_writer *json, const char *bytes, size_t length) {
     char *to = reserve(json, length);
-    if (to != NULL) {
+    if (to != nullptr) {
         memcpy(to, bytes, length);
         json->length += length;
     }
@@ -67,16 +67,16 @@ void json_append_escaped(struct json_writer *json, const char *text) {
 
 /* Writes what precedes a value: a comma, unless it is the first one, and the name. */
 static void begin(struct json_writer *json, const char *name) {
-    size_t length = name != NULL ? strlen(name) : 0;
+    size_t length = name != nullptr ? strlen(name) : 0;
     char *to = reserve(json, length + sizeof ",\"\":");
-    if (to == NULL) {
+    if (to == nullptr) {
         return;
     }
     /* Strings end in a quote, so a bracket here has just been opened. */
     if (json->length > 0 && to[-1] != '{' && to[-1] != '[') {
         *to++ = ',';
     }
-    if (name != NULL) {
+    if (name != nullptr) {
         *to++ = '"';
         to = mempcpy(to, name, length);
         *to++ = '"';
@@ -91,7 +91,7 @@ void json_put(struct json_writer *json, const char *name, const char *value) {
 }
 
 void json_put_text(struct json_writer *json, const char *name, const char *value) {
-    if (value == NULL) {
+    if (value == nullptr) {
         json_put(json, name, "null");
         return;
     }
@@ -118,5 +118,5 @@ void json_put_number(struct json_writer *json, const char *name, int64_t value) 
 
 void json_put_time(struct json_writer *json, const char *name, int64_t real_ms) {
     char text[CLOCK_TEXT_SIZE];
-    json_put_text(json, name, real_ms != 0 ? clock_format(real_ms, text) : NULL);
+    json_put_text(json, name, real_ms != 0 ? clock_format(real_ms, text) : nullptr);
 }

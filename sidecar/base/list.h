@@ -14,31 +14,31 @@ struct list {
 };
 
 [[nodiscard]] static inline bool list_is_empty(const struct list *list) {
-    return list->first == NULL;
+    return list->first == nullptr;
 }
 
 static inline void list_append(struct list *list, struct list_link *link) {
     *link = (struct list_link){.previous = list->last};
-    *(list->last != NULL ? &list->last->next : &list->first) = link;
+    *(list->last != nullptr ? &list->last->next : &list->first) = link;
     list->last = link;
 }
 
 static inline void list_prepend(struct list *list, struct list_link *link) {
     *link = (struct list_link){.next = list->first};
-    *(list->first != NULL ? &list->first->previous : &list->last) = link;
+    *(list->first != nullptr ? &list->first->previous : &list->last) = link;
     list->first = link;
 }
 
 static inline void list_remove(struct list *list, struct list_link *link) {
-    assert((link == list->first) == (link->previous == NULL));
-    assert((link == list->last) == (link->next == NULL));
+    assert((link == list->first) == (link->previous == nullptr));
+    assert((link == list->last) == (link->next == nullptr));
     *(link == list->first ? &list->first : &link->previous->next) = link->next;
     *(link == list->last ? &list->last : &link->next->previous) = link->previous;
     *link = (struct list_link){};
 }
 
 static inline void *list_item_at(struct list_link *link, size_t offset) {
-    return link != NULL ? (char *)link - offset : NULL;
+    return link != nullptr ? (char *)link - offset : nullptr;
 }
 
 /* The `struct tag` whose `member` is this link, or NULL for NULL. */
@@ -49,8 +49,8 @@ static inline void *list_item_at(struct list_link *link, size_t offset) {
  * item, but no other. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): `item` is declared here */
 #define LIST_EACH(item, list, tag, member)                                                         \
-    for (struct tag *item = LIST_ITEM((list)->first, tag, member), *item##_next = NULL;            \
-         item != NULL && (item##_next = LIST_ITEM(item->member.next, tag, member), true);          \
+    for (struct tag *item = LIST_ITEM((list)->first, tag, member), *item##_next = nullptr;         \
+         item != nullptr && (item##_next = LIST_ITEM(item->member.next, tag, member), true);       \
          item = item##_next)
 /* NOLINTEND(bugprone-macro-parentheses) */
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 void memory_check(const void *block) {
-    if (block == NULL) {
+    if (block == nullptr) {
         abort();
     }
 }
@@ -33,7 +33,7 @@ char *memory_text_part(const char *text, size_t length) {
 
 char *memory_vformat(const char *format, va_list arguments) {
     char *text;
-    return or_abort(vasprintf(&text, format, arguments) >= 0 ? text : NULL);
+    return or_abort(vasprintf(&text, format, arguments) >= 0 ? text : nullptr);
 }
 
 char *memory_format(const char *format, ...) {
@@ -45,7 +45,7 @@ char *memory_format(const char *format, ...) {
 }
 
 void memory_free_secret(char *text) {
-    if (text != NULL) {
+    if (text != nullptr) {
         explicit_bzero(text, strlen(text));
         free(text);
     }

@@ -14,7 +14,7 @@
 static int64_t read_number(const char *name) {
     const char *text = getenv(name);
     uint64_t number = 0;
-    (void)(text != NULL && parse_whole(text, strlen(text), INT64_MAX, &number));
+    (void)(text != nullptr && parse_whole(text, strlen(text), INT64_MAX, &number));
     return (int64_t)number;
 }
 
@@ -24,7 +24,7 @@ void notify_init(struct notify *notify) {
     notify->watchdog_due_ns = 0;
     const char *path = getenv("NOTIFY_SOCKET");
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    if (path == NULL || (path[0] != '/' && path[0] != '@') || path[1] == '\0') {
+    if (path == nullptr || (path[0] != '/' && path[0] != '@') || path[1] == '\0') {
         return;
     }
     size_t length = strlen(path);

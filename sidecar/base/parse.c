@@ -72,7 +72,7 @@ struct span span_of(const char *text) {
 }
 
 bool span_has(struct span span, char c) {
-    return memchr(span.text, c, span.length) != NULL;
+    return memchr(span.text, c, span.length) != nullptr;
 }
 
 enum span_decoding span_decode(struct span span, char *out, size_t size) {
@@ -97,8 +97,8 @@ bool span_is(struct span span, const char *text) {
 
 struct span span_cut(struct span *rest, char separator) {
     const char *end = memchr(rest->text, separator, rest->length);
-    struct span first = {rest->text, end != NULL ? (size_t)(end - rest->text) : rest->length};
-    size_t used = first.length + (end != NULL);
+    struct span first = {rest->text, end != nullptr ? (size_t)(end - rest->text) : rest->length};
+    size_t used = first.length + (end != nullptr);
     *rest = (struct span){rest->text + used, rest->length - used};
     return first;
 }

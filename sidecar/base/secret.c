@@ -14,7 +14,7 @@ bool secret_names_password(const char *text) {
     static const char *const keys[] = {"password", "passwd", "pwd"};
     for (size_t i = 0; i < sizeof keys / sizeof keys[0]; i++) {
         const char *at = text;
-        while ((at = strcasestr(at, keys[i])) != NULL) {
+        while ((at = strcasestr(at, keys[i])) != nullptr) {
             at += strlen(keys[i]);
             if (*at == '=' || strncasecmp(at, "%3D", 3) == 0) {
                 return true;
@@ -25,7 +25,7 @@ bool secret_names_password(const char *text) {
 }
 
 static bool has_ending(const char *name, size_t length, const char *const *endings) {
-    for (; *endings != NULL; endings++) {
+    for (; *endings != nullptr; endings++) {
         size_t size = strlen(*endings);
         if (length >= size && strncasecmp(name + length - size, *endings, size) == 0) {
             return true;
@@ -37,8 +37,8 @@ static bool has_ending(const char *name, size_t length, const char *const *endin
 static bool is_name_of_secret(const char *name, size_t length) {
     static const char *const endings[] = {"password", "passwd",  "passphrase", "pass",
                                           "pwd",      "secret",  "token",      "auth",
-                                          "apikey",   "api_key", NULL};
-    if (length > 1 && memchr(name, '%', length) != NULL) {
+                                          "apikey",   "api_key", nullptr};
+    if (length > 1 && memchr(name, '%', length) != nullptr) {
         return true; /* percent-encoding may spell any of these, but the % in "<%= x %>" doesn't */
     }
     if (length == strlen("require_auth") && strncmp(name, "require_auth", length) == 0) {
@@ -49,7 +49,7 @@ static bool is_name_of_secret(const char *name, size_t length) {
 
 /* A store's URL needs the shorter list, because its "sslkey" is only the path of a file. */
 static bool is_name_of_http_secret(const char *name, size_t length) {
-    static const char *const endings[] = {"key", "sig", "signature", "jwt", NULL};
+    static const char *const endings[] = {"key", "sig", "signature", "jwt", nullptr};
     return is_name_of_secret(name, length) || has_ending(name, length, endings);
 }
 
@@ -64,11 +64,11 @@ static const char *find_setting(const char *text, bool (*matches)(const char *, 
         }
         text = end + strcspn(end, NAME_LETTERS);
     }
-    return NULL;
+    return nullptr;
 }
 
 bool secret_is_named(const char *text) {
-    return find_setting(text, is_name_of_secret) != NULL;
+    return find_setting(text, is_name_of_secret) != nullptr;
 }
 
 /* --- Arguments and values --------------------------------------------------------------------- */
@@ -76,14 +76,14 @@ bool secret_is_named(const char *text) {
 /* People pass a PEM file's content for its path, also in base64, as a Kubernetes Secret has it. */
 static bool may_be_private_key(const char *text) {
     static const char begin_in_base64[] = "LS0tLS1CRUdJT";
-    return strstr(text, "PRIVATE KEY") != NULL || strstr(text, begin_in_base64) != NULL;
+    return strstr(text, "PRIVATE KEY") != nullptr || strstr(text, begin_in_base64) != nullptr;
 }
 
 bool secret_in_value(const char *text) {
     const char *colon = strchr(text, ':');
-    return (colon != NULL && strchr(colon, '@') != NULL) ||
-           (strstr(text, "://") != NULL && strpbrk(text, "@=") != NULL) ||
-           secret_names_password(text) || find_setting(text, is_name_of_http_secret) != NULL ||
+    return (colon != nullptr && strchr(colon, '@') != nullptr) ||
+           (strstr(text, "://") != nullptr && strpbrk(text, "@=") != nullptr) ||
+           secret_names_password(text) || find_setting(text, is_name_of_http_secret) != nullptr ||
            may_be_private_key(text);
 }
 
@@ -94,7 +94,7 @@ const char *secret_quote(const char *text, char *out, size_t size) {
 }
 
 bool secret_in_stray_argument(const char *text) {
-    return strpbrk(text, "@=:") != NULL || secret_in_value(text);
+    return strpbrk(text, "@=:") != nullptr || secret_in_value(text);
 }
 
 bool secret_in_place_of_path(const char *text) {
@@ -107,8 +107,8 @@ bool secret_in_place_of_path(const char *text) {
 static bool may_have_store_password(const char *url) {
     const char *at = strrchr(url, '@');
     const char *slashes = strstr(url, "://");
-    if (at == NULL || slashes == NULL) {
-        return at != NULL;
+    if (at == nullptr || slashes == nullptr) {
+        return at != nullptr;
     }
     const char *user = slashes + strlen("://");
     const char *end = user + strspn(user, NAME_LETTERS ".");
@@ -117,21 +117,21 @@ static bool may_have_store_password(const char *url) {
 
 /* A text with " -" is a pasted command line, where any option may have a password as its value. */
 bool secret_in_store_url(const char *url) {
-    return may_have_store_password(url) || strstr(url, " -") != NULL ||
-           strstr(url, "options=") != NULL || secret_is_named(url);
+    return may_have_store_password(url) || strstr(url, " -") != nullptr ||
+           strstr(url, "options=") != nullptr || secret_is_named(url);
 }
 
 size_t secret_visible_length(const char *url) {
-    if (strchr(url, '@') != NULL || may_be_private_key(url)) {
+    if (strchr(url, '@') != nullptr || may_be_private_key(url)) {
         return 0;
     }
     const char *setting = find_setting(url, is_name_of_http_secret);
     const char *query = strchr(url, '?');
-    if (setting == NULL) {
-        return query != NULL && secret_names_password(query) ? (size_t)(query + 1 - url)
-                                                             : strlen(url);
+    if (setting == nullptr) {
+        return query != nullptr && secret_names_password(query) ? (size_t)(query + 1 - url)
+                                                                : strlen(url);
     }
-    return (size_t)((query != NULL && query < setting ? query + 1 : setting) - url);
+    return (size_t)((query != nullptr && query < setting ? query + 1 : setting) - url);
 }
 
 const char *secret_show_url(const char *url, char out[SECRET_URL_BYTES]) {

@@ -34,7 +34,7 @@ void timer_init(struct timer *timer, uv_loop_t *loop, struct open_handles *handl
         (struct timer){.due_ns = NEVER_NS, .context = context, .fired = fired, .handles = handles};
     (void)uv_timer_init(loop, &timer->handle); /* cannot fail */
     timer->handle.data = timer;
-    if (handles != NULL) {
+    if (handles != nullptr) {
         handles_add(handles);
     }
 }
@@ -69,7 +69,7 @@ bool timer_fired_after_stall(const struct timer *timer) {
 
 static void on_closed(uv_handle_t *handle) {
     struct timer *timer = handle->data;
-    if (timer->handles != NULL) {
+    if (timer->handles != nullptr) {
         handles_remove(timer->handles);
     }
 }

@@ -7,11 +7,11 @@
 #define LINE_ENDS "\r\n"
 
 static struct span trim(struct span value, const char *around) {
-    while (value.length > 0 && strchr(around, value.text[0]) != NULL) {
+    while (value.length > 0 && strchr(around, value.text[0]) != nullptr) {
         value.text++;
         value.length--;
     }
-    while (value.length > 0 && strchr(around, value.text[value.length - 1]) != NULL) {
+    while (value.length > 0 && strchr(around, value.text[value.length - 1]) != nullptr) {
         value.length--;
     }
     return value;

@@ -22,14 +22,14 @@ void predecessor_watch(struct predecessor *predecessor, const struct store_event
     const struct store_reply *reply = &event->reply;
     struct other_holder *other = predecessor->other;
     if (event->type == STORE_WAKE) {
-        if (other != NULL && memcmp(event->nonce, unknown, NONCE_BYTES) != 0) {
+        if (other != nullptr && memcmp(event->nonce, unknown, NONCE_BYTES) != 0) {
             other->released = memcmp(event->nonce, other->nonce, NONCE_BYTES) == 0;
         }
     } else if (reply->outcome == OUTCOME_YES && event->op != OP_RELEASE) {
         predecessor_clear(predecessor);
         predecessor->token = reply->token;
     } else if (reply->outcome == OUTCOME_NO && reply->held && reply->holder[0] != '\0') {
-        other = other != NULL ? other : memory_zeroed(1, sizeof *other);
+        other = other != nullptr ? other : memory_zeroed(1, sizeof *other);
         memcpy(other->identity, reply->holder, sizeof other->identity);
         memcpy(other->nonce, reply->holder_nonce, NONCE_BYTES);
         other->released = false;
@@ -45,7 +45,7 @@ const char *predecessor_holder(const struct predecessor *predecessor, const char
     }
     /* A larger token belongs to a grant that we missed, or was raised after a wait. */
     bool missed = grant->prior_token > predecessor->token;
-    if (other != NULL) {
+    if (other != nullptr) {
         return !missed || other->released ? other->identity : "";
     }
     return !missed && predecessor->token != 0 ? identity : "";

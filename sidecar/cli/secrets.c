@@ -16,7 +16,7 @@
 static bool may_have_secret(const char *text, struct store_url *parsed) {
     struct error ignored;
     char *url = store_url_from_text(text, &ignored);
-    bool valid = url != NULL && store_show_url(url, parsed) == parsed->shown;
+    bool valid = url != nullptr && store_show_url(url, parsed) == parsed->shown;
     memory_free_secret(url);
     return !valid || parsed->password || parsed->other_secret || secret_is_named(text);
 }
@@ -42,19 +42,19 @@ static void wipe_url(char *text) {
 static char *value_of(char *const *flags, const char *name) {
     size_t length = strlen(name);
     if (strncmp(flags[0], name, length) != 0) {
-        return NULL;
+        return nullptr;
     }
     char *rest = flags[0] + length;
-    return *rest == '=' ? rest + 1 : *rest == '\0' ? flags[1] : NULL;
+    return *rest == '=' ? rest + 1 : *rest == '\0' ? flags[1] : nullptr;
 }
 
 void secrets_hide_flags(char *const *flags) {
-    for (; *flags != NULL; flags++) {
+    for (; *flags != nullptr; flags++) {
         char *store = value_of(flags, "--store");
         char *check = value_of(flags, "--app-check");
-        if (store != NULL) {
+        if (store != nullptr) {
             wipe_url(store);
-        } else if (check != NULL) {
+        } else if (check != nullptr) {
             char *secret = check + secret_visible_length(check);
             explicit_bzero(secret, strlen(secret));
         }
@@ -64,7 +64,7 @@ void secrets_hide_flags(char *const *flags) {
 /* For a path such as /dev/fd/3 or /dev/stdin. */
 static void close_descriptors_of(const char *path) {
     struct stat secret;
-    if (path == NULL || stat(path, &secret) != 0 || S_ISCHR(secret.st_mode)) {
+    if (path == nullptr || stat(path, &secret) != 0 || S_ISCHR(secret.st_mode)) {
         return;
     }
     for (int fd = 0; fd < DESCRIPTORS_MAX; fd++) {

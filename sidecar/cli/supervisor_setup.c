@@ -36,7 +36,7 @@ int supervise(struct supervisor *supervisor) {
     if (arguments->is_private) {
         supervisor->command.guard.on_end = cli_private->command_ended;
     }
-    environment_wipe_secrets(cli_private != NULL ? cli_private->url_has_secret : NULL);
+    environment_wipe_secrets(cli_private != nullptr ? cli_private->url_has_secret : nullptr);
     return supervisor_run(supervisor);
 }
 

@@ -5,7 +5,7 @@
 
 bool when_parse(const char *text, time_t *at) {
     struct tm fields = {};
-    if (text == NULL || strptime(text, "%Y-%m-%dT%H:%M:%S", &fields) == NULL) {
+    if (text == nullptr || strptime(text, "%Y-%m-%dT%H:%M:%S", &fields) == nullptr) {
         return false;
     }
     *at = timegm(&fields);
@@ -36,7 +36,7 @@ static bool is_utc(const struct tm *fields) {
 const char *when_format_local(time_t at, char text[WHEN_TEXT_SIZE]) {
     struct tm fields;
     tzset();
-    if (localtime_r(&at, &fields) == NULL) {
+    if (localtime_r(&at, &fields) == nullptr) {
         text[0] = '\0';
         return text;
     }

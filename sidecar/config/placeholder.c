@@ -40,9 +40,9 @@ static size_t pair_length(const char *text, bool in_word) {
         size_t open = strlen(pairs[i].open);
         const char *inside = text + open;
         const char *end =
-            strncmp(text, pairs[i].open, open) == 0 ? strstr(inside, pairs[i].close) : NULL;
-        size_t length = end != NULL ? (size_t)(end - inside) : 0;
-        bool valid = end != NULL && (!pairs[i].word || word_length(inside) >= length);
+            strncmp(text, pairs[i].open, open) == 0 ? strstr(inside, pairs[i].close) : nullptr;
+        size_t length = end != nullptr ? (size_t)(end - inside) : 0;
+        bool valid = end != nullptr && (!pairs[i].word || word_length(inside) >= length);
         if (has_letter(inside, length) && valid && !(in_word && text[0] == '_')) {
             return open + length + strlen(pairs[i].close);
         }

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 static bool is_absolute(const char *text) {
-    return text != NULL && text[0] == '/';
+    return text != nullptr && text[0] == '/';
 }
 
 static bool is_directory(const char *path) {

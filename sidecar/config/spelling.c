@@ -33,7 +33,7 @@ size_t spelling_distance(struct span typed, const char *name) {
 void nearest_offer(struct nearest *nearest, const char *name, size_t distance) {
     /* Two letters off is too much for a short name. */
     bool is_close = distance <= DISTANCE_MAX && distance * 2 < strlen(name);
-    if (is_close && (nearest->name == NULL || distance < nearest->distance)) {
+    if (is_close && (nearest->name == nullptr || distance < nearest->distance)) {
         *nearest = (struct nearest){name, distance};
     }
 }

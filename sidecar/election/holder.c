@@ -35,7 +35,7 @@ int64_t holder_since_ms(const struct store_reply *reply) {
 }
 
 bool holder_show(struct view *view, const struct store_reply *reply, const char *identity) {
-    bool same = reply->held && identity != NULL && text_equals(identity, reply->holder);
+    bool same = reply->held && identity != nullptr && text_equals(identity, reply->holder);
     memset(view->holder, 0, sizeof view->holder); /* the election compares all bytes */
     size_t at = reply->held ? append_text(view->holder, 0, reply->holder) : 0;
     if (same) {

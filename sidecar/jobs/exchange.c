@@ -12,7 +12,7 @@ static void on_batch(struct store_batch *batch, const struct store_event *event)
     struct cached_record **cached = exchange->cached + (batch->records - exchange->records);
     bool answered = event->reply.outcome == OUTCOME_YES;
     for (size_t i = 0; i < batch->count; i++) {
-        cache_update(cached[i], answered ? &batch->records[i] : NULL, event->text);
+        cache_update(cached[i], answered ? &batch->records[i] : nullptr, event->text);
     }
     if (!exchange->has_result || !answered) {
         *result = *event;

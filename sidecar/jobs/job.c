@@ -19,7 +19,7 @@ struct job *job_find(const struct job_set *set, const char *key) {
             return set->all[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 struct job *job_add(struct job_set *set, const char *key) {
@@ -74,11 +74,12 @@ bool job_is_forgotten(const struct job *job) {
 
 bool job_is_new(const struct job *job) {
     bool recent = job->memory.read_ns - job->used_ns < NEW_TTLS * job->setup->ttl_ns;
-    return !job->read || (job->flaw == NULL && !job_has_run(job) && recent);
+    return !job->read || (job->flaw == nullptr && !job_has_run(job) && recent);
 }
 
 static bool is_idle(const struct job *job) {
-    return job->read && job->flaw == NULL && list_is_empty(&job->callers) && !job_is_running(job);
+    return job->read && job->flaw == nullptr && list_is_empty(&job->callers) &&
+           !job_is_running(job);
 }
 
 /* Whether its last use was `min_ms` ago, and so long that an alert has had time to fire. */
@@ -93,7 +94,7 @@ bool job_is_spare(const struct job *job) {
 }
 
 bool job_is_retired(const struct job *job) {
-    bool missing = job->record.stored == NULL;
+    bool missing = job->record.stored == nullptr;
     if (!is_idle(job)) {
         return false;
     }
@@ -111,6 +112,6 @@ bool job_is_retired(const struct job *job) {
 }
 
 bool job_is_erased(const struct job *job) {
-    return job->record.stored == NULL && job->runs.stored == NULL && job->spelling.stored == NULL &&
-           job_is_retired(job);
+    return job->record.stored == nullptr && job->runs.stored == nullptr &&
+           job->spelling.stored == nullptr && job_is_retired(job);
 }

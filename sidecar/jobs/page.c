@@ -15,8 +15,8 @@ bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]) {
 }
 
 bool job_page_add(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]) {
-    int length = snprintf(text, STORE_RECORD_TEXT_MAX + 1, "%s%s%s", page != NULL ? page : "",
-                          page != NULL && page[0] != '\0' ? " " : "", key);
+    int length = snprintf(text, STORE_RECORD_TEXT_MAX + 1, "%s%s%s", page != nullptr ? page : "",
+                          page != nullptr && page[0] != '\0' ? " " : "", key);
     return length <= STORE_RECORD_TEXT_MAX;
 }
 

@@ -55,12 +55,12 @@ static void on_read(uv_work_t *work, int) {
     struct kube_api *api = work->data;
     struct reading *reading = api->reading;
     uint64_t suppressed;
-    if (reading->authorization != NULL) {
+    if (reading->authorization != nullptr) {
         memory_free_secret(api->authorization);
         api->target.authorization = api->authorization = reading->authorization;
         api->target.generation++;
     }
-    if (reading->tls != NULL) {
+    if (reading->tls != nullptr) {
         tls_replace(api->pod_tls, reading->tls);
     }
     if (reading->error.text[0] != '\0' &&
@@ -70,7 +70,7 @@ static void on_read(uv_work_t *work, int) {
                   LOG_NUMBER("suppressed", suppressed));
     }
     free(reading);
-    api->reading = NULL;
+    api->reading = nullptr;
     if (!api->closing) {
         rest_hold(api->rest, false);
     }
@@ -78,7 +78,7 @@ static void on_read(uv_work_t *work, int) {
 }
 
 static void read_files(struct kube_api *api, bool tls) {
-    if (api->reading != NULL) {
+    if (api->reading != nullptr) {
         return;
     }
     api->reading = memory_zeroed(1, sizeof *api->reading);
@@ -98,13 +98,13 @@ static const char *advice(const struct kube_api *api, const struct rest_attempt 
     if (rest_tls_advice(attempt)[0] != '\0') {
         return rest_tls_advice(attempt);
     }
-    if (status == 401 || strstr(message, "system:anonymous") != NULL) {
-        return api->authorization != NULL
+    if (status == 401 || strstr(message, "system:anonymous") != nullptr) {
+        return api->authorization != nullptr
                    ? "; the service account's token has expired or is not valid here, or "
                      "its pod or account was deleted"
                    : api->no_token_advice.text;
     }
-    if (status == 403 && strstr(message, " cannot ") != NULL) {
+    if (status == 403 && strstr(message, " cannot ") != nullptr) {
         return "; check the Role, its RoleBinding and the namespace";
     }
     if (status == 429) {
@@ -117,7 +117,7 @@ static void explain_status(const struct kube_api *api, const struct rest_attempt
                            struct rest_reply *reply) {
     int status = reply->status;
     char *message = memory_text(rest_text(reply->json, "message"));
-    if (api->authorization != NULL) {
+    if (api->authorization != nullptr) {
         conceal(message, strrchr(api->authorization, ' ') + 1);
     }
     error_set(&reply->problem, "HTTP %d: %.400s%s", status,
@@ -140,16 +140,16 @@ static void explain_status(const struct kube_api *api, const struct rest_attempt
 /* rest_setup.inspect */
 static bool inspect(void *context, const struct rest_attempt *attempt, struct rest_reply *reply) {
     struct kube_api *api = context;
-    bool complete = reply->json != NULL || attempt->request->message != NULL;
-    if (attempt->http->error != NULL) {
+    bool complete = reply->json != nullptr || attempt->request->message != nullptr;
+    if (attempt->http->error != nullptr) {
         error_set(&reply->problem, "API server %s: %s: %s%s", api->server.text,
                   attempt->request->method, attempt->http->error,
-                  api->pod_tls == NULL ? rest_tls_advice(attempt) : "");
+                  api->pod_tls == nullptr ? rest_tls_advice(attempt) : "");
     } else if ((reply->status != 200 && reply->status != 201) || !complete) {
         explain_status(api, attempt, reply);
     }
     bool new_token = reply->status == 401 && api->server.tls;
-    bool new_ca = attempt->http->untrusted && api->pod_tls != NULL;
+    bool new_ca = attempt->http->untrusted && api->pod_tls != nullptr;
     if (attempt->number > 1 || !(new_token || new_ca)) {
         return false;
     }
@@ -166,13 +166,14 @@ struct rest_call *kube_api_send(struct kube_api *api, const struct rest_request 
     char path[PATH_SIZE];
     struct rest_request sent = *request;
     int64_t now_ns = clock_now().boot_ns;
-    if (api->authorization != NULL && now_ns - api->read_ns > TOKEN_AGE_MAX_NS) {
-        read_files(api, api->pod_tls != NULL);
+    if (api->authorization != nullptr && now_ns - api->read_ns > TOKEN_AGE_MAX_NS) {
+        read_files(api, api->pod_tls != nullptr);
     }
-    if (request->body != NULL) { /* or the server would try for a minute after we have given up */
+    if (request->body !=
+        nullptr) { /* or the server would try for a minute after we have given up */
         int64_t left_ns = request->deadline_ns - now_ns;
         int length = snprintf(path, sizeof path, "%s%ctimeout=%" PRId64 "s", request->path,
-                              strchr(request->path, '?') != NULL ? '&' : '?',
+                              strchr(request->path, '?') != nullptr ? '&' : '?',
                               left_ns > 0 ? (left_ns + NS_PER_S - 1) / NS_PER_S : 1);
         assert(length < PATH_SIZE);
         sent.path = path;
@@ -187,10 +188,10 @@ const char *kube_api_address(const struct kube_api *api) {
 /* --- Create and close ------------------------------------------------------------------------- */
 
 static bool find_server(struct kube_api *api, struct error *error) {
-    if (api->setup.server != NULL) {
+    if (api->setup.server != nullptr) {
         struct error why = {"gavel sends no token without TLS"};
         api->server = *api->setup.server;
-        api->authorization = api->server.tls ? pod_authorization(&why) : NULL;
+        api->authorization = api->server.tls ? pod_authorization(&why) : nullptr;
         error_set(&api->no_token_advice,
                   "; the server wants a token or a client certificate (%.300s)", why.text);
         return true;
@@ -199,8 +200,8 @@ static bool find_server(struct kube_api *api, struct error *error) {
         return false;
     }
     api->authorization = pod_authorization(error);
-    api->pod_tls = api->authorization != NULL ? pod_tls(error) : NULL;
-    return api->pod_tls != NULL;
+    api->pod_tls = api->authorization != nullptr ? pod_tls(error) : nullptr;
+    return api->pod_tls != nullptr;
 }
 
 struct kube_api *kube_api_create(const struct kube_api_setup *setup, struct error *error) {
@@ -208,7 +209,7 @@ struct kube_api *kube_api_create(const struct kube_api_setup *setup, struct erro
     api->setup = *setup;
     if (!find_server(api, error) || (api->server.tls && !http_check_https(error))) {
         kube_api_free(api);
-        return NULL;
+        return nullptr;
     }
     api->read_ns = clock_now().boot_ns;
     api->target = (struct rest_target){.base = api->server.text,
@@ -216,7 +217,7 @@ struct kube_api *kube_api_create(const struct kube_api_setup *setup, struct erro
                                        .header = "Accept: application/json"};
     struct rest_setup rest = {.loop = setup->loop,
                               .handles = setup->handles,
-                              .tls = api->pod_tls != NULL ? api->pod_tls : setup->tls,
+                              .tls = api->pod_tls != nullptr ? api->pod_tls : setup->tls,
                               .target = &api->target,
                               .inspect = inspect,
                               .context = api};
@@ -230,8 +231,8 @@ void kube_api_close(struct kube_api *api) {
 }
 
 void kube_api_free(struct kube_api *api) {
-    assert(api->reading == NULL);
-    if (api->rest != NULL) {
+    assert(api->reading == nullptr);
+    if (api->rest != nullptr) {
         rest_free(api->rest);
     }
     memory_free_secret(api->authorization);

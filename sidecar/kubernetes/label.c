@@ -57,7 +57,7 @@ static bool is_word(const char *text) {
     size_t length = strlen(text);
     for (size_t i = 0; i < length; i++) {
         bool inside = i > 0 && i < length - 1;
-        if (!isalnum((unsigned char)text[i]) && !(inside && strchr("-_.", text[i]) != NULL)) {
+        if (!isalnum((unsigned char)text[i]) && !(inside && strchr("-_.", text[i]) != nullptr)) {
             return false;
         }
     }
@@ -67,7 +67,7 @@ static bool is_word(const char *text) {
 /* Ends `text` at the first separator and returns the rest. NULL: there is none. */
 static char *split(char *text, char separator) {
     char *found = strchr(text, separator);
-    if (found != NULL) {
+    if (found != nullptr) {
         *found++ = '\0';
     }
     return found;
@@ -77,21 +77,21 @@ bool label_check(const char *text, struct error *error) {
     char *key = memory_text(text);
     const char *value = split(key, '=');
     const char *name = split(key, '/');
-    const char *problem = NULL;
-    if (value == NULL) {
+    const char *problem = nullptr;
+    if (value == nullptr) {
         problem = "is not a label; use KEY=VALUE, such as role=leader";
-    } else if (name != NULL && !kube_is_object_name(key)) {
+    } else if (name != nullptr && !kube_is_object_name(key)) {
         problem = "has an invalid prefix; use a lowercase DNS name, as in example.com/role=leader";
-    } else if (!is_word(name != NULL ? name : key)) {
+    } else if (!is_word(name != nullptr ? name : key)) {
         problem = "has an invalid key; use " WORD_SHAPE;
     } else if (!is_word(value)) {
         problem = "has an invalid value; use " WORD_SHAPE;
     }
     free(key);
-    if (problem != NULL) {
+    if (problem != nullptr) {
         error_set(error, "%s", problem);
     }
-    return problem == NULL;
+    return problem == nullptr;
 }
 
 /* --- Patches ---------------------------------------------------------------------------------- */
@@ -107,12 +107,12 @@ static void send_patch(struct patcher *patcher, bool sets,
     struct rest_request request = {.method = "PATCH",
                                    .path = path,
                                    .body = json_pack("{s:{s:{s:s?}}}", "metadata", "labels",
-                                                     label->key, sets ? label->value : NULL),
+                                                     label->key, sets ? label->value : nullptr),
                                    .content_type = KUBE_MERGE_PATCH,
                                    .deadline_ns = clock_now().boot_ns + PATCH_TIMEOUT_NS,
                                    .done = done,
                                    .context = patcher};
-    if (request.body == NULL) {
+    if (request.body == nullptr) {
         abort(); /* out of memory */
     }
     patcher->in_flight = true;
@@ -166,10 +166,10 @@ static void retry_later(struct patcher *patcher, const struct rest_reply *reply)
 
 static void end_wait(struct label *label) {
     void (*waiter)(void *context) = label->waiter;
-    label->waiter = NULL;
+    label->waiter = nullptr;
     label->wait_until_ns = 0;
     timer_stop(&label->wait);
-    if (waiter != NULL) {
+    if (waiter != nullptr) {
         waiter(label->waiter_context);
     }
 }
@@ -180,7 +180,7 @@ static void on_wait_timeout(struct timer *timer) {
 
 bool label_await_removal(struct label *label, int64_t timeout_ns, void (*done)(void *context),
                          void *context) {
-    assert(label->waiter == NULL);
+    assert(label->waiter == nullptr);
     int64_t left_ns = label->wait_until_ns - clock_now().boot_ns;
     if (left_ns <= 0 || timeout_ns <= 0) {
         return false;
@@ -283,7 +283,7 @@ static void on_closed(void *context) {
 
 struct label *label_create(uv_loop_t *loop, const char *text, const char *pod, uint32_t *warnings,
                            struct error *error) {
-    assert(strchr(text, '=') != NULL && strlen(pod) < HOLDER_MAX);
+    assert(strchr(text, '=') != nullptr && strlen(pod) < HOLDER_MAX);
     struct label *label = memory_zeroed(1, sizeof *label);
     struct kube_api_setup setup = {.loop = loop, .handles = &label->handles};
     struct origin server;
@@ -293,10 +293,10 @@ struct label *label_create(uv_loop_t *loop, const char *text, const char *pod, u
     if (pod_api_server(&server, &why) && pod_namespace(label->namespace_, &why)) {
         label->api = kube_api_create(&setup, &why);
     }
-    if (label->api == NULL) {
+    if (label->api == nullptr) {
         error_set(error, "--leader-label needs a pod with a service account token: %s", why.text);
         free(label);
-        return NULL;
+        return nullptr;
     }
     label->warnings = warnings;
     label->key = memory_text(text);

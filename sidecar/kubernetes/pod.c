@@ -30,7 +30,7 @@ bool kube_is_object_name(const char *name) {
 }
 
 bool kube_is_namespace(const char *name) {
-    return kube_is_object_name(name) && strchr(name, '.') == NULL &&
+    return kube_is_object_name(name) && strchr(name, '.') == nullptr &&
            strlen(name) <= KUBE_NAMESPACE_MAX;
 }
 
@@ -39,13 +39,13 @@ bool pod_api_server(struct origin *origin, struct error *error) {
     const char *port = getenv("KUBERNETES_SERVICE_PORT");
     char text[sizeof origin->text];
     struct error why;
-    if (host == NULL || host[0] == '\0') {
+    if (host == nullptr || host[0] == '\0') {
         error_set(error, "KUBERNETES_SERVICE_HOST is not set, so this is not a pod");
         return false;
     }
-    bool ipv6 = host[0] != '[' && strchr(host, ':') != NULL;
+    bool ipv6 = host[0] != '[' && strchr(host, ':') != nullptr;
     (void)snprintf(text, sizeof text, ipv6 ? "[%s]:%s" : "%s:%s", host,
-                   port != NULL && port[0] != '\0' ? port : "443");
+                   port != nullptr && port[0] != '\0' ? port : "443");
     if (!origin_parse(origin, text, strlen(text), true, 443, &why)) {
         error_set(error, "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT: \"%s\" %s", text,
                   why.text);
@@ -57,7 +57,8 @@ bool pod_api_server(struct origin *origin, struct error *error) {
 static const char *account_path(const char *file, char path[PATH_MAX]) {
     const char *directory = getenv("KUBERNETES_SERVICE_ACCOUNT_DIR");
     (void)snprintf(path, PATH_MAX, "%s/%s",
-                   directory != NULL && directory[0] != '\0' ? directory : ACCOUNT_DIRECTORY, file);
+                   directory != nullptr && directory[0] != '\0' ? directory : ACCOUNT_DIRECTORY,
+                   file);
     return path;
 }
 
@@ -103,7 +104,7 @@ char *pod_authorization(struct error *error) {
     char path[PATH_MAX];
     struct file_content content;
     if (!read_word(account_path("token", path), &content, error)) {
-        return NULL;
+        return nullptr;
     }
     char *header = memory_format("Authorization: Bearer %s", content.bytes);
     file_content_finish(&content);
@@ -115,7 +116,7 @@ static json_t *parse_claims(const char *token) {
     static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     unsigned char text[FILE_MAX];
     const char *dot = strchr(token, '.');
-    size_t length = dot != NULL ? strspn(dot + 1, digits) : 0;
+    size_t length = dot != nullptr ? strspn(dot + 1, digits) : 0;
     size_t size = 0;
     unsigned bits = 0;
     unsigned count = 0;
@@ -128,7 +129,7 @@ static json_t *parse_claims(const char *token) {
             text[size++] = (unsigned char)(bits >> count);
         }
     }
-    return size > 0 ? json_loadb((const char *)text, size, 0, NULL) : NULL;
+    return size > 0 ? json_loadb((const char *)text, size, 0, nullptr) : nullptr;
 }
 
 bool pod_from_token(struct pod_id *pod) {
@@ -157,7 +158,7 @@ struct tls *pod_tls(struct error *error) {
     struct tls_files files = {.paths = {[TLS_CA] = account_path("ca.crt", path)}};
     struct tls_finding finding;
     struct tls *tls = tls_create(&files, &finding);
-    if (tls == NULL) {
+    if (tls == nullptr) {
         error_set(error, "%s %s; " MOUNT_HINT, path, finding.error.text);
     }
     return tls;

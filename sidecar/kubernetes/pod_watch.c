@@ -75,7 +75,7 @@ static void report(struct pod_watch *watch, enum pod_state state) {
 }
 
 static void warn(struct pod_watch *watch, const char *advice) {
-    if (watch->warned == NULL || strcmp(watch->warned, advice) != 0) {
+    if (watch->warned == nullptr || strcmp(watch->warned, advice) != 0) {
         watch->warned = advice;
         log_event(LOG_WARN, "pod-unknown", LOG_TEXT("pod", watch->pod.name),
                   LOG_TEXT("problem", watch->problem.text), LOG_TEXT("comment", advice));
@@ -84,16 +84,16 @@ static void warn(struct pod_watch *watch, const char *advice) {
 
 static void on_first_due(struct timer *timer) {
     struct pod_watch *watch = timer->context;
-    if (watch->api != NULL) {
+    if (watch->api != nullptr) {
         warn(watch, OUTAGE_ADVICE);
     }
     report(watch, POD_UNKNOWN);
 }
 
 static void stop_stream(struct pod_watch *watch) {
-    if (watch->stream != NULL) {
+    if (watch->stream != nullptr) {
         rest_cancel(watch->stream);
-        watch->stream = NULL;
+        watch->stream = nullptr;
     }
 }
 
@@ -185,13 +185,13 @@ static void on_event(void *context, const json_t *event) {
     }
     timer_stop(&watch->next);
     watch->refused_pause_ns = 0;
-    watch->warned = NULL;
+    watch->warned = nullptr;
     report(watch, state);
 }
 
 static void on_stream_ended(void *context, const struct rest_reply *reply) {
     struct pod_watch *watch = context;
-    watch->stream = NULL;
+    watch->stream = nullptr;
     if (clock_now().boot_ns - watch->stream_ns >= WATCH_HEALTHY_NS) {
         watch->backoff.failures = 0;
     }
@@ -299,7 +299,7 @@ static bool find_name(struct pod_watch *watch, const char *identity) {
 
 static void on_closed(void *context) {
     struct pod_watch *watch = context;
-    if (watch->api != NULL) {
+    if (watch->api != nullptr) {
         kube_api_free(watch->api);
     }
     free(watch);
@@ -322,7 +322,7 @@ struct pod_watch *pod_watch_create(uv_loop_t *loop, const char *identity,
         pod_namespace(watch->namespace_, &watch->problem)) {
         watch->api = kube_api_create(&setup, &watch->problem);
     }
-    if (watch->api == NULL) {
+    if (watch->api == nullptr) {
         warn(watch, "--follow-pod needs a pod with a service account token; without one, this "
                     "replica counts as ready");
         timer_start_after(&watch->first, 0);
@@ -336,7 +336,7 @@ struct pod_watch *pod_watch_create(uv_loop_t *loop, const char *identity,
 
 void pod_watch_close(struct pod_watch *watch) {
     watch->handles.closing = true;
-    if (watch->api != NULL) {
+    if (watch->api != nullptr) {
         kube_api_close(watch->api);
     }
     timer_close(&watch->first);

@@ -34,7 +34,7 @@ static bool set_text(char *field, size_t size, const char *text) {
 }
 
 static bool set_time(int64_t *field, int64_t min_ns, const char *text) {
-    return duration_parse(text, field) == NULL && *field >= min_ns &&
+    return duration_parse(text, field) == nullptr && *field >= min_ns &&
            *field <= LOCK_QUERY_TIME_MAX_NS;
 }
 
@@ -76,7 +76,7 @@ static bool decode_value(struct span value, char text[LOCK_NAME_MAX + 1]) {
 const char *lock_query_parse(struct lock_query *parsed, const char *name, const char *query) {
     char text[LOCK_NAME_MAX + 1];
     *parsed = (struct lock_query){.ttl_ns = 0};
-    if (strchr(name, '/') != NULL) {
+    if (strchr(name, '/') != nullptr) {
         return "write a slash in the lock's name as %2F";
     }
     if (name[0] != '\0' &&
@@ -93,5 +93,5 @@ const char *lock_query_parse(struct lock_query *parsed, const char *name, const 
             return parameters[i].problem;
         }
     }
-    return NULL;
+    return nullptr;
 }

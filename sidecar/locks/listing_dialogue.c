@@ -11,7 +11,7 @@ static void on_done(struct lock_reader *reader, struct json_writer *json, const 
                     const char *text) {
     struct client *client = ((struct asker *)reader)->client;
     client_end(client);
-    if (json == NULL) {
+    if (json == nullptr) {
         client_send_error(client, code, text);
         return;
     }
@@ -28,7 +28,7 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
                           "the lock's name is not valid; use " LOCK_NAME_SHAPE);
         return;
     }
-    struct asker *asker = client_begin(client, NULL);
+    struct asker *asker = client_begin(client, nullptr);
     asker->client = client;
     asker->reader.done = on_done;
     memcpy(asker->reader.only, name.text, name.length);

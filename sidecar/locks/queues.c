@@ -48,7 +48,7 @@ static int compare_names(const void *one, const void *other) {
 static struct lock_queue *find_queue(const struct lock_queues *queues, const char *name) {
     struct lock_queue key = {.name = name};
     struct lock_queue *const *node = tfind(&key, &queues->by_name, compare_names);
-    return node != NULL ? *node : NULL;
+    return node != nullptr ? *node : nullptr;
 }
 
 static struct lock_queue *create_queue(struct lock_queues *queues, const char *name) {
@@ -61,17 +61,17 @@ static struct lock_queue *create_queue(struct lock_queues *queues, const char *n
 }
 
 void queue_move(struct lock_queue *queue, struct list *list) {
-    if (queue->list != NULL) {
+    if (queue->list != nullptr) {
         list_remove(queue->list, &queue->link);
     }
     queue->list = list;
-    if (list != NULL) {
+    if (list != nullptr) {
         list_append(list, &queue->link);
     }
 }
 
 static void free_queue(struct lock_queues *queues, struct lock_queue *queue) {
-    queue_move(queue, NULL);
+    queue_move(queue, nullptr);
     (void)tdelete(queue, &queues->by_name, compare_names);
     queues->count--;
     free(queue);
@@ -94,8 +94,8 @@ void queue_refile_or_free(struct lock_queues *queues, struct lock_queue *queue) 
             queue_move(queue, &queues->urgent);
         }
     } else if (queue->waiting_count == 0) {
-        queue_move(queue, NULL);
-    } else if (queue->list == NULL) {
+        queue_move(queue, nullptr);
+    } else if (queue->list == nullptr) {
         queue_move(queue, queue->crowded ? &queues->outside : &queues->resting);
     }
 }
@@ -126,7 +126,7 @@ void queue_confirm_releases(struct lock_queues *queues, struct lock_queue *queue
     LIST_EACH (call, &queue->releasing, lock_call, in_queue) {
         if (call->number <= number) {
             list_remove(&queue->releasing, &call->in_queue);
-            call->queue = NULL;
+            call->queue = nullptr;
             add_news(queues, call, CALL_RELEASED, CALL_CAUSE_NONE);
         }
     }
@@ -171,7 +171,7 @@ static void detach(struct lock_queues *queues, struct lock_call *call) {
         stop_waiting(queues, call);
     }
     list_remove(&queues->calls, &call->in_all);
-    call->queue = NULL;
+    call->queue = nullptr;
 }
 
 void queue_end_call(struct lock_queues *queues, struct lock_call *call, enum call_state state,
@@ -233,11 +233,11 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
                 int64_t now_ns) {
     assert(call->slots >= 1 && call->slots <= LOCK_SLOTS_MAX && call->wait_ns >= 0);
     struct lock_queue *queue = find_queue(queues, name);
-    bool in_use = queue != NULL && (queue->held != 0 || queue->waiting_count > 0);
+    bool in_use = queue != nullptr && (queue->held != 0 || queue->waiting_count > 0);
     /* Queues without callers wait for their release. While the store is slow, they could pile up.
      */
     if (queues->held + queues->waiting >= LOCK_CALLS_MAX ||
-        (queue == NULL && queues->count >= (size_t)2 * LOCK_CALLS_MAX)) {
+        (queue == nullptr && queues->count >= (size_t)2 * LOCK_CALLS_MAX)) {
         queues_refuse(queues, call, CALL_CAUSE_TOO_MANY);
         return false;
     }
@@ -250,7 +250,7 @@ bool queues_add(struct lock_queues *queues, struct lock_call *call, const char *
         queues_refuse(queues, call, CALL_CAUSE_TAKEN);
         return false;
     }
-    queue = queue != NULL ? queue : create_queue(queues, name);
+    queue = queue != nullptr ? queue : create_queue(queues, name);
     queue->slots = call->slots;
     queue->must_ask |= queue->cause == CALL_CAUSE_NONE || call->wait_ns == 0;
     call->queue = queue;
@@ -275,12 +275,12 @@ void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t k
         call->has_news = false;
         list_remove(&queues->news, &call->in_news);
     }
-    if (queue == NULL) {
+    if (queue == nullptr) {
         return;
     }
     if (call->state == CALL_RELEASING) {
         list_remove(&queue->releasing, &call->in_queue);
-        call->queue = NULL;
+        call->queue = nullptr;
         return;
     }
     if (call->state != CALL_HELD || keep_until_ns == 0) {
@@ -295,7 +295,7 @@ void queues_remove(struct lock_queues *queues, struct lock_call *call, int64_t k
     list_remove(&queues->calls, &call->in_all);
     list_append(&queues->calls, &orphan->in_all);
     set_due(queues, orphan, keep_until_ns < call->due_ns ? keep_until_ns : call->due_ns);
-    call->queue = NULL;
+    call->queue = nullptr;
 }
 
 void queues_release(struct lock_queues *queues, struct lock_call *call) {
@@ -311,7 +311,7 @@ void queues_release(struct lock_queues *queues, struct lock_call *call) {
 
 size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_ns) {
     const struct lock_queue *queue = find_queue(queues, name);
-    if (queue == NULL) {
+    if (queue == nullptr) {
         return 0;
     }
     size_t count = 0;
@@ -334,7 +334,7 @@ const char *queues_name(const struct lock_call *call) {
 
 struct lock_call *queues_next_news(struct lock_queues *queues) {
     struct lock_call *call = LIST_ITEM(queues->news.first, lock_call, in_news);
-    if (call != NULL) {
+    if (call != nullptr) {
         call->has_news = false;
         list_remove(&queues->news, &call->in_news);
     }
@@ -426,7 +426,7 @@ void queues_reset(struct lock_queues *queues, enum call_cause cause) {
 
 void queues_wake(struct lock_queues *queues, const char *name) {
     struct lock_queue *queue = find_queue(queues, name);
-    if (queue != NULL && queue->waiting_count > 0) {
+    if (queue != nullptr && queue->waiting_count > 0) {
         queue->must_ask = true;
         queue_refile_or_free(queues, queue);
     }
@@ -454,7 +454,7 @@ void queues_finish(struct lock_queues *queues) {
         assert(call->orphan);
         free(call);
     }
-    while (queues->by_name != NULL) {
+    while (queues->by_name != nullptr) {
         free_queue(queues, *(struct lock_queue **)queues->by_name);
     }
 }

@@ -15,12 +15,12 @@ static const struct member *find_as_leader(const struct group *group,
             return member;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static const struct member *find_as_follower(const struct group *group,
                                              const struct candidacy *candidacy) {
-    const struct member *other = NULL;
+    const struct member *other = nullptr;
     size_t leaders = 0;
     bool reported = false;
     for (size_t i = 0; i < group->known; i++) {
@@ -30,24 +30,24 @@ static const struct member *find_as_follower(const struct group *group,
         }
         leaders++;
         reported = reported || member->record.overlaps;
-        if (member->hash != candidacy->holder && (other == NULL || member->record.overlaps)) {
+        if (member->hash != candidacy->holder && (other == nullptr || member->record.overlaps)) {
             other = member;
         }
     }
-    return reported && leaders > 1 ? other : NULL;
+    return reported && leaders > 1 ? other : nullptr;
 }
 
 const char *overlap_update(struct group *group, const struct candidacy *candidacy) {
     if (candidacy != &group->candidacies[group->config.home]) {
-        return NULL;
+        return nullptr;
     }
     const struct member *other =
         candidacy->leads ? find_as_leader(group, candidacy) : find_as_follower(group, candidacy);
-    bool overlaps = candidacy->leads && other != NULL;
+    bool overlaps = candidacy->leads && other != nullptr;
     if (overlaps != group->self.overlaps) {
         beat_soon(group, false);
     }
     group->self.leads = candidacy->leads;
     group->self.overlaps = overlaps;
-    return other != NULL ? other->record.identity : NULL;
+    return other != nullptr ? other->record.identity : nullptr;
 }

@@ -79,20 +79,20 @@ static enum port_state ask_sock_diag(uint16_t port) {
  * like "0: 0100007F:1F90 00000000:0000 0A", with the local address, the peer and the state. */
 static enum port_state search_table(const char *path, uint16_t port) {
     FILE *table = fopen(path, "re");
-    if (table == NULL) {
+    if (table == nullptr) {
         return PORT_UNKNOWN;
     }
     char row[256], local_port[5], tcp_state[3];
     enum port_state state = PORT_CLOSED;
-    if (fgets(row, sizeof row, table) == NULL) { /* no headings: the file is masked */
+    if (fgets(row, sizeof row, table) == nullptr) { /* no headings: the file is masked */
         state = PORT_UNKNOWN;
     }
-    while (state == PORT_CLOSED && fgets(row, sizeof row, table) != NULL) {
+    while (state == PORT_CLOSED && fgets(row, sizeof row, table) != nullptr) {
         if (sscanf(row, "%*s %*[^:]:%4s %*s %2s", local_port, tcp_state) != 2) {
             state = PORT_UNKNOWN;
-        } else if (strtoul(tcp_state, NULL, 16) != TCP_LISTEN) {
+        } else if (strtoul(tcp_state, nullptr, 16) != TCP_LISTEN) {
             break;
-        } else if (strtoul(local_port, NULL, 16) == port) {
+        } else if (strtoul(local_port, nullptr, 16) == port) {
             state = PORT_OPEN;
         }
     }

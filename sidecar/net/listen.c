@@ -85,7 +85,7 @@ static void set_error(struct error *error, const char *option, const char *addre
     } else if (err == EACCES) {
         fix = "; ports below 1024 require privileges. Choose a higher one";
     }
-    bool v6 = strchr(address, ':') != NULL;
+    bool v6 = strchr(address, ':') != nullptr;
     error_set(error, "%s: cannot listen on %s%s%s:%u: %s%s", option, v6 ? "[" : "", address,
               v6 ? "]" : "", port, strerror(err), fix);
 }
@@ -93,8 +93,8 @@ static void set_error(struct error *error, const char *option, const char *addre
 /* Numeric addresses only, because resolving a name would block. */
 static bool parse_numeric(const char *host, union address *address) {
     const struct addrinfo hints = {.ai_flags = AI_NUMERICHOST, .ai_socktype = SOCK_STREAM};
-    struct addrinfo *found = NULL;
-    if (getaddrinfo(host, NULL, &hints, &found) != 0) {
+    struct addrinfo *found = nullptr;
+    if (getaddrinfo(host, nullptr, &hints, &found) != 0) {
         return false;
     }
     bool is_ip = found->ai_family == AF_INET || found->ai_family == AF_INET6;
@@ -169,7 +169,7 @@ bool listen_open(struct listen_set *set, const char *option, const char *host, u
     if (err != 0) {
         char text[INET6_ADDRSTRLEN] = "";
         const union address *address = &addresses[failed];
-        getnameinfo(&address->any, address_length(address), text, sizeof text, NULL, 0,
+        getnameinfo(&address->any, address_length(address), text, sizeof text, nullptr, 0,
                     NI_NUMERICHOST);
         set_error(error, option, text, port, err);
         return false;

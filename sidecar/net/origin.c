@@ -22,7 +22,7 @@ bool origin_parse(struct origin *origin, const char *text, size_t size, bool tls
     unsigned char address[16];
     size -= size > 0 && text[size - 1] == '/';
     enum authority_result result = authority_parse_host((struct span){text, size}, port, &host);
-    if (memchr(text, '/', size) != NULL) {
+    if (memchr(text, '/', size) != nullptr) {
         error_set(error, "has a path after the host; remove it");
         return false;
     }

@@ -110,7 +110,7 @@ struct rest {
 
 const char *rest_text(const json_t *object, const char *name) {
     const char *text = json_string_value(json_object_get(object, name));
-    return text != NULL ? text : "";
+    return text != nullptr ? text : "";
 }
 
 bool rest_number(const json_t *object, const char *name, uint64_t max, uint64_t *number) {
@@ -121,7 +121,7 @@ bool rest_number(const json_t *object, const char *name, uint64_t max, uint64_t 
 const char *rest_tls_advice(const struct rest_attempt *attempt) {
     const struct http_reply *http = attempt->http;
     if (strncmp(attempt->base, "https", 5) != 0) {
-        bool wants_tls = http->dropped || strstr(http->body, "to an HTTPS server") != NULL;
+        bool wants_tls = http->dropped || strstr(http->body, "to an HTTPS server") != nullptr;
         return wants_tls ? "; if this port uses TLS, write https:// in the URL" : "";
     }
     if (http->untrusted) {
@@ -149,10 +149,10 @@ static bool has_too_many_values(const char *text, size_t size) {
 }
 
 static json_t *parse_object(const char *text, size_t size) {
-    json_t *json = json_loadb(text, size, 0, NULL);
+    json_t *json = json_loadb(text, size, 0, nullptr);
     if (!json_is_object(json)) {
         json_decref(json);
-        return NULL;
+        return nullptr;
     }
     return json;
 }
@@ -160,23 +160,23 @@ static json_t *parse_object(const char *text, size_t size) {
 /* --- The end of a call ------------------------------------------------------------------------ */
 
 static bool is_stream(const struct rest_call *call) {
-    return call->request.message != NULL;
+    return call->request.message != nullptr;
 }
 
 static void detach(struct attempt *attempt) {
     struct rest_call *call = attempt->call;
-    if (call == NULL) {
-        attempt->rest->lingering = NULL;
+    if (call == nullptr) {
+        attempt->rest->lingering = nullptr;
         return;
     }
     list_remove(&call->attempts, &attempt->link);
     call->running--;
     call->rest->in_flight -= call->running == 0 && !is_stream(call);
-    attempt->call = NULL;
+    attempt->call = nullptr;
 }
 
 static void cancel(struct attempt *attempt) {
-    if (attempt != NULL) {
+    if (attempt != nullptr) {
         http_client_cancel(attempt->transfer);
         detach(attempt);
         free(attempt);
@@ -186,8 +186,8 @@ static void cancel(struct attempt *attempt) {
 static void forget_failure(struct rest_call *call) {
     free(call->failure);
     json_decref(call->failure_json);
-    call->failure = NULL;
-    call->failure_json = NULL;
+    call->failure = nullptr;
+    call->failure_json = nullptr;
 }
 
 static void destroy(struct rest *rest, struct rest_call *call) {
@@ -195,7 +195,7 @@ static void destroy(struct rest *rest, struct rest_call *call) {
         cancel(attempt);
     }
     if (rest->reading == call) {
-        rest->reading = NULL;
+        rest->reading = nullptr;
     }
     list_remove(&rest->calls, &call->link);
     memory_free_secret(call->body);
@@ -231,18 +231,19 @@ static void on_chunk(void *context, int status, const char *bytes, size_t size) 
     *end = '\0';
     rest->reading = call;
     /* With another status, the body is an error message. */
-    for (char *line_end; status == 200 && (line_end = memchr(at, '\n', (size_t)(end - at))) != NULL;
+    for (char *line_end;
+         status == 200 && (line_end = memchr(at, '\n', (size_t)(end - at))) != nullptr;
          at = line_end + 1) {
         if (has_too_many_values(at, (size_t)(line_end - at))) {
             finish(rest, call, &(struct rest_reply){.problem = {TOO_MANY_VALUES}, .refused = true});
             return;
         }
         json_t *json = parse_object(at, (size_t)(line_end - at));
-        if (json != NULL) {
+        if (json != nullptr) {
             call->request.message(call->request.context, json);
             json_decref(json);
         }
-        if (rest->reading == NULL) {
+        if (rest->reading == nullptr) {
             return;
         }
     }
@@ -294,7 +295,7 @@ static bool outlasts_failure(struct rest_call *call, int64_t sent_ns, int64_t no
     }
     if (!reply->refused || reply->wrong_server) {
         call->next_attempt_ns = min_i64(call->next_attempt_ns, now_ns + request->patience_ns / 4);
-    } else if (!reply->rerouted && request->is_conflict != NULL && request->is_conflict(reply)) {
+    } else if (!reply->rerouted && request->is_conflict != nullptr && request->is_conflict(reply)) {
         /* The conflict is probably with another writer. If it is with our copy, a read shows it. */
         return false;
     } else if (!reply->overloaded) {
@@ -312,13 +313,13 @@ static void handle_reply(struct rest_call *call, const struct attempt *attempt,
         http.body = call->unread;
         http.size = call->unread_size;
     }
-    if (http.error == NULL && has_too_many_values(http.body, http.size)) {
+    if (http.error == nullptr && has_too_many_values(http.body, http.size)) {
         http.error = TOO_MANY_VALUES;
     }
-    json_t *json = http.error == NULL ? parse_object(http.body, http.size) : NULL;
-    struct rest_reply reply = {.status = http.error == NULL ? http.status : 0,
+    json_t *json = http.error == nullptr ? parse_object(http.body, http.size) : nullptr;
+    struct rest_reply reply = {.status = http.error == nullptr ? http.status : 0,
                                .json = json,
-                               .rerouted = oldest != NULL && oldest->sent_ns < attempt->sent_ns};
+                               .rerouted = oldest != nullptr && oldest->sent_ns < attempt->sent_ns};
     bool repeat = inspect(call, attempt, &http, &reply) && !call->gave_up;
     if (reply.wrong_server) {
         http_reply_disconnect(&http);
@@ -331,8 +332,8 @@ static void handle_reply(struct rest_call *call, const struct attempt *attempt,
         }
     }
     if (rest_failed(&reply)) {
-        bool keeps_json = reply.json != NULL && http.size <= KEPT_FAILURE_MAX;
-        keep_failure(call, &reply, keeps_json ? json : NULL);
+        bool keeps_json = reply.json != nullptr && http.size <= KEPT_FAILURE_MAX;
+        keep_failure(call, &reply, keeps_json ? json : nullptr);
     }
     if (repeat) {
         call->next_attempt_ns = now_ns;
@@ -348,9 +349,9 @@ static void on_done(void *context, const struct http_reply *http) {
     struct rest *rest = attempt->rest;
     int64_t now_ns = clock_now().boot_ns;
     detach(attempt);
-    if (call != NULL) {
+    if (call != nullptr) {
         handle_reply(call, attempt, *http, now_ns);
-    } else if (http->error == NULL && http->status < 500) {
+    } else if (http->error == nullptr && http->status < 500) {
         patience_replied(&rest->patience, attempt->sent_ns, now_ns);
     }
     free(attempt);
@@ -371,7 +372,7 @@ static struct rest_reply time_out(struct rest *rest, struct rest_call *call, int
     if (!reply.overloaded) {
         http_client_retire(rest->http, oldest->sent_ns);
     }
-    if (rest->lingering == NULL && request->patience_ns > 0 && !request->urgent) {
+    if (rest->lingering == nullptr && request->patience_ns > 0 && !request->urgent) {
         detach(oldest);
         rest->lingering = oldest;
     }
@@ -383,9 +384,9 @@ static void expire(struct rest *rest, struct rest_call *call, int64_t now_ns) {
     json_t *json = json_incref(call->failure_json);
     const struct rest_reply *last = call->failure;
     /* A refusal that the adapter wanted repeated is not the cause: a login would have cured it. */
-    bool awaits_login =
-        rest->held || (last != NULL && last->refused && !last->overloaded && !last->wrong_server);
-    if (last != NULL && (call->gave_up || !awaits_login)) {
+    bool awaits_login = rest->held || (last != nullptr && last->refused && !last->overloaded &&
+                                       !last->wrong_server);
+    if (last != nullptr && (call->gave_up || !awaits_login)) {
         reply = *last;
     } else if (call->running > 0) {
         reply = time_out(rest, call, now_ns);
@@ -419,10 +420,10 @@ static void on_timer(struct timer *timer) {
 static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now_ns) {
     const struct rest_request *request = &call->request;
     const struct rest_target *target = rest->setup.target;
-    const char *headers[4] = {request->content_type != NULL ? request->content_type
-                                                            : "Content-Type: application/json"};
+    const char *headers[4] = {request->content_type != nullptr ? request->content_type
+                                                               : "Content-Type: application/json"};
     size_t count = 1;
-    if (target->authorization != NULL) {
+    if (target->authorization != nullptr) {
         headers[count++] = target->authorization;
         /* The line is "Authorization: TOKEN" or "Authorization: Bearer TOKEN". */
         log_add_secret(strrchr(target->authorization, ' ') + 1);
@@ -439,13 +440,13 @@ static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now
         is_stream(call) ? request->silence_ns : request->deadline_ns - now_ns + LINGER_NS;
     struct http_request http = {.method = request->method,
                                 .url = url,
-                                .headers = call->body != NULL ? headers : headers + 1,
+                                .headers = call->body != nullptr ? headers : headers + 1,
                                 .body = call->body,
-                                .body_size = call->body != NULL ? strlen(call->body) : 0,
+                                .body_size = call->body != nullptr ? strlen(call->body) : 0,
                                 .timeout_ms = (uint64_t)((timeout_ns + NS_PER_MS - 1) / NS_PER_MS),
                                 .reply_max = REPLY_MAX,
                                 .fresh = request->fresh || call->running > 0,
-                                .chunk = is_stream(call) ? on_chunk : NULL,
+                                .chunk = is_stream(call) ? on_chunk : nullptr,
                                 .done = on_done,
                                 .context = attempt};
     attempt->transfer = http_client_send(rest->http, &http);
@@ -459,10 +460,10 @@ static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now
 /* The call's next attempt is due. */
 static void try_next_attempt(struct rest *rest, struct rest_call *call, int64_t now_ns) {
     const struct rest_request *request = &call->request;
-    if (rest->setup.target->refusal != NULL) {
+    if (rest->setup.target->refusal != nullptr) {
         struct rest_reply reply = {.refused = true};
         error_set(&reply.problem, "%s", rest->setup.target->refusal);
-        keep_failure(call, &reply, NULL);
+        keep_failure(call, &reply, nullptr);
         fail_at(call, now_ns);
         return;
     }
@@ -470,20 +471,21 @@ static void try_next_attempt(struct rest *rest, struct rest_call *call, int64_t 
                                 ? NEVER_NS
                                 : patience_ends_ns(&rest->patience, request->patience_ns,
                                                    request->urgent, now_ns, request->deadline_ns);
-    if (call->running > 0 && request->is_pressing != NULL &&
+    if (call->running > 0 && request->is_pressing != nullptr &&
         !request->is_pressing(request->context)) {
         return;
     }
-    if (call->running > 0 && call->failure == NULL) {
+    if (call->running > 0 && call->failure == nullptr) {
         const struct attempt *newest = LIST_ITEM(call->attempts.last, attempt, link);
         call->was_overdue = true;
         (void)http_client_suspect(newest->transfer);
-        if (rest->setup.overdue != NULL) {
+        if (rest->setup.overdue != nullptr) {
             rest->setup.overdue(rest->setup.context, newest->base);
         }
     }
-    if (request->is_obsolete != NULL && request->is_obsolete(request->context)) {
-        keep_failure(call, &(struct rest_reply){.problem = {"withdrawn"}, .withdrawn = true}, NULL);
+    if (request->is_obsolete != nullptr && request->is_obsolete(request->context)) {
+        keep_failure(call, &(struct rest_reply){.problem = {"withdrawn"}, .withdrawn = true},
+                     nullptr);
         fail_at(call, now_ns);
         return;
     }
@@ -522,7 +524,7 @@ static void send_waiting(struct rest *rest) {
 
 /* Frees `json`. These characters can only be in its strings. */
 static char *escape_html(char *json) {
-    char *escaped = memory_grow(NULL, strlen(json) + 1, sizeof "\\u0026" - 1);
+    char *escaped = memory_grow(nullptr, strlen(json) + 1, sizeof "\\u0026" - 1);
     char *end = escaped;
     for (const char *at = json; *at != '\0'; at++) {
         if (*at == '<' || *at == '>' || *at == '&') {
@@ -540,14 +542,14 @@ static char *escape_html(char *json) {
 }
 
 struct rest_call *rest_send(struct rest *rest, const struct rest_request *request) {
-    assert(rest->http != NULL && request->done != NULL);
-    assert(request->message == NULL || request->patience_ns == 0);
+    assert(rest->http != nullptr && request->done != nullptr);
+    assert(request->message == nullptr || request->patience_ns == 0);
     struct rest_call *call = memory_zeroed(1, sizeof *call);
     call->rest = rest;
     call->path = memory_text(request->path);
-    if (request->body != NULL) {
+    if (request->body != nullptr) {
         call->body = json_dumps(request->body, JSON_COMPACT);
-        if (call->body == NULL) {
+        if (call->body == nullptr) {
             abort(); /* out of memory */
         }
         if (request->escapes_html) {
@@ -557,7 +559,7 @@ struct rest_call *rest_send(struct rest *rest, const struct rest_request *reques
     }
     call->request = *request;
     call->request.path = call->path;
-    call->request.body = NULL;
+    call->request.body = nullptr;
     list_append(&rest->calls, &call->link);
     send_waiting(rest);
     return call;
@@ -591,11 +593,11 @@ void rest_close(struct rest *rest) {
         destroy(rest, call);
     }
     http_client_close(rest->http);
-    rest->http = NULL;
+    rest->http = nullptr;
     timer_close(&rest->timer);
 }
 
 void rest_free(struct rest *rest) {
-    assert(rest->http == NULL);
+    assert(rest->http == nullptr);
     free(rest);
 }

@@ -22,7 +22,7 @@ int init_openssl(uint64_t options,
 
 /* OpenSSL would load a provider, or an engine that libpq's sslkey names. */
 void *refuse_library(const char *, int) {
-    return NULL;
+    return nullptr;
 }
 
 /* libcurl asks for all engines, even if it only speaks plain HTTP. That costs time and memory, and
@@ -33,7 +33,7 @@ int init_unless_engines(uint64_t options, const OPENSSL_INIT_SETTINGS *settings)
 
 /* Returns the first of the paths if none of them exists. */
 static const char *first_existing(const char *const *paths) {
-    for (const char *const *path = paths; *path != NULL; path++) {
+    for (const char *const *path = paths; *path != nullptr; path++) {
         if (access(*path, F_OK) == 0) {
             return *path;
         }
@@ -49,14 +49,14 @@ const char *find_ca_file(void) {
         "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Fedora */
         "/etc/ssl/ca-bundle.pem",                            /* SUSE */
         "/etc/ssl/cert.pem",                                 /* Alpine */
-        NULL,
+        nullptr,
     };
     return first_existing(paths);
 }
 
 /* OpenSSL asks for this only if SSL_CERT_DIR is not set. */
 const char *find_ca_folder(void) {
-    static const char *const paths[] = {"/etc/ssl/certs", "/etc/pki/tls/certs", NULL};
+    static const char *const paths[] = {"/etc/ssl/certs", "/etc/pki/tls/certs", nullptr};
     return first_existing(paths);
 }
 
@@ -65,7 +65,7 @@ const char *find_ca_folder(void) {
  * own OpenSSL knows. Freeing OpenSSL's memory at exit would only take time. */
 __attribute__((constructor)) static void ignore_host_modules(void) {
     if (set_modules("hosts", "files dns") != 0 || set_modules("passwd", "files") != 0 ||
-        OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, NULL) != 1) {
+        OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, nullptr) != 1) {
         abort(); /* out of memory */
     }
 }

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 static void *no_method(void) {
-    return NULL;
+    return nullptr;
 }
 
 static void do_nothing(void) {

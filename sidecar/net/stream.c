@@ -49,7 +49,7 @@ static const char closed_by_server[] = "the server closed the connection";
 static void on_closed(uv_handle_t *handle) {
     struct stream *stream = handle->data;
     struct open_handles *handles = stream->handles;
-    if (stream->tls != NULL) {
+    if (stream->tls != nullptr) {
         tls_end(stream->tls);
     }
     free(stream);
@@ -58,7 +58,7 @@ static void on_closed(uv_handle_t *handle) {
 
 /* Sends close_notify, if the socket accepts it without waiting. */
 static void send_close_notify(struct stream *stream) {
-    assert(stream->tls != NULL);
+    assert(stream->tls != nullptr);
     char bytes[CLOSE_NOTIFY_SIZE];
     tls_close(stream->tls);
     size_t size = tls_pending(stream->tls);
@@ -72,7 +72,7 @@ static void send_close_notify(struct stream *stream) {
 void stream_close(struct stream *stream) {
     if (!stream->closing) {
         stream->closing = true;
-        if (stream->tls != NULL) {
+        if (stream->tls != nullptr) {
             send_close_notify(stream);
         }
         uv_close(&stream->uv.handle, on_closed);
@@ -82,7 +82,7 @@ void stream_close(struct stream *stream) {
 static void report_down(struct stream *stream, const char *why) {
     if (!stream->closing) {
         stream->events->on_down(stream->context,
-                                stream->tls != NULL ? tls_ended(stream->tls, why) : why);
+                                stream->tls != nullptr ? tls_ended(stream->tls, why) : why);
     }
 }
 
@@ -167,7 +167,7 @@ static void process_tls(struct stream *stream) {
 }
 
 static void receive(struct stream *stream, const char *bytes, size_t size) {
-    if (stream->tls == NULL) {
+    if (stream->tls == nullptr) {
         stream->events->on_data(stream->context, bytes, size);
         return;
     }
@@ -201,7 +201,7 @@ static void on_connect(uv_connect_t *request, int status) {
     if (status != 0) {
         /* TLS has not started yet. */
         stream->events->on_down(stream->context, uv_strerror(status));
-    } else if (stream->tls != NULL) {
+    } else if (stream->tls != nullptr) {
         process_tls(stream);
     } else {
         report_open(stream);
@@ -209,7 +209,7 @@ static void on_connect(uv_connect_t *request, int status) {
 }
 
 static struct stream *stream_new(struct open_handles *handles) {
-    struct stream *stream = memory_grow(NULL, 1, sizeof *stream);
+    struct stream *stream = memory_grow(nullptr, 1, sizeof *stream);
     memset(stream, 0, offsetof(struct stream, buffer));
     stream->handles = handles;
     stream->connect.data = stream;
@@ -239,7 +239,7 @@ struct stream *stream_tcp(uv_loop_t *loop, const struct sockaddr *address,
     if (status != 0) {
         *why = uv_strerror(status);
         free(stream);
-        return NULL;
+        return nullptr;
     }
     handles_add(handles);
     stream->uv.handle.data = stream;
@@ -248,7 +248,7 @@ struct stream *stream_tcp(uv_loop_t *loop, const struct sockaddr *address,
     if (status != 0) {
         *why = uv_strerror(status);
         stream_close(stream);
-        return NULL;
+        return nullptr;
     }
     return stream;
 }
@@ -260,7 +260,7 @@ struct stream *stream_local(uv_loop_t *loop, const char *path, struct open_handl
     if (status != 0) {
         *why = uv_strerror(status);
         free(stream);
-        return NULL;
+        return nullptr;
     }
     handles_add(handles);
     stream->uv.handle.data = stream;
@@ -269,19 +269,19 @@ struct stream *stream_local(uv_loop_t *loop, const char *path, struct open_handl
 }
 
 void stream_set_owner(struct stream *stream, const struct stream_events *events, void *context) {
-    assert(events != NULL);
+    assert(events != nullptr);
     stream->events = events;
     stream->context = context;
 }
 
 void stream_set_tls(struct stream *stream, struct tls_session *session) {
-    assert(stream->tls == NULL && !stream->connected);
+    assert(stream->tls == nullptr && !stream->connected);
     stream->tls = session;
 }
 
 bool stream_send(struct stream *stream, const char *bytes, size_t size) {
     assert(!stream->closing);
-    if (stream->tls == NULL) {
+    if (stream->tls == nullptr) {
         return send_bytes(stream, bytes, size);
     }
     return tls_write(stream->tls, bytes, size) && send_encrypted(stream);

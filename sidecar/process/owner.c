@@ -44,6 +44,6 @@ void owner_linger(const struct owner *owner) {
 
 void owner_close(struct owner *owner) {
     if (owner->polling) {
-        uv_close((uv_handle_t *)&owner->poll, NULL);
+        uv_close((uv_handle_t *)&owner->poll, nullptr);
     }
 }

@@ -5,8 +5,8 @@
 #define TIMEOUT_NS (10 * NS_PER_S)
 
 static void reply(struct client *client, bool usable, const char *detail) {
-    struct json_writer json = {.text = NULL};
-    json_put(&json, NULL, "{");
+    struct json_writer json = {.text = nullptr};
+    json_put(&json, nullptr, "{");
     json_put(&json, "usable", usable ? "true" : "false");
     json_put_text(&json, "detail", detail);
     json_append(&json, "}");
@@ -18,9 +18,9 @@ static void on_tried(struct store_batch *trial, const struct store_event *event)
     struct rights *rights = trial->context;
     const struct store_type *type = store_type_of(rights->store);
     struct client *client = rights->client;
-    trial->done = NULL;
-    rights->client = NULL;
-    if (client == NULL) {
+    trial->done = nullptr;
+    rights->client = nullptr;
+    if (client == nullptr) {
         return;
     }
     client_end(client);
@@ -60,10 +60,10 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
         return;
     }
     struct board_entry *entry = client_find_election(client, words[1]);
-    if (entry == NULL) {
+    if (entry == nullptr) {
         return;
     }
-    if (rights->trial.done != NULL) {
+    if (rights->trial.done != nullptr) {
         client_send_error(client, ERROR_TOO_MANY, "another test of the rights is in flight");
     } else {
         (void)client_begin(client, entry);
@@ -72,7 +72,7 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
 }
 
 static void on_gone(struct client *client) {
-    ((struct rights *)client->context)->client = NULL;
+    ((struct rights *)client->context)->client = nullptr;
 }
 
 const struct dialogue rights_dialogue = {.verb = "rights", .start_words = start, .gone = on_gone};

@@ -50,7 +50,7 @@ static void append_locks(char *message, const struct lock_counters *locks) {
     if (!locks->used) {
         return;
     }
-    bool troubled = locks->problem != NULL && clock_now().boot_ns < locks->fresh_until_ns;
+    bool troubled = locks->problem != nullptr && clock_now().boot_ns < locks->fresh_until_ns;
     text_append(message, MESSAGE_SIZE, "locks: %" PRIu64 " held, %" PRIu64 " waiting%s; ",
                 locks->held, locks->waiting, troubled ? ", requests fail" : "");
 }
@@ -83,21 +83,21 @@ static void on_changed(struct board_observer *observer, struct board_entry *) {
 
 void unit_status_start(struct unit_status *status, uv_loop_t *loop, struct notify *notify,
                        struct board *board, const struct config *config) {
-    assert(status->notify == NULL);
+    assert(status->notify == nullptr);
     if (notify->fd < 0) {
         return;
     }
     *status = (struct unit_status){
         .observer.changed = on_changed, .notify = notify, .board = board, .config = config};
-    timer_init(&status->timer, loop, NULL, send_status, status);
+    timer_init(&status->timer, loop, nullptr, send_status, status);
     board_observe(board, &status->observer);
     send_status(&status->timer);
 }
 
 void unit_status_stop(struct unit_status *status) {
-    if (status->notify != NULL) {
+    if (status->notify != nullptr) {
         board_unobserve(&status->observer);
         timer_close(&status->timer);
-        status->notify = NULL;
+        status->notify = nullptr;
     }
 }

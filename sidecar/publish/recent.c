@@ -142,5 +142,5 @@ bool recent_has_many_faults(const struct recent_election *election, int64_t now_
 }
 
 const char *recent_app_failure(const struct recent_election *election, int64_t now_ns) {
-    return is_within(election->failure_s, RECENT_MINUTES, now_ns) ? election->failure : NULL;
+    return is_within(election->failure_s, RECENT_MINUTES, now_ns) ? election->failure : nullptr;
 }

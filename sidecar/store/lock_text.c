@@ -45,7 +45,7 @@ bool lock_session_parse(struct lock_session *session, const char *text, size_t l
 
 char *lock_entry_format(const struct lock_entry *entry) {
     size_t size = (entry->user_count + 1) * USER_TEXT_MAX;
-    char *text = memory_grow(NULL, size, 1);
+    char *text = memory_grow(nullptr, size, 1);
     size_t used = (size_t)snprintf(text, size, "%u", entry->slots);
     for (size_t i = 0; i < entry->user_count; i++) {
         const struct lock_user *user = &entry->users[i];

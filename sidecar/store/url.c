@@ -8,21 +8,21 @@
 
 struct url url_split(const char *text, const char *delimiters) {
     const char *at = memchr(text, '@', strcspn(text, delimiters));
-    struct url url = {.has_login = at != NULL,
-                      .login = {text, at != NULL ? (size_t)(at - text) : 0}};
+    struct url url = {.has_login = at != nullptr,
+                      .login = {text, at != nullptr ? (size_t)(at - text) : 0}};
     url.password = url.login;
     url.user = span_cut(&url.password, ':');
 
-    text = at != NULL ? at + 1 : text;
+    text = at != nullptr ? at + 1 : text;
     size_t before_query = strcspn(text, "?");
     url.hosts = (struct span){text, min_size(strcspn(text, delimiters), before_query)};
     url.path = (struct span){text + url.hosts.length, before_query - url.hosts.length};
-    url.query = text[before_query] == '?' ? text + before_query + 1 : NULL;
+    url.query = text[before_query] == '?' ? text + before_query + 1 : nullptr;
     return url;
 }
 
 bool url_parameter_next(const char **query, struct url_parameter *parameter) {
-    if (*query == NULL) {
+    if (*query == nullptr) {
         return false;
     }
     *query += strspn(*query, "&");

@@ -23,7 +23,7 @@ void url_text_add(struct url_text *text, const char *format, ...) {
 
 void url_text_add_encoded(struct url_text *text, const char *part) {
     for (; *part != '\0'; part++) {
-        bool plain = *part > ' ' && *part <= '~' && strchr("%/?#[]@:,&=", *part) == NULL;
+        bool plain = *part > ' ' && *part <= '~' && strchr("%/?#[]@:,&=", *part) == nullptr;
         url_text_add(text, plain ? "%c" : "%%%02X", (unsigned char)*part);
     }
 }

@@ -66,7 +66,7 @@ struct contract_subject {
 extern const struct contract_subject contract_subject;
 
 static inline bool contract_votes(void) {
-    return contract_subject.open_tables != NULL;
+    return contract_subject.open_tables != nullptr;
 }
 
 /* The test groups. Each returns the number of failures. */

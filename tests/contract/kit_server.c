@@ -20,7 +20,7 @@ void kit_skip_time(int64_t time_ns) {
 }
 
 bool kit_server_start(struct contract_space *space, char *why, size_t why_size) {
-    bool started = served_start(&server, contract_subject.name, NULL);
+    bool started = served_start(&server, contract_subject.name, nullptr);
     snprintf(space->url, sizeof space->url, "%s", server.url);
     snprintf(why, why_size, "%s", server.why);
     return started;

@@ -23,13 +23,13 @@ struct test_folder {
 static bool start(struct contract_space *space, char *why, size_t why_size) {
     struct test_folder *test_folder = calloc(1, sizeof *test_folder);
     const char *top = getenv("TMPDIR");
-    if (test_folder == NULL) {
+    if (test_folder == nullptr) {
         abort();
     }
     setenv("UV_THREADPOOL_SIZE", POOL_THREADS, 1); /* libuv reads it with the first job */
     snprintf(test_folder->dir, sizeof test_folder->dir, "%.100s/gavel-XXXXXX",
-             top != NULL ? top : "/tmp");
-    if (mkdtemp(test_folder->dir) == NULL) {
+             top != nullptr ? top : "/tmp");
+    if (mkdtemp(test_folder->dir) == nullptr) {
         snprintf(why, why_size, "cannot create a folder: %s", test_folder->dir);
         free(test_folder);
         return false;
@@ -102,7 +102,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
     snprintf(path, sizeof path, "%s/locks/%s/%s.jobs/%s", test_folder->dir, namespace_, election,
              record);
     FILE *file = fopen(path, "w");
-    if (file == NULL) {
+    if (file == nullptr) {
         abort();
     }
     fprintf(file, "%0*d\n", STORE_RECORD_TEXT_MAX + 1, 0);

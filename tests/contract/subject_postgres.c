@@ -5,7 +5,7 @@
 
 static bool start(struct contract_space *space, char *why, size_t why_size) {
     struct postgres_server *server = postgres_server_start();
-    if (server == NULL) {
+    if (server == nullptr) {
         snprintf(why, why_size, "cannot start a PostgreSQL server");
         return false;
     }

@@ -1,8 +1,8 @@
 #include "redis_subject.h"
 
 static bool start(struct contract_space *space, char *why, size_t why_size) {
-    struct redis_server *server = redis_server_start(NULL);
-    if (server == NULL) {
+    struct redis_server *server = redis_server_start(nullptr);
+    if (server == nullptr) {
         snprintf(why, why_size, "cannot start redis-server");
         return false;
     }

@@ -9,7 +9,7 @@
 static struct served cluster;
 
 static bool start(struct contract_space *space, char *why, size_t why_size) {
-    bool started = served_start(&cluster, "cluster", NULL);
+    bool started = served_start(&cluster, "cluster", nullptr);
     snprintf(space->url, sizeof space->url, "%s", cluster.url);
     snprintf(why, why_size, "%s", cluster.why);
     space->access.user = "gavel"; /* with only the documented rights */

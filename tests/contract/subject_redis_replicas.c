@@ -5,10 +5,10 @@
 static struct redis_server *replica;
 
 static void stop(struct contract_space *space) {
-    if (replica != NULL) {
+    if (replica != nullptr) {
         redis_server_stop(replica);
     }
-    if (space->data != NULL) {
+    if (space->data != nullptr) {
         redis_server_stop(space->data);
     }
 }
@@ -22,16 +22,16 @@ static bool is_synced(const struct redis_server *master) {
 
 static bool start(struct contract_space *space, char *why, size_t why_size) {
     static char port[8]; /* static, because a restart reuses the arguments */
-    const char *const quick[] = {"--repl-diskless-sync-delay", "0", NULL};
-    const char *const follow[] = {"--replicaof", "127.0.0.1", port, NULL};
+    const char *const quick[] = {"--repl-diskless-sync-delay", "0", nullptr};
+    const char *const follow[] = {"--replicaof", "127.0.0.1", port, nullptr};
     struct redis_server *master = redis_server_start(quick);
     space->data = master;
-    if (master != NULL) {
+    if (master != nullptr) {
         snprintf(port, sizeof port, "%u", master->port);
         replica = redis_server_start(follow);
     }
     bool ready = false;
-    for (int i = 0; replica != NULL && !ready && i < 200; i++) {
+    for (int i = 0; replica != nullptr && !ready && i < 200; i++) {
         ready = is_synced(master);
     }
     if (!ready) {

@@ -9,7 +9,7 @@ static struct tls_identity ca, server_identity, client_identity;
 static void make_identities(struct contract_space *space) {
     struct tls_plan plans[] = {
         {.file = "ca"}, {.file = "server", .names = "IP:127.0.0.1"}, {.file = "client"}};
-    ca = tls_kit_issue(NULL, &plans[0]);
+    ca = tls_kit_issue(nullptr, &plans[0]);
     server_identity = tls_kit_issue(&ca, &plans[1]);
     client_identity = tls_kit_issue(&ca, &plans[2]);
     struct tls_files files = {.paths = {[TLS_CA] = ca.certificate_path,
@@ -22,7 +22,7 @@ static void make_identities(struct contract_space *space) {
 #undef stop /* a macro of cmocka 2 */
 
 static void stop(struct contract_space *space) {
-    if (space->data != NULL) {
+    if (space->data != nullptr) {
         redis_server_stop(space->data);
     }
     tls_destroy(space->access.tls);
@@ -45,11 +45,11 @@ static bool start(struct contract_space *space, char *why, size_t why_size) {
                                    ca.certificate_path,
                                    "--tls-auth-clients",
                                    "yes",
-                                   NULL};
+                                   nullptr};
     unsigned number = redis_server_free_port();
     snprintf(port, sizeof port, "%u", number);
     space->data = redis_server_start(options);
-    if (space->data == NULL) {
+    if (space->data == nullptr) {
         snprintf(why, why_size, "cannot start redis-server with TLS");
         stop(space);
         return false;

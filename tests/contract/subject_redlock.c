@@ -15,7 +15,7 @@ static struct redis_server *servers[NODES];
 
 static void stop(struct contract_space *) {
     for (size_t i = 0; i < NODES; i++) {
-        if (servers[i] != NULL) {
+        if (servers[i] != nullptr) {
             redis_server_stop(servers[i]);
         }
     }
@@ -23,8 +23,8 @@ static void stop(struct contract_space *) {
 
 static bool start(struct contract_space *space, char *why, size_t why_size) {
     for (size_t i = 0; i < NODES; i++) {
-        servers[i] = redis_server_start(NULL);
-        if (servers[i] == NULL) {
+        servers[i] = redis_server_start(nullptr);
+        if (servers[i] == nullptr) {
             snprintf(why, why_size, "cannot start three redis-servers");
             stop(space);
             return false;

@@ -12,7 +12,7 @@ static size_t replayed;
 
 static void replay_file(const char *path) {
     FILE *file = fopen(path, "rb");
-    if (file == NULL) {
+    if (file == nullptr) {
         perror(path);
         exit(1);
     }
@@ -21,7 +21,7 @@ static void replay_file(const char *path) {
     long size = ftell(file);
     rewind(file);
     uint8_t *data = malloc(size > 0 ? (size_t)size : 1);
-    if (size < 0 || data == NULL || fread(data, 1, (size_t)size, file) != (size_t)size) {
+    if (size < 0 || data == nullptr || fread(data, 1, (size_t)size, file) != (size_t)size) {
         fprintf(stderr, "cannot read %s\n", path);
         exit(1);
     }
@@ -33,11 +33,11 @@ static void replay_file(const char *path) {
 
 static void replay(const char *path) {
     DIR *folder = opendir(path);
-    if (folder == NULL) {
+    if (folder == nullptr) {
         replay_file(path);
         return;
     }
-    for (struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
+    for (struct dirent *entry = readdir(folder); entry != nullptr; entry = readdir(folder)) {
         char file[4096];
         if (entry->d_name[0] != '.') {
             snprintf(file, sizeof file, "%s/%s", path, entry->d_name);

@@ -34,7 +34,7 @@ __attribute__((constructor)) static void open_page(void) {
     int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0)
         return;
-    void *mapped = mmap(NULL, sizeof *page, PROT_READ, MAP_SHARED, fd, 0);
+    void *mapped = mmap(nullptr, sizeof *page, PROT_READ, MAP_SHARED, fd, 0);
     close(fd);
     if (mapped != MAP_FAILED)
         page = mapped;

@@ -38,7 +38,7 @@ static struct example_reply read_bucket(const char *name) {
 
 static void write_bucket(const char *name, json_t *changes) {
     struct example_reply old = read_bucket(name);
-    json_t *values = old.values != NULL ? json_copy(old.values) : json_object();
+    json_t *values = old.values != nullptr ? json_copy(old.values) : json_object();
     const char *key;
     json_t *text;
     json_object_foreach(changes, key, text) {
@@ -46,7 +46,7 @@ static void write_bucket(const char *name, json_t *changes) {
                                   : json_object_set_nocheck(values, key, text));
     }
     json_int_t revision = ++server.revision;
-    if (server.buckets == NULL) {
+    if (server.buckets == nullptr) {
         server.buckets = json_object();
     }
     (void)json_object_set_new(server.buckets, name,
@@ -64,7 +64,7 @@ static struct example_reply execute(const struct example_request *request) {
     json_t *text;
     json_object_foreach(request->expected, key, text) {
         const json_t *value = json_object_get(now.values, key);
-        met = met && json_equal(text, value != NULL ? value : json_null());
+        met = met && json_equal(text, value != nullptr ? value : json_null());
     }
     if (!met) {
         return (struct example_reply){.status = EXAMPLE_CONFLICT};
@@ -87,12 +87,12 @@ void example_server_put(const char *bucket, const char *key, const char *text) {
 }
 
 void example_server_touch(const char *bucket) {
-    write_bucket(bucket, NULL);
+    write_bucket(bucket, nullptr);
 }
 
 void example_server_clear(void) {
     json_decref(server.buckets);
-    server.buckets = NULL;
+    server.buckets = nullptr;
 }
 
 /* --- The client ------------------------------------------------------------------------------- */

@@ -35,18 +35,18 @@ static struct example_client *client_of(struct kv *kv) {
 /* `key` is an election or KV_LOCKS_KEY; NULL: the small records. */
 static void name_bucket(struct example_request *request, const struct kv *kv, const char *key) {
     (void)snprintf(request->bucket, sizeof request->bucket, "%s%s%s", kv->base.setup.namespace_,
-                   key != NULL ? "/" : "", key != NULL ? key : "");
+                   key != nullptr ? "/" : "", key != nullptr ? key : "");
 }
 
 static const char *bucket_key(const struct kv_call *call) {
     if (call->kind == CALL_LEASE) {
         return call->kv->base.setup.elections[call->lease->request.election];
     }
-    return call->kind == CALL_LOCKS ? KV_LOCKS_KEY : NULL;
+    return call->kind == CALL_LOCKS ? KV_LOCKS_KEY : nullptr;
 }
 
 static json_t *format_items(const struct kv_items *items) {
-    json_t *keys = items->of[ITEM_KEY] != NULL ? json_copy(items->of[ITEM_KEY]) : json_object();
+    json_t *keys = items->of[ITEM_KEY] != nullptr ? json_copy(items->of[ITEM_KEY]) : json_object();
     const char *name;
     json_t *value;
     for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
@@ -132,14 +132,14 @@ static void transact(struct kv_call *call) {
 
 static void on_change(void *context, const struct example_reply *reply) {
     struct kv_watch *watch = context;
-    struct kv_view view = parse_bucket(reply, watch->key == NULL);
+    struct kv_view view = parse_bucket(reply, watch->key == nullptr);
     kv_watch_saw(watch, &view);
 }
 
 static void *start_watch(struct kv_watch *watch, const char *version) {
     struct example_request request = {.watches = true, .done = on_change, .context = watch};
     (void)version; /* the first reply shows the current state, so no change is missed */
-    name_bucket(&request, watch->kv, watch->key != NULL ? watch->key : KV_LOCKS_KEY);
+    name_bucket(&request, watch->kv, watch->key != nullptr ? watch->key : KV_LOCKS_KEY);
     return example_send(client_of(watch->kv), &request);
 }
 
@@ -200,7 +200,7 @@ static const struct kv_ops ops = {
 static struct store *open_store(const struct store_setup *setup, struct error *error) {
     struct store_url parsed;
     if (!parse(setup->access.url, &parsed, error)) {
-        return NULL;
+        return nullptr;
     }
     struct example_store *store = memory_zeroed(1, sizeof *store);
     kv_init(&store->kv, &example_store_type, &ops, setup);

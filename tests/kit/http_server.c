@@ -68,7 +68,7 @@ static void on_written(uv_write_t *request, int status) {
 
 static void write_raw(struct peer *peer, const char *bytes, size_t size, bool last) {
     struct output *output = malloc(sizeof *output + size);
-    require(output != NULL);
+    require(output != nullptr);
     output->write.data = output;
     output->peer = peer;
     output->last = last;
@@ -81,7 +81,7 @@ static void write_raw(struct peer *peer, const char *bytes, size_t size, bool la
 static void flush(struct peer *peer, bool last) {
     size_t size = BIO_ctrl_pending(peer->out);
     char *bytes = malloc(size + 1);
-    require(bytes != NULL);
+    require(bytes != nullptr);
     if (size > 0) {
         require(BIO_read(peer->out, bytes, (int)size) == (int)size);
         write_raw(peer, bytes, size, last);
@@ -90,7 +90,7 @@ static void flush(struct peer *peer, bool last) {
 }
 
 static void write_plain(struct peer *peer, const char *bytes, size_t size, bool last) {
-    if (peer->ssl == NULL) {
+    if (peer->ssl == nullptr) {
         write_raw(peer, bytes, size, last);
     } else if (size > 0) {
         require(SSL_write(peer->ssl, bytes, (int)size) == (int)size);
@@ -99,7 +99,7 @@ static void write_plain(struct peer *peer, const char *bytes, size_t size, bool 
 }
 
 static void reply(struct peer *peer) {
-    if (peer->server->reply != NULL) {
+    if (peer->server->reply != nullptr) {
         write_plain(peer, peer->server->reply, peer->server->reply_size, true);
     }
 }
@@ -113,15 +113,15 @@ static void take(struct peer *peer, const char *bytes, size_t size) {
     peer->request[peer->size] = '\0';
     const char *end = strstr(peer->request, "\r\n\r\n");
     const char *length = strstr(peer->request, "Content-Length: ");
-    size_t body = length != NULL ? strtoul(length + strlen("Content-Length: "), NULL, 10) : 0;
-    if (end != NULL && peer->size >= (size_t)(end - peer->request) + 4 + body) {
+    size_t body = length != nullptr ? strtoul(length + strlen("Content-Length: "), nullptr, 10) : 0;
+    if (end != nullptr && peer->size >= (size_t)(end - peer->request) + 4 + body) {
         memcpy(server->request, peer->request, peer->size + 1);
         peer->size = 0;
         server->requests++;
-        if (peer->ssl != NULL) {
+        if (peer->ssl != nullptr) {
             const char *name = SSL_get_servername(peer->ssl, TLSEXT_NAMETYPE_host_name);
             (void)snprintf(server->server_name, sizeof server->server_name, "%s",
-                           name != NULL ? name : "");
+                           name != nullptr ? name : "");
         }
         reply(peer);
     }
@@ -147,7 +147,7 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *) {
     struct peer *peer = stream->data;
     if (count < 0) {
         close_peer(peer, false);
-    } else if (count > 0 && peer->ssl != NULL) {
+    } else if (count > 0 && peer->ssl != nullptr) {
         take_ciphertext(peer, (size_t)count);
     } else if (count > 0) {
         take(peer, peer->input, (size_t)count);
@@ -157,12 +157,12 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *) {
 static void on_connection(uv_stream_t *listener, int status) {
     struct http_server *server = listener->data;
     struct peer *peer = calloc(1, sizeof *peer);
-    require(status == 0 && peer != NULL);
+    require(status == 0 && peer != nullptr);
     peer->server = server;
     peer->tcp.data = peer;
     require(uv_tcp_init(listener->loop, &peer->tcp) == 0);
     require(uv_accept(listener, (uv_stream_t *)&peer->tcp) == 0);
-    if (server->tls != NULL) {
+    if (server->tls != nullptr) {
         peer->ssl = SSL_new(server->tls);
         peer->in = BIO_new(BIO_s_mem());
         peer->out = BIO_new(BIO_s_mem());
@@ -179,7 +179,7 @@ static void on_connection(uv_stream_t *listener, int status) {
 void http_server_start(struct http_server *server, uv_loop_t *loop, const char *address) {
     struct sockaddr_storage name;
     int size = sizeof name;
-    if (strchr(address, ':') != NULL) {
+    if (strchr(address, ':') != nullptr) {
         require(uv_ip6_addr(address, 0, (struct sockaddr_in6 *)&name) == 0);
     } else {
         require(uv_ip4_addr(address, 0, (struct sockaddr_in *)&name) == 0);
@@ -198,14 +198,14 @@ void http_server_reply(struct http_server *server, const char *text) {
 }
 
 void http_server_push(struct http_server *server, const char *text) {
-    for (struct peer *peer = server->peers; peer != NULL; peer = peer->next) {
+    for (struct peer *peer = server->peers; peer != nullptr; peer = peer->next) {
         write_plain(peer, text, strlen(text), false);
     }
 }
 
 void http_server_stop(struct http_server *server) {
-    while (server->peers != NULL) {
+    while (server->peers != nullptr) {
         close_peer(server->peers, false);
     }
-    uv_close((uv_handle_t *)&server->listener, NULL);
+    uv_close((uv_handle_t *)&server->listener, nullptr);
 }

@@ -30,14 +30,14 @@ static void wait_for_answer(char *line, int size) {
     struct timespec pause = {0, 10000000};
     for (;;) {
         FILE *file = fopen(getenv("NAMESHIM_FILE"), "r");
-        if (file == NULL || fgets(line, size, file) == NULL) {
+        if (file == nullptr || fgets(line, size, file) == nullptr) {
             abort();
         }
         fclose(file);
         if (strcmp(line, "hang\n") != 0) {
             return;
         }
-        nanosleep(&pause, NULL);
+        nanosleep(&pause, nullptr);
     }
 }
 
@@ -46,10 +46,10 @@ static int collect(lookup *real, char *line, const char *service, const struct a
                    struct addrinfo **result) {
     struct addrinfo numeric = *hints;
     struct addrinfo **end = result;
-    char *save = NULL;
+    char *save = nullptr;
     numeric.ai_flags |= AI_NUMERICHOST;
-    *result = NULL;
-    for (char *word = strtok_r(line, " \n", &save); word; word = strtok_r(NULL, " \n", &save)) {
+    *result = nullptr;
+    for (char *word = strtok_r(line, " \n", &save); word; word = strtok_r(nullptr, " \n", &save)) {
         if (real(word, service, &numeric, end) != 0) {
             abort();
         }
@@ -62,14 +62,14 @@ static int collect(lookup *real, char *line, const char *service, const struct a
 
 int getaddrinfo(const char *node, const char *service, const struct addrinfo *hints,
                 struct addrinfo **result) {
-    lookup *real = NULL;
+    lookup *real = nullptr;
     void *found = dlsym(RTLD_NEXT, "getaddrinfo");
     memcpy(&real, &found, sizeof real); /* ISO C cannot cast void * to a function pointer */
     char line[512] = "";
-    while (node != NULL && strncmp(node, "hanging", strlen("hanging")) == 0) {
+    while (node != nullptr && strncmp(node, "hanging", strlen("hanging")) == 0) {
         pause();
     }
-    if (node == NULL || strncmp(node, "redis.test", strlen("redis.test")) != 0) {
+    if (node == nullptr || strncmp(node, "redis.test", strlen("redis.test")) != 0) {
         struct addrinfo numeric = *hints;
         numeric.ai_flags |= AI_NUMERICHOST;
         return real(node, service, getenv("NAMESHIM_ALONE") ? &numeric : hints, result);
@@ -79,7 +79,7 @@ int getaddrinfo(const char *node, const char *service, const struct addrinfo *hi
     char *addresses = line;
     if (strncmp(line, "slow ", strlen("slow ")) == 0) {
         addresses += strlen("slow ");
-        nanosleep(&(struct timespec){5, 10000000}, NULL);
+        nanosleep(&(struct timespec){5, 10000000}, nullptr);
     }
     int status = collect(real, addresses, service, hints, result);
     note("-");

@@ -46,7 +46,7 @@ static void check(struct gavel_page *page) {
 static void spin(struct gavel_page *page, uint64_t count) {
     uint64_t leader = 0;
     while (count-- > 0) {
-        leader += gavel_page_check(page, NULL);
+        leader += gavel_page_check(page, nullptr);
     }
     printf("spun %" PRIu64 "\n", leader);
 }
@@ -89,14 +89,14 @@ static void follow(struct gavel_page *page, int64_t until_ns) {
 int main(int argc, char **argv) {
     char line[64];
     struct gavel_page *page = gavel_page_create(argc > 1 ? argv[1] : "");
-    if (page == NULL) {
+    if (page == nullptr) {
         return 1;
     }
-    while (fgets(line, sizeof line, stdin) != NULL) {
+    while (fgets(line, sizeof line, stdin) != nullptr) {
         if (strncmp(line, "spin ", 5) == 0) {
-            spin(page, strtoull(line + 5, NULL, 10));
+            spin(page, strtoull(line + 5, nullptr, 10));
         } else if (strncmp(line, "follow ", 7) == 0) {
-            follow(page, strtoll(line + 7, NULL, 10));
+            follow(page, strtoll(line + 7, nullptr, 10));
         } else {
             check(page);
         }

@@ -19,7 +19,7 @@ static void require(bool condition, const char *what) {
 
 static void spawn(struct served *server, const char *name, const char *const *options) {
     const char *arguments[ARGUMENTS_MAX] = {PYTHON, "-B", "-m", "kit.serve", name};
-    for (size_t count = 5; options != NULL && *options != NULL; count++) {
+    for (size_t count = 5; options != nullptr && *options != nullptr; count++) {
         assert(count + 1 < ARGUMENTS_MAX);
         arguments[count] = *options++;
     }
@@ -35,7 +35,7 @@ static void spawn(struct served *server, const char *name, const char *const *op
     }
     close(ends[1]);
     server->connection = fdopen(ends[0], "r");
-    require(server->connection != NULL, "fdopen");
+    require(server->connection != nullptr, "fdopen");
 }
 
 bool served_start(struct served *server, const char *name, const char *const *options) {
@@ -45,11 +45,11 @@ bool served_start(struct served *server, const char *name, const char *const *op
         char line[600];
         char variable[64];
         char value[512];
-        require(fgets(line, sizeof line, server->connection) != NULL, name);
+        require(fgets(line, sizeof line, server->connection) != nullptr, name);
         if (sscanf(line, "env %63s %511[^\n]", variable, value) == 2) {
             setenv(variable, value, 1);
         } else if (sscanf(line, "port %5s", value) == 1) {
-            server->port = (unsigned)strtoul(value, NULL, 10);
+            server->port = (unsigned)strtoul(value, nullptr, 10);
         } else if (sscanf(line, "url %511s", server->url) == 1) {
             return true;
         } else if (sscanf(line, "skip %255[^\n]", server->why) == 1) {
@@ -63,7 +63,7 @@ bool served_start(struct served *server, const char *name, const char *const *op
 
 void served_stop(struct served *server) {
     (void)fclose(server->connection);
-    waitpid(server->pid, NULL, 0);
+    waitpid(server->pid, nullptr, 0);
 }
 
 bool served_command(const struct served *server, const char *format, ...) {
@@ -73,6 +73,6 @@ bool served_command(const struct served *server, const char *format, ...) {
     va_end(arguments);
     dprintf(fileno(server->connection), "\n");
     char answer[16];
-    require(fgets(answer, sizeof answer, server->connection) != NULL, format);
+    require(fgets(answer, sizeof answer, server->connection) != nullptr, format);
     return strcmp(answer, "ok\n") == 0;
 }

@@ -14,7 +14,7 @@ int uv_timer_start(uv_timer_t *timer, uv_timer_cb callback, uint64_t timeout, ui
     if (access(getenv("TIMERSHIM_FILE"), F_OK) == 0) {
         return UV_EINVAL;
     }
-    timer_start *real = NULL;
+    timer_start *real = nullptr;
     void *found = dlsym(RTLD_NEXT, "uv_timer_start");
     memcpy(&real, &found, sizeof real); /* ISO C has no cast for it */
     return real(timer, callback, timeout, repeat);

@@ -16,7 +16,7 @@ static struct {
 
 void choices_follow(uint64_t sequence) {
     move.rest = sequence;
-    move.rng = NULL;
+    move.rng = nullptr;
     move.length = 0;
     move.once = -1;
 }
@@ -32,7 +32,7 @@ int choose(int count) {
         return 0;
     }
     unsigned chosen = 0;
-    if (move.rng != NULL && rng_chance(move.rng, count == 2 ? 800 : 250)) {
+    if (move.rng != nullptr && rng_chance(move.rng, count == 2 ? 800 : 250)) {
         chosen = (unsigned)rng_index(move.rng, count);
     } else if (move.rest != 0) {
         chosen = (unsigned)(move.rest % (unsigned)count);

@@ -37,7 +37,7 @@ static void add_state(void) {
     if (state_count == capacity) {
         capacity = capacity == 0 ? 1 << 16 : 2 * capacity;
         struct state *more = realloc(states, (size_t)capacity * sizeof *states);
-        if (more == NULL) {
+        if (more == nullptr) {
             puts("cut short: out of memory");
             exit(STATUS_CUT_SHORT);
         }
@@ -78,7 +78,7 @@ static bool expand(void) {
             world_copy(&next, world);
             choices_follow(turn.choices);
             world_play(&next, &moves.list[turn.move]);
-            if (next.violation != NULL) {
+            if (next.violation != nullptr) {
                 return false;
             }
             if (seen_add(world_fold(&next).hash, next.spent)) {

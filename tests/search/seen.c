@@ -40,7 +40,7 @@ static void grow(void) {
     size = size == 0 ? 1 << 16 : 2 * size;
     used = 0;
     table = calloc(size, sizeof *table);
-    if (table == NULL) {
+    if (table == nullptr) {
         puts("cut short: out of memory");
         exit(2);
     }

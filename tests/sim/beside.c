@@ -9,7 +9,7 @@ static struct world lone;
 
 /* The world with the earliest message. NULL: all are finished. */
 static struct world *next(const bool *over) {
-    struct world *first = NULL;
+    struct world *first = nullptr;
     for (int i = 0; i < ELECTIONS; i++) {
         if (!over[i] &&
             (!first || queue_next_ns(&worlds[i].queue) < queue_next_ns(&first->queue))) {

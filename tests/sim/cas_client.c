@@ -106,7 +106,7 @@ void cas_client_submit(struct world *world, struct host *host,
     }
     bool refused = world->store_down_until_ns > world->now_ns && rng_chance(&world->rng, 500);
     host->cas.deadline_ns = host->op_sent.boot_ns + (refused ? NS_PER_MS : request->timeout_ns);
-    send(world, host, action.type == CAS_WRITE ? &action.record : NULL);
+    send(world, host, action.type == CAS_WRITE ? &action.record : nullptr);
 }
 
 static void on_timer(struct world *world, struct host *host) {
@@ -120,7 +120,7 @@ static void on_timer(struct world *world, struct host *host) {
                                   client->lease.request.patience_ns;
         answer(world, host, &action.reply, false);
     } else if (client->conflict || withdrawn) {
-        send(world, host, NULL);
+        send(world, host, nullptr);
     } else {
         attempt(world, host);
     }
@@ -131,7 +131,7 @@ static void on_conflict(struct world *world, struct host *host) {
     struct cas_client *client = &host->cas;
     int64_t took_ns = client->patience.took_ns, max_ns = client->lease.request.patience_ns;
     if (--client->attempts == 0) {
-        send(world, host, NULL);
+        send(world, host, nullptr);
     } else if (!client->conflict) {
         client->conflict = true;
         start_timer(world, host,
@@ -156,7 +156,7 @@ static void on_reply(struct world *world, struct host *host, const struct cas_me
                cas_condition_of(&body->record).contents ==
                    cas_condition_of(&client->write.record).contents);
     } else {
-        send(world, host, action.type == CAS_WRITE ? &action.record : NULL);
+        send(world, host, action.type == CAS_WRITE ? &action.record : nullptr);
     }
 }
 

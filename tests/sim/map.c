@@ -193,7 +193,7 @@ static void draw_row(struct drawing *drawing, struct map_cell cell, const char *
 }
 
 static bool fits_situation(const struct map_fault *fault, const struct map_situation *situation) {
-    if (fault->situation != NULL) {
+    if (fault->situation != nullptr) {
         return strcmp(fault->situation, situation->name) == 0;
     }
     return situation->dead == 0 || !(fault->new_server || fault->leader_dies);

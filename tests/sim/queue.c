@@ -41,7 +41,7 @@ void queue_drop(struct queue *queue, enum message_type type) {
         struct message *message = &queue->slots[queue->sorted[i].slot];
         if (message->type == type) {
             message->type = MESSAGE_CALL;
-            message->call = NULL;
+            message->call = nullptr;
         }
     }
 }

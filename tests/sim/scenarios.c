@@ -30,7 +30,7 @@ void scenario_again(struct world *world, const struct message *message, int64_t 
 struct host *scenario_find_leader(struct world *world) {
     int leader = readers_leader(world);
     if (leader < 0) {
-        return NULL;
+        return nullptr;
     }
     world->scenario.leader = leader;
     return &world->hosts[leader];

@@ -140,7 +140,7 @@ void scenario_notes(struct world *world, const struct message *message) {
     if (world->now_ns >= world->plan.chaos_until_ns) {
         return;
     }
-    if (leader == NULL) {
+    if (leader == nullptr) {
         scenario_again(world, message, 20 * NS_PER_MS);
         return;
     }

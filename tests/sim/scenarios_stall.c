@@ -62,7 +62,7 @@ void scenario_stall(struct world *world, const struct message *message) {
     if (world->now_ns >= world->plan.chaos_until_ns) {
         return;
     }
-    if (leader == NULL && rng_chance(&world->rng, 950)) {
+    if (leader == nullptr && rng_chance(&world->rng, 950)) {
         scenario_again(world, message, 20 * NS_PER_MS);
         return;
     }
@@ -71,7 +71,7 @@ void scenario_stall(struct world *world, const struct message *message) {
     world_trace(world, "  store: commits hang for %lld ms", (long long)(time_ns / NS_PER_MS));
     world->stall.server = world->servers;
     world->stall.until_ns = world->now_ns + time_ns;
-    if (leader != NULL && rng_chance(&world->rng, 200)) {
+    if (leader != nullptr && rng_chance(&world->rng, 200)) {
         faults_leave(world, leader, rng_chance(&world->rng, 500));
     }
     if (all_commit(world) && rng_chance(&world->rng, 600)) {

@@ -81,7 +81,7 @@ bool schedule_read_off(struct schedule *schedule, const char *text) {
 
 bool schedule_read_without(struct schedule *schedule, const char *text) {
     while (*text != '\0') {
-        char *end = NULL;
+        char *end = nullptr;
         unsigned long first = strtoul(text, &end, 10);
         unsigned long last = first;
         if (end == text) {

@@ -8,12 +8,12 @@
 
 static struct sim_session *find(struct world *world, unsigned session) {
     struct sim_session *slot = &world->sessions[session % SESSIONS_MAX];
-    return session != 0 && slot->id == session ? slot : NULL;
+    return session != 0 && slot->id == session ? slot : nullptr;
 }
 
 struct model_store *session_store(struct world *world, unsigned session) {
     const struct sim_session *slot = find(world, session);
-    return slot != NULL && slot->replaced ? &world->stall.old_store : &world->store;
+    return slot != nullptr && slot->replaced ? &world->stall.old_store : &world->store;
 }
 
 static int64_t server_ms(const struct world *world) {
@@ -36,7 +36,7 @@ static void heard_of(struct world *world, struct sim_session *session, int64_t t
 
 int64_t session_hangs_until(struct world *world, unsigned session) {
     const struct sim_session *slot = find(world, session);
-    return slot != NULL ? slot->hangs_until_ns : 0;
+    return slot != nullptr ? slot->hangs_until_ns : 0;
 }
 
 int64_t session_commit_ends(struct world *world, unsigned session) {
@@ -203,7 +203,7 @@ bool session_apply(struct world *world, const struct lock_request *request,
     }
     struct lock_record before = *record;
     const struct sim_session *holder = find(world, record->session);
-    bool visible = holder != NULL && session_store(world, holder->id) == store;
+    bool visible = holder != nullptr && session_store(world, holder->id) == store;
     int64_t activity = visible && holder->marked ? holder->activity : 0;
     if (model_session_apply(store, record, request, world->now_ns, activity, result)) {
         commit_row(world, request, record, &before);

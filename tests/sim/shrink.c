@@ -10,7 +10,7 @@ static const char *promise_of(const char *text) {
             return text;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static bool is_number(char c) {
@@ -20,8 +20,8 @@ static bool is_number(char c) {
 bool shrink_same_kind(const char *a, const char *b) {
     const char *promise = promise_of(a);
     const char *other = promise_of(b);
-    if (promise != NULL || other != NULL) {
-        return promise != NULL && other != NULL && promise[1] == other[1];
+    if (promise != nullptr || other != nullptr) {
+        return promise != nullptr && other != nullptr && promise[1] == other[1];
     }
     for (;; a++, b++) {
         while (is_number(*a)) {

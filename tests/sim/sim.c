@@ -63,16 +63,16 @@ static struct world world;
 static struct options options;
 
 static bool read_number(const char *text, uint64_t *number) {
-    char *end = NULL;
+    char *end = nullptr;
     errno = 0;
     *number = strtoull(text, &end, 10);
     return errno == 0 && end != text && *end == '\0';
 }
 
 static bool read_time(const char *text, double unit_s) {
-    char *end = NULL;
+    char *end = nullptr;
     options.seconds = strtod(text, &end) * unit_s;
-    options.schedule.seed = (uint64_t)time(NULL) * 1000000;
+    options.schedule.seed = (uint64_t)time(nullptr) * 1000000;
     options.count = UINT64_MAX;
     return end != text && *end == '\0' && options.seconds > 0;
 }
@@ -230,7 +230,7 @@ static bool read_options(int count, char **words) {
         i += flags[flag].words;
     }
     if (!options.map) {
-        return options.count > 0 && options.cells == NULL;
+        return options.count > 0 && options.cells == nullptr;
     }
     if (options.count == 0) {
         options.schedule.seed = 1;
@@ -302,7 +302,7 @@ static bool play(struct stats *stats) {
         options.schedule.seed = first + i;
         if (options.beside) {
             violated = !beside_run(&options.schedule, stats);
-        } else if (options.run_cluster != NULL) {
+        } else if (options.run_cluster != nullptr) {
             violated = !options.run_cluster(&options.schedule, stats);
         } else if (!options.strained || is_strained(&options.schedule)) {
             world_run(&world, &options.schedule, stats);
@@ -322,7 +322,7 @@ static bool play(struct stats *stats) {
 }
 
 static int draw_map(void) {
-    if (map_draw(&options.schedule, options.count, options.cells != NULL ? options.cells : "")) {
+    if (map_draw(&options.schedule, options.count, options.cells != nullptr ? options.cells : "")) {
         return 0;
     }
     fputs("no cell has such a name; an example is \"redis link-held dead late 5.0\"\n", stderr);
@@ -333,14 +333,14 @@ int main(int count, char **words) {
     if (!read_options(count, words)) {
         return usage();
     }
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
     trap_watch(&options.schedule.seed);
     if (options.map) {
         return draw_map();
     }
     struct stats stats = {.counts = {}};
     bool violated = play(&stats);
-    if (violated && !options.beside && options.run_cluster == NULL) {
+    if (violated && !options.beside && options.run_cluster == nullptr) {
         printf("VIOLATION in seed %llu: %s\n", (unsigned long long)options.schedule.seed,
                world.violation);
         if (!options.whole) {

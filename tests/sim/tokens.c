@@ -22,7 +22,7 @@ static struct minted *find(struct world *world, uint64_t token, const unsigned c
             return minted;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void checks_token_issued(struct world *world, const struct lock_request *request,
@@ -84,7 +84,7 @@ static bool follows(struct world *world, const struct host *host, struct minted 
         return true;
     }
     struct minted *younger = later ? minted : find(world, other->token, other->nonce);
-    if (younger && excused(world, later && host->waited ? host : NULL, younger,
+    if (younger && excused(world, later && host->waited ? host : nullptr, younger,
                            later ? other->token : minted->token)) {
         world_count(world, STAT_TOKENS_EXCUSED);
         younger->excused = true;

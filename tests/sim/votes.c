@@ -45,17 +45,17 @@ static int usage(void) {
 static bool read_pair(struct options *options, const char *name, const char *word) {
     bool hours = strcmp(name, "--hours") == 0;
     if (hours || strcmp(name, "--seconds") == 0) {
-        options->seconds = strtod(word, NULL) * (hours ? 3600 : 1);
-        options->schedule.seed = (uint64_t)time(NULL) * 1000000;
+        options->seconds = strtod(word, nullptr) * (hours ? 3600 : 1);
+        options->schedule.seed = (uint64_t)time(nullptr) * 1000000;
         options->seeds = UINT64_MAX;
         return options->seconds > 0;
     }
     if (strcmp(name, "--least") == 0) {
-        options->least = strtoull(word, NULL, 10);
+        options->least = strtoull(word, nullptr, 10);
         return true;
     }
     if (strcmp(name, "--seed") == 0) { /* printed for a shrunk schedule */
-        options->schedule.seed = strtoull(word, NULL, 10);
+        options->schedule.seed = strtoull(word, nullptr, 10);
         options->seeds = 1;
         return true;
     }
@@ -68,8 +68,8 @@ static bool read_pair(struct options *options, const char *name, const char *wor
 static bool read_options(int count, char **words, struct options *options) {
     for (int i = 1; i < count; i++) {
         if (strcmp(words[i], "--seeds") == 0 && i + 2 < count) {
-            options->schedule.seed = strtoull(words[i + 1], NULL, 10);
-            options->seeds = strtoull(words[i + 2], NULL, 10);
+            options->schedule.seed = strtoull(words[i + 1], nullptr, 10);
+            options->seeds = strtoull(words[i + 2], nullptr, 10);
             i += 2;
         } else if (strcmp(words[i], "--trace") == 0) {
             options->schedule.trace = true;
@@ -110,20 +110,20 @@ int main(int count, char **words) {
     if (!read_options(count, words, &options)) {
         return usage();
     }
-    setvbuf(stdout, NULL, _IOLBF, 0);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
     trap_watch(&options.schedule.seed);
     uint64_t first = options.schedule.seed;
     uint64_t next = first;
     uint64_t grants = 0;
     uint64_t failovers = 0;
     uint64_t played = 0;
-    time_t start_time = time(NULL);
+    time_t start_time = time(nullptr);
     if (options.seconds > 0) { /* print it first, in case the process is killed */
         printf("from seed %llu; replay: votes --seeds %llu COUNT\n", (unsigned long long)first,
                (unsigned long long)first);
     }
     while (played < options.seeds && (options.seconds <= 0 || played < options.least ||
-                                      difftime(time(NULL), start_time) < options.seconds)) {
+                                      difftime(time(nullptr), start_time) < options.seconds)) {
         options.schedule.seed = options.strained ? votes_strain_seed(next) : next;
         next = options.schedule.seed + 1;
         played++;

@@ -83,7 +83,7 @@ static void fault(struct world *world, const struct message *message) {
                number + 1);
     if (number >= FAULTS_MAX || !world->schedule->left_out[number]) {
         world_trace(world, "fault %llu", (unsigned long long)number);
-        if (world->members != NULL && members_take_fault(world)) {
+        if (world->members != nullptr && members_take_fault(world)) {
             members_fault(world);
         } else if (rng_chance(&world->rng, plan->scenario_permille)) {
             bool favourite = plan->favourite >= 0 && rng_chance(&world->rng, 800);

@@ -28,7 +28,7 @@ static void print(const struct config *config, const struct config_report *repor
     for (size_t i = 0; i < report->warnings.count; i++) {
         (void)fprintf(stderr, "gavel config: warning: %s\n", report->warnings.lines[i]);
     }
-    if (dump_problem() != NULL) {
+    if (dump_problem() != nullptr) {
         (void)fprintf(stderr, "gavel config: warning: coredump_filter: %s\n", dump_problem());
     }
 }

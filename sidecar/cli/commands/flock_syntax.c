@@ -38,9 +38,9 @@ static const struct spelling spellings[] = {
     {"--conflict-exit-code", VALUE, "-E"},
     {"-c", VALUE, "-c"},
     {"--command", VALUE, "-c"},
-    {"-x", DEFAULT, NULL},
-    {"-e", DEFAULT, NULL},
-    {"--exclusive", DEFAULT, NULL},
+    {"-x", DEFAULT, nullptr},
+    {"-e", DEFAULT, nullptr},
+    {"--exclusive", DEFAULT, nullptr},
     {"-s", REFUSED, no_shared},
     {"--shared", REFUSED, no_shared},
     {"-u", REFUSED, no_unlock},
@@ -73,7 +73,7 @@ static const struct spelling *find_spelling(const char *name, size_t length) {
             return &spellings[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void put(struct translation *translation, const char *word) {
@@ -82,7 +82,7 @@ static void put(struct translation *translation, const char *word) {
 
 /* As arguments_parse() decides it. */
 static bool is_value(const char *word) {
-    return word != NULL && strncmp(word, "--", 2) != 0;
+    return word != nullptr && strncmp(word, "--", 2) != 0;
 }
 
 static bool is_number(const char *word) {
@@ -99,7 +99,7 @@ static bool put_option(struct translation *translation, const struct spelling *o
         put(translation, option->text);
     }
     if (option->kind == VALUE) {
-        if (value == NULL && is_value(*translation->in)) {
+        if (value == nullptr && is_value(*translation->in)) {
             value = *translation->in++;
         }
         if (!is_value(value)) {
@@ -115,13 +115,14 @@ static bool put_option(struct translation *translation, const struct spelling *o
 static bool put_letters(struct translation *translation, const char *word) {
     for (const char *at = word + 1; *at != '\0'; at++) {
         const struct spelling *option = find_spelling((const char[]){'-', *at}, 2);
-        if (option == NULL || at - word > LETTERS_MAX) {
+        if (option == nullptr || at - word > LETTERS_MAX) {
             return refuse(word, "unknown option");
         }
         if (option->kind == VALUE) {
-            return put_option(translation, option, at[1] == '\0' ? NULL : at + 1 + (at[1] == '='));
+            return put_option(translation, option,
+                              at[1] == '\0' ? nullptr : at + 1 + (at[1] == '='));
         }
-        if (!put_option(translation, option, NULL)) {
+        if (!put_option(translation, option, nullptr)) {
             return false;
         }
     }
@@ -130,17 +131,17 @@ static bool put_letters(struct translation *translation, const char *word) {
 
 static bool put_long_option(struct translation *translation, const char *word) {
     size_t length = strcspn(word, "=");
-    const char *joined = word[length] == '=' ? word + length + 1 : NULL;
+    const char *joined = word[length] == '=' ? word + length + 1 : nullptr;
     const char *next = *translation->in;
     const struct spelling *option = find_spelling(word, length);
-    if (option != NULL && (joined == NULL || option->kind == VALUE)) {
+    if (option != nullptr && (joined == nullptr || option->kind == VALUE)) {
         return put_option(translation, option, joined);
     }
-    int words = cli_private != NULL ? cli_private->option_length(word, next) : 0;
-    bool has_next = words > 0 ? words == 2 : joined == NULL && is_value(next);
+    int words = cli_private != nullptr ? cli_private->option_length(word, next) : 0;
+    bool has_next = words > 0 ? words == 2 : joined == nullptr && is_value(next);
     const char *value = has_next ? next : joined;
-    if (length == strlen("--timeout") && strncmp(word, "--timeout", length) == 0 && value != NULL &&
-        is_number(value)) {
+    if (length == strlen("--timeout") && strncmp(word, "--timeout", length) == 0 &&
+        value != nullptr && is_number(value)) {
         return refuse("--timeout", "limits the wait for a sidecar or the store here, and needs a "
                                    "unit; to limit the wait for the lock as in flock, use -w");
     }
@@ -154,10 +155,10 @@ static bool put_long_option(struct translation *translation, const char *word) {
 /* Stops at the command, or at "--". Sets *name if there is one. */
 static bool put_options_and_name(struct translation *translation, const char **name) {
     bool good = true;
-    while (good && *translation->in != NULL && strcmp(*translation->in, "--") != 0) {
+    while (good && *translation->in != nullptr && strcmp(*translation->in, "--") != 0) {
         const char *word = *translation->in;
         bool is_option = word[0] == '-' && word[1] != '\0';
-        if (!is_option && *name != NULL) {
+        if (!is_option && *name != nullptr) {
             break;
         }
         translation->in++;
@@ -173,9 +174,9 @@ static bool put_options_and_name(struct translation *translation, const char **n
 
 bool flock_translate(int *argc, char ***argv) {
     static char **words; /* the command's arguments point into it until we exit */
-    const char *name = NULL;
+    const char *name = nullptr;
     words = calloc((size_t)*argc * (LETTERS_MAX + 1) + 2, sizeof *words);
-    if (words == NULL) {
+    if (words == nullptr) {
         perror(cli_program);
         abort();
     }
@@ -183,15 +184,15 @@ bool flock_translate(int *argc, char ***argv) {
     if (!put_options_and_name(&translation, &name)) {
         return false;
     }
-    if (*translation.in == NULL && !translation.has_line && name != NULL && is_number(name)) {
+    if (*translation.in == nullptr && !translation.has_line && name != nullptr && is_number(name)) {
         return refuse(name,
                       "a descriptor cannot be locked across hosts; name the lock, and put the "
                       "commands into -c 'LINE'");
     }
-    if (*translation.in != NULL && strcmp(*translation.in, "--") != 0) {
+    if (*translation.in != nullptr && strcmp(*translation.in, "--") != 0) {
         put(&translation, "--");
     }
-    while (*translation.in != NULL) {
+    while (*translation.in != nullptr) {
         put(&translation, *translation.in++);
     }
     *argc = translation.count;

@@ -14,9 +14,9 @@
 static bool lacks_interpreter(const char *path) {
     char line[256] = "";
     FILE *file = fopen(path, "re");
-    bool script =
-        file != NULL && fgets(line, sizeof line, file) != NULL && line[0] == '#' && line[1] == '!';
-    if (file != NULL) {
+    bool script = file != nullptr && fgets(line, sizeof line, file) != nullptr && line[0] == '#' &&
+                  line[1] == '!';
+    if (file != nullptr) {
         (void)fclose(file);
     }
     char *interpreter = line + 2 + (script ? strspn(line + 2, " \t") : 0);
@@ -38,10 +38,10 @@ static int try_file(const char *path) {
 static int find_command(const char *name) {
     const char *path = getenv("PATH");
     int status = 127;
-    if (strchr(name, '/') != NULL) {
+    if (strchr(name, '/') != nullptr) {
         return try_file(name);
     }
-    path = path != NULL ? path : "/bin:/usr/bin";
+    path = path != nullptr ? path : "/bin:/usr/bin";
     while (status != 0 && name[0] != '\0') {
         char file[4096];
         size_t length = strcspn(path, ":");
@@ -75,7 +75,7 @@ int job_program_check(const char *name) {
     if (status == 0) {
         return 0;
     }
-    bool exists = strchr(name, '/') != NULL && access(name, F_OK) == 0;
+    bool exists = strchr(name, '/') != nullptr && access(name, F_OK) == 0;
     size_t plain = strcspn(name, "= \t\n;&|<>$`(");
     if (!exists && (name[plain] != '\0' || is_shell_word(name))) {
         /* The rest may be a secret, as in PGPASSWORD=x. */
@@ -95,7 +95,7 @@ int job_program_check(const char *name) {
 
 uint64_t job_program_digest(char *const *command) {
     uint64_t digest = FNV64_START;
-    for (; *command != NULL; command++) {
+    for (; *command != nullptr; command++) {
         digest = fnv64(digest, *command, strlen(*command) + 1);
     }
     return digest | 1U;

@@ -32,17 +32,17 @@ static int usage_error(const char *key, const char *what) {
  * argument. NULL: another argument; "": the value is missing. */
 static const char *parse_flag(const char *name, int argc, char **argv, int *at) {
     const char *given = argv[*at];
-    assert(given != NULL);
+    assert(given != nullptr);
     size_t length = strlen(name);
     if (strncmp(given, "--", 2) != 0 || strncmp(given + 2, name, length) != 0) {
-        return NULL;
+        return nullptr;
     }
     given += 2 + length;
     if (*given == '=') {
         return given + 1;
     }
     if (*given != '\0') {
-        return NULL;
+        return nullptr;
     }
     return *at + 1 < argc ? argv[++*at] : "";
 }
@@ -55,14 +55,14 @@ static bool read_environment(const char **namespace_, char *name, size_t size) {
     for (size_t i = 0; i < 2; i++) {
         char variable[OPTION_VARIABLE_MAX];
         const char *value = getenv(option_variable(names[i], variable));
-        struct span trimmed = value_trim(value != NULL ? value : "");
+        struct span trimmed = value_trim(value != nullptr ? value : "");
         if (trimmed.length == 0) {
             continue;
         }
         (void)snprintf(name, size, "%.*s", (int)trimmed.length, trimmed.text);
-        if (*namespace_ != NULL || !name_is_valid(name)) {
+        if (*namespace_ != nullptr || !name_is_valid(name)) {
             (void)fprintf(stderr, "gavel key: %s %s\n", variable,
-                          *namespace_ != NULL
+                          *namespace_ != nullptr
                               ? "conflicts with the variable's old name; set only one of them"
                               : "is not a valid name; use " NAME_SHAPE);
             return false;
@@ -88,11 +88,11 @@ static int parse_arguments(int argc, char **argv, const char **namespace_, int *
             continue;
         }
         const char *value = parse_flag(option->name, argc, argv, &i);
-        value = value != NULL ? value : parse_flag(option->old_name, argc, argv, &i);
-        if (value == NULL) {
+        value = value != nullptr ? value : parse_flag(option->old_name, argc, argv, &i);
+        if (value == nullptr) {
             return usage_error(key, "is not an option of this command");
         }
-        if (*namespace_ != NULL) {
+        if (*namespace_ != nullptr) {
             return usage_error(key, "is given twice; use it once");
         }
         if (!name_is_valid(value)) {
@@ -106,8 +106,8 @@ static int parse_arguments(int argc, char **argv, const char **namespace_, int *
 /* Only one store has such keys. */
 static void print_keys(const char *namespace_, const char *election) {
     char key[LOCK_KEY_MAX];
-    for (size_t i = 0; stores[i] != NULL; i++) {
-        if (stores[i]->show_key != NULL) {
+    for (size_t i = 0; stores[i] != nullptr; i++) {
+        if (stores[i]->show_key != nullptr) {
             stores[i]->show_key(namespace_, election, key, sizeof key);
             (void)printf("%s\n", key);
         }
@@ -115,7 +115,7 @@ static void print_keys(const char *namespace_, const char *election) {
 }
 
 int cli_key(int argc, char **argv) {
-    const char *namespace_ = NULL;
+    const char *namespace_ = nullptr;
     char name[128];
     int count = 0;
     if (argc > 0 && strcmp(argv[0], "--help") == 0) {
@@ -126,7 +126,7 @@ int cli_key(int argc, char **argv) {
     if (status != 0) {
         return status;
     }
-    if (namespace_ == NULL && !read_environment(&namespace_, name, sizeof name)) {
+    if (namespace_ == nullptr && !read_environment(&namespace_, name, sizeof name)) {
         return EX_CONFIG;
     }
     if (count == 0) {
@@ -138,7 +138,8 @@ int cli_key(int argc, char **argv) {
         }
     }
     for (int i = 0; i < count; i++) {
-        const char *in = namespace_ != NULL ? namespace_ : options[OPTION_NAMESPACE].default_text;
+        const char *in =
+            namespace_ != nullptr ? namespace_ : options[OPTION_NAMESPACE].default_text;
         print_keys(in, argv[i]);
     }
     return 0;

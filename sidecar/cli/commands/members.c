@@ -22,7 +22,7 @@ static int print_reply(const struct arguments *arguments, enum gavel_result resu
     if (reply->kind == GAVEL_LINE_ERROR) {
         return print_members_refusal(arguments, reply);
     }
-    json_t *json = json_loads(reply->raw, 0, NULL);
+    json_t *json = json_loads(reply->raw, 0, nullptr);
     bool valid = json_is_array(json_object_get(json, member));
     if (valid && arguments->json) {
         (void)puts(reply->raw);
@@ -31,7 +31,7 @@ static int print_reply(const struct arguments *arguments, enum gavel_result resu
         bool empty = json_array_size(json_object_get(json, member)) == 0;
         if (empty && print == members_print) {
             (void)printf("No replica is known. Check the election's name");
-            if (arguments->scope_option != NULL) {
+            if (arguments->scope_option != nullptr) {
                 (void)printf(", %s", arguments->scope_option);
             }
             (void)puts(" and --namespace.");

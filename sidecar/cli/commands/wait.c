@@ -112,7 +112,7 @@ static int wait_until(struct waiting *waiting) {
         if (left_ns <= 0) {
             break;
         }
-        (void)poll(NULL, 0, (int)(min_i64(left_ns, RETRY_NS) / NS_PER_MS) + 1);
+        (void)poll(nullptr, 0, (int)(min_i64(left_ns, RETRY_NS) / NS_PER_MS) + 1);
     }
     if (!waiting->answered) {
         return print_no_reply(arguments, waiting->last);

@@ -22,7 +22,7 @@ struct finding {
 /* A follower keeps its reason after the store has replied, but not its detail. */
 static void examine(struct finding *finding) {
     const json_t *elections = json_object_get(finding->overview, "elections");
-    finding->problem = NULL;
+    finding->problem = nullptr;
     for (size_t i = 0; i < json_array_size(elections); i++) {
         const json_t *status = json_array_get(elections, i);
         const char *reason = text_of(status, "reason");
@@ -38,7 +38,7 @@ static void examine(struct finding *finding) {
 
 static bool can_list_locks(const struct arguments *arguments) {
     json_t *locks = request_json(arguments, "locks", STORE_TIMEOUT_NS);
-    bool listed = locks != NULL;
+    bool listed = locks != nullptr;
     json_decref(locks);
     return listed;
 }
@@ -46,31 +46,31 @@ static bool can_list_locks(const struct arguments *arguments) {
 /* With --timeout it keeps trying for that long, so that a script can wait for a store. After a
  * refused login, each request waits for the next attempt, so the locks are tried meanwhile. */
 static struct finding await_reply(const struct arguments *arguments, bool try_locks) {
-    struct finding finding = {.overview = NULL};
+    struct finding finding = {.overview = nullptr};
     int64_t end_ns =
         gavel_deadline_ns(arguments->timeout_given ? arguments->timeout_ns : STORE_TIMEOUT_NS);
     do {
-        (void)poll(NULL, 0, finding.failed ? 10 * POLL_MS : POLL_MS);
+        (void)poll(nullptr, 0, finding.failed ? 10 * POLL_MS : POLL_MS);
         json_decref(finding.overview);
         finding.overview = request_json(arguments, "overview", STORE_TIMEOUT_NS);
         examine(&finding);
         if (finding.failed && !arguments->timeout_given && gavel_deadline_ns(RETRY_NS) < end_ns) {
             end_ns = gavel_deadline_ns(RETRY_NS);
         }
-        if (try_locks && finding.problem != NULL && finding.refused) {
+        if (try_locks && finding.problem != nullptr && finding.refused) {
             finding.lists_locks = can_list_locks(arguments);
             try_locks = !finding.lists_locks && arguments->timeout_given;
         }
-    } while (finding.problem != NULL && gavel_now_ns() < end_ns);
+    } while (finding.problem != nullptr && gavel_now_ns() < end_ns);
     return finding;
 }
 
 /* Returns the exit status. */
 static int print_problem(const struct arguments *arguments, const struct finding *finding) {
-    if (finding->overview == NULL) {
+    if (finding->overview == nullptr) {
         return print_no_reply(arguments, GAVEL_CLOSED);
     }
-    if (finding->problem == NULL) {
+    if (finding->problem == nullptr) {
         return 0;
     }
     (void)fprintf(stderr, "%s %s: %s: %s\n", cli_program, arguments->command,
@@ -108,10 +108,10 @@ static bool is_usable(const json_t *right) {
 static json_t *request_rights(const struct arguments *arguments, const char *problem) {
     json_t *rights = json_object();
     for (size_t part = 0; part < PARTS; part++) {
-        json_t *right = NULL;
-        if (problem != NULL && part != LOCKS) {
+        json_t *right = nullptr;
+        if (problem != nullptr && part != LOCKS) {
             right = make_refusal(part == ELECTIONS ? problem : "they need an election");
-        } else if ((right = request_right(arguments, part)) == NULL) {
+        } else if ((right = request_right(arguments, part)) == nullptr) {
             right = make_refusal("the private sidecar does not reply");
         }
         (void)json_object_set_new(rights, parts[part].name, right);
@@ -139,7 +139,7 @@ static void print_rights(const json_t *rights) {
 static void warn_of_missing_rights(const struct arguments *arguments) {
     for (size_t part = ELECTIONS; part <= JOBS; part++) {
         json_t *right = request_right(arguments, part);
-        if (right != NULL && !is_usable(right)) {
+        if (right != nullptr && !is_usable(right)) {
             (void)fprintf(stderr, "%s %s: this login could not be used for %s: %s\n", cli_program,
                           arguments->command, parts[part].label, text_of(right, "detail"));
         }
@@ -180,7 +180,7 @@ int await_store_and_print(const struct arguments *arguments) {
     const char *elections_problem = finding.problem;
     if (finding.refused && finding.lists_locks) {
         /* The user's rights may end at the elections that exist, or at the named locks. */
-        finding.problem = NULL;
+        finding.problem = nullptr;
     }
     int status = print_problem(arguments, &finding);
     if (status == 0) {

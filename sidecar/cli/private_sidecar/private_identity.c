@@ -36,8 +36,8 @@ static int bind_name(int fd, const char *prefix) {
 }
 
 static int reserve(const struct config *config, char *identity) {
-    char *home = config->members != NULL ? config->members : config->elections[0];
-    char *const words[] = {config->namespace_, home, identity, NULL};
+    char *home = config->members != nullptr ? config->members : config->elections[0];
+    char *const words[] = {config->namespace_, home, identity, nullptr};
     digest = job_program_digest(words);
     return bind_name(owner_fd, OWNER_PREFIX);
 }
@@ -55,23 +55,23 @@ int private_identity_take_over(void) {
     int fd = digest != 0 ? socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0) : -1;
     for (int ms = 0; fd >= 0 && bind_name(fd, SIDECAR_PREFIX) == EADDRINUSE && ms < PREDECESSOR_MS;
          ms += RETRY_MS) {
-        (void)poll(NULL, 0, RETRY_MS);
+        (void)poll(nullptr, 0, RETRY_MS);
     }
     return fd;
 }
 
 void private_identity_choose(struct config *config) {
-    if (config->settings[OPTION_IDENTITY].key != NULL || config->follow_pod ||
-        config->leader_label != NULL) {
+    if (config->settings[OPTION_IDENTITY].key != nullptr || config->follow_pod ||
+        config->leader_label != nullptr) {
         return; /* these two find the pod by its name */
     }
     char identity[128];
     owner_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    (void)pthread_atfork(NULL, NULL, close_in_fork);
+    (void)pthread_atfork(nullptr, nullptr, close_in_fork);
     (void)snprintf(identity, sizeof identity, "%.100s-exec", config->identity);
     int problem = reserve(config, identity);
     if (problem == EADDRINUSE) {
-        (void)poll(NULL, 0, DYING_MS);
+        (void)poll(nullptr, 0, DYING_MS);
         problem = reserve(config, identity);
     }
     for (int number = 2; problem == EADDRINUSE && number <= NUMBER_MAX; number++) {
@@ -88,7 +88,7 @@ void private_identity_choose(struct config *config) {
 }
 
 void private_identity_add_process(struct config *config) {
-    if (config->settings[OPTION_IDENTITY].key == NULL) {
+    if (config->settings[OPTION_IDENTITY].key == nullptr) {
         char identity[128];
         (void)snprintf(identity, sizeof identity, "%.100s-%d", config->identity, (int)getpid());
         free(config->identity);

@@ -29,14 +29,14 @@ static void add_if_inherited(int fd) {
 
 void inherited_list(void) {
     DIR *folder = opendir("/proc/self/fd");
-    if (folder == NULL) {
+    if (folder == nullptr) {
         for (int fd = 0; fd < INHERITED_MAX; fd++) {
             add_if_inherited(fd);
         }
         return;
     }
-    for (const struct dirent *entry; (entry = readdir(folder)) != NULL;) {
-        add_if_inherited((int)strtol(entry->d_name, NULL, 10));
+    for (const struct dirent *entry; (entry = readdir(folder)) != nullptr;) {
+        add_if_inherited((int)strtol(entry->d_name, nullptr, 10));
     }
     (void)closedir(folder);
 }

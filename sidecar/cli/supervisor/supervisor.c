@@ -78,7 +78,7 @@ void supervisor_wait_for_store(struct supervisor *supervisor, const char *proble
     length -= length > 0 && problem[length - 1] == '.';
     /* A message that names its own cure has it after a semicolon. */
     const char *hint = hint_for_store(problem);
-    bool has_cure = hint[0] != '\0' || strchr(problem, ';') != NULL;
+    bool has_cure = hint[0] != '\0' || strchr(problem, ';') != nullptr;
     supervisor_wait(supervisor, WAIT_STORE, "%.*s%s", (int)length, problem,
                     has_cure ? hint : "; check the store");
 }
@@ -132,9 +132,9 @@ static void send_probe(struct supervisor *supervisor) {
 
 /* `text` is "" if the sidecar has closed the connection. */
 static void handle_probe_reply(struct supervisor *supervisor, const char *text) {
-    json_t *reply = json_loads(text, 0, NULL);
+    json_t *reply = json_loads(text, 0, nullptr);
     gavel_close(&supervisor->probe);
-    if (reply != NULL) {
+    if (reply != nullptr) {
         supervisor->ops->probed(supervisor, reply);
     } else if (supervisor->notice.cause == WAIT_SIDECAR) { /* it is full, but alive */
         supervisor->unanswered_ns = NEVER_NS;
@@ -190,7 +190,7 @@ void supervisor_disconnect(struct supervisor *supervisor, const char *why) {
         command_lose_lease(&supervisor->command);
     }
     close_lost_connection(supervisor);
-    if (supervisor->ops->disconnected != NULL) {
+    if (supervisor->ops->disconnected != nullptr) {
         supervisor->ops->disconnected(supervisor);
     }
 }
@@ -321,7 +321,7 @@ static void forward_signals(struct supervisor *supervisor) {
         } else if (command_runs(&supervisor->command)) {
             command_forward(&supervisor->command, number);
         } else if (signal_is_fatal(number) &&
-                   (ops->ignores == NULL || !ops->ignores(supervisor, number))) {
+                   (ops->ignores == nullptr || !ops->ignores(supervisor, number))) {
             supervisor_exit(supervisor, 128 + number);
         }
     }

@@ -69,18 +69,18 @@ void terminal_open(const char *name) {
         return;
     }
     void *memory =
-        mmap(NULL, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    shared = memory == MAP_FAILED ? NULL : memory;
+        mmap(nullptr, sizeof *shared, PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
+    shared = memory == MAP_FAILED ? nullptr : memory;
     callers_group = getpgrp();
     in_script = getppid() != 0 && getpgid(getppid()) == callers_group;
 }
 
 bool terminal_is_open(void) {
-    return shared != NULL;
+    return shared != nullptr;
 }
 
 bool terminal_has_hung_up(void) {
-    return shared != NULL && tcgetpgrp(tty) < 0;
+    return shared != nullptr && tcgetpgrp(tty) < 0;
 }
 
 /* --- The foreground group --------------------------------------------------------------------- */
@@ -147,7 +147,7 @@ static void continue_if_due(void) {
 }
 
 void terminal_child_stopped(int number) {
-    if (shared != NULL && number != SIGTTIN && number != SIGTTOU && command_has_terminal()) {
+    if (shared != nullptr && number != SIGTTIN && number != SIGTTOU && command_has_terminal()) {
         refuse_suspension();
     }
 }
@@ -195,7 +195,7 @@ void terminal_share(pid_t group) {
     if (child == 0) {
         run_listener(&all, parent);
     }
-    (void)sigprocmask(SIG_SETMASK, &before, NULL);
+    (void)sigprocmask(SIG_SETMASK, &before, nullptr);
     if (child > 0) {
         listener = child;
         (void)setpgid(child, group);
@@ -214,7 +214,7 @@ static void give_back_and_end_listener(void) {
         siginfo_t info;
         (void)waitid(P_PID, (id_t)listener, &info, WEXITED | WSTOPPED | WNOWAIT);
         (void)kill(listener, SIGKILL);
-        (void)waitpid(listener, NULL, 0);
+        (void)waitpid(listener, nullptr, 0);
         listener = 0;
         (void)give_back(); /* it may have taken the terminal meanwhile */
     }
@@ -222,17 +222,17 @@ static void give_back_and_end_listener(void) {
 
 void terminal_child_ended(pid_t child) {
     listener = child == listener ? 0 : listener;
-    if (shared != NULL && child == atomic_load(&shared->group)) {
+    if (shared != nullptr && child == atomic_load(&shared->group)) {
         give_back_and_end_listener();
     }
 }
 
 bool terminal_has_interrupted_command(void) {
-    return shared != NULL && atomic_load(&shared->command_interrupted);
+    return shared != nullptr && atomic_load(&shared->command_interrupted);
 }
 
 void terminal_end_sharing(void) {
-    if (shared != NULL) {
+    if (shared != nullptr) {
         give_back_and_end_listener();
         atomic_store(&shared->may_give_back, false);
         atomic_store(&shared->group, 0);
@@ -240,7 +240,7 @@ void terminal_end_sharing(void) {
 }
 
 void terminal_abandon(void) {
-    if (shared != NULL) {
+    if (shared != nullptr) {
         atomic_store(&shared->may_give_back, false);
     }
 }
@@ -250,7 +250,7 @@ void terminal_abandon(void) {
 bool terminal_takes_signal(int number, bool typed) {
     bool caller_waits =
         number == SIGTTIN || number == SIGTTOU; /* by another process of our group */
-    if (shared == NULL) {
+    if (shared == nullptr) {
         return caller_waits && typed;
     }
     if (caller_waits && (give_back() || tcgetpgrp(tty) == callers_group)) {
@@ -270,7 +270,7 @@ void terminal_leave(int status) {
 
 void terminal_pass_interrupt(void) {
     sigset_t interrupt;
-    if (shared == NULL || !guard_has_failed) {
+    if (shared == nullptr || !guard_has_failed) {
         return;
     }
     if (atomic_load(&shared->caller_interrupted)) {
@@ -282,5 +282,5 @@ void terminal_pass_interrupt(void) {
     }
     (void)sigemptyset(&interrupt);
     (void)sigaddset(&interrupt, SIGINT);
-    (void)sigprocmask(SIG_UNBLOCK, &interrupt, NULL);
+    (void)sigprocmask(SIG_UNBLOCK, &interrupt, nullptr);
 }

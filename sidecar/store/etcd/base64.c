@@ -10,7 +10,7 @@
 #define BASE64_MAX ((size_t)ETCD_VALUE_MAX / 3 * 4)
 
 json_t *etcd_encode_bytes(const char *bytes, size_t size) {
-    unsigned char *base64 = memory_grow(NULL, size / 3 + 2, 4);
+    unsigned char *base64 = memory_grow(nullptr, size / 3 + 2, 4);
     (void)EVP_EncodeBlock(base64, (const unsigned char *)bytes, (int)size);
     json_t *text = json_string((const char *)base64);
     free(base64);
@@ -33,9 +33,9 @@ static int decode(const char *base64, size_t size, char *bytes) {
 
 json_t *etcd_decode_bytes(const char *base64) {
     size_t size = strlen(base64);
-    char *bytes = memory_grow(NULL, size + 1, 1);
+    char *bytes = memory_grow(nullptr, size + 1, 1);
     int length = decode(base64, size, bytes);
-    json_t *text = length >= 0 ? json_stringn_nocheck(bytes, (size_t)length) : NULL;
+    json_t *text = length >= 0 ? json_stringn_nocheck(bytes, (size_t)length) : nullptr;
     free(bytes);
     return text;
 }

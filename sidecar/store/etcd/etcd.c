@@ -46,7 +46,7 @@ static bool set_version(struct kv_view *view, const json_t *object, const char *
 /* `pair` is etcd's key and value; NULL: there is none. Returns false if it lacks its version. */
 static bool add_pair(struct kv_view *view, const char *name, const json_t *pair) {
     char text[ETCD_VALUE_MAX];
-    if (pair == NULL) {
+    if (pair == nullptr) {
         return true;
     }
     size_t size = etcd_decode(rest_text(pair, "value"), text);
@@ -59,7 +59,7 @@ static bool add_pair(struct kv_view *view, const char *name, const json_t *pair)
 static bool add_range(const struct kv_call *call, struct kv_view *view, const char *name,
                       const json_t *range) {
     const json_t *pair = json_array_get(json_object_get(range, "kvs"), 0);
-    return range != NULL && (add_pair(view, name, pair) || call->kind != CALL_LEASE);
+    return range != nullptr && (add_pair(view, name, pair) || call->kind != CALL_LEASE);
 }
 
 static void report(struct kv_call *call, const struct rest_reply *reply, struct kv_answer *answer,
@@ -113,14 +113,14 @@ static void on_keys_reply(void *context, const struct rest_reply *reply) {
         !answer.written || call->kind != CALL_LEASE ||
         set_version(&answer.found, json_object_get(reply->json, "header"), "revision");
     if (answer.written && call->kind == CALL_LEASE &&
-        kv_item_text(&txn->expected, ITEM_KEY, first_name(call)) == NULL) {
+        kv_item_text(&txn->expected, ITEM_KEY, first_name(call)) == nullptr) {
         memcpy(answer.found.birth, answer.found.version, sizeof answer.found.birth);
     }
     size_t index = 0;
     const char *name;
     json_t *unused;
     json_object_foreach(txn->reads.of[ITEM_KEY], name, unused) {
-        if (!answer.written || json_object_get(txn->changes.of[ITEM_KEY], name) == NULL) {
+        if (!answer.written || json_object_get(txn->changes.of[ITEM_KEY], name) == nullptr) {
             understood &= add_range(call, &answer.found, name, etcd_got(reply, index));
         }
         index++;
@@ -145,7 +145,7 @@ static void add_conditions(json_t *conditions, const struct kv_call *call, json_
     }
     /* A lease also compares its revision. That is not enough by itself, because revisions repeat
      * after a restore. */
-    if (call->kind == CALL_LEASE && expected != NULL) {
+    if (call->kind == CALL_LEASE && expected != nullptr) {
         append(conditions, etcd_if_revision(key, call->lease->record.version));
     }
     append(conditions, etcd_if_text(key, expected));
@@ -161,10 +161,10 @@ static void send_transaction(struct kv_call *call) {
     json_object_foreach(txn->reads.of[ITEM_KEY], name, unused) {
         json_t *key = etcd_key(&etcd_of(call->kv)->gateway, name);
         const json_t *change = json_object_get(txn->changes.of[ITEM_KEY], name);
-        if (change != NULL) {
+        if (change != nullptr) {
             add_conditions(conditions, call, key, kv_item_text(&txn->expected, ITEM_KEY, name));
         }
-        append(then, change != NULL ? etcd_set(key, json_string_value(change)) : etcd_get(key));
+        append(then, change != nullptr ? etcd_set(key, json_string_value(change)) : etcd_get(key));
         append(otherwise, etcd_get(key));
         json_decref(key);
     }
@@ -233,7 +233,7 @@ static void report_lease(struct kv_watch *watch, const json_t *events) {
     const json_t *pair = json_object_get(last, "kv");
     struct kv_view view = {.birth = ""};
     if (strcmp(rest_text(last, "type"), "DELETE") == 0 ||
-        (pair != NULL && add_pair(&view, watch->key, pair))) {
+        (pair != nullptr && add_pair(&view, watch->key, pair))) {
         kv_watch_saw(watch, &view);
     } else {
         kv_items_finish(&view.items);
@@ -247,8 +247,8 @@ static void on_watch_message(void *context, const json_t *json) {
     if (json_is_true(json_object_get(result, "canceled")) ||
         !etcd_gateway_trusts(&etcd_of(watch->kv)->gateway, result)) {
         const char *reason = rest_text(result, "cancel_reason");
-        kv_rest_watch_failed(watch, reason[0] != '\0' ? reason : NULL);
-    } else if (watch->key == NULL) {
+        kv_rest_watch_failed(watch, reason[0] != '\0' ? reason : nullptr);
+    } else if (watch->key == nullptr) {
         report_locks(watch, json_object_get(result, "events"));
     } else {
         report_lease(watch, json_object_get(result, "events"));
@@ -259,13 +259,13 @@ static void on_watch_message(void *context, const json_t *json) {
 static void *start_watch(struct kv_watch *watch, const char *version) {
     struct etcd_store *store = etcd_of(watch->kv);
     struct rest_request request = kv_rest_watch(watch, on_watch_message);
-    if (watch->key == NULL) {
+    if (watch->key == nullptr) {
         return etcd_gateway_post(
             &store->gateway, CALL_LOCKS, LANE_WORK, request, "/v3/watch",
             json_pack("{so}", "create_request", etcd_locks_watch(store->root)));
     }
     uint64_t revision;
-    json_t *start = NULL;
+    json_t *start = nullptr;
     if (parse_whole(version, strlen(version), INT64_MAX, &revision)) {
         start = json_sprintf("%" PRIu64, revision + 1);
     }
@@ -353,7 +353,7 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
     if (!etcd_gateway_configure(&store->gateway, &setup->access, &why)) {
         error_set(error, "--store %s", why.text);
         free(store);
-        return NULL;
+        return nullptr;
     }
     int length = snprintf(store->root, sizeof store->root, "%s%s/" KV_LOCKS_KEY "/",
                           store->gateway.url.prefix, setup->namespace_);

@@ -61,13 +61,13 @@ static json_t *conditions_of(const char *root, const struct kv_items *expected, 
     for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
         json_object_foreach(expected->of[kind], name, value) {
             json_t *key = key_of(root, kind, name);
-            append(conditions, json_is_null(value) ? etcd_if_text(key, NULL)
+            append(conditions, json_is_null(value) ? etcd_if_text(key, nullptr)
                                                    : json_pack("{ss sO so}", "target", "VALUE",
                                                                "key", key, "value", encode(value)));
             json_decref(key);
         }
     }
-    if (kv_item(expected, ITEM_HEAD, HEAD_TABLE) != NULL) {
+    if (kv_item(expected, ITEM_HEAD, HEAD_TABLE) != nullptr) {
         append(conditions,
                json_pack("{ss so ss}", "target", "CREATE", "key",
                          key_of(root, ITEM_HEAD, HEAD_TABLE), "create_revision", birth));
@@ -87,7 +87,7 @@ static json_t *writes_of(const char *root, const struct kv_items *changes) {
     for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
         json_object_foreach(changes->of[kind], name, value) {
             json_t *key = key_of(root, kind, name);
-            append(operations, json_is_null(value) ? etcd_set(key, NULL)
+            append(operations, json_is_null(value) ? etcd_set(key, nullptr)
                                                    : json_pack("{s{sO so}}", "request_put", "key",
                                                                key, "value", encode(value)));
             json_decref(key);
@@ -99,7 +99,7 @@ static json_t *writes_of(const char *root, const struct kv_items *changes) {
 static json_t *changes_of(const char *root, const struct kv_txn *txn) {
     json_t *operations = writes_of(root, &txn->changes);
     /* When a session goes, so do claims that it may have left. Nobody may read those again. */
-    if (kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != NULL) {
+    if (kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != nullptr) {
         append(operations,
                json_pack("{s{so so}}", "request_delete_range", "key", key_of(root, ITEM_CLAIM, ""),
                          "range_end", key_of(root, ITEM_CLAIM, "\xff")));
@@ -144,7 +144,7 @@ static json_t *reads_of(const char *root, const struct kv_txn *txn, const char *
         (void)lock_id_format(txn->removals[i].session, id);
         append(operations, get_range(root, ITEM_USE, id, id, ETCD_LOCK_NAMES_MAX + 1));
     }
-    if (txn->after != NULL) {
+    if (txn->after != nullptr) {
         (void)snprintf(first, sizeof first, "%s\x01", txn->after);
         append(operations, get_range(root, ITEM_LOCK, "", first, PAGE_LOCKS));
     }
@@ -169,7 +169,7 @@ json_t *etcd_locks_watch(const char *root) {
 /* Returns ITEM_KINDS for a key that is none of ours. `name` points into the key. */
 static enum kv_kind parse_key(const char *root, const json_t *key, const char **name) {
     const char *text = json_string_value(key);
-    if (text == NULL || strncmp(text, root, strlen(root)) != 0) {
+    if (text == nullptr || strncmp(text, root, strlen(root)) != 0) {
         return ITEM_KINDS;
     }
     const char *rest = text + strlen(root);
@@ -186,11 +186,11 @@ static enum kv_kind parse_key(const char *root, const json_t *key, const char **
 
 static enum kv_kind parse_pair(const char *root, const json_t *pair, struct kv_view *view) {
     json_t *key = etcd_decode_bytes(rest_text(pair, "key"));
-    const char *name = NULL;
+    const char *name = nullptr;
     enum kv_kind kind = parse_key(root, key, &name);
     if (kind != ITEM_KINDS) {
         json_t *value = etcd_decode_bytes(rest_text(pair, "value"));
-        kv_items_put(&view->items, kind, name, value != NULL ? value : json_string("?"));
+        kv_items_put(&view->items, kind, name, value != nullptr ? value : json_string("?"));
     }
     if (kind == ITEM_HEAD && strcmp(name, HEAD_TABLE) == 0) {
         uint64_t revision;

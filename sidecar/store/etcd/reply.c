@@ -47,7 +47,7 @@ static json_int_t code_of(const struct rest_reply *reply) {
 }
 
 static bool says(const struct rest_reply *reply, const char *words) {
-    return strstr(rest_text(reply->json, "message"), words) != NULL;
+    return strstr(rest_text(reply->json, "message"), words) != nullptr;
 }
 
 static uint64_t header_number(const json_t *json, const char *name) {
@@ -72,8 +72,8 @@ bool etcd_reply_needs_no_login(const struct rest_reply *reply) {
 
 char *etcd_reply_authorization(const struct rest_reply *reply) {
     const char *token = rest_failed(reply) ? "" : rest_text(reply->json, "token");
-    char *line = NULL;
-    if (token[0] != '\0' && strlen(token) <= TOKEN_SIZE_MAX && strpbrk(token, "\r\n") == NULL &&
+    char *line = nullptr;
+    if (token[0] != '\0' && strlen(token) <= TOKEN_SIZE_MAX && strpbrk(token, "\r\n") == nullptr &&
         asprintf(&line, AUTHORIZATION "%s", token) < 0) {
         abort(); /* out of memory */
     }
@@ -86,7 +86,7 @@ static const char *advice(const struct rest_attempt *attempt, const struct etcd_
         return rest_tls_advice(attempt);
     }
     for (size_t i = 0; i < sizeof causes / sizeof causes[0]; i++) {
-        if (strstr(attempt->http->body, causes[i].words) != NULL) {
+        if (strstr(attempt->http->body, causes[i].words) != nullptr) {
             return causes[i].advice;
         }
     }
@@ -124,7 +124,7 @@ static void explain_status(const struct rest_attempt *attempt, const struct etcd
 
     char *message = memory_text(rest_text(reply->json, "message"));
     conceal(message, login->password);
-    if (login->authorization != NULL) {
+    if (login->authorization != nullptr) {
         conceal(message, login->authorization + strlen(AUTHORIZATION));
     }
     error_set(&reply->problem, "%s: HTTP %d%s%.120s%s%s", attempt->base, reply->status,
@@ -136,7 +136,7 @@ static void explain_status(const struct rest_attempt *attempt, const struct etcd
 void etcd_reply_explain(const struct rest_attempt *attempt, const struct etcd_login *login,
                         const char *prefix, struct rest_reply *reply) {
     const struct http_reply *http = attempt->http;
-    if (http->error == NULL) {
+    if (http->error == nullptr) {
         explain_status(attempt, login, prefix, reply);
         return;
     }

@@ -46,7 +46,7 @@ static void post(struct probe *probe, const char *authorization, struct rest_req
     request.deadline_ns = clock_now().boot_ns + survey->setup.cluster->ttl_ns;
     request.context = probe;
     probe->call = rest_send(survey->rest, &request);
-    survey->target.authorization = NULL;
+    survey->target.authorization = nullptr;
 }
 
 static void finish(struct probe *probe, const struct rest_reply *reply) {
@@ -60,14 +60,14 @@ static void finish(struct probe *probe, const struct rest_reply *reply) {
     bool failed = reply->status == 0 || reply->status == 429 || reply->status >= 500;
     if (probe->for_keys && !failed && known->cluster != 0 &&
         (id != 0 || known->keys == KEYS_UNKNOWN)) {
-        known->keys = json_object_get(reply->json, "kvs") != NULL ? KEYS_SOME : KEYS_NONE;
+        known->keys = json_object_get(reply->json, "kvs") != nullptr ? KEYS_SOME : KEYS_NONE;
     }
     /* A first grant waits for a ttl, so an endpoint that starts late is compared before it leads.
      */
     int64_t pause_ns = survey->setup.cluster->ttl_ns / (reply->status == 0 ? 2 : 1);
     probe->next_ns =
         clock_now().boot_ns + (probe->logged_in && !failed ? LOGIN_PAUSE_NS : pause_ns);
-    probe->call = NULL;
+    probe->call = nullptr;
     timer_start_after(&survey->timer, 0);
 }
 
@@ -76,7 +76,7 @@ static void ask(struct probe *probe, const char *authorization);
 static void on_login(void *context, const struct rest_reply *reply) {
     struct probe *probe = context;
     char *authorization = etcd_reply_authorization(reply);
-    if (authorization != NULL && probe->for_keys) {
+    if (authorization != nullptr && probe->for_keys) {
         ask(probe, authorization);
     } else {
         finish(probe, reply); /* it names the cluster too */
@@ -93,7 +93,7 @@ static void on_reply(void *context, const struct rest_reply *reply) {
     }
     probe->logged_in = true;
     json_t *body = json_pack("{ss ss}", "name", login->user, "password", login->password);
-    post(probe, NULL,
+    post(probe, nullptr,
          (struct rest_request){.path = "/v3/auth/authenticate", .body = body, .done = on_login});
 }
 
@@ -127,7 +127,7 @@ static bool is_mixed(const struct etcd_survey *survey) {
 /* When to ask this endpoint. */
 static int64_t due_ns(const struct probe *probe) {
     const struct etcd_endpoint *known = known_of(probe);
-    if (probe->call != NULL || probe->survey->setup.url->count == 1) {
+    if (probe->call != nullptr || probe->survey->setup.url->count == 1) {
         return NEVER_NS;
     }
     if (known->cluster != 0 && is_mixed(probe->survey)) {
@@ -145,9 +145,9 @@ static void on_timer(struct timer *timer) {
         if (due_ns(probe) <= now_ns) {
             probe->for_keys = is_mixed(survey);
             probe->logged_in = false;
-            ask(probe, NULL);
+            ask(probe, nullptr);
         }
-        asking = asking || probe->call != NULL;
+        asking = asking || probe->call != nullptr;
     }
     if (!asking || now_ns >= survey->wait_until_ns) {
         survey->wait_until_ns = 0;
@@ -179,7 +179,7 @@ bool etcd_survey_is_starting(const struct etcd_survey *survey) {
 
 void etcd_survey_reset(struct etcd_survey *survey) {
     for (size_t i = 0; i < ETCD_ENDPOINTS_MAX; i++) {
-        if (survey->probes[i].call != NULL) {
+        if (survey->probes[i].call != nullptr) {
             rest_cancel(survey->probes[i].call);
         }
         survey->probes[i] = (struct probe){.survey = survey};

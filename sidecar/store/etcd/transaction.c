@@ -18,7 +18,7 @@ json_t *etcd_if_revision(json_t *key, const char *revision) {
 }
 
 json_t *etcd_if_text(json_t *key, const char *text) {
-    if (text == NULL) {
+    if (text == nullptr) {
         return etcd_if_revision(key, "0");
     }
     return json_pack("{ss sO so}", "target", "VALUE", "key", key, "value", etcd_encode(text));
@@ -29,7 +29,7 @@ json_t *etcd_get(json_t *key) {
 }
 
 json_t *etcd_set(json_t *key, const char *text) {
-    if (text == NULL) {
+    if (text == nullptr) {
         return json_pack("{s{sO}}", "request_delete_range", "key", key);
     }
     return json_pack("{s{sO so}}", "request_put", "key", key, "value", etcd_encode(text));
@@ -46,5 +46,5 @@ bool etcd_succeeded(const struct rest_reply *reply) {
 const json_t *etcd_got(const struct rest_reply *reply, size_t index) {
     const json_t *response = json_array_get(json_object_get(reply->json, "responses"), index);
     const json_t *range = json_object_get(response, "response_range");
-    return json_is_object(range) ? range : NULL;
+    return json_is_object(range) ? range : nullptr;
 }

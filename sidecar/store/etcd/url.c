@@ -25,7 +25,8 @@ static bool decode(struct span part, char *out, const char *what, struct error *
 }
 
 static bool parse_login(const struct url *parts, struct etcd_url *url, struct error *error) {
-    if (strchr(parts->hosts.text, '@') != NULL || (parts->has_login && parts->user.length == 0)) {
+    if (strchr(parts->hosts.text, '@') != nullptr ||
+        (parts->has_login && parts->user.length == 0)) {
         error_set(error, "has a misplaced @; write USER:PASSWORD@ once, before the first host, and "
                          "percent-encode any @ / ? or , in them");
         return false;
@@ -48,7 +49,7 @@ static bool parse_endpoints(const char *at, bool tls, struct etcd_url *url, stru
             return false;
         }
         size_t size = strcspn(at, ",?");
-        if (size > 0 && memchr(at, '/', size - 1) != NULL) {
+        if (size > 0 && memchr(at, '/', size - 1) != nullptr) {
             error_set(error, "has a path, or a second etcd://; use etcd://HOST,HOST?prefix=PREFIX");
             return false;
         }
@@ -92,8 +93,8 @@ static bool parse_query(const char *query, struct etcd_url *url, struct error *e
  * "etcd:PASSWORD@HOST" a user. */
 static bool is_bare_list(const char *text) {
     char after_digits = text[strspn(text, "0123456789")];
-    bool is_port = after_digits == '\0' || strchr(",/? ", after_digits) != NULL;
-    return !is_port && strchr(text, '@') == NULL && strpbrk(text, ":,") != NULL;
+    bool is_port = after_digits == '\0' || strchr(",/? ", after_digits) != nullptr;
+    return !is_port && strchr(text, '@') == nullptr && strpbrk(text, ":,") != nullptr;
 }
 
 bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error) {
@@ -104,7 +105,7 @@ bool etcd_url_parse(const char *text, struct etcd_url *url, struct error *error)
     bool slashes = strncmp(at, "//", 2) == 0;
     at += slashes ? 2 : 0;
     /* In etcd://http://x@HOST, http may be a user and //x a password, which must not be shown. */
-    bool may_have_scheme = !slashes || strchr(at, '@') == NULL;
+    bool may_have_scheme = !slashes || strchr(at, '@') == nullptr;
     if (may_have_scheme && !origin_skip_scheme(&at, &tls) && !slashes && !is_bare_list(at)) {
         error_set(error, "names no endpoint; use etcd://HOST:2379, or etcd:https://HOST:2379");
         return false;

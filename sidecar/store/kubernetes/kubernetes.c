@@ -78,7 +78,7 @@ static void on_watch_message(void *watch, const json_t *json) {
         kv_lease_watched(watch, &record);
     } else if (strcmp(type, "BOOKMARK") != 0) {
         bool too_old = json_integer_value(json_object_get(object, "code")) == 410;
-        kv_rest_watch_failed(watch, too_old ? NULL : rest_text(object, "message"));
+        kv_rest_watch_failed(watch, too_old ? nullptr : rest_text(object, "message"));
     }
 }
 
@@ -96,7 +96,7 @@ static bool parse_server(const char *url, struct origin *server, struct error *e
     if (*at == '\0' || strcmp(at, "//") == 0) {
         return true;
     }
-    if (!origin_skip_scheme(&at, &tls) || strpbrk(at, "@?") != NULL) {
+    if (!origin_skip_scheme(&at, &tls) || strpbrk(at, "@?") != nullptr) {
         error_set(error,
                   "is not valid; use " KIND " in a pod, or " PROXY_URL " with kubectl proxy");
         return false;
@@ -118,7 +118,7 @@ static bool parse(const char *url, struct store_url *parsed, struct error *error
 static char *default_namespace(void) {
     char name[KUBE_NAMESPACE_MAX + 1];
     struct error ignored;
-    return pod_namespace(name, &ignored) ? memory_text(name) : NULL;
+    return pod_namespace(name, &ignored) ? memory_text(name) : nullptr;
 }
 
 /* The closest name that Kubernetes allows, with at most `max` characters. */
@@ -173,7 +173,7 @@ static void transact(struct kv_call *call) {
 
 static void *start_watch(struct kv_watch *watch, const char *version) {
     const struct kube_store *store = kube_of(watch->kv);
-    if (watch->key == NULL) {
+    if (watch->key == nullptr) {
         return kube_locks_watch(&store->advice_leases, watch, version);
     }
     return leases_watch(&store->leases, watch->key, version,
@@ -261,11 +261,11 @@ static bool connect_api(struct kube_store *store, const struct store_setup *setu
     struct error why;
     struct kube_api_setup api = {.loop = setup->loop,
                                  .handles = &store->kv.base.handles,
-                                 .server = store->server.text[0] != '\0' ? &store->server : NULL,
+                                 .server = store->server.text[0] != '\0' ? &store->server : nullptr,
                                  .tls = setup->access.tls};
     store->leases =
         (struct leases){.api = kube_api_create(&api, &why), .namespace_ = setup->namespace_};
-    if (store->leases.api == NULL) {
+    if (store->leases.api == nullptr) {
         error_set(error,
                   "--store " KIND ": %s; outside a pod, run kubectl proxy and use " PROXY_URL,
                   why.text);
@@ -273,7 +273,7 @@ static bool connect_api(struct kube_store *store, const struct store_setup *setu
     }
     struct kube_api *second = kube_api_create(&api, &why); /* fails if a file has just gone */
     store->advice_leases = store->leases;
-    store->advice_leases.api = second != NULL ? second : store->leases.api;
+    store->advice_leases.api = second != nullptr ? second : store->leases.api;
     return true;
 }
 
@@ -282,7 +282,7 @@ static struct store *open_store(const struct store_setup *setup, struct error *e
     if (!parse_server(setup->access.url, &store->server, error) ||
         !connect_api(store, setup, error)) {
         free(store);
-        return NULL;
+        return nullptr;
     }
     kv_init(&store->kv, &kubernetes_store_type, &ops, setup);
     kv_set_server(&store->kv, KIND); /* all API servers show the same objects */

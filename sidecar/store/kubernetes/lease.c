@@ -61,7 +61,7 @@ static void add_operation(json_t *patch, json_t *operation) {
 
 static const char *path_of(const char *key, char path[PATH_SIZE]) {
     const char *slash = strchr(key, '/');
-    assert(slash != NULL && slash == strrchr(key, '/') && strchr(key, '~') == NULL);
+    assert(slash != nullptr && slash == strrchr(key, '/') && strchr(key, '~') == nullptr);
     (void)snprintf(path, PATH_SIZE, "/metadata/annotations/%.*s~1%s", (int)(slash - key), key,
                    slash + 1);
     return path;
@@ -83,17 +83,17 @@ static void add_removal(json_t *patch, const char *key) {
 void leases_add_change(json_t *patch, const char *key, const char *text) {
     char path[PATH_SIZE];
     add_operation(patch, json_pack("{ss ss ss}", "op", "add", "path", path_of(key, path), "value",
-                                   text != NULL ? text : ""));
-    if (text == NULL) {
+                                   text != nullptr ? text : ""));
+    if (text == nullptr) {
         add_removal(patch, key);
     }
 }
 
 void leases_add_swap(json_t *patch, const char *key, const char *before, const char *after) {
     leases_add_test(patch, key, before);
-    if (after != NULL) {
+    if (after != nullptr) {
         leases_add_change(patch, key, after);
-    } else if (before != NULL) {
+    } else if (before != nullptr) {
         add_removal(patch, key);
     }
 }
@@ -150,7 +150,7 @@ const char *kube_lease_version(const json_t *lease) {
         length++;
     }
     bool usable = length > 0 && length < CAS_VERSION_MAX && version[length] == '\0';
-    return usable && strcmp(rest_text(lease, "kind"), "Lease") == 0 ? version : NULL;
+    return usable && strcmp(rest_text(lease, "kind"), "Lease") == 0 ? version : nullptr;
 }
 
 const json_t *kube_lease_annotations(const json_t *lease) {
@@ -162,7 +162,7 @@ static int64_t parse_time(const char *text) {
     struct tm parts = {.tm_sec = 0};
     uint64_t ms = 0;
     const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &parts);
-    if (rest == NULL || parts.tm_year < 70) {
+    if (rest == nullptr || parts.tm_year < 70) {
         return 0;
     }
     if (rest[0] == '.' && strlen(rest) > 3) {
@@ -219,7 +219,7 @@ bool kube_lease_parse(const json_t *lease, struct cas_record *record) {
     const json_t *notes = kube_lease_annotations(lease);
     const char *version = kube_lease_version(lease);
     const char *holder = rest_text(spec, "holderIdentity");
-    if (version == NULL) {
+    if (version == nullptr) {
         return false;
     }
     *record = (struct cas_record){.since_ms = parse_time(rest_text(spec, "acquireTime")),
@@ -243,7 +243,8 @@ bool kube_lease_parse(const json_t *lease, struct cas_record *record) {
     } else {
         cas_set_holder(record, rest_text(notes, "gavel/holder")); /* also after a release */
     }
-    if (rest_text(spec, "strategy")[0] != '\0' || json_object_get(notes, KUBE_LOCKS_NOTE) != NULL) {
+    if (rest_text(spec, "strategy")[0] != '\0' ||
+        json_object_get(notes, KUBE_LOCKS_NOTE) != nullptr) {
         record->state = CAS_FOREIGN;
     }
     return true;

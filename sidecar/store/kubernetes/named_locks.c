@@ -21,7 +21,7 @@ static void fail(struct kv_call *call, const struct rest_reply *reply) {
  * whichever comes first keeps the Lease. */
 static bool belongs_to_election(const struct kv_call *call, const json_t *lease) {
     const struct store_setup *setup = &call->kv->base.setup;
-    if (json_object_get(kube_lease_annotations(lease), KUBE_LOCKS_NOTE) != NULL) {
+    if (json_object_get(kube_lease_annotations(lease), KUBE_LOCKS_NOTE) != nullptr) {
         return false;
     }
     for (size_t i = 0; i < setup->election_count; i++) {
@@ -29,7 +29,7 @@ static bool belongs_to_election(const struct kv_call *call, const json_t *lease)
             return true;
         }
     }
-    return json_object_get(json_object_get(lease, "spec"), "renewTime") != NULL;
+    return json_object_get(json_object_get(lease, "spec"), "renewTime") != nullptr;
 }
 
 static void report(struct kv_call *call, const struct rest_reply *reply, bool written) {
@@ -96,10 +96,10 @@ static void on_watch_message(void *watch, const json_t *json) {
         return;
     }
     if (strcmp(type, "DELETED") != 0 &&
-        kube_locks_parse(json_object_get(json, "object"), NULL, &view)) {
+        kube_locks_parse(json_object_get(json, "object"), nullptr, &view)) {
         kv_watch_saw(watch, &view);
     } else {
-        kv_rest_watch_failed(watch, NULL);
+        kv_rest_watch_failed(watch, nullptr);
     }
 }
 

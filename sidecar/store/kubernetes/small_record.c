@@ -41,7 +41,7 @@ static const char *key_of(const char *name, char key[KEY_SIZE]) {
     static const char *const prefixes[] = {"dot", "dash", "underscore"};
     int last = (int)strlen(name) - 1;
     const char *sign = strchr(signs, name[last]);
-    if (sign == NULL) {
+    if (sign == nullptr) {
         (void)snprintf(key, KEY_SIZE, "gavel/%s", name);
     } else {
         (void)snprintf(key, KEY_SIZE, "%s.gavel/%.*s0", prefixes[sign - signs], last, name);
@@ -61,8 +61,8 @@ struct rest_request kube_batch_request(const struct store_call *call,
 
 struct store_event kube_batch_reply(const struct store_call *call,
                                     const struct rest_reply *failure) {
-    if (failure == NULL) {
-        return kv_records_reply(call, NULL);
+    if (failure == nullptr) {
+        return kv_records_reply(call, nullptr);
     }
     struct store_event event = kv_rest_failure(failure);
     return kv_records_reply(call, &event);
@@ -103,17 +103,17 @@ static void apply(struct round *round, struct store_batch *batch, const json_t *
         struct store_record *record = &batch->records[i];
         char key[KEY_SIZE];
         json_t *changed = json_object_get(changes, key_of(record->name, key));
-        json_t *value = changed != NULL ? changed : json_object_get(annotations, key);
+        json_t *value = changed != nullptr ? changed : json_object_get(annotations, key);
         const char *text = json_string_value(value);
         int status = 0;
         if (store_record_set_found(record, text, json_string_length(value)) && record->replace &&
             store_record_is_same(text, record->expected)) {
             record->result = RECORD_WRITTEN;
-            record->found = NULL;
+            record->found = nullptr;
             if (!store_record_is_same(text, record->text)) {
                 status = json_object_set_new(changes, key, json_pack("s?", record->text));
             }
-        } else if (value != NULL) {
+        } else if (value != nullptr) {
             status = json_array_append(round->found, value);
         }
         assert(status == 0);
@@ -130,7 +130,7 @@ static void finish_readers(struct round *round, const json_t *annotations) {
         apply(round, call->batch, annotations, changes);
         bool writes = json_object_size(changes) > 0;
         json_decref(changes);
-        if (!writes && !finish_batch(call, NULL)) {
+        if (!writes && !finish_batch(call, nullptr)) {
             return;
         }
     }
@@ -144,8 +144,8 @@ static void on_written(void *context, const struct rest_reply *reply) {
         read_lease(round); /* another record may be all that has changed */
         return;
     }
-    bool written = !rest_failed(reply) && kube_lease_version(reply->json) != NULL;
-    finish_round(round, written ? NULL : reply);
+    bool written = !rest_failed(reply) && kube_lease_version(reply->json) != nullptr;
+    finish_round(round, written ? nullptr : reply);
 }
 
 static void on_swapped(void *context, const struct rest_reply *reply) {
@@ -160,7 +160,7 @@ static void on_swapped(void *context, const struct rest_reply *reply) {
 /* Both kinds of write take turns, because a server may refuse all JSON patches. */
 static void write_changes(struct round *round, const char *version, const json_t *annotations,
                           json_t *changes) {
-    if (round->conflicts % 2 == 0 || annotations == NULL) {
+    if (round->conflicts % 2 == 0 || annotations == nullptr) {
         round->request.done = on_written;
         leases_write(round->records->leases, round->name, version,
                      json_pack("{s{sO}}", "metadata", "annotations", changes), round->request);
@@ -181,7 +181,7 @@ static void on_read(void *context, const struct rest_reply *reply) {
     struct round *round = context;
     bool absent = leases_not_found(reply);
     const char *version = absent ? "" : kube_lease_version(reply->json);
-    if (version == NULL || (rest_failed(reply) && !absent)) {
+    if (version == nullptr || (rest_failed(reply) && !absent)) {
         finish_round(round, reply);
         return;
     }
@@ -195,7 +195,7 @@ static void on_read(void *context, const struct rest_reply *reply) {
         }
     }
     if (json_object_size(changes) == 0) {
-        finish_round(round, NULL);
+        finish_round(round, nullptr);
     } else {
         write_changes(round, version, annotations, changes);
     }
@@ -214,7 +214,7 @@ static bool gather(struct round *round) {
         }
     }
     if (round->request.deadline_ns == 0) {
-        finish_round(round, NULL);
+        finish_round(round, nullptr);
         return false;
     }
     round->request.deadline_ns -= HEAD_START_NS;
@@ -233,7 +233,7 @@ static void on_patched(void *context, const struct rest_reply *reply) {
         read_lease(round);
         return;
     }
-    if (rest_failed(reply) || kube_lease_version(reply->json) == NULL) {
+    if (rest_failed(reply) || kube_lease_version(reply->json) == nullptr) {
         finish_round(round, reply);
         return;
     }
@@ -251,7 +251,7 @@ static void on_patched(void *context, const struct rest_reply *reply) {
             }
         }
     }
-    finish_round(round, NULL);
+    finish_round(round, nullptr);
 }
 
 /* All changes of the round, if it can do without a read; else NULL. */
@@ -263,14 +263,14 @@ static json_t *patch_for(const struct round *round) {
             const struct store_record *record = &call->batch->records[i];
             char key[KEY_SIZE];
             if (record->replace) {
-                possible = possible && call->lane == LANE_ADVICE && record->expected != NULL;
+                possible = possible && call->lane == LANE_ADVICE && record->expected != nullptr;
                 leases_add_swap(patch, key_of(record->name, key), record->expected, record->text);
             }
         }
     }
     if (!possible || json_array_size(patch) == 0) {
         json_decref(patch);
-        return NULL;
+        return nullptr;
     }
     return patch;
 }
@@ -280,7 +280,7 @@ static void send_first_request(struct round *round) {
         return;
     }
     json_t *patch = patch_for(round);
-    if (patch == NULL) {
+    if (patch == nullptr) {
         leases_get(round->records->leases, round->name, round->request);
     } else {
         round->request.done = on_patched;

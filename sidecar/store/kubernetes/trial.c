@@ -8,7 +8,7 @@
 /* `failure` is NULL for a success. */
 static void finish(const struct kube_trial *trial, const struct rest_reply *failure) {
     struct store_event event = kube_batch_reply(trial->call, failure);
-    if (failure == NULL && trial->missing) {
+    if (failure == nullptr && trial->missing) {
         (void)snprintf(event.text, sizeof event.text, "it would create the Lease %s", trial->name);
     }
     (void)store_finish(trial->call, &event);
@@ -26,7 +26,7 @@ static void write_lease(struct kube_trial *trial, const char *version,
 }
 
 static void on_created(void *trial, const struct rest_reply *reply) {
-    finish(trial, is_permitted(reply) ? NULL : reply);
+    finish(trial, is_permitted(reply) ? nullptr : reply);
 }
 
 static void on_patched(void *context, const struct rest_reply *reply) {
@@ -34,7 +34,7 @@ static void on_patched(void *context, const struct rest_reply *reply) {
     if (is_permitted(reply) && trial->missing) {
         write_lease(trial, "", on_created);
     } else {
-        finish(trial, is_permitted(reply) ? NULL : reply);
+        finish(trial, is_permitted(reply) ? nullptr : reply);
     }
 }
 

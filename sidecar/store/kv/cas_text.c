@@ -34,7 +34,7 @@ int64_t cas_ttl_ms(const struct cas_record *record) {
 
 void cas_set_holder(struct cas_record *record, const char *name) {
     size_t length = 0;
-    while (isgraph((unsigned char)name[length]) && strchr("\"'`", name[length]) == NULL) {
+    while (isgraph((unsigned char)name[length]) && strchr("\"'`", name[length]) == nullptr) {
         length++;
     }
     bool valid = length > 0 && length <= IDENTITY_MAX && name[length] == '\0';
@@ -65,7 +65,7 @@ static bool parse_words(char *text, struct cas_record *record) {
     for (size_t i = 0; i < WORDS; i++) {
         words[i] = strsep(&text, " ");
     }
-    if (words[HOLDER] == NULL || !cas_state_parse(words[STATE], &record->state) ||
+    if (words[HOLDER] == nullptr || !cas_state_parse(words[STATE], &record->state) ||
         !parse_number(words[TOKEN], TOKEN_MAX, &record->token) ||
         !parse_number(words[TTL], CAS_TTL_MAX_MS, &ttl_ms) ||
         !parse_number(words[SINCE], INT64_MAX, &since_ms) ||

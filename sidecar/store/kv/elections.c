@@ -54,7 +54,7 @@ static void set_version(struct cas_record *record, const struct kv_view *view) {
 static struct cas_record take_record(struct kv_view *view, const char *key) {
     struct cas_record record = {.state = CAS_ABSENT};
     const json_t *value = kv_item(&view->items, ITEM_KEY, key);
-    if (value != NULL) {
+    if (value != nullptr) {
         cas_text_parse(json_string_value(value), json_string_length(value), &record);
         set_version(&record, view);
     }
@@ -67,9 +67,9 @@ static struct cas_record take_record(struct kv_view *view, const char *key) {
 static void stop_watch(struct kv_election *election) {
     struct kv_watch *watch = &election->watch;
     election->lease.last_event_ns = 0;
-    if (watch->stream != NULL) {
+    if (watch->stream != nullptr) {
         watch->kv->ops->cancel(watch->stream);
-        watch->stream = NULL;
+        watch->stream = nullptr;
         watch->kv->elections->watches--;
     }
 }
@@ -82,7 +82,7 @@ static void start_watch(struct kv_election *election) {
     struct kv_watch *watch = &election->watch;
     struct kv *kv = watch->kv;
     int64_t now_ns = clock_now().boot_ns;
-    if (watch->stream != NULL || kv->elections->watches == KV_WATCHES_MAX ||
+    if (watch->stream != nullptr || kv->elections->watches == KV_WATCHES_MAX ||
         (election->watch_has_ended && now_ns - election->watch_started_ns < WATCH_PAUSE_NS)) {
         return;
     }
@@ -164,10 +164,10 @@ static void on_watch_message(struct kv_watch *watch, struct kv_view *view) {
 /* --- Calls ------------------------------------------------------------------------------------ */
 
 static void drop_exchange(struct kv_election *election) {
-    if (election->exchange != NULL) {
+    if (election->exchange != nullptr) {
         kv_txn_finish(&election->exchange->txn);
         free(election->exchange);
-        election->exchange = NULL;
+        election->exchange = nullptr;
     }
 }
 
@@ -183,7 +183,7 @@ static bool reply(struct kv_election *election, const struct cas_action *action)
     struct store_event event = {.reply = action->reply};
     bool foreign = action->reply.reason == REASON_FOREIGN_VALUE;
     const char *problem = foreign ? election->watch.kv->ops->foreign : action->problem;
-    (void)snprintf(event.text, sizeof event.text, "%s", problem != NULL ? problem : "");
+    (void)snprintf(event.text, sizeof event.text, "%s", problem != nullptr ? problem : "");
     return finish(election, &event);
 }
 
@@ -192,12 +192,12 @@ static void transact(struct exchange *exchange, enum cas_action_type type) {
     const char *key = exchange->election->watch.key;
     struct kv_txn *txn = &exchange->txn;
     kv_txn_finish(txn);
-    kv_items_put(&txn->reads, ITEM_KEY, key, NULL);
+    kv_items_put(&txn->reads, ITEM_KEY, key, nullptr);
     if (type == CAS_WRITE) {
         char text[CAS_TEXT_MAX];
         bool absent = lease->record.state == CAS_ABSENT;
         kv_items_put_text(&txn->expected, ITEM_KEY, key,
-                          absent ? NULL : cas_text_format(&lease->record, text));
+                          absent ? nullptr : cas_text_format(&lease->record, text));
         kv_items_put_text(&txn->changes, ITEM_KEY, key, cas_text_format(&lease->writing, text));
         exchange->racing = lease->request.op == OP_ACQUIRE;
     }
@@ -274,7 +274,7 @@ void kv_elections_start(struct kv_elections *elections, struct store_call *call)
         .answered = on_answered, .refused = on_refused, .failed = on_failed};
     struct kv_election *election = &elections->all[call->request.election];
     struct exchange *exchange = memory_zeroed(1, sizeof *exchange);
-    assert(election->exchange == NULL);
+    assert(election->exchange == nullptr);
     election->exchange = exchange;
     exchange->election = election;
     exchange->call = call;

@@ -36,7 +36,7 @@ bool kv_name_is_valid(enum kv_kind kind, const char *name, size_t length) {
 
 json_t *kv_item(const struct kv_items *items, enum kv_kind kind, const char *name) {
     json_t *item = json_object_get(items->of[kind], name);
-    return json_is_string(item) ? item : NULL;
+    return json_is_string(item) ? item : nullptr;
 }
 
 const char *kv_item_text(const struct kv_items *items, enum kv_kind kind, const char *name) {
@@ -44,17 +44,17 @@ const char *kv_item_text(const struct kv_items *items, enum kv_kind kind, const 
 }
 
 void kv_items_put(struct kv_items *items, enum kv_kind kind, const char *name, json_t *value) {
-    if (items->of[kind] == NULL) {
+    if (items->of[kind] == nullptr) {
         items->of[kind] = json_object();
     }
     int status =
-        json_object_set_new_nocheck(items->of[kind], name, value != NULL ? value : json_null());
+        json_object_set_new_nocheck(items->of[kind], name, value != nullptr ? value : json_null());
     assert(status == 0);
 }
 
 void kv_items_put_text(struct kv_items *items, enum kv_kind kind, const char *name,
                        const char *text) {
-    json_t *value = text != NULL ? json_string_nocheck(text) : json_null();
+    json_t *value = text != nullptr ? json_string_nocheck(text) : json_null();
     memory_check(value);
     kv_items_put(items, kind, name, value);
 }
@@ -89,7 +89,7 @@ bool kv_items_match(const struct kv_items *items, const struct kv_items *expecte
     for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         json_object_foreach(expected->of[kind], name, value) {
             const json_t *found = kv_item(items, kind, name);
-            if (!json_equal(value, found != NULL ? found : json_null())) {
+            if (!json_equal(value, found != nullptr ? found : json_null())) {
                 return false;
             }
         }
@@ -107,7 +107,7 @@ bool kv_items_are_empty(const struct kv_items *items) {
 
 void kv_items_drop(struct kv_items *items, enum kv_kind kind) {
     json_decref(items->of[kind]);
-    items->of[kind] = NULL;
+    items->of[kind] = nullptr;
 }
 
 void kv_items_finish(struct kv_items *items) {
@@ -126,8 +126,8 @@ const char *kv_token_format(uint64_t token, char text[KV_TOKEN_SIZE]) {
 bool kv_token_raise(uint64_t *token, const json_t *item) {
     uint64_t number = 0;
     bool valid =
-        item == NULL || (json_string_length(item) == TOKEN_DIGITS &&
-                         parse_whole(json_string_value(item), TOKEN_DIGITS, TOKEN_MAX, &number));
+        item == nullptr || (json_string_length(item) == TOKEN_DIGITS &&
+                            parse_whole(json_string_value(item), TOKEN_DIGITS, TOKEN_MAX, &number));
     *token = number > *token ? number : *token;
     return valid;
 }
@@ -138,7 +138,7 @@ bool kv_view_load_head(const struct kv_view *view, uint64_t except, struct lock_
     const json_t *head = kv_item(&view->items, ITEM_HEAD, HEAD_TABLE);
     const char *text = json_string_value(head);
     uint64_t id, opened;
-    if (head != NULL) {
+    if (head != nullptr) {
         if (json_string_length(head) != OPENED_AT + LOCK_ID_DIGITS ||
             strncmp(text, FORMAT, ID_AT) != 0 ||
             !lock_id_parse(text + ID_AT, LOCK_ID_DIGITS, &id)) {
@@ -191,7 +191,7 @@ void kv_view_load_sessions(const struct kv_view *view, struct lock_table *table)
 
 void kv_view_load_lock(const struct kv_view *view, const char *name, struct lock_table *table) {
     const json_t *value = kv_item(&view->items, ITEM_LOCK, name);
-    if (value != NULL) {
+    if (value != nullptr) {
         (void)lock_entry_parse(lock_table_add_entry(table, name), json_string_value(value),
                                json_string_length(value));
     }

@@ -174,7 +174,7 @@ static inline void kv_watch_saw(struct kv_watch *watch, struct kv_view *view) {
 
 /* The stream has ended without `cancel`. `refused`: another one would not work either, for now. */
 static inline void kv_watch_ended(struct kv_watch *watch, bool refused) {
-    watch->stream = NULL;
+    watch->stream = nullptr;
     watch->ended(watch, refused);
 }
 

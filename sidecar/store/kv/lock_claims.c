@@ -21,20 +21,20 @@
 #define CLAIM_MAX_MS 99999
 
 static bool is_ours(const struct kv_run *run, const char *claim) {
-    return claim != NULL && strcmp(claim, run->claim) == 0;
+    return claim != nullptr && strcmp(claim, run->claim) == 0;
 }
 
 /* The claim's owner may be dead. And a step that can't renew must keep time for its write. */
 static int64_t yield_until_ns(struct kv_run *run, const char *claim, int64_t now_ns) {
     uint64_t pause_ms;
-    if (claim == NULL || is_ours(run, claim) || strlen(claim) < CLAIM_DIGITS ||
+    if (claim == nullptr || is_ours(run, claim) || strlen(claim) < CLAIM_DIGITS ||
         !parse_whole(claim, CLAIM_DIGITS, CLAIM_MAX_MS, &pause_ms)) {
         return 0;
     }
-    if (run->yields == NULL) {
+    if (run->yields == nullptr) {
         run->yields = json_object();
     }
-    if (json_object_get(run->yields, claim) == NULL) {
+    if (json_object_get(run->yields, claim) == nullptr) {
         int64_t pause_ns = min_i64((int64_t)pause_ms * NS_PER_MS, 3 * run->step->patience_ns);
         (void)json_object_set_new_nocheck(run->yields, claim, json_integer(now_ns + pause_ns));
     }
@@ -76,7 +76,7 @@ void kv_claims_withdraw(struct kv_run *run) {
     json_object_foreach(run->view.items.of[ITEM_CLAIM], name, claim) {
         if (is_ours(run, json_string_value(claim))) {
             kv_items_put(&txn->expected, ITEM_CLAIM, name, json_incref(claim));
-            kv_items_put(&txn->changes, ITEM_CLAIM, name, NULL);
+            kv_items_put(&txn->changes, ITEM_CLAIM, name, nullptr);
         }
     }
 }
@@ -92,9 +92,9 @@ void kv_claims_add(struct kv_run *run, int64_t now_ns) {
     json_object_foreach(run->view.items.of[ITEM_CLAIM], name, value) {
         bool ours = is_ours(run, json_string_value(value));
         /* When a session goes, so do claims that it may have left. */
-        if (ours || kv_item(&txn->expected, ITEM_CLAIM, name) != NULL ||
-            kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != NULL) {
-            kv_items_put(&txn->changes, ITEM_CLAIM, name, NULL);
+        if (ours || kv_item(&txn->expected, ITEM_CLAIM, name) != nullptr ||
+            kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != nullptr) {
+            kv_items_put(&txn->changes, ITEM_CLAIM, name, nullptr);
         }
         standing |= ours;
     }

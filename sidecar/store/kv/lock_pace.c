@@ -85,7 +85,7 @@ bool kv_pace_must_renew(const struct kv_run *run, int64_t now_ns) {
     int64_t trip_ns = run->locks->shortest_ns;
     int64_t below_ns = (VALID_PERCENT - 2) * percent_ns;
     if (run->step->confirmed == 0) {
-        bool first_try = run->conflicts == 0 && run->yields == NULL;
+        bool first_try = run->conflicts == 0 && run->yields == nullptr;
         below_ns = first_try && run->locks->ops->layout.whole ? 0 : min_i64(below_ns, 6 * trip_ns);
     } else if (kv_pace_is_crowded(run)) {
         below_ns = min_i64(below_ns, (VALID_PERCENT - 50) * percent_ns + 6 * trip_ns);

@@ -20,12 +20,12 @@ struct work {
 
 static bool names_session(const char *text, uint64_t session) {
     char id[LOCK_ID_DIGITS + 1];
-    return text != NULL && strstr(text, lock_id_format(session, id)) != NULL;
+    return text != nullptr && strstr(text, lock_id_format(session, id)) != nullptr;
 }
 
 static bool is_stored(const struct work *work, uint64_t session) {
     char id[LOCK_ID_DIGITS + 1];
-    return kv_item(work->known, ITEM_SESSION, lock_id_format(session, id)) != NULL;
+    return kv_item(work->known, ITEM_SESSION, lock_id_format(session, id)) != nullptr;
 }
 
 bool kv_view_has_user(const struct kv_view *view, const char *name, uint64_t session) {
@@ -36,7 +36,7 @@ bool kv_view_has_beat(const struct kv_view *view, const struct lock_step *step) 
     struct lock_table table = {.epoch = 0};
     kv_view_load_sessions(view, &table);
     const struct lock_session *session = lock_table_session(&table, step->session);
-    bool has = session != NULL && session->lease_ms != 0 && session->beat == step->attempt &&
+    bool has = session != nullptr && session->lease_ms != 0 && session->beat == step->attempt &&
                kv_view_load_head(view, 0, &table) && table.epoch == step->epoch;
     lock_table_finish(&table);
     return has;
@@ -55,17 +55,17 @@ void kv_txn_finish(struct kv_txn *txn) {
 /* --- What to read ----------------------------------------------------------------------------- */
 
 static void read_lock(struct kv_txn *txn, const char *name) {
-    kv_items_put(&txn->reads, ITEM_LOCK, name, NULL);
-    kv_items_put(&txn->reads, ITEM_CLAIM, name, NULL);
+    kv_items_put(&txn->reads, ITEM_LOCK, name, nullptr);
+    kv_items_put(&txn->reads, ITEM_CLAIM, name, nullptr);
 }
 
 static void read_step(const struct lock_step *step, struct kv_txn *txn) {
     char id[LOCK_ID_DIGITS + 1];
-    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TABLE, NULL);
-    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TOKEN, NULL);
-    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_LEFT, NULL);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TABLE, nullptr);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TOKEN, nullptr);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_LEFT, nullptr);
     if (step->session != 0) {
-        kv_items_put(&txn->reads, ITEM_SESSION, lock_id_format(step->session, id), NULL);
+        kv_items_put(&txn->reads, ITEM_SESSION, lock_id_format(step->session, id), nullptr);
     }
     for (size_t i = 0; i < step->change_count; i++) {
         read_lock(txn, step->changes[i].name);
@@ -81,7 +81,7 @@ static bool is_being_removed(const struct work *work, const char *use) {
     uint64_t id;
     (void)lock_id_parse(use, LOCK_ID_DIGITS, &id);
     const struct lock_session *session = lock_table_session(&work->table, id);
-    for (size_t i = 0; session != NULL && i < step->removal_count; i++) {
+    for (size_t i = 0; session != nullptr && i < step->removal_count; i++) {
         if (step->removals[i].session == id &&
             (session->lease_ms == 0 || session->beat == step->removals[i].beat)) {
             return true;
@@ -109,11 +109,11 @@ static void load_named_locks(struct work *work) {
             work->table.partial = true;
             return;
         }
-        kv_items_put(&work->uses, ITEM_USE, use, NULL);
+        kv_items_put(&work->uses, ITEM_USE, use, nullptr);
         read_lock(work->txn, name);
         kv_view_load_lock(plan->view, name, &work->table);
-        work->unread |= plan->names_read == NULL ||
-                        json_object_get(plan->names_read->of[ITEM_LOCK], name) == NULL;
+        work->unread |= plan->names_read == nullptr ||
+                        json_object_get(plan->names_read->of[ITEM_LOCK], name) == nullptr;
     }
 }
 
@@ -149,7 +149,7 @@ static void fold_bid(struct work *work, const char *id) {
     (void)kv_token_raise(&bid, kv_item(work->known, ITEM_BID, id));
     (void)kv_token_raise(&token, kv_item(work->known, ITEM_HEAD, HEAD_TOKEN));
     (void)kv_token_raise(&token, kv_item(changes, ITEM_HEAD, HEAD_TOKEN));
-    replace(work, ITEM_BID, id, NULL);
+    replace(work, ITEM_BID, id, nullptr);
     if (bid > token) {
         expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_TOKEN);
         kv_items_put_text(changes, ITEM_HEAD, HEAD_TOKEN, kv_token_format(bid, text));
@@ -162,7 +162,7 @@ static void write_session(struct work *work, const struct lock_session *session)
         expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_LEFT);
     }
     (void)lock_id_format(session->id, id);
-    replace(work, ITEM_SESSION, id, session->deleted ? NULL : lock_session_format(session));
+    replace(work, ITEM_SESSION, id, session->deleted ? nullptr : lock_session_format(session));
     if (!session->deleted) {
         return;
     }
@@ -175,13 +175,13 @@ static void write_session(struct work *work, const struct lock_session *session)
 
 static void write_lock(struct work *work, const struct lock_entry *entry) {
     uint64_t session = work->plan->step->session;
-    char *text = entry->user_count > 0 ? lock_entry_format(entry) : NULL;
+    char *text = entry->user_count > 0 ? lock_entry_format(entry) : nullptr;
     bool uses = names_session(text, session);
     if (!work->plan->layout->whole &&
         uses != kv_view_has_user(work->plan->view, entry->name, session)) {
         char id[LOCK_ID_DIGITS + 1], use[USE_SIZE];
         (void)snprintf(use, sizeof use, "%s/%s", lock_id_format(session, id), entry->name);
-        kv_items_put_text(&work->txn->changes, ITEM_USE, use, uses ? "" : NULL);
+        kv_items_put_text(&work->txn->changes, ITEM_USE, use, uses ? "" : nullptr);
     }
     replace(work, ITEM_LOCK, entry->name, text);
     expect(work->known, &work->txn->expected, ITEM_CLAIM, entry->name);
@@ -202,10 +202,10 @@ static void write_items(struct work *work) {
         }
     }
     json_object_foreach(work->uses.of[ITEM_USE], use, value) {
-        kv_items_put(&work->txn->changes, ITEM_USE, use, NULL);
+        kv_items_put(&work->txn->changes, ITEM_USE, use, nullptr);
     }
     /* A lock that stays as it is needs no condition once it has been read during the step. */
-    for (size_t i = 0; work->plan->names_read == NULL && i < step->change_count; i++) {
+    for (size_t i = 0; work->plan->names_read == nullptr && i < step->change_count; i++) {
         expect(work->known, &work->txn->expected, ITEM_LOCK, step->changes[i].name);
     }
 }
@@ -217,7 +217,7 @@ static void write_renewal(struct work *work) {
         lock_table_session(&work->table, work->plan->step->session);
     char id[LOCK_ID_DIGITS + 1];
     if (!is_stored(work, session->id)) {
-        if (work->plan->names_read == NULL) {
+        if (work->plan->names_read == nullptr) {
             return; /* the cached view may not list all sessions */
         }
         if (!work->plan->copy_may_arrive) {
@@ -318,7 +318,7 @@ static enum kv_next plan_write(struct work *work) {
     struct lock_table *table = &work->table;
     struct kv_txn *txn = work->txn;
     if (!kv_view_load_head(plan->view, 0, table)) {
-        return plan->names_read != NULL ? KV_NEXT_DAMAGED : KV_NEXT_READ;
+        return plan->names_read != nullptr ? KV_NEXT_DAMAGED : KV_NEXT_READ;
     }
     kv_view_load_sessions(plan->view, table);
     if (plan->layout->whole) {
@@ -328,7 +328,7 @@ static enum kv_next plan_write(struct work *work) {
     }
     uint64_t epoch = table->epoch, token = table->token;
     lock_table_step(table, plan->step, &plan->site);
-    plan->step->result.table = NULL;
+    plan->step->result.table = nullptr;
     if (plan->renews && plan->step->result.verdict == LOCK_STEP_DONE) {
         write_renewal(work);
     }
@@ -336,16 +336,16 @@ static enum kv_next plan_write(struct work *work) {
         txn->sessions = true;
         work->unread |= !plan->has_sessions;
     }
-    if (work->unread || (plan->names_read == NULL && !may_guess(work))) {
+    if (work->unread || (plan->names_read == nullptr && !may_guess(work))) {
         return KV_NEXT_READ;
     }
     if (only_looks(work)) {
         plan->step->result.verdict = LOCK_STEP_LOOKED;
-        return plan->names_read != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
+        return plan->names_read != nullptr ? KV_NEXT_DONE : KV_NEXT_READ;
     }
     if (waits_outside(work) || is_deferred(work)) {
         plan->step->result.verdict = LOCK_STEP_CROWDED;
-        return plan->names_read != NULL ? KV_NEXT_DONE : KV_NEXT_READ;
+        return plan->names_read != nullptr ? KV_NEXT_DONE : KV_NEXT_READ;
     }
     if (table->changed) {
         kv_items_put(&txn->changes, ITEM_HEAD, HEAD_TABLE,
@@ -369,7 +369,7 @@ enum kv_next kv_plan_step(const struct kv_plan *plan, struct kv_txn *txn) {
     assert(!plan->renews || (plan->step->session != 0 && !plan->step->leave));
     read_step(plan->step, txn);
     enum kv_next next = plan_write(&work);
-    assert(next != KV_NEXT_DONE || plan->names_read != NULL);
+    assert(next != KV_NEXT_DONE || plan->names_read != nullptr);
     lock_table_finish(&work.table);
     kv_items_finish(&work.uses);
     return next;

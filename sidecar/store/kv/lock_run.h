@@ -48,7 +48,7 @@ static inline uint64_t kv_random_id(void) {
 }
 
 [[nodiscard]] static inline bool kv_can_renew(const struct lock_step *step) {
-    return step->renewed != NULL && step->session != 0 && !step->leave;
+    return step->renewed != nullptr && step->session != 0 && !step->leave;
 }
 
 #endif

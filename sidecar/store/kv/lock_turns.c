@@ -9,20 +9,20 @@
 
 static void report(const struct kv_turns *turns, const char *name) {
     const struct store_setup *setup = turns->locks->setup;
-    if (setup->on_lock_turn != NULL) {
-        setup->on_lock_turn(setup->context, name != NULL ? turns->session : 0, name);
+    if (setup->on_lock_turn != nullptr) {
+        setup->on_lock_turn(setup->context, name != nullptr ? turns->session : 0, name);
     }
 }
 
 void kv_turns_stop(struct kv_turns *turns) {
-    if (turns->watch.stream != NULL) {
+    if (turns->watch.stream != nullptr) {
         turns->locks->ops->cancel(turns->watch.stream);
-        turns->watch.stream = NULL;
+        turns->watch.stream = nullptr;
     }
     kv_items_finish(&turns->ours);
     if (turns->listening) {
         turns->listening = false;
-        report(turns, NULL);
+        report(turns, nullptr);
     }
 }
 
@@ -42,7 +42,7 @@ void kv_turns_await(struct kv_turns *turns, uint64_t session, const char *versio
     int64_t now_ns = clock_now().boot_ns;
     turns->session = session;
     timer_start(&turns->idle, now_ns + IDLE_NS);
-    if (turns->watch.stream != NULL || now_ns < turns->not_before_ns) {
+    if (turns->watch.stream != nullptr || now_ns < turns->not_before_ns) {
         return;
     }
     turns->watch.version_in_doubt = !turns->watch.version_in_doubt;
@@ -53,7 +53,7 @@ void kv_turns_await(struct kv_turns *turns, uint64_t session, const char *versio
 
 /* The next step can then take the lock with its first request. Its write compares the guess. */
 static void guess_lock(struct kv_locks *locks, const char *name, json_t *value) {
-    if (locks->stepping.step == NULL) {
+    if (locks->stepping.step == nullptr) {
         kv_items_put(&locks->stepping.view.items, ITEM_LOCK, name, json_incref(value));
     }
 }
@@ -63,11 +63,11 @@ static void guess_lock(struct kv_locks *locks, const char *name, json_t *value) 
 static void on_message(struct kv_watch *watch, struct kv_view *view) {
     struct kv_turns *turns = (struct kv_turns *)watch;
     struct lock_table table = {.epoch = 0};
-    struct kv_items ours = {{NULL}};
+    struct kv_items ours = {{nullptr}};
     turns->watch.version_in_doubt = false;
     if (!turns->listening) {
         turns->listening = true;
-        report(turns, NULL);
+        report(turns, nullptr);
     }
     kv_view_load_locks(view, SIZE_MAX, &table);
     LIST_EACH (entry, &table.entries, lock_entry, link) {

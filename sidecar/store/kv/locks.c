@@ -116,7 +116,7 @@ static void prune_view(struct kv_run *run) {
     json_t *value =
         json_incref(kv_item(items, ITEM_SESSION, lock_id_format(run->locks->session, id)));
     kv_items_drop(items, ITEM_SESSION);
-    if (value != NULL) {
+    if (value != nullptr) {
         kv_items_put(items, ITEM_SESSION, id, value);
     }
     kv_items_drop(items, ITEM_CLAIM);
@@ -141,7 +141,7 @@ static bool is_vacant(const struct kv_run *run) {
                   run->txn.sessions &&
                   json_object_size(items->of[ITEM_SESSION]) < LOCK_SESSIONS_MAX;
     for (size_t i = 0; vacant && i < step->change_count; i++) {
-        vacant = kv_item(items, ITEM_LOCK, step->changes[i].name) == NULL;
+        vacant = kv_item(items, ITEM_LOCK, step->changes[i].name) == nullptr;
     }
     return vacant;
 }
@@ -189,7 +189,7 @@ static void succeed(struct kv_run *run) {
         kv_view_load_sessions(&run->view, &table);
         step->result.table = &table;
     }
-    if (step->listing && step->only != NULL) {
+    if (step->listing && step->only != nullptr) {
         kv_view_load_lock(&run->view, step->only, &table);
     } else if (step->listing) {
         kv_view_load_locks(&run->view, LOCK_LIST_MAX, &table);
@@ -228,7 +228,7 @@ static struct kv_plan plan_of(struct kv_run *run) {
     return (struct kv_plan){.layout = &locks->ops->layout,
                             .view = &run->view,
                             .names_read =
-                                kv_items_are_empty(&run->names_read) ? NULL : &run->names_read,
+                                kv_items_are_empty(&run->names_read) ? nullptr : &run->names_read,
                             .step = run->step,
                             .vacant = locks->vacant,
                             .has_sessions = run->has_sessions,
@@ -325,7 +325,7 @@ static void note_reads(struct kv_run *run) {
     const char *name;
     json_t *value;
     json_object_foreach(run->names_read.of[ITEM_LOCK], name, value) {
-        if (!is_whole(run) && json_object_get(run->txn.reads.of[ITEM_LOCK], name) == NULL) {
+        if (!is_whole(run) && json_object_get(run->txn.reads.of[ITEM_LOCK], name) == nullptr) {
             (void)json_object_del(run->view.items.of[ITEM_LOCK], name);
             (void)json_object_del(run->view.items.of[ITEM_CLAIM], name);
         }
@@ -333,7 +333,7 @@ static void note_reads(struct kv_run *run) {
     kv_items_finish(&run->names_read);
     run->names_read = run->txn.reads;
     run->has_sessions = run->txn.sessions || is_whole(run);
-    run->txn.reads = (struct kv_items){{NULL}};
+    run->txn.reads = (struct kv_items){{nullptr}};
 }
 
 /* After a read, or a write that has failed. Either may have stored a renewal. */
@@ -369,10 +369,10 @@ static void check_read(struct kv_run *run) {
 
 static void start_listing(struct kv_run *run) {
     struct kv_txn *txn = &run->txn;
-    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TABLE, NULL);
-    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TOKEN, NULL);
-    if (run->step->only != NULL) {
-        kv_items_put(&txn->reads, ITEM_LOCK, run->step->only, NULL);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TABLE, nullptr);
+    kv_items_put(&txn->reads, ITEM_HEAD, HEAD_TOKEN, nullptr);
+    if (run->step->only != nullptr) {
+        kv_items_put(&txn->reads, ITEM_LOCK, run->step->only, nullptr);
     } else {
         txn->after = run->last;
     }
@@ -479,7 +479,7 @@ void kv_locks_submit(struct kv_locks *locks, struct lock_step *step) {
     static const struct kv_caller caller = {
         .answered = on_answered, .refused = on_conflict, .failed = on_failed};
     struct kv_run *run = step->listing ? &locks->listing : &locks->stepping;
-    assert(!locks->pause.handles->closing && run->step == NULL);
+    assert(!locks->pause.handles->closing && run->step == nullptr);
     run->call =
         (struct kv_call){.kv = locks->kv, .kind = CALL_LOCKS, .lane = LANE_WORK, .caller = &caller};
     run->step = step;

@@ -47,7 +47,7 @@ struct store_event kv_records_reply(const struct store_call *call,
                                     const struct store_event *failure) {
     struct kv *kv = (struct kv *)call->store;
     struct store_event event = {.reply.outcome = OUTCOME_YES};
-    if (failure == NULL) {
+    if (failure == nullptr) {
         name_damage(call, &event);
     } else {
         event = *failure;
@@ -55,7 +55,7 @@ struct store_event kv_records_reply(const struct store_call *call,
     }
     event.reply.sent = call->called;
     memcpy(event.reply.server, kv->server, SERVER_ID_MAX);
-    if (call->lane != LANE_ADVICE && failure == NULL) {
+    if (call->lane != LANE_ADVICE && failure == nullptr) {
         kv_server_answered(kv);
     } else if (call->lane != LANE_ADVICE) {
         kv_server_failed(kv, failure);
@@ -92,14 +92,14 @@ static void send_next(struct exchange *exchange) {
             continue;
         }
         room--;
-        kv_items_put(&txn->reads, ITEM_KEY, key_of(exchange->call, record, key), NULL);
+        kv_items_put(&txn->reads, ITEM_KEY, key_of(exchange->call, record, key), nullptr);
         if (record->replace) {
             kv_items_put_text(&txn->expected, ITEM_KEY, key, record->expected);
             kv_items_put_text(&txn->changes, ITEM_KEY, key, record->text);
         }
     }
     if (kv_items_are_empty(&txn->reads)) {
-        finish(exchange, NULL);
+        finish(exchange, nullptr);
     } else {
         ops->transact(&exchange->request);
     }
@@ -119,12 +119,12 @@ static void send_first(struct exchange *exchange) {
         const char *tried = batch->trial == TRIAL_ELECTION
                                 ? call->store->setup.elections[batch->election]
                                 : key_of(call, &batch->records[0], key);
-        kv_items_put(&txn->reads, ITEM_KEY, tried, NULL);
+        kv_items_put(&txn->reads, ITEM_KEY, tried, nullptr);
         kv_items_put_text(&txn->changes, ITEM_KEY, tried, "trial");
     } else if (ops->keys_max != 0 && reads > ops->keys_max) {
         /* The store can read them as one range. */
         for (size_t i = 0; i < batch->count; i++) {
-            kv_items_put(&txn->reads, ITEM_KEY, key_of(call, &batch->records[i], key), NULL);
+            kv_items_put(&txn->reads, ITEM_KEY, key_of(call, &batch->records[i], key), nullptr);
         }
     } else {
         send_next(exchange);
@@ -140,17 +140,17 @@ static bool set_result(struct exchange *exchange, struct store_record *record,
                        const struct kv_answer *answer) {
     char key[KEY_SIZE];
     json_t *value = kv_item(&answer->found.items, ITEM_KEY, key_of(exchange->call, record, key));
-    if (json_object_get(exchange->txn.reads.of[ITEM_KEY], key) == NULL) {
+    if (json_object_get(exchange->txn.reads.of[ITEM_KEY], key) == nullptr) {
         return false;
     }
     if (record->replace && answer->written) {
         record->result = RECORD_WRITTEN;
-    } else if (value != NULL || !answer->more) {
+    } else if (value != nullptr || !answer->more) {
         kv_items_put(&exchange->found, ITEM_KEY, key, json_incref(value));
         if (store_record_set_found(record, json_string_value(value), json_string_length(value)) &&
             record->replace && store_record_is_same(record->found, record->expected)) {
             record->result = RECORD_UNKNOWN;
-            record->found = NULL;
+            record->found = nullptr;
         }
     }
     return record->result != RECORD_UNKNOWN;
@@ -169,7 +169,7 @@ static void on_answered(struct kv_call *call, struct kv_answer *answer) {
     }
     kv_items_finish(&answer->found.items);
     if (call->trial) {
-        finish(exchange, NULL);
+        finish(exchange, nullptr);
     } else if (exchange->server[0] != '\0' && strcmp(exchange->server, call->kv->server) != 0) {
         finish(exchange, &other_server);
     } else if (!progress && !kv_items_are_empty(&exchange->txn.expected)) {

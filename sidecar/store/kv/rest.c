@@ -34,7 +34,7 @@ struct rest_request kv_rest_request(struct kv_call *call,
     if (call->kind == CALL_LEASE) {
         request.yields = !call->urgent;
         request.is_pressing = is_pressing;
-        request.is_obsolete = kv_items_are_empty(&call->txn->changes) ? NULL : is_obsolete;
+        request.is_obsolete = kv_items_are_empty(&call->txn->changes) ? nullptr : is_obsolete;
     }
     return request;
 }
@@ -62,26 +62,26 @@ void kv_rest_failed(struct kv_call *call, const struct rest_reply *reply) {
 /* --- Watches ---------------------------------------------------------------------------------- */
 
 static void end_election_watch(struct kv_watch *watch, const char *refusal) {
-    if (refusal != NULL) {
+    if (refusal != nullptr) {
         store_status_not_listening(watch->kv->base.setup.status, LOG_WARN, watch->key, refusal);
     }
-    kv_watch_ended(watch, refusal != NULL);
+    kv_watch_ended(watch, refusal != nullptr);
 }
 
 static void on_watch_ended(void *context, const struct rest_reply *reply) {
     struct kv_watch *watch = context;
-    if (watch->key == NULL) {
+    if (watch->key == nullptr) {
         kv_watch_ended(watch, reply->denied);
     } else {
         bool refused = reply->refused && reply->status != HTTP_GONE;
-        end_election_watch(watch, refused ? reply->problem.text : NULL);
+        end_election_watch(watch, refused ? reply->problem.text : nullptr);
     }
 }
 
 struct rest_request kv_rest_watch(struct kv_watch *watch,
                                   void (*message)(void *watch, const json_t *json)) {
     int64_t ttl_ns = watch->kv->base.setup.ttl_ns;
-    bool locks = watch->key == NULL;
+    bool locks = watch->key == nullptr;
     /* A leader writes three times per ttl, so a long silence often means a dead connection. */
     return (struct rest_request){.deadline_ns =
                                      clock_now().boot_ns + (locks ? LOCKS_WATCH_SEND_NS : ttl_ns),
@@ -94,7 +94,7 @@ struct rest_request kv_rest_watch(struct kv_watch *watch,
 
 void kv_rest_watch_failed(struct kv_watch *watch, const char *refusal) {
     rest_cancel(watch->stream);
-    if (watch->key == NULL) {
+    if (watch->key == nullptr) {
         kv_watch_ended(watch, false);
     } else {
         end_election_watch(watch, refusal);

@@ -15,7 +15,7 @@ static void start(struct store *store, struct store_call *call) {
     } else if (call->kind == CALL_LOCKS) {
         kv->steps[call->step->listing] = call;
         kv_locks_submit(kv->locks, call->step);
-    } else if (kv->ops->start_batch != NULL) {
+    } else if (kv->ops->start_batch != nullptr) {
         kv->ops->start_batch(kv, call);
     } else {
         kv_records_start(kv, call);

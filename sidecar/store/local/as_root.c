@@ -77,10 +77,10 @@ static int enter(int from, const char *name, struct way *way) {
 
 /* Opens one name of the path after the other. Overwrites `path`. */
 static int walk(int from, char *path, struct way *way) {
-    char *rest = NULL;
+    char *rest = nullptr;
     int fd = openat(from, path[0] == '/' ? "/" : ".", O_PATH | O_DIRECTORY | O_CLOEXEC);
-    for (const char *name = strtok_r(path, "/", &rest); fd >= 0 && name != NULL;
-         name = strtok_r(NULL, "/", &rest)) {
+    for (const char *name = strtok_r(path, "/", &rest); fd >= 0 && name != nullptr;
+         name = strtok_r(nullptr, "/", &rest)) {
         int next = enter(fd, name, way);
         (void)close_and_fail(fd, errno);
         fd = next;

@@ -25,7 +25,7 @@ static void run(struct local_worker *worker) {
 
 static void finish(struct local_worker *worker, struct store_call *call) {
     struct small_record_job *job = worker->job;
-    if (call != NULL) {
+    if (call != nullptr) {
         store_batch_set_results(call->batch, job->records);
         (void)store_finish(call, &job->event);
     }

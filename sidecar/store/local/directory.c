@@ -71,7 +71,7 @@ bool directory_check(const char *url, struct error *error) {
     const char *dir = url + sizeof DIRECTORY_SCHEME - 1;
     size_t length = strlen(dir);
 
-    if (strchr(dir, '@') != NULL &&
+    if (strchr(dir, '@') != nullptr &&
         (dir[0] != '/' || dir[1] == '/')) { /* don't show what may be a password */
         error_set(error, "local store: the URL is that of a server; " USE_ABSOLUTE_PATH);
         return false;
@@ -103,7 +103,7 @@ bool directory_check(const char *url, struct error *error) {
 bool directory_name_valid(const char *name) {
     size_t length = strlen(name);
     return length > 0 && length <= DIRECTORY_NAME_MAX && name[0] != '.' &&
-           strchr(name, '/') == NULL;
+           strchr(name, '/') == nullptr;
 }
 
 /* --- Folders ---------------------------------------------------------------------------------- */
@@ -171,12 +171,12 @@ static char *copy_without_last_slashes(const char *dir) {
 static char *resolve(const char *dir, struct error *error) {
     assert(dir[0] == '/');
     char *path = copy_without_last_slashes(dir);
-    char *resolved = realpath(path, NULL);
-    if (resolved == NULL && errno == ENOENT) {
+    char *resolved = realpath(path, nullptr);
+    if (resolved == nullptr && errno == ENOENT) {
         char *slash = strrchr(path, '/');
         *slash = '\0';
-        char *parent = realpath(slash == path ? "/" : path, NULL);
-        if (parent != NULL && strcmp(slash + 1, "..") != 0) {
+        char *parent = realpath(slash == path ? "/" : path, nullptr);
+        if (parent != nullptr && strcmp(slash + 1, "..") != 0) {
             size_t size = strlen(parent) + strlen(slash + 1) + 2;
             resolved = memory_zeroed(size, 1);
             snprintf(resolved, size, "%s/%s", strcmp(parent, "/") == 0 ? "" : parent, slash + 1);
@@ -184,18 +184,18 @@ static char *resolve(const char *dir, struct error *error) {
         free(parent);
         *slash = '/';
     }
-    if (resolved == NULL && errno == ENOENT) {
+    if (resolved == nullptr && errno == ENOENT) {
         error_set(error,
                   "local store: neither %.300s nor its parent folder exists; create one of them, "
                   "writable for this user",
                   path);
-    } else if (resolved == NULL) {
+    } else if (resolved == nullptr) {
         fail(error, "find", path);
     } else if (strlen(resolved) > DIRECTORY_PATH_MAX) {
         error_set(error, "local store: the path has %zu bytes, the maximum is %d", strlen(resolved),
                   DIRECTORY_PATH_MAX);
         free(resolved);
-        resolved = NULL;
+        resolved = nullptr;
     }
     free(path);
     return resolved;
@@ -352,7 +352,7 @@ static int open_folder(const struct directory *directory, bool to_write, struct 
 }
 
 int directory_open(const struct directory *directory, bool create, struct problem *problem) {
-    assert(directory->folder != NULL);
+    assert(directory->folder != nullptr);
     int fd = open_folder(directory, create, problem, false);
     if (fd < 0 && errno == ENOENT && create) {
         if (!create_dir(directory) || !create_namespace(directory)) {
@@ -412,7 +412,7 @@ bool directory_init(struct directory *directory, const char *url, const char *na
         return false;
     }
     directory->dir = resolve(url + sizeof DIRECTORY_SCHEME - 1, error);
-    if (directory->dir == NULL) {
+    if (directory->dir == nullptr) {
         return false;
     }
     bool checks_links = geteuid() == 0 && !create;
@@ -421,7 +421,7 @@ bool directory_init(struct directory *directory, const char *url, const char *na
     size_t size = strlen(directory->dir) + strlen(namespace_) + 2;
     directory->folder = memory_zeroed(size, 1);
     snprintf(directory->folder, size, "%s/%s", directory->dir, namespace_);
-    directory->in_pod = getenv("KUBERNETES_SERVICE_HOST") != NULL;
+    directory->in_pod = getenv("KUBERNETES_SERVICE_HOST") != nullptr;
     if (!check_survives_reboot(directory->dir, error) ||
         !prepare_folders(directory, create, error)) {
         directory_finish(directory);

@@ -176,7 +176,7 @@ static void lock_file_unlock(int fd, bool announce) {
     range.l_type = F_UNLCK;
     (void)fcntl(fd, F_OFD_SETLK, &range); /* if it fails, close() unlocks */
     if (announce) {
-        (void)futimens(fd, NULL); /* only a hint, so errors do not matter */
+        (void)futimens(fd, nullptr); /* only a hint, so errors do not matter */
     }
     close(fd);
 }
@@ -337,7 +337,7 @@ static int64_t longest_ttl_ns(const struct local_lease *lease, const struct loca
     if (lease->prior == PRIOR_CLEAN) {
         return longest_ns;
     }
-    if (record != NULL && record->longest_ttl_ns > longest_ns) {
+    if (record != nullptr && record->longest_ttl_ns > longest_ns) {
         longest_ns = record->longest_ttl_ns;
     }
     int64_t wait_ns = job->request.wait_ns;
@@ -372,7 +372,7 @@ static bool grant(struct local_lease *lease, struct local_lease_job *job,
         memcpy(job->event.reply.holder, record.holder, sizeof record.holder);
     }
     set_prior(lease, found, &record, job->request.seen_token);
-    lease->longest_ttl_ns = longest_ttl_ns(lease, job, found == RECORD_READ ? &record : NULL);
+    lease->longest_ttl_ns = longest_ttl_ns(lease, job, found == RECORD_READ ? &record : nullptr);
     memcpy(lease->nonce, job->request.nonce, NONCE_BYTES);
     lease->granted_ms = clock_now().real_ns / NS_PER_MS;
     if (!write_record(lease, files->fd, token, false, &problem)) {

@@ -81,7 +81,7 @@ static void finish_job(struct local_worker *worker, struct store_call *call) {
     if (slot->job.seen.inode != 0) {
         slot->seen = slot->job.seen;
     }
-    if (call != NULL) {
+    if (call != nullptr) {
         (void)store_finish(call, &slot->job.event);
     }
 }
@@ -103,7 +103,7 @@ static struct slot *find_slot(struct local_store *store, const char *file) {
     size_t length = strlen(file);
     size_t suffix = sizeof ".lock" - 1;
     if (length <= suffix || strcmp(file + length - suffix, ".lock") != 0) {
-        return NULL;
+        return nullptr;
     }
     length -= suffix;
     for (size_t i = 0; i < store->base.setup.election_count; i++) {
@@ -112,7 +112,7 @@ static struct slot *find_slot(struct local_store *store, const char *file) {
             return &store->slots[i];
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void on_wake(struct timer *timer) {
@@ -145,8 +145,8 @@ static void on_watch_event(void *context, const char *file, enum watch_event eve
     uint64_t session = event == WATCH_CLOSED ? table_file_woken_session(file) : 0;
     bool turn = session != 0 || event == WATCH_MISSED ||
                 (event == WATCH_TOUCHED && strcmp(file, TABLE_FOLDER) == 0);
-    if (turn && store->base.setup.on_lock_turn != NULL) {
-        store->base.setup.on_lock_turn(store->base.setup.context, session, NULL);
+    if (turn && store->base.setup.on_lock_turn != nullptr) {
+        store->base.setup.on_lock_turn(store->base.setup.context, session, nullptr);
     }
     if (event == WATCH_MISSED || event == WATCH_UNAVAILABLE) {
         unsigned count = event == WATCH_MISSED ? 2 : 1;
@@ -156,7 +156,7 @@ static void on_watch_event(void *context, const char *file, enum watch_event eve
         return;
     }
     struct slot *slot = find_slot(store, file);
-    if (slot == NULL) {
+    if (slot == nullptr) {
         return;
     }
     if (event == WATCH_TOUCHED) {
@@ -182,14 +182,14 @@ static struct store *local_open(const struct store_setup *setup, struct error *e
     for (size_t i = 0; i < setup->election_count; i++) {
         if (!directory_name_valid(setup->elections[i])) {
             error_set(error, "local store: the election's name is not a valid file name");
-            return NULL;
+            return nullptr;
         }
     }
     struct local_store *store = memory_zeroed(1, sizeof *store);
     if (!directory_init(&store->directory, setup->access.url, setup->namespace_, !setup->guest,
                         error)) {
         free(store);
-        return NULL;
+        return nullptr;
     }
     store_init(&store->base, &local_store_type, setup);
     store->slots = memory_zeroed(setup->election_count, sizeof *store->slots);
@@ -201,7 +201,7 @@ static struct store *local_open(const struct store_setup *setup, struct error *e
         slot->worker = new_worker(store, &lease_job, slot);
         timer_init(&slot->wake, setup->loop, &store->base.handles, on_wake, slot);
     }
-    store->batches = new_worker(store, &local_batch_job, NULL);
+    store->batches = new_worker(store, &local_batch_job, nullptr);
     store->steps = new_worker(store, &local_step_job, &store->watch);
     watch_init(&store->watch, setup->loop, &store->base.handles, store->directory.folder,
                on_watch_event, store);

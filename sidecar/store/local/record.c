@@ -48,7 +48,7 @@ size_t record_format(const struct record *record, char text[RECORD_TEXT_MAX]) {
 static bool next_value(struct span *rest, const char *key, struct span *value) {
     size_t key_length = strlen(key);
     const char *line_end = memchr(rest->text, '\n', rest->length);
-    if (line_end == NULL) {
+    if (line_end == nullptr) {
         return false;
     }
     size_t line_length = (size_t)(line_end - rest->text);
@@ -128,7 +128,7 @@ enum record_result record_read(const struct directory_files *files, struct recor
     char name[DIRECTORY_FILE_MAX];
     char text[RECORD_TEXT_MAX + 1];
     size_t length = 0;
-    const char *why = NULL;
+    const char *why = nullptr;
     snprintf(name, sizeof name, "%.100s.record", files->election);
     struct small_file file = {files->fd, files->folder, name};
     switch (small_file_read(&file, text, sizeof text, &length, problem)) {

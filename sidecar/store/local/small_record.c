@@ -86,7 +86,7 @@ static bool lock_folder(const struct folder *folder, int64_t until_ns, struct pr
             problem_set(problem, "cannot lock", folder->path, "", "another process holds the lock");
             return false;
         }
-        (void)nanosleep(&retry_after, NULL);
+        (void)nanosleep(&retry_after, nullptr);
     }
     if (!is_still_there(folder)) {
         problem_set(problem, "cannot use", folder->path, "", "the folder was replaced");
@@ -138,7 +138,7 @@ static bool write_text(const struct folder *folder, const struct store_record *r
 
 static bool delete_text(const struct folder *folder, const struct store_record *record,
                         struct problem *problem) {
-    if (record->expected == NULL) {
+    if (record->expected == nullptr) {
         return true; /* there is none */
     }
     if (unlinkat(folder->fd, record->name, 0) != 0) {
@@ -155,9 +155,9 @@ static bool replace_text(const struct folder *folder, struct store_record *recor
         return true;
     }
     record->result = RECORD_WRITTEN;
-    record->found = NULL;
-    return record->text != NULL ? write_text(folder, record, problem)
-                                : delete_text(folder, record, problem);
+    record->found = nullptr;
+    return record->text != nullptr ? write_text(folder, record, problem)
+                                   : delete_text(folder, record, problem);
 }
 
 static bool execute(const struct directory *directory, struct folder *folder,
@@ -167,7 +167,8 @@ static bool execute(const struct directory *directory, struct folder *folder,
     for (size_t i = 0; i < job->count; i++) {
         const struct store_record *record = &job->records[i].record;
         changes = changes || record->replace;
-        creates = creates || (record->replace && record->expected == NULL && record->text != NULL);
+        creates =
+            creates || (record->replace && record->expected == nullptr && record->text != nullptr);
     }
     if (!open_folder(directory, job->election, creates, folder, problem) ||
         (changes && folder->fd >= 0 && !lock_folder(folder, job->lock_until_ns, problem))) {

@@ -26,7 +26,7 @@ static void prepare(struct local_worker *worker, const struct store_call *call) 
         job->step.changes[i].name = name;
         name += snprintf(name, LOCK_NAME_MAX + 1, "%s", step->changes[i].name) + 1;
     }
-    if (step->only != NULL) {
+    if (step->only != nullptr) {
         job->step.only = name;
         (void)snprintf(name, LOCK_NAME_MAX + 1, "%s", step->only);
     }
@@ -44,7 +44,7 @@ static void run(struct local_worker *worker) {
 static void finish(struct local_worker *worker, struct store_call *call) {
     const struct watch *watch = worker->context;
     struct table_job *job = worker->job;
-    if (call != NULL) {
+    if (call != nullptr) {
         struct lock_step *step = call->step;
         for (size_t i = 0; i < step->change_count; i++) {
             job->step.changes[i].name = step->changes[i].name;

@@ -89,7 +89,7 @@ static void on_work_done(uv_work_t *work, int status) {
         timer_stop(&watch->ticker);
         log_event(LOG_INFO, "store-watch", LOG_TEXT("path", watch->folder),
                   LOG_TEXT("text", "watching the folder again"));
-        watch->on_event(watch->context, NULL, WATCH_MISSED); /* while there was no watch */
+        watch->on_event(watch->context, nullptr, WATCH_MISSED); /* while there was no watch */
     }
     handles_remove(watch->handles);
 }
@@ -104,7 +104,7 @@ static void on_ticker(struct timer *ticker) {
         int status = uv_queue_work(watch->loop, &watch->work, on_work, on_work_done);
         assert(status == 0);
     }
-    watch->on_event(watch->context, NULL, WATCH_UNAVAILABLE);
+    watch->on_event(watch->context, nullptr, WATCH_UNAVAILABLE);
 }
 
 /* The path names another folder now, or the watch has failed. */
@@ -113,12 +113,12 @@ static void lose_watch(struct watch *watch, const char *why) {
     (void)inotify_rm_watch(watch->fd, watch->wd); /* fails if the folder was removed */
     log_watch_problem(watch, why);
     start_ticker(watch);
-    watch->on_event(watch->context, NULL, WATCH_UNAVAILABLE);
+    watch->on_event(watch->context, nullptr, WATCH_UNAVAILABLE);
 }
 
 static void handle_event(struct watch *watch, const struct inotify_event *event) {
     if ((event->mask & IN_Q_OVERFLOW) != 0) {
-        watch->on_event(watch->context, NULL, WATCH_MISSED);
+        watch->on_event(watch->context, nullptr, WATCH_MISSED);
     } else if (event->wd != watch->wd || watch->wd < 0) {
         return; /* from an earlier watch */
     } else if ((event->mask & (FOLDER_EVENTS | IN_IGNORED)) != 0) {

@@ -15,8 +15,8 @@ static void on_work(uv_work_t *work) {
 static void on_work_done(uv_work_t *work, int status) {
     struct local_worker *worker = work->data;
     struct store_call *call = worker->running;
-    assert(status == 0 || call == NULL);
-    worker->running = NULL;
+    assert(status == 0 || call == nullptr);
+    worker->running = nullptr;
     worker->ops->finish(worker, call);
     worker->busy = false;
     run_next(worker);
@@ -25,7 +25,7 @@ static void on_work_done(uv_work_t *work, int status) {
 
 static void run_next(struct local_worker *worker) {
     struct store_call *call = store_call_first(&worker->queue);
-    if (call == NULL || worker->busy) {
+    if (call == nullptr || worker->busy) {
         return;
     }
     worker->busy = true;
@@ -38,8 +38,8 @@ static void run_next(struct local_worker *worker) {
 }
 
 void local_worker_abandon(struct local_worker *worker) {
-    if (worker->running != NULL) {
-        worker->running = NULL;
+    if (worker->running != nullptr) {
+        worker->running = nullptr;
         (void)uv_cancel((uv_req_t *)&worker->work);
     }
 }

@@ -39,7 +39,7 @@ static int64_t to_signed(uint64_t bits) {
 struct pg_key pg_key_make(const struct pg_key_form *form, const char *namespace_,
                           const char *name) {
     struct pg_key key = {.objsubid = 1};
-    if (form != NULL && form->form == PG_KEY_INTS) {
+    if (form != nullptr && form->form == PG_KEY_INTS) {
         key.objsubid = 2;
         key.classid = (uint32_t)to_bits(form->first);
         key.objid = (uint32_t)to_bits(form->second);
@@ -47,7 +47,7 @@ struct pg_key pg_key_make(const struct pg_key_form *form, const char *namespace_
                        form->second);
         return key;
     }
-    bool given = form != NULL && form->form == PG_KEY_BIGINT;
+    bool given = form != nullptr && form->form == PG_KEY_BIGINT;
     uint64_t bits = given ? to_bits(form->whole) : hash(namespace_, name);
     key.classid = (uint32_t)(bits >> 32);
     key.objid = (uint32_t)bits;

@@ -15,7 +15,7 @@ static void on_opened(void *context) {
 static void on_failed(void *context, enum pg_failure failure, const char *text) {
     struct pg_session *session = context;
     struct pg_store *store = session->store;
-    if (strstr(text, "57P03: ") != NULL) { /* cannot_connect_now */
+    if (strstr(text, "57P03: ") != nullptr) { /* cannot_connect_now */
         pg_lease_disconnect(&session->connection, PG_FAILURE_WRONG_SERVER,
                             "the server has lost a standby and is shutting down, so it may have "
                             "been replaced");

@@ -100,7 +100,7 @@ static bool is_clear(const struct ballot *ballot) {
 /* The callback may close the store. The ballot stays until the loop goes on. */
 static void answer(struct ballot *ballot, struct store_event *event) {
     struct store_call *call = ballot->call;
-    ballot->call = NULL;
+    ballot->call = nullptr;
     ballot->decide_ns = NEVER_NS;
     event->reply.sent = call->called;
     (void)store_finish(call, event);
@@ -165,7 +165,7 @@ static bool differs_again(const struct part *part, const struct store_record *ha
     struct redlock_batches *batches = part->ballot->batches;
     char text[STORE_RECORD_NAME_MAX + 2 * STORE_RECORD_TEXT_MAX + 64];
     (void)snprintf(text, sizeof text, "%td %zu %s\n%s\n%s", part - part->ballot->parts,
-                   part->batch.election, has->name, has->found, model != NULL ? model : "\n");
+                   part->batch.election, has->name, has->found, model != nullptr ? model : "\n");
     uint64_t digest = fnv64(FNV64_START, text, strlen(text));
     for (size_t i = 0; i < REDLOCK_DIFFERENCES_MAX; i++) {
         struct redlock_difference *known = &batches->differences[i];
@@ -187,9 +187,10 @@ static void repair(struct part *part) {
     for (size_t i = 0; i < ballot->count; i++) {
         const struct store_record *has = &part->batch.records[i];
         const struct store_record *model = ballot->models[i];
-        if (model != NULL && has->result != RECORD_DAMAGED &&
+        if (model != nullptr && has->result != RECORD_DAMAGED &&
             !store_record_is_same(tally_text(has), tally_text(model)) &&
-            (has->replace || has->found == NULL || differs_again(part, has, tally_text(model)))) {
+            (has->replace || has->found == nullptr ||
+             differs_again(part, has, tally_text(model)))) {
             records[count++] = (struct store_record){.name = has->name,
                                                      .replace = true,
                                                      .expected = tally_text(has),
@@ -207,10 +208,10 @@ static void repair(struct part *part) {
 }
 
 static void advance(struct ballot *ballot) {
-    if (ballot->call != NULL) {
+    if (ballot->call != nullptr) {
         decide(ballot);
     }
-    if (ballot->call != NULL || ballot->batches->handles->closing) {
+    if (ballot->call != nullptr || ballot->batches->handles->closing) {
         return;
     }
     for (size_t i = 0; i < node_count(ballot); i++) {
@@ -262,7 +263,7 @@ static size_t backlog(const struct redlock_batches *batches, size_t node) {
     LIST_EACH (ballot, &batches->ballots, ballot, link) {
         enum part_state state = ballot->parts[node].state;
         bool waits = state == PART_ASKED || state == PART_REPAIRING;
-        count += waits && ballot->call == NULL ? 1 : 0;
+        count += waits && ballot->call == nullptr ? 1 : 0;
     }
     return count;
 }

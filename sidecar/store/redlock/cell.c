@@ -21,8 +21,8 @@ static bool cut_hex(struct span *rest, size_t size, uint64_t *number) {
 }
 
 bool cell_parse(const char *stored, struct cell *cell) {
-    *cell = (struct cell){.text = NULL};
-    if (stored == NULL) {
+    *cell = (struct cell){.text = nullptr};
+    if (stored == nullptr) {
         return true;
     }
     struct span rest = span_of(stored);
@@ -43,7 +43,7 @@ bool cell_parse(const char *stored, struct cell *cell) {
 
 char *cell_format(const struct cell *cell) {
     char stored[NODE_CELL_MAX + 1];
-    bool exists = cell->text != NULL;
+    bool exists = cell->text != nullptr;
     (void)snprintf(stored, sizeof stored, "%016" PRIx64 " %016" PRIx64 " %08" PRIx32 " %c%s",
                    cell->promised, cell->accepted, cell->incarnation, exists ? '+' : '-',
                    exists ? cell->text : "");

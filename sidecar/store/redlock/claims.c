@@ -15,12 +15,12 @@ static int compare_wishes(const void *one, const void *other) {
 struct claim *claims_find(const struct claims *claims, const char *name) {
     struct lock_change key = {.name = name};
     struct claim *const *found = tfind(&key, &claims->by_name, compare_wishes);
-    return found != NULL ? *found : NULL;
+    return found != nullptr ? *found : nullptr;
 }
 
 struct claim *claims_touch(struct claims *claims, const char *name) {
     struct claim *claim = claims_find(claims, name);
-    if (claim == NULL) {
+    if (claim == nullptr) {
         size_t size = strlen(name) + 1;
         claim = memory_zeroed(1, sizeof *claim + size);
         claim->wish.name = memcpy(claim + 1, name, size);
@@ -45,8 +45,8 @@ void claims_fill(const struct claims *claims, struct fan_request *request, bool 
             bytes += strlen(claim->wish.name) + 1;
         }
     }
-    step->changes = memory_grow(NULL, count, sizeof *step->changes);
-    request->names = memory_grow(NULL, bytes, 1);
+    step->changes = memory_grow(nullptr, count, sizeof *step->changes);
+    request->names = memory_grow(nullptr, bytes, 1);
     char *name = request->names;
     for (size_t i = 0; i < list_count; i++) {
         LIST_EACH (claim, lists[i], claim, link) {
@@ -75,7 +75,7 @@ void claims_sent(struct claims *claims) {
     size_t index = 0;
     LIST_EACH (claim, &claims->unsettled, claim, link) {
         claim->index = index++;
-        if (claim->asked != NULL) {
+        if (claim->asked != nullptr) {
             continue; /* the next round has to tell the outcome */
         }
         list_remove(&claims->unsettled, &claim->link);
@@ -89,8 +89,8 @@ void claims_sent(struct claims *claims) {
 }
 
 void claims_clear(struct claims *claims) {
-    while (claims->by_name != NULL) {
+    while (claims->by_name != nullptr) {
         free_claim(claims, *(struct claim **)claims->by_name);
     }
-    *claims = (struct claims){.by_name = NULL};
+    *claims = (struct claims){.by_name = nullptr};
 }

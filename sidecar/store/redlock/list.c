@@ -23,7 +23,7 @@ static void format_name(const struct redis_url *url, char *name, size_t size) {
         snprintf(name, size, "unix:%s/%u", url->path, url->database);
         return;
     }
-    bool ipv6 = strchr(url->host, ':') != NULL;
+    bool ipv6 = strchr(url->host, ':') != nullptr;
     snprintf(name, size, "%s%s%s:%u/%u", ipv6 ? "[" : "", url->host, ipv6 ? "]" : "",
              (unsigned)url->port, url->database);
     for (char *c = name; *c != '\0'; c++) {

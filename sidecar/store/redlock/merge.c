@@ -21,7 +21,7 @@ void merge_sessions(struct lock_table *table, const struct fan_task *task, unsig
     FAN_EACH (node, nodes) {
         LIST_EACH (session, &table_of(task, node)->sessions, lock_session, link) {
             struct lock_session *merged = lock_table_session(table, session->id);
-            if (merged == NULL) {
+            if (merged == nullptr) {
                 merged = lock_table_add_session(table, session->id);
             }
             merged->beat = max_u64(merged->beat, session->beat);
@@ -48,12 +48,12 @@ static void merge_entry(struct lock_entry *merged, const struct fan_task *task, 
     size_t replies = 0;
     FAN_EACH (node, nodes) {
         const struct lock_entry *entry = lock_table_entry(table_of(task, node), merged->name);
-        if (entry != NULL) {
+        if (entry != nullptr) {
             entries[count++] = entry;
             merged->damaged |= entry->damaged;
         }
         /* A listing that was cut says nothing about the names that it lacks. */
-        replies += entry != NULL || !table_of(task, node)->partial;
+        replies += entry != nullptr || !table_of(task, node)->partial;
     }
     for (size_t i = 0; i < count; i++) {
         for (size_t at = 0; at < entries[i]->user_count; at++) {
@@ -78,7 +78,7 @@ static void merge_entries(struct lock_table *table, const struct fan_task *task,
     FAN_EACH (node, nodes) {
         table->partial |= table_of(task, node)->partial;
         LIST_EACH (entry, &table_of(task, node)->entries, lock_entry, link) {
-            if (count < LOCK_LIST_MAX && lock_table_entry(table, entry->name) == NULL) {
+            if (count < LOCK_LIST_MAX && lock_table_entry(table, entry->name) == nullptr) {
                 struct lock_entry *merged = lock_table_add_entry(table, entry->name);
                 merge_entry(merged, task, nodes);
                 count += merged->user_count > 0 || merged->damaged;
@@ -122,10 +122,10 @@ void merge_start_listing(struct fan *fan, struct lock_step *step, const struct f
     fan_begin_round(&listing->task);
     FAN_EACH (node, fan_all(fan)) {
         struct fan_request *request = fan_prepare(fan, node);
-        if (request == NULL) {
+        if (request == nullptr) {
             continue;
         }
-        request->names = step->only != NULL ? memory_text(step->only) : NULL;
+        request->names = step->only != nullptr ? memory_text(step->only) : nullptr;
         request->locks.step = (struct lock_step){.timeout_ns = step->timeout_ns,
                                                  .patience_ns = step->patience_ns,
                                                  .listing = true,

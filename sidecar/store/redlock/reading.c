@@ -83,18 +83,18 @@ void reading_init(struct reading *seen, const struct fan_task *task, const size_
 /* After a loss, the highest ballot may belong to a text that was written while the only node with
  * the last run was silent. Returns that node's text, or NULL. */
 static const char *find_lost_text(const struct record_rules *rules, const struct reading *seen) {
-    const char *found = NULL;
+    const char *found = nullptr;
     FAN_EACH (node, seen->readable & ~seen->agreeing) {
         const char *text = seen->cells[node].text;
-        if (text == NULL || !rules->supersedes(text, seen->best.text)) {
+        if (text == nullptr || !rules->supersedes(text, seen->best.text)) {
             continue;
         }
-        if (found == NULL || rules->is_newer(text, found)) {
+        if (found == nullptr || rules->is_newer(text, found)) {
             found = text;
         }
     }
-    if (found != NULL && seen->sure && rules->is_sure(seen->best.text, FAN_SERVER)) {
-        return NULL; /* a run has started since any loss, and must keep its record */
+    if (found != nullptr && seen->sure && rules->is_sure(seen->best.text, FAN_SERVER)) {
+        return nullptr; /* a run has started since any loss, and must keep its record */
     }
     return found;
 }
@@ -102,18 +102,18 @@ static const char *find_lost_text(const struct record_rules *rules, const struct
 const char *reading_choose_text(const struct reading *seen, const struct record_rules *rules,
                                 bool *doubtful) {
     const char *text = seen->best.text;
-    if (rules == NULL || text == NULL) {
+    if (rules == nullptr || text == nullptr) {
         return text;
     }
     *doubtful = !seen->sure;
     const char *lost = find_lost_text(rules, seen);
-    if (lost != NULL) {
+    if (lost != nullptr) {
         text = lost;
         *doubtful = true;
     }
     FAN_EACH (node, seen->task->answered) {
         const char *plain = seen->plain[node];
-        if (plain != NULL && rules->is_newer(plain, text)) {
+        if (plain != nullptr && rules->is_newer(plain, text)) {
             text = plain;
             *doubtful = true;
         }

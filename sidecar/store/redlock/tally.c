@@ -18,10 +18,10 @@ static enum weight weight_of(const struct store_record *reply) {
     if (reply->result == RECORD_DAMAGED) {
         return WEIGHT_DAMAGED;
     }
-    if (reply->result == RECORD_WRITTEN && reply->expected != NULL) {
+    if (reply->result == RECORD_WRITTEN && reply->expected != nullptr) {
         return WEIGHT_CHANGED;
     }
-    return tally_text(reply) != NULL ? WEIGHT_TEXT : WEIGHT_MISSING;
+    return tally_text(reply) != nullptr ? WEIGHT_TEXT : WEIGHT_MISSING;
 }
 
 /* Does not depend on the order of the nodes, so all sidecars pick the same text. */

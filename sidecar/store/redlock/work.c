@@ -21,7 +21,7 @@ static void on_timer(struct timer *timer) {
 
 static void on_reply(struct fan_request *request, const struct store_event *event) {
     struct redlock_work *work = request->fan->context;
-    if (!request->is_batch && work->on_lock_reply != NULL) {
+    if (!request->is_batch && work->on_lock_reply != nullptr) {
         work->on_lock_reply(work->store, request, event);
     }
     fan_reply(request, event, clock_now().boot_ns);
@@ -44,7 +44,7 @@ static void send_request(void *context, struct fan_request *request) {
         store_submit_batch(work->nodes[request->node], &request->records.batch);
     } else {
         request->locks.step.done = on_step_done;
-        request->locks.step.renewed = NULL;
+        request->locks.step.renewed = nullptr;
         request->locks.step.context = request;
         store_submit_lock_step(work->nodes[request->node], &request->locks.step);
     }

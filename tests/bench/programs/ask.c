@@ -86,10 +86,10 @@ int main(int argc, char **argv) {
     bool http = strcmp(argv[2], "http") == 0;
     struct target targets[2] = {parse_target(argv + argc - 4, http),
                                 parse_target(argv + argc - 2, http)};
-    unsigned first = (unsigned)strtoul(argv[3], NULL, 10);
-    unsigned second = (unsigned)strtoul(argv[4], NULL, 10);
+    unsigned first = (unsigned)strtoul(argv[3], nullptr, 10);
+    unsigned second = (unsigned)strtoul(argv[4], nullptr, 10);
     if (many) {
-        ask_many(targets, first, second, strtoll(argv[5], NULL, 10) * 1000000);
+        ask_many(targets, first, second, strtoll(argv[5], nullptr, 10) * 1000000);
     } else if (second <= BLOCK_MAX) {
         ask_one(targets, first, second);
     } else {

@@ -27,7 +27,7 @@ static void fail(const char *what) {
 struct pool *pool_create(const struct target *target, unsigned clients) {
     struct pool *pool = calloc(1, sizeof *pool);
     struct connection *connections = calloc(clients, sizeof *connections);
-    if (pool == NULL || connections == NULL) {
+    if (pool == nullptr || connections == nullptr) {
         fail("memory");
     }
     *pool = (struct pool){target, epoll_create1(EPOLL_CLOEXEC), clients, connections};

@@ -26,7 +26,7 @@ static int connect_unix(const char *path) {
 
 static int connect_port(const char *port) {
     struct sockaddr_in address = {.sin_family = AF_INET,
-                                  .sin_port = htons((uint16_t)strtoul(port, NULL, 10)),
+                                  .sin_port = htons((uint16_t)strtoul(port, nullptr, 10)),
                                   .sin_addr = {htonl(INADDR_LOOPBACK)}};
     int yes = 1;
     int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
@@ -47,14 +47,14 @@ int target_connect(const struct target *target) {
 size_t target_reply_end(const struct target *target, const char *buffer, size_t length) {
     if (!target->http) {
         const char *newline = memchr(buffer, '\n', length);
-        return newline == NULL ? 0 : (size_t)(newline - buffer) + 1;
+        return newline == nullptr ? 0 : (size_t)(newline - buffer) + 1;
     }
     const char *end = strstr(buffer, "\r\n\r\n");
-    if (end == NULL) {
+    if (end == nullptr) {
         return 0;
     }
     const char *size = strcasestr(buffer, "\r\ncontent-length:");
     size_t whole = (size_t)(end - buffer) + 4;
-    whole += size == NULL || size > end ? 0 : strtoul(size + 17, NULL, 10);
+    whole += size == nullptr || size > end ? 0 : strtoul(size + 17, nullptr, 10);
     return length < whole ? 0 : whole;
 }

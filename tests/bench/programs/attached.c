@@ -40,7 +40,7 @@ static void report_changes(int fd) {
     FILE *lines = fdopen(fd, "r");
     char line[512];
     bool led = true; /* the first line is not a change */
-    for (bool first = true; lines != NULL && fgets(line, sizeof line, lines) != NULL;) {
+    for (bool first = true; lines != nullptr && fgets(line, sizeof line, lines) != nullptr;) {
         int64_t received_ns = boottime_ns();
         bool leads = strncmp(line, "leader ", 7) == 0;
         if (first) {

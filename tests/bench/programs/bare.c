@@ -32,7 +32,7 @@ int main(int argc, char **argv) {
     int server = listen_unix(argv[1]);
     print_ready();
     for (;;) {
-        int client = accept(server, NULL, NULL);
+        int client = accept(server, nullptr, nullptr);
         if (client >= 0) {
             serve(client, reply, length + 1);
             (void)close(client);

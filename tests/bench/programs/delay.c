@@ -36,7 +36,7 @@ int main(int count, char **words) {
     if (count != 3) {
         errx(64, "usage: bench_delay PORT MICROSECONDS");
     }
-    struct sockaddr_in own = loopback(0), target = loopback(strtol(words[1], NULL, 10));
+    struct sockaddr_in own = loopback(0), target = loopback(strtol(words[1], nullptr, 10));
     socklen_t size = sizeof own;
     int listener = socket(AF_INET, SOCK_STREAM, 0);
     if (listener < 0 || bind(listener, (struct sockaddr *)&own, size) != 0 ||
@@ -48,13 +48,13 @@ int main(int count, char **words) {
     printf("%u\n", (unsigned)ntohs(own.sin_port));
     (void)fflush(stdout);
     for (;;) {
-        int client = accept(listener, NULL, NULL);
+        int client = accept(listener, nullptr, nullptr);
         int server = socket(AF_INET, SOCK_STREAM, 0);
         if (client < 0 || server < 0 ||
             connect(server, (struct sockaddr *)&target, sizeof target) != 0) {
             err(1, "cannot relay");
         }
-        start_copying(client, server, (useconds_t)strtoul(words[2], NULL, 10));
+        start_copying(client, server, (useconds_t)strtoul(words[2], nullptr, 10));
         start_copying(server, client, 0);
         close(client);
         close(server);

@@ -34,7 +34,7 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *buffer) {
         return;
     }
     struct writing *writing = malloc(sizeof *writing);
-    if (writing == NULL) {
+    if (writing == nullptr) {
         abort();
     }
     writing->buffer = uv_buf_init(buffer->base, (unsigned)got);
@@ -45,7 +45,7 @@ static void on_read(uv_stream_t *stream, ssize_t got, const uv_buf_t *buffer) {
 
 static void on_connection(uv_stream_t *server, int status) {
     uv_pipe_t *client = malloc(sizeof *client);
-    if (client == NULL || status != 0) {
+    if (client == nullptr || status != 0) {
         abort();
     }
     (void)uv_pipe_init(server->loop, client, 0);

@@ -20,7 +20,7 @@ static enum MHD_Result answer(void *context, struct MHD_Connection *connection, 
                               const char *, const char *, const char *, size_t *, void **request) {
     static int seen;
     struct server *server = context;
-    if (*request == NULL) { /* the first call has only the headers */
+    if (*request == nullptr) { /* the first call has only the headers */
         *request = &seen;
         return MHD_YES;
     }
@@ -52,7 +52,7 @@ static void watch(struct server *server) {
         MHD_get_daemon_info(server->daemon, MHD_DAEMON_INFO_EPOLL_FD);
     server->poll.data = server;
     server->timer.data = server;
-    if (epoll == NULL || uv_timer_init(uv_default_loop(), &server->timer) != 0 ||
+    if (epoll == nullptr || uv_timer_init(uv_default_loop(), &server->timer) != 0 ||
         uv_poll_init(uv_default_loop(), &server->poll, epoll->epoll_fd) != 0 ||
         uv_poll_start(&server->poll, UV_READABLE, on_readable) != 0) {
         abort();
@@ -68,9 +68,9 @@ int main(int argc, char **argv) {
         MHD_create_response_from_buffer(strlen(argv[1]), argv[1], MHD_RESPMEM_PERSISTENT);
     (void)MHD_add_response_header(server.response, "Content-Type", "application/json");
     (void)MHD_add_response_header(server.response, "Cache-Control", "no-store");
-    server.daemon = MHD_start_daemon(MHD_USE_EPOLL, 0, NULL, NULL, answer, &server,
+    server.daemon = MHD_start_daemon(MHD_USE_EPOLL, 0, nullptr, nullptr, answer, &server,
                                      MHD_OPTION_CONNECTION_LIMIT, 128U, MHD_OPTION_END);
-    if (server.daemon == NULL) {
+    if (server.daemon == nullptr) {
         return 1;
     }
     watch(&server);

@@ -53,14 +53,14 @@ int main(int argc, char **argv) {
         return 64;
     }
     struct gavel_page *page = gavel_page_create(argv[1]);
-    unsigned count = (unsigned)strtoul(argv[2], NULL, 10);
-    if (page == NULL) {
+    unsigned count = (unsigned)strtoul(argv[2], nullptr, 10);
+    if (page == nullptr) {
         return 1;
     }
     if (argc == 3) {
         check(page, count);
     } else {
-        unsigned batch = (unsigned)strtoul(argv[3], NULL, 10);
+        unsigned batch = (unsigned)strtoul(argv[3], nullptr, 10);
         for (unsigned round = 0; round < count * 3; round++) {
             measure(page, round % 3, batch);
         }

@@ -15,7 +15,7 @@ static void require(bool condition) {
 }
 
 static void require_local(const char *url) {
-    char *host = NULL, *scheme = NULL;
+    char *host = nullptr, *scheme = nullptr;
     CURLU *parts = curl_url();
     require(curl_url_set(parts, CURLUPART_URL, url, CURLU_DISALLOW_USER | CURLU_PATH_AS_IS) ==
             CURLUE_OK);
@@ -32,7 +32,7 @@ static void require_local(const char *url) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct error error = {""};
     char *url = malloc(size + 1); /* exact-size, for AddressSanitizer */
-    require(url != NULL);
+    require(url != nullptr);
     memcpy(url, data, size);
     url[size] = '\0';
     if (app_check_allows(url, &error)) {

@@ -12,7 +12,7 @@ static void check_accepted(const struct etcd_url *url) {
     assert(url->count > 0 && url->count <= ETCD_ENDPOINTS_MAX);
     for (size_t i = 0; i < url->count; i++) {
         assert(url->endpoints[i].tls == url->endpoints[0].tls);
-        assert(strpbrk(url->endpoints[i].text, "@?# \r\n") == NULL);
+        assert(strpbrk(url->endpoints[i].text, "@?# \r\n") == nullptr);
     }
     assert(strlen(url->user) <= ETCD_TEXT_MAX && strlen(url->password) <= ETCD_TEXT_MAX);
     size_t length = strlen(url->prefix);
@@ -22,8 +22,8 @@ static void check_accepted(const struct etcd_url *url) {
 /* Changes the letters between the colon after the user and the last @. */
 static void change_password(char *text) {
     char *slashes = strstr(text, "//");
-    char *at = slashes != NULL ? strchr(slashes, ':') : NULL;
-    for (const char *end = strrchr(text, '@'); at != NULL && end != NULL && at < end; at++) {
+    char *at = slashes != nullptr ? strchr(slashes, ':') : nullptr;
+    for (const char *end = strrchr(text, '@'); at != nullptr && end != nullptr && at < end; at++) {
         if (*at >= 'g' && *at <= 'z') {
             *at = *at == 'q' ? 'w' : 'q';
         }
@@ -47,7 +47,7 @@ static void check(char *text) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     char *text = strndup((const char *)data, size);
-    assert(text != NULL);
+    assert(text != nullptr);
     if (etcd_url_claims(text)) {
         check(text);
     }

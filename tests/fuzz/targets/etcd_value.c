@@ -26,7 +26,7 @@ static void check(const char *text, size_t size) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     char text[ETCD_VALUE_MAX];
     char *base64 = strndup((const char *)data, size);
-    assert(base64 != NULL);
+    assert(base64 != nullptr);
     check(text, etcd_decode(base64, text));
     free(base64);
     if (size < ETCD_VALUE_MAX) {

@@ -21,13 +21,13 @@ static void check_path(const char *path) {
     memset(&parsed, 0x55, sizeof parsed);
     http_path_parse(&parsed, path);
     require(parsed.route >= ROUTE_UNKNOWN && parsed.route <= ROUTE_LEADER);
-    require(memchr(parsed.item, '\0', sizeof parsed.item) != NULL);
+    require(memchr(parsed.item, '\0', sizeof parsed.item) != nullptr);
     bool named = parsed.route == ROUTE_ELECTION || parsed.route == ROUTE_LEADER;
     if (!named) {
         return;
     }
-    require(memchr(parsed.name, '\0', sizeof parsed.name) != NULL);
-    require(strchr(parsed.name, '/') == NULL || path[0] == '/');
+    require(memchr(parsed.name, '\0', sizeof parsed.name) != nullptr);
+    require(strchr(parsed.name, '/') == nullptr || path[0] == '/');
     if (parsed.route == ROUTE_ELECTION) {
         require(parsed.name[0] != '\0');
     }
@@ -35,12 +35,12 @@ static void check_path(const char *path) {
 
 static void check_query(const char *query) {
     struct http_query parsed;
-    const char *problem = NULL;
+    const char *problem = nullptr;
     char name[ELECTION_NAME_MAX + 1] = "";
     (void)http_query_election(query, name);
-    require(memchr(name, '\0', sizeof name) != NULL);
+    require(memchr(name, '\0', sizeof name) != nullptr);
     if (!http_query_parse(&parsed, query, &problem)) {
-        require(problem != NULL && problem[0] != '\0');
+        require(problem != nullptr && problem[0] != '\0');
         return;
     }
     require(parsed.wait_ns >= 0 && parsed.wait_ns <= HTTP_WAIT_MAX_NS);
@@ -86,17 +86,17 @@ static void check_host(const char *host) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     void (*const checks[])(const char *text) = {check_path, check_query, check_host};
     char *text = malloc(size + 1);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     text[size] = '\0';
     char *rest = text;
     for (size_t i = 0; i < 3; i++) {
         /* An exact-size copy, so that AddressSanitizer reports a read past its end. */
         char *line = strdup(strsep(&rest, "\n"));
-        require(line != NULL);
+        require(line != nullptr);
         checks[i](line);
         free(line);
-        if (rest == NULL) {
+        if (rest == nullptr) {
             break;
         }
     }

@@ -29,9 +29,9 @@ static void on_chunk(void *, int status, const char *bytes, size_t size) {
 static void on_done(void *context, const struct http_reply *reply) {
     unsigned *left = context;
     require(reply->status == 0 || is_final(reply->status));
-    require(reply->status != 0 || reply->error != NULL);
+    require(reply->status != 0 || reply->error != nullptr);
     require(reply->size <= REPLY_MAX && reply->body[reply->size] == '\0');
-    require(reply->error == NULL || reply->error[0] != '\0');
+    require(reply->error == nullptr || reply->error[0] != '\0');
     require(*left > 0);
     --*left;
 }
@@ -43,7 +43,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     unsigned left = 3;
     require(uv_loop_init(&loop) == 0);
     http_server_start(&server, &loop, "127.0.0.1");
-    struct http_client *client = http_client_create(&loop, NULL);
+    struct http_client *client = http_client_create(&loop, nullptr);
     (void)snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)server.port);
     struct http_request request = {.method = "GET",
                                    .url = url,

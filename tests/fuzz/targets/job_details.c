@@ -50,7 +50,7 @@ static void check_page(const char *text) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     char *text = malloc(size + 1);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     text[size] = '\0';
     check_history(text, JOB_HISTORY_ROOM_MIN);

@@ -36,7 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static const char *const zones[] = {"UTC", "CET-1CEST,M3.5.0,M10.5.0/3", "<-0930>9:30", "Mars"};
     static const int64_t periods_ms[] = {1, HOUR_MS, 2 * HOUR_MS, 24 * HOUR_MS, 168 * HOUR_MS};
     char *text = strndup((const char *)data, size);
-    require(text != NULL);
+    require(text != nullptr);
     for (size_t zone = 0; zone < sizeof zones / sizeof zones[0]; zone++) {
         require(setenv("TZ", zones[zone], 1) == 0);
         tzset();

@@ -32,7 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct job_record record, again;
     char written[STORE_RECORD_TEXT_MAX + 1];
     char *text = malloc(size + 1);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     text[size] = '\0';
     if (job_record_parse(text, &record)) {
@@ -41,7 +41,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         require(record.holder[0] != '\0' && strlen(record.holder) <= IDENTITY_MAX);
         job_record_format(&record, written);
         require(job_record_parse(written, &again) && memcmp(&again, &record, sizeof record) == 0);
-        if (job_record_flaw(&record) == NULL) {
+        if (job_record_flaw(&record) == nullptr) {
             apply_rule(&record);
         }
     }

@@ -39,13 +39,13 @@ static void take_over(json_t *lease, const struct cas_record *record) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct cas_record record;
-    json_t *lease = json_loadb((const char *)data, size, 0, NULL);
+    json_t *lease = json_loadb((const char *)data, size, 0, nullptr);
     if (kube_lease_parse(lease, &record)) {
         const char *holder = rest_text(json_object_get(lease, "spec"), "holderIdentity");
         assert(holder[0] == '\0' || cas_is_held(&record) || record.state == CAS_FOREIGN);
         assert(record.state != CAS_ABSENT && record.version[0] != '\0');
-        assert(strpbrk(record.version, "&#% \r\n") == NULL);
-        assert(strpbrk(record.holder, "\" \r\n") == NULL);
+        assert(strpbrk(record.version, "&#% \r\n") == nullptr);
+        assert(strpbrk(record.holder, "\" \r\n") == nullptr);
         take_over(lease, &record);
     }
     json_decref(lease);

@@ -17,7 +17,7 @@ static void require(bool condition) {
 }
 
 static void check_text(const char *text, size_t size) {
-    require(memchr(text, '\0', size) != NULL);
+    require(memchr(text, '\0', size) != nullptr);
     for (; *text != '\0'; text++) {
         require(*text >= ' ' && *text <= '~');
     }
@@ -70,7 +70,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     }
     size_t piece = (data[0] & 1) != 0 ? size : data[0] + 1U;
     char *bytes = malloc(GAVEL_LINE_BYTES); /* so that AddressSanitizer reports a read past it */
-    require(bytes != NULL && socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends) == 0);
+    require(bytes != nullptr && socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, ends) == 0);
     struct gavel_connection connection = {
         .fd = ends[0], .wake = -1, .bytes = bytes, .size = GAVEL_LINE_BYTES};
     for (size_t at = 1; at < size; at += piece) {

@@ -8,7 +8,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void check_request(json_t *request) {
-    assert(request != NULL);
+    assert(request != nullptr);
     json_decref(request);
 }
 
@@ -16,11 +16,11 @@ static void check_request(json_t *request) {
 static void check_renewal(const struct kv_view *view, const struct kv_renewal *renewal,
                           const struct lock_step *step) {
     struct kv_view after = *view;
-    after.items = (struct kv_items){{NULL}};
+    after.items = (struct kv_items){{nullptr}};
     for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
         assert(json_object_size(renewal->changes.of[kind]) == (kind == ITEM_SESSION ? 1 : 0));
     }
-    assert(kv_item(&renewal->expected, ITEM_HEAD, HEAD_TABLE) != NULL);
+    assert(kv_item(&renewal->expected, ITEM_HEAD, HEAD_TABLE) != nullptr);
     assert(kv_items_match(&view->items, &renewal->expected) && !kv_view_has_beat(view, step));
     kv_items_apply(&after.items, &view->items);
     kv_items_apply(&after.items, &renewal->changes);
@@ -68,10 +68,10 @@ static void check_step(struct kv_view *view, const struct kv_layout *layout) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    json_t *json = json_loadb((const char *)data, size, 0, NULL);
+    json_t *json = json_loadb((const char *)data, size, 0, nullptr);
     struct kv_view view = {.birth = ""};
     bool more = false;
-    if (kube_locks_parse(json, NULL, &view)) {
+    if (kube_locks_parse(json, nullptr, &view)) {
         check_step(&view, &(struct kv_layout){.whole = true});
     } else if (etcd_locks_parse(ROOT, json, &view, &more) > 0) {
         check_step(&view, &(struct kv_layout){.names_max = 3});

@@ -15,12 +15,12 @@ static void require(bool condition) {
 
 static void check(const char *name, const char *query) {
     struct lock_query parsed;
-    if (lock_query_parse(&parsed, name, query) != NULL) {
+    if (lock_query_parse(&parsed, name, query) != nullptr) {
         return;
     }
     require(parsed.name[0] == '\0' ? name[0] == '\0'
                                    : lock_name_is_valid(parsed.name, strlen(parsed.name)));
-    require(name[0] == '\0' || strchr(name, '%') != NULL || strcmp(name, parsed.name) == 0);
+    require(name[0] == '\0' || strchr(name, '%') != nullptr || strcmp(name, parsed.name) == 0);
     require(strlen(parsed.id) <= LOCK_QUERY_ID_MAX && text_is_plain(parsed.id, strlen(parsed.id)));
     require(parsed.ttl_ns == 0 ||
             (parsed.ttl_ns >= LOCK_QUERY_TTL_MIN_NS && parsed.ttl_ns <= LOCK_QUERY_TIME_MAX_NS));
@@ -30,11 +30,11 @@ static void check(const char *name, const char *query) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     char *text = strndup((const char *)data, size);
-    require(text != NULL);
+    require(text != nullptr);
     char *query = text;
     /* An exact-size copy, so that AddressSanitizer reports a read past its end. */
     char *name = strdup(strsep(&query, "\n"));
-    require(name != NULL);
+    require(name != nullptr);
     check(name, query);
     free(name);
     free(text);

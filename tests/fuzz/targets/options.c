@@ -19,7 +19,7 @@ static void require(bool condition) {
 }
 
 static void check_accepted(const struct config *config) {
-    require(config->store_url != NULL && config->store_url[0] != '\0');
+    require(config->store_url != nullptr && config->store_url[0] != '\0');
     require(config->election_count >= 1 && config->election_count <= ELECTIONS_MAX);
     require(config->ttl_ns >= 300 * NS_PER_MS && config->ttl_ns <= 3600 * NS_PER_S);
     require(config->margin_ns >= 50 * NS_PER_MS && config->margin_ns < config->ttl_ns);
@@ -32,7 +32,7 @@ static void check_accepted(const struct config *config) {
 
 static size_t count_matches(const char *text, const char *part) {
     size_t count = 0;
-    for (const char *at = strstr(text, part); at != NULL; at = strstr(at + 1, part)) {
+    for (const char *at = strstr(text, part); at != nullptr; at = strstr(at + 1, part)) {
         count++;
     }
     return count;
@@ -43,20 +43,20 @@ static size_t count_matches(const char *text, const char *part) {
 static void check_secrets(const struct config *config, const struct config_report *report,
                           bool good, const char *input) {
     const char *password = config->store_password;
-    if (password == NULL || strlen(password) < 8 || count_matches(input, password) != 1) {
+    if (password == nullptr || strlen(password) < 8 || count_matches(input, password) != 1) {
         return;
     }
     for (size_t i = 0; i < report->errors.count; i++) {
-        require(strstr(report->errors.lines[i], password) == NULL);
+        require(strstr(report->errors.lines[i], password) == nullptr);
     }
     if (good) {
-        char *shown = NULL;
+        char *shown = nullptr;
         size_t length = 0;
         FILE *out = open_memstream(&shown, &length);
-        require(out != NULL);
+        require(out != nullptr);
         config_print(config, out);
         (void)fclose(out);
-        require(strstr(shown, password) == NULL);
+        require(strstr(shown, password) == nullptr);
         free(shown);
     }
 }
@@ -82,12 +82,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     char *environment[WORDS_MAX + 1];
     int counts[2] = {0, 0};
     char *text = malloc(size + 1);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     text[size] = '\0';
     bool variables = false;
     char *rest = text;
-    while (rest != NULL && counts[variables ? 1 : 0] < WORDS_MAX) {
+    while (rest != nullptr && counts[variables ? 1 : 0] < WORDS_MAX) {
         char *word = strsep(&rest, "\n");
         if (word[0] == '\0' && !variables) {
             variables = true;
@@ -97,10 +97,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
             argv[counts[0]++] = word;
         }
     }
-    argv[counts[0]] = NULL;
-    environment[counts[1]] = NULL;
+    argv[counts[0]] = nullptr;
+    environment[counts[1]] = nullptr;
     char *input = malloc(size + 1);
-    require(input != NULL);
+    require(input != nullptr);
     memcpy(input, data, size);
     input[size] = '\0';
     check(counts[0], argv, environment, input);

@@ -47,7 +47,7 @@ static void check_leader(const struct gavel_page_answer *answer) {
 }
 
 static void check_answer(const struct gavel_page_answer *answer, const char *holder) {
-    require(memchr(holder, '\0', GAVEL_PAGE_HOLDER_BYTES + 1) != NULL);
+    require(memchr(holder, '\0', GAVEL_PAGE_HOLDER_BYTES + 1) != nullptr);
     require((int)answer->state >= 0 && answer->state <= GAVEL_PAGE_RESIGNING);
     if (answer->leader) {
         check_leader(answer);
@@ -64,7 +64,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     int64_t times[4] = {};
     struct page_host host = {.boot_id = {1, 2}, .time_namespace = 3, .has_boot_offset = true};
     page = calloc(1, GAVEL_PAGE_BYTES);
-    require(page != NULL);
+    require(page != nullptr);
     if (size > sizeof times + 1) {
         size_t rest = size - sizeof times - 1;
         memcpy(times, data, sizeof times);
@@ -80,12 +80,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     (void)gavel_page_validate(page, &host);
     struct gavel_page_answer answer;
     char *holder = malloc(GAVEL_PAGE_HOLDER_BYTES + 1);
-    require(holder != NULL);
+    require(holder != nullptr);
     int64_t doubted_before_ns = doubted_ns;
     gavel_page_read(page, read_clock, &doubted_ns, &answer, holder);
     check_answer(&answer, holder);
     require(!answer.leader || word(GAVEL_PAGE_WORD_RENEWED) >= doubted_before_ns);
-    gavel_page_read(page, read_clock, &doubted_ns, &answer, NULL);
+    gavel_page_read(page, read_clock, &doubted_ns, &answer, nullptr);
     free(holder);
     free((void *)page);
     return 0;

@@ -17,15 +17,15 @@ static void require(bool condition) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct error error = {.text = ""};
     char *text = strndup((const char *)data, size);
-    require(text != NULL);
+    require(text != nullptr);
     char *url = store_url_from_text(text, &error);
-    if (url == NULL) {
+    if (url == nullptr) {
         require(error.text[0] != '\0');
     } else {
         struct store_url parsed;
         require(!paste_has_blanks(url));
         require(strlen(url) + 1 < 4 * strlen(text) + STORE_FORMS_MAX);
-        require(store_show_url(url, &parsed) != NULL);
+        require(store_show_url(url, &parsed) != nullptr);
     }
     memory_free_secret(url);
     free(text);

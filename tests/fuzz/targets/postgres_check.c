@@ -21,16 +21,16 @@ struct input {
 
 static const char *read_line(struct input *input) {
     const char *line = strsep(&input->rest, "\n");
-    return line != NULL ? line : "";
+    return line != nullptr ? line : "";
 }
 
 /* A line "~" is a NULL. */
 static PGresult *read_result(struct input *input, const char *const *columns, int rows) {
-    PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
+    PGresult *result = PQmakeEmptyPGresult(nullptr, PGRES_TUPLES_OK);
     PGresAttDesc descriptions[16] = {{}};
     int width = 0;
-    require(result != NULL);
-    for (; columns[width] != NULL; width++) {
+    require(result != nullptr);
+    for (; columns[width] != nullptr; width++) {
         descriptions[width].name = (char *)(uintptr_t)columns[width];
     }
     require(PQsetResultAttrs(result, width, descriptions) == 1);
@@ -67,23 +67,23 @@ static void on_failed(void *context, enum pg_failure, const char *text) {
         require(*at >= ' ' && *at <= '~');
     }
     /* From opening the helper connection. The test asks for marked ones whatever came before. */
-    if (strstr(text, NO_SERVER) != NULL && !observed->imitates && !observed->check->marked) {
+    if (strstr(text, NO_SERVER) != nullptr && !observed->imitates && !observed->check->marked) {
         require(peer->identity[0] != '\0' && peer->database[0] != '\0');
         require(peer->backend[0] != '\0' && peer->pid > 0);
-        require(memchr(peer->identity, '\0', sizeof peer->identity) != NULL);
+        require(memchr(peer->identity, '\0', sizeof peer->identity) != nullptr);
     }
 }
 
 static void play(struct pg_session_check *check, struct observed *observed, struct input *input,
                  unsigned rows) {
     static const char *const facts[] = {"pid",      "backend",  "recovery", "read_only", "version",
-                                        "identity", "database", "held",     "role",      NULL};
+                                        "identity", "database", "held",     "role",      nullptr};
     static const char *const table[] = {"kind",    "persistence", "granted", "usage",
-                                        "creates", "columns",     NULL};
+                                        "creates", "columns",     nullptr};
     static const char *const sequence[] = {"sequence", "persistence", "cache", "step",
-                                           "cycle",    "granted",     NULL};
-    static const char *const settings[] = {"settings", "setting", NULL};
-    static const char *const lock[] = {"random", NULL};
+                                           "cycle",    "granted",     nullptr};
+    static const char *const settings[] = {"settings", "setting", nullptr};
+    static const char *const lock[] = {"random", nullptr};
     static const enum pg_check_step steps[] = {PG_CHECK_FACTS, PG_CHECK_HELPER_BEGIN,
                                                PG_CHECK_RECHECK, PG_CHECK_SETUP};
     char given[] = "t";
@@ -126,14 +126,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct pg_params params;
     struct open_handles handles = {.empty = on_empty};
     struct observed observed = {.imitates =
-                                    memmem(data, size, NO_SERVER, strlen(NO_SERVER)) != NULL};
+                                    memmem(data, size, NO_SERVER, strlen(NO_SERVER)) != nullptr};
     struct pg_connection connection = {
         .params = &params, .failed = on_failed, .context = &observed};
     struct pg_session_check check = {
         .params = &params, .connection = &connection, .passed = on_passed};
     char error[PG_TEXT_MAX];
     char *text = malloc(size);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data + 1, size - 1);
     text[size - 1] = '\0';
     observed.check = &check;

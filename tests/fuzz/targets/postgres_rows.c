@@ -42,8 +42,8 @@ static unsigned read_byte(struct input *input) {
 
 /* Reads up to the next newline. */
 static size_t read_text(struct input *input, const char **text) {
-    const uint8_t *end = input->size > 0 ? memchr(input->data, '\n', input->size) : NULL;
-    size_t length = end != NULL ? (size_t)(end - input->data) : input->size;
+    const uint8_t *end = input->size > 0 ? memchr(input->data, '\n', input->size) : nullptr;
+    size_t length = end != nullptr ? (size_t)(end - input->data) : input->size;
     *text = (const char *)input->data;
     input->data += length;
     input->size -= length;
@@ -52,11 +52,11 @@ static size_t read_text(struct input *input, const char **text) {
 }
 
 static PGresult *read_result(struct input *input) {
-    PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
+    PGresult *result = PQmakeEmptyPGresult(nullptr, PGRES_TUPLES_OK);
     PGresAttDesc descriptions[16] = {{}};
     int width = 1 + (int)(read_byte(input) % 15);
     unsigned first = read_byte(input);
-    require(result != NULL);
+    require(result != nullptr);
     for (int i = 0; i < width; i++) {
         descriptions[i].name = (char *)(uintptr_t)columns[(first + (unsigned)i) % COLUMNS];
     }
@@ -77,19 +77,19 @@ static PGresult *read_result(struct input *input) {
 
 /* The settings returned before each commit. Without them no commit counts. */
 static PGresult *make_settings(void) {
-    PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
+    PGresult *result = PQmakeEmptyPGresult(nullptr, PGRES_TUPLES_OK);
     PGresAttDesc descriptions[2] = {{.name = "path"}, {.name = "messages"}};
     char messages[] = PG_MESSAGES;
-    require(result != NULL && PQsetResultAttrs(result, 2, descriptions) == 1);
+    require(result != nullptr && PQsetResultAttrs(result, 2, descriptions) == 1);
     require(PQsetvalue(result, 0, 1, messages, (int)strlen(messages)) == 1);
     return result;
 }
 
 static void check_decision(const struct pg_election *election, const struct pg_decision *decision) {
     const struct store_reply *reply = &decision->event.reply;
-    require(memchr(reply->holder, '\0', sizeof reply->holder) != NULL);
-    require(memchr(decision->event.text, '\0', sizeof decision->event.text) != NULL);
-    require(memchr(decision->text, '\0', sizeof decision->text) != NULL);
+    require(memchr(reply->holder, '\0', sizeof reply->holder) != nullptr);
+    require(memchr(decision->event.text, '\0', sizeof decision->event.text) != nullptr);
+    require(memchr(decision->text, '\0', sizeof decision->text) != nullptr);
     if (decision->next == PG_NEXT_WAIT) {
         require(pg_request_needs_lease_connection(&election->op) ||
                 election->op.stage == PG_STAGE_ROW_QUEUED);
@@ -123,9 +123,9 @@ static void play(struct pg_election *election, struct input *input) {
     begin(election, input);
     for (int i = 0; i < 8 && decision.next == PG_NEXT_WAIT && input->size > 0; i++) {
         PGresult *result = read_result(input);
-        PGresult *last = PQmakeEmptyPGresult(NULL, PGRES_COMMAND_OK);
+        PGresult *last = PQmakeEmptyPGresult(nullptr, PGRES_COMMAND_OK);
         unsigned flags = read_byte(input);
-        require(last != NULL);
+        require(last != nullptr);
         strcpy(PQcmdStatus(last), (flags & 1) != 0 ? "COMMIT" : "ROLLBACK");
         struct pg_reply reply = {.failed = (flags & 2) != 0, .warned = (flags & 4) != 0};
         PGresult *settings = make_settings();
@@ -165,7 +165,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         .identity = "pod-a", .ttl_ns = 10 * NS_PER_S, .margin_ns = 2 * NS_PER_S};
     struct pg_params params;
     struct pg_election election = {.params = &params,
-                                   .name = {.key = pg_key_make(NULL, "default", "billing"),
+                                   .name = {.key = pg_key_make(nullptr, "default", "billing"),
                                             .namespace_ = "default",
                                             .name = "billing"}};
     log_setup(true, LOG_ERROR);

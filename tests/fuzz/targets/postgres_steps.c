@@ -19,13 +19,14 @@ static PGresult *read_result(const uint8_t *data, size_t size) {
                               {.name = "token"},   {.name = "changes"}, {.name = "item"},
                               {.name = "part"},    {.name = "text"}};
     int width = sizeof columns / sizeof columns[0];
-    PGresult *result = PQmakeEmptyPGresult(NULL, PGRES_TUPLES_OK);
+    PGresult *result = PQmakeEmptyPGresult(nullptr, PGRES_TUPLES_OK);
     char *text = strndup(size > 0 ? (const char *)data : "", size);
-    require(result != NULL && text != NULL && PQsetResultAttrs(result, width, columns) == 1);
+    require(result != nullptr && text != nullptr && PQsetResultAttrs(result, width, columns) == 1);
     char *rest = text;
-    for (int i = 0; rest != NULL; i++) {
+    for (int i = 0; rest != nullptr; i++) {
         char *cell = strsep(&rest, "\n");
-        require(rest == NULL || PQsetvalue(result, i / width, i % width, cell, (int)strlen(cell)));
+        require(rest == nullptr ||
+                PQsetvalue(result, i / width, i % width, cell, (int)strlen(cell)));
     }
     free(text);
     return result;

@@ -16,7 +16,7 @@ static void require(bool condition) {
 }
 
 static void check_line(const char *text, size_t size) {
-    require(memchr(text, '\0', size) != NULL);
+    require(memchr(text, '\0', size) != nullptr);
     for (; *text != '\0'; text++) {
         require((unsigned char)*text >= ' ' && *text != 0x7f);
     }
@@ -25,7 +25,7 @@ static void check_line(const char *text, size_t size) {
 static void check_failure(const char *message) {
     char state[PG_SQLSTATE_MAX];
     char text[PG_TEXT_MAX];
-    const char *fix = NULL;
+    const char *fix = nullptr;
     pg_copy_line(text, sizeof text, pg_failure_parse(message, state));
     if (state[0] != '\0') {
         require(strlen(state) == PG_SQLSTATE_MAX - 1);
@@ -33,12 +33,12 @@ static void check_failure(const char *message) {
     }
     check_line(text, sizeof text);
     (void)pg_failure_from_message(text, &fix);
-    require(fix != NULL);
+    require(fix != nullptr);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     char *text = malloc(size + 1);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     text[size] = '\0';
     char *message = text;
@@ -48,7 +48,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     if (!pg_url_parse(url, &parsed, &error)) {
         require(error.text[0] != '\0');
     }
-    if (message != NULL) {
+    if (message != nullptr) {
         check_failure(message);
     }
     free(text);

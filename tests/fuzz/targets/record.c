@@ -18,18 +18,18 @@ static void require(bool condition) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct record record;
-    const char *why = NULL;
+    const char *why = nullptr;
     char *text = malloc(size > 0 ? size : 1); /* without a final NUL, like a file's content */
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     if (!record_parse(text, size, &record, &why)) {
-        require(why != NULL && why[0] != '\0');
+        require(why != nullptr && why[0] != '\0');
         free(text);
         return 0;
     }
     require(record.token >= 1 && record.token <= TOKEN_MAX);
     require(record.longest_ttl_ns >= 0 && record.longest_ttl_ns <= RECORD_TTL_MAX_NS);
-    require(memchr(record.holder, '\0', sizeof record.holder) != NULL);
+    require(memchr(record.holder, '\0', sizeof record.holder) != nullptr);
     char again[RECORD_TEXT_MAX];
     require(record_format(&record, again) == size && memcmp(again, text, size) == 0);
     free(text);

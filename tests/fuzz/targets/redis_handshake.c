@@ -23,7 +23,7 @@ bool redis_stream_send(struct redis_stream *, char *bytes, size_t size) {
 }
 
 static void check_master(const struct redis_master *master) {
-    require(memchr(master->host, '\0', sizeof master->host) != NULL);
+    require(memchr(master->host, '\0', sizeof master->host) != nullptr);
     require((master->host[0] != '\0') == (master->port != 0));
     for (const char *at = master->host; *at != '\0'; at++) {
         require(*at > ' ' && *at <= '~');
@@ -37,7 +37,7 @@ static void check_later(const redisReply *reply) {
     enum redis_barrier_result result = redis_barrier_read(2, reply, text);
     require(result != REDIS_BARRIER_PASSED ||
             (reply->type == REDIS_REPLY_INTEGER && reply->integer >= 2));
-    require(memchr(text, '\0', sizeof text) != NULL);
+    require(memchr(text, '\0', sizeof text) != nullptr);
     if (reply->type == REDIS_REPLY_STRING &&
         redis_master_read_switch(reply->str, "mine", &master)) {
         require(strncmp(reply->str, "mine ", 5) == 0 && master.port != 0);
@@ -49,8 +49,8 @@ static enum redis_handshake_result check_reply(struct redis_handshake *handshake
                                                const redisReply *reply) {
     size_t answered = handshake->answered;
     enum redis_handshake_result result = redis_handshake_reply(handshake, reply);
-    require(memchr(handshake->problem, '\0', sizeof handshake->problem) != NULL);
-    require(memchr(handshake->version, '\0', sizeof handshake->version) != NULL);
+    require(memchr(handshake->problem, '\0', sizeof handshake->problem) != nullptr);
+    require(memchr(handshake->version, '\0', sizeof handshake->version) != nullptr);
     check_master(&handshake->master);
     if (result == REDIS_HANDSHAKE_FAILED) {
         require(handshake->problem[0] != '\0');
@@ -66,7 +66,7 @@ static enum redis_handshake_result check_reply(struct redis_handshake *handshake
 
 static void play(struct redis_handshake *handshake, const uint8_t *data, size_t size) {
     struct redis_reader reader;
-    redisReply *reply = NULL;
+    redisReply *reply = nullptr;
     enum redis_handshake_result result = REDIS_HANDSHAKE_MORE;
     redis_reader_init(&reader);
     redis_reader_feed(&reader, (const char *)data, size);
@@ -88,7 +88,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         return 0;
     }
     memset(&access, 0, sizeof access);
-    access.password = (data[0] & 4) != 0 ? "p" : NULL;
+    access.password = (data[0] & 4) != 0 ? "p" : nullptr;
     url->database = (data[0] & 8) != 0 ? 3 : 0;
     url->sentinel = (data[0] & 2) != 0;
     strcpy(url->master, "mine");
@@ -97,7 +97,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
                                           .port = 6379,
                                           .requests = (data[0] & 3) == 1,
                                           .sentinel = url->sentinel};
-    if (redis_handshake_begin(&handshake, &setup, NULL) == REDIS_HANDSHAKE_MORE) {
+    if (redis_handshake_begin(&handshake, &setup, nullptr) == REDIS_HANDSHAKE_MORE) {
         play(&handshake, data + 1, size - 1);
     }
     return 0;

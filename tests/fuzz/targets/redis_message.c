@@ -42,7 +42,7 @@ static void check_switch(const redisReply *message) {
         !redis_master_read_switch(message->element[2]->str, "mine", &master)) {
         return;
     }
-    require(memchr(master.host, '\0', sizeof master.host) != NULL && master.host[0] != '\0');
+    require(memchr(master.host, '\0', sizeof master.host) != nullptr && master.host[0] != '\0');
     require(master.port != 0);
 }
 
@@ -58,7 +58,7 @@ static void check_turn(const redisReply *message) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct redis_reader reader;
-    redisReply *reply = NULL;
+    redisReply *reply = nullptr;
     redis_reader_init(&reader);
     redis_reader_feed(&reader, (const char *)data, size);
     while (redis_reader_next(&reader, &reply) == REDIS_READER_REPLY) {

@@ -34,8 +34,8 @@ static void check_answer(const redisReply *answer, enum store_op type) {
     require(reply.token <= TOKEN_MAX);
     require(reply.longest_ttl_ns >= 0 && reply.longest_ttl_ns <= 3600 * NS_PER_S);
     require(reply.server_now_us >= 0 && reply.prior_end_us >= 0);
-    require(memchr(reply.server, '\0', sizeof reply.server) != NULL);
-    require(memchr(reply.holder, '\0', sizeof reply.holder) != NULL);
+    require(memchr(reply.server, '\0', sizeof reply.server) != nullptr);
+    require(memchr(reply.holder, '\0', sizeof reply.holder) != nullptr);
     for (const char *at = reply.holder; *at != '\0'; at++) {
         require(*at > ' ' && *at <= '~' && *at != '"');
     }
@@ -58,8 +58,8 @@ static void check_batch(const redisReply *answer) {
     for (size_t i = 0; i < batch.count; i++) {
         const char *found = records[i].found;
         require(records[i].result != RECORD_UNKNOWN);
-        require(found == NULL || (records[i].result == RECORD_FOUND &&
-                                  store_record_text_is_valid(found, strlen(found))));
+        require(found == nullptr || (records[i].result == RECORD_FOUND &&
+                                     store_record_text_is_valid(found, strlen(found))));
     }
     free(texts);
 }
@@ -77,7 +77,7 @@ static void check_locks(const redisReply *answer) {
         }
         require(event.reply.outcome == OUTCOME_YES && step->result.token <= TOKEN_MAX);
         require(step->listing || step->result.epoch != 0);
-        require(step->result.table != NULL || step->result.verdict == LOCK_STEP_EPOCH);
+        require(step->result.table != nullptr || step->result.verdict == LOCK_STEP_EPOCH);
         require(changes[1].result <= LOCK_DAMAGED && changes[1].other_slots <= LOCK_SLOTS_MAX);
         const struct lock_table *table = &shared.tables[step->listing];
         require(table->session_count <= LOCK_SESSIONS_MAX);
@@ -108,12 +108,12 @@ static void check_node_work(const redisReply *answer) {
         lock_table_finish(&step->table);
     }
     struct store_record record = {.name = "read"};
-    struct node_cell texts = {.found = NULL};
+    struct node_cell texts = {.found = nullptr};
     struct node_batch batch = {.batch = {.records = &record, .count = 1}, .cells = &texts};
     struct cell cell;
     if (redis_cells_codec.parse(&shared, &(struct store_call){.batch = &batch.batch}, answer,
                                 &event) &&
-        texts.found != NULL && cell_parse(texts.found, &cell)) {
+        texts.found != nullptr && cell_parse(texts.found, &cell)) {
         char *again = cell_format(&cell);
         require(strcmp(again, texts.found) == 0);
         free(again);
@@ -133,7 +133,7 @@ static void check_error(const redisReply *reply) {
 
 /* Returns false if gavel would close the connection. */
 static bool read_replies(struct redis_reader *reader, enum store_op type) {
-    redisReply *reply = NULL;
+    redisReply *reply = nullptr;
     enum redis_reader_result result = REDIS_READER_NONE;
     while ((result = redis_reader_next(reader, &reply)) == REDIS_READER_REPLY) {
         if (reply->type == REDIS_REPLY_ERROR) {
@@ -147,7 +147,7 @@ static bool read_replies(struct redis_reader *reader, enum store_op type) {
         }
         freeReplyObject(reply);
     }
-    require(result == REDIS_READER_NONE || reader->problem != NULL);
+    require(result == REDIS_READER_NONE || reader->problem != nullptr);
     return result == REDIS_READER_NONE;
 }
 

@@ -16,7 +16,7 @@ static void require(bool condition) {
 }
 
 static void check_node(const struct redis_endpoint *node) {
-    require(memchr(node->host, '\0', sizeof node->host) != NULL);
+    require(memchr(node->host, '\0', sizeof node->host) != nullptr);
     require(node->port == 0 || node->host[0] != '\0');
     for (const char *c = node->host; *c != '\0'; c++) {
         require(*c > ' ' && *c <= '~' && *c != '/' && *c != '"');
@@ -25,7 +25,7 @@ static void check_node(const struct redis_endpoint *node) {
 
 static void check_map(const redisReply *reply) {
     struct redis_slots *slots = redis_slots_parse(reply, "sender");
-    if (slots == NULL) {
+    if (slots == nullptr) {
         return;
     }
     require(slots->count <= REDIS_MEMBERS_MAX);
@@ -43,7 +43,7 @@ static void check_map(const redisReply *reply) {
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct redis_reader reader;
     struct redis_redirect redirect;
-    redisReply *reply = NULL;
+    redisReply *reply = nullptr;
     redis_reader_init(&reader);
     reader.expects_map = true;
     redis_reader_feed(&reader, (const char *)data,

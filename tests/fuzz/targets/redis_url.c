@@ -16,7 +16,7 @@ static void require(bool condition) {
 }
 
 static bool terminated(const char *text, size_t size) {
-    return memchr(text, '\0', size) != NULL;
+    return memchr(text, '\0', size) != nullptr;
 }
 
 static void check_accepted(const struct redis_url *url) {
@@ -46,15 +46,15 @@ static void check_error(const char *text, const struct error *error) {
     char *other = strdup(text);
     struct redis_url url;
     struct error again = {""};
-    require(other != NULL);
-    char *colon = slashes == NULL ? NULL : strchr(other + (slashes + 3 - text), ':');
-    const char *ends = colon != NULL && strchr(colon, '@') != NULL ? "@" : "?#";
-    for (char *at = colon; at != NULL && *at != '\0' && strchr(ends, *at) == NULL; at++) {
+    require(other != nullptr);
+    char *colon = slashes == nullptr ? nullptr : strchr(other + (slashes + 3 - text), ':');
+    const char *ends = colon != nullptr && strchr(colon, '@') != nullptr ? "@" : "?#";
+    for (char *at = colon; at != nullptr && *at != '\0' && strchr(ends, *at) == nullptr; at++) {
         if (*at >= 'g' && *at <= 'z') {
             *at = *at == 'q' ? 'w' : 'q';
         }
     }
-    if (colon != NULL && !redis_url_parse(other, &url, &again)) {
+    if (colon != nullptr && !redis_url_parse(other, &url, &again)) {
         require(strcmp(again.text, error->text) == 0);
     }
     free(other);
@@ -64,7 +64,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct redis_url url;
     struct error error = {""};
     char *text = malloc(size + 1);
-    require(text != NULL);
+    require(text != nullptr);
     memcpy(text, data, size);
     text[size] = '\0';
     if (redis_url_parse(text, &url, &error)) {
@@ -74,7 +74,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         redis_url_find_ignored(text, &url, &ignored);
         require(terminated(ignored.text, sizeof ignored.text));
     } else {
-        require(strstr(error.text, "store URL") != NULL);
+        require(strstr(error.text, "store URL") != nullptr);
         check_error(text, &error);
     }
     free(text);

@@ -15,7 +15,7 @@ static void require(bool condition) {
 }
 
 static void check_output(const char *text, size_t size) {
-    require(memchr(text, '\0', size) == NULL);
+    require(memchr(text, '\0', size) == nullptr);
     for (size_t i = 0; i < size; i++) {
         unsigned char byte = (unsigned char)text[i];
         require((byte >= ' ' && byte != 0x7F) || byte == '\n');
@@ -25,14 +25,14 @@ static void check_output(const char *text, size_t size) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static FILE *terminal;
-    char *output = NULL;
+    char *output = nullptr;
     size_t length = 0;
     char *text = strndup((const char *)data, size);
-    json_t *json = text != NULL ? json_loads(text, 0, NULL) : NULL;
-    if (json != NULL) {
+    json_t *json = text != nullptr ? json_loads(text, 0, nullptr) : nullptr;
+    if (json != nullptr) {
         terminal = stdout;
         stdout = open_memstream(&output, &length);
-        require(stdout != NULL);
+        require(stdout != nullptr);
         print_table(json, false);
         print_for_people(json_object_get(json, "elections"), json);
         print_verdict_codes(json);

@@ -8,7 +8,7 @@
 #define CROWD_BIT (UINT64_C(1) << 62) /* in the number of a connection */
 
 void crowd_call(const struct host *host, int64_t at_ms) {
-    for (int i = 0; i < world.crowd && host->jobs != NULL; i++) {
+    for (int i = 0; i < world.crowd && host->jobs != nullptr; i++) {
         char name[32];
         struct job_call call = {.at_ms = at_ms, .period_ms = world.period_ms};
         (void)snprintf(name, sizeof name, i % 2 == 0 ? "crowd-%d" : "Crowd::%d", i);

@@ -34,7 +34,7 @@ static void post_for(const struct caller *caller, int64_t after_ns,
 }
 
 static struct caller *caller_of(const struct message *message) {
-    return pool[message->code].serial == message->number ? &pool[message->code] : NULL;
+    return pool[message->code].serial == message->number ? &pool[message->code] : nullptr;
 }
 
 static void let_go(struct caller *caller, int64_t after_ns) {
@@ -47,7 +47,7 @@ static void let_go(struct caller *caller, int64_t after_ns) {
 /* It unlocks, gives up waiting, or dies. */
 static void on_end(struct world *, const struct message *message) {
     struct caller *caller = caller_of(message);
-    if (caller == NULL || caller->released_in != 0) {
+    if (caller == nullptr || caller->released_in != 0) {
         return;
     }
     caller->trusts = false;
@@ -81,7 +81,7 @@ void caller_end_after(const struct caller *caller, int64_t after_ns) {
 /* The sidecar closes the connection. A holder doesn't notice. */
 static void on_abandon(struct world *, const struct message *message) {
     struct caller *caller = caller_of(message);
-    if (caller == NULL || !caller->attached || host_puts_off(caller->host, message)) {
+    if (caller == nullptr || !caller->attached || host_puts_off(caller->host, message)) {
         return;
     }
     TRACE("call %" PRIu64 " is abandoned", caller->serial);
@@ -96,7 +96,7 @@ static void on_abandon(struct world *, const struct message *message) {
 /* An operator breaks its lock. The holders hang, so they work until their last deadline. */
 static void on_break(struct world *, const struct message *message) {
     const struct caller *stuck = caller_of(message);
-    if (stuck == NULL || !stuck->attached || host_puts_off(stuck->host, message)) {
+    if (stuck == nullptr || !stuck->attached || host_puts_off(stuck->host, message)) {
         return;
     }
     struct host *host = stuck->host;
@@ -220,7 +220,7 @@ struct caller *caller_add(struct host *host, int name, int64_t wait_ns) {
         host_start(host);
     }
     if (!host->up || world.now_ns < host->paused_ns || world.caller_count == CALLERS_MAX) {
-        return NULL;
+        return nullptr;
     }
     struct caller *caller = pool;
     while (caller->serial != 0) {

@@ -56,7 +56,7 @@ void server_lose(void) {
 
 void server_take_copy(void) {
     copy = stored;
-    copy.items = (struct kv_items){{NULL}};
+    copy.items = (struct kv_items){{nullptr}};
     kv_items_merge(&copy.items, &stored.items);
 }
 
@@ -64,7 +64,7 @@ void server_take_copy(void) {
 void server_use_copy(bool moves) {
     kv_items_finish(&stored.items);
     stored = copy;
-    copy.items = (struct kv_items){{NULL}};
+    copy.items = (struct kv_items){{nullptr}};
     version++;
     if (moves && !world.layout.whole) {
         (void)snprintf(stored.server, sizeof stored.server, "%u", world.server);
@@ -87,7 +87,7 @@ static void add_rival_claims(const struct lock_step *step) {
 
 static void read_item(enum kv_kind kind, const char *name, struct kv_items *found) {
     json_t *value = kv_item(&stored.items, kind, name);
-    if (value != NULL) {
+    if (value != nullptr) {
         kv_items_put(found, kind, name, json_incref(value));
     }
 }
@@ -131,7 +131,7 @@ const char *server_claim(int name) {
 }
 
 bool server_has_version(const char *text) {
-    return text[0] != '\0' && strtoull(text, NULL, 10) == version;
+    return text[0] != '\0' && strtoull(text, nullptr, 10) == version;
 }
 
 /* --- Writes ----------------------------------------------------------------------------------- */
@@ -144,7 +144,7 @@ static bool is_as_expected(const struct packet *packet, const struct kv_items *e
 
 static void set_at_least(enum kv_kind kind, const char *name, const char *text) {
     const char *old = kv_item_text(&stored.items, kind, name);
-    if (old == NULL || strcmp(old, text) < 0) {
+    if (old == nullptr || strcmp(old, text) < 0) {
         kv_items_put_text(&stored.items, kind, name, text);
     }
 }
@@ -177,7 +177,7 @@ static void write_items(const struct kv_items *changes) {
         names |= UINT64_C(1) << NAME_OF(name);
         world.names[NAME_OF(name)].changed_ns = world.now_ns;
     }
-    world.table.changed = kv_item(changes, ITEM_HEAD, HEAD_TABLE) != NULL;
+    world.table.changed = kv_item(changes, ITEM_HEAD, HEAD_TABLE) != nullptr;
     backends_notify(names);
 }
 
@@ -189,7 +189,7 @@ static void finish_transaction(struct packet *packet) {
     const char *name;
     json_t *value;
     if (packet->answer.written) {
-        if (kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != NULL) {
+        if (kv_item(&txn->changes, ITEM_HEAD, HEAD_LEFT) != nullptr) {
             kv_items_drop(&stored.items, ITEM_CLAIM);
         }
         read_item(ITEM_HEAD, HEAD_TABLE, found);

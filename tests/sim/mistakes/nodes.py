@@ -37,8 +37,8 @@ CHANGES: list[tuple[str, str, str, str]] = [
     ('gap-unnoticed', VOTES_LUA, 'beat < tonumber(ARGV[5])', 'false'),
     ('restores-only-changes', CLAIMS, 'restores ? 2 : 1', 'restores ? 1 : 1'),
     ('restore-keeps-old-claims', VOTES_LUA, "elseif has('r') or has_gap then", 'elseif false then'),
-    ('outcome-not-told', VOTERS, '    claim->asked = NULL;\n',
-     'claim->asked = NULL; if (claim->wish.keep != 0) { list_remove(&voters->claims.unsettled, &claim->link);'
+    ('outcome-not-told', VOTERS, '    claim->asked = nullptr;\n',
+     'claim->asked = nullptr; if (claim->wish.keep != 0) { list_remove(&voters->claims.unsettled, &claim->link);'
      'list_append(&voters->claims.settled, &claim->link); claim->settled = true; }'),
     ('keep-not-placed', VOTES_LUA, 'if not lock.own[position - 1] then', 'if false then'),
     ('keep-displaces', VOTES_LUA, '      add_holder(lock, position - 1, slots)',
@@ -91,7 +91,7 @@ CHANGES: list[tuple[str, str, str, str]] = [
     ('writable-nodes-know', READING, 'seen->knowing & seen->writable', 'seen->writable'),
     ('full-majority-knows-nothing', READING, 'if (fan_is_majority(seen->task, seen->writable))', 'if (true)'),
     # records
-    ('lost-run-stays-lost', READING, 'if (lost != NULL)', 'if (false)'),
+    ('lost-run-stays-lost', READING, 'if (lost != nullptr)', 'if (false)'),
     ('supersedes-without-a-loss', READING, 'rules->is_sure(seen->best.text, FAN_SERVER)', 'false'),
     ('higher-token-supersedes', RECORD, 'return (is_later || has_used_repeats) &&', 'return'),
     ('failed-claim-supersedes', RECORD, ' && found.state != JOB_RUNNING', ''),
@@ -111,6 +111,6 @@ CHANGES: list[tuple[str, str, str, str]] = [
     ('read-ends-at-the-majority', REGISTERS, 'work->batch->patience_ns, spared', '0, spared'),
     ('hidden-node-knows', READING, 'return task->answered & ~task->hidden', 'return task->answered'),
     ('sweeps-early', REGISTERS, ' || seen->writable != fan_all(work->task.fan)', ''),
-    ('plain-record-ignored', READING, 'plain != NULL &&', 'false &&'),
+    ('plain-record-ignored', READING, 'plain != nullptr &&', 'false &&'),
     ('run-wipes-out-loss-mark', RUNS, 'record.mark = job->stored->mark;', ''),
 ]

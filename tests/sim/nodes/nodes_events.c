@@ -102,7 +102,7 @@ void host_restart(struct host *host) {
 
 static void run_host(struct host *host) {
     fan_tick(&host->fan, host_now(host).boot_ns);
-    int64_t next_ns = world.workload->run != NULL ? world.workload->run(host) : NEVER_NS;
+    int64_t next_ns = world.workload->run != nullptr ? world.workload->run(host) : NEVER_NS;
     next_ns = min_i64(next_ns, fan_due_ns(&host->fan));
     due_ns[host - world.hosts] = sim_clock_reach(&host->boot, next_ns);
 }
@@ -131,15 +131,15 @@ void world_reset(const struct workload *workload, uint64_t seed, bool trace) {
 
 static void deliver(struct event event) {
     struct host *host = event.host;
-    if (host != NULL && host->paused_ns > world.now_ns) {
+    if (host != nullptr && host->paused_ns > world.now_ns) {
         event.at_ns = host->paused_ns;
         post(event);
         return;
     }
-    if (host == NULL || event.life == 0 || event.life == host->life) {
+    if (host == nullptr || event.life == 0 || event.life == host->life) {
         event.call(&event);
     }
-    if (host != NULL) {
+    if (host != nullptr) {
         due_ns[host - world.hosts] = 0;
     }
     free(event.data);
@@ -147,7 +147,7 @@ static void deliver(struct event event) {
 
 static void turn(void) {
     int64_t next_ns = event_count > 0 ? heap[0].at_ns : NEVER_NS;
-    struct host *first = NULL;
+    struct host *first = nullptr;
     for (int i = 0; i < world.host_count; i++) {
         int64_t host_ns = max_i64(due_ns[i], world.hosts[i].paused_ns);
         if (host_ns < next_ns) {
@@ -156,7 +156,7 @@ static void turn(void) {
         }
     }
     world.now_ns = max_i64(world.now_ns, next_ns);
-    if (first != NULL) {
+    if (first != nullptr) {
         run_host(first);
     } else if (event_count > 0) {
         deliver(take_event());

@@ -83,14 +83,14 @@ static void on_batch_done(void *context, struct store_event *event) {
     struct flight *flight = context;
     struct store_batch *batch = flight->batch;
     current = flight->host;
-    flight->batch = NULL;
+    flight->batch = nullptr;
     batch->done(batch, event);
 }
 
 void store_submit_batch(struct store *, struct store_batch *batch) {
     struct flight *flight = flights[current - world.hosts];
-    flight += flight->batch != NULL;
-    assert(flight->batch == NULL);
+    flight += flight->batch != nullptr;
+    assert(flight->batch == nullptr);
     *flight = (struct flight){current, batch};
     store_batch_start(batch, clock_now());
     registers_start(&current->fan, batch, "",
@@ -113,7 +113,7 @@ static void on_line(void *context, uint64_t number, const char *line, bool last)
         violate("due time %d starts late during a lasting fault", call->due);
     }
     if (runs) {
-        uint64_t token = strtoull(line + 4, NULL, 10);
+        uint64_t token = strtoull(line + 4, nullptr, 10);
         if (schedule.started[call->due]) {
             violate("due time %d starts twice", call->due);
         } else if (token <= schedule.token && !schedule.overlap) {
@@ -133,7 +133,7 @@ static void on_line(void *context, uint64_t number, const char *line, bool last)
     } else if (last) {
         host->outcome = strcmp(line, "ok") == 0 ? "ended" : "skipped";
         schedule.was_busy |= strncmp(line, "busy", 4) == 0;
-        call->host = NULL;
+        call->host = nullptr;
     }
 }
 
@@ -170,7 +170,7 @@ static void plan(void) {
 
 static bool is_over(void) {
     for (int i = 1; i <= schedule.count; i++) {
-        if (schedule.calls[i].host != NULL) {
+        if (schedule.calls[i].host != nullptr) {
             return false;
         }
     }
@@ -185,7 +185,7 @@ static bool is_over(void) {
 }
 
 static bool act(struct host *host, const char *verb, const char *argument) {
-    int due = (int)strtol(argument, NULL, 10);
+    int due = (int)strtol(argument, nullptr, 10);
     schedule.overlap |= strcmp(verb, "overlaps") == 0;
     if (strcmp(verb, "calls") == 0 || strcmp(verb, "overlaps") == 0) {
         on_due(&(struct event){.host = host, .index = due});
@@ -224,7 +224,7 @@ static void stop(struct host *host) {
     memset(flights[host - world.hosts], 0, sizeof flights[0]);
     for (int i = 1; i <= schedule.count; i++) {
         if (schedule.calls[i].host == host) {
-            schedule.calls[i].host = NULL;
+            schedule.calls[i].host = nullptr;
         }
     }
 }

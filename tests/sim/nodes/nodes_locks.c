@@ -211,7 +211,7 @@ static int64_t run(struct host *host) {
     if (session_step(session, &host->step, now)) {
         votes_start(&host->voters, &host->step, &(struct fan_caller){now, on_stepped, host});
     }
-    for (struct lock_call *call; (call = queues_next_news(&session->queues)) != NULL;) {
+    for (struct lock_call *call; (call = queues_next_news(&session->queues)) != nullptr;) {
         tell((struct caller *)call);
     }
     int64_t until_ns =
@@ -308,7 +308,7 @@ static bool act(struct host *host, const char *verb, const char *argument) {
     bool waits = strcmp(verb, "awaits") == 0;
     bool sleeps = strcmp(verb, "sleeps") == 0; /* with both its clocks, so nothing is promised */
     if (waits || strcmp(verb, "tries") == 0) {
-        unsigned slots = (unsigned)max_i64(strtol(argument + 1, NULL, 10), 1);
+        unsigned slots = (unsigned)max_i64(strtol(argument + 1, nullptr, 10), 1);
         add_caller((struct caller){.call = {.slots = slots, .wait_ns = waits ? NEVER_NS : 0},
                                    .host = host,
                                    .name = name,
@@ -318,7 +318,7 @@ static bool act(struct host *host, const char *verb, const char *argument) {
         session_drain(&host->session, host_now(host));
     } else if (sleeps) {
         struct instant now = host_now(host);
-        host->paused_ns = world.now_ns + strtol(argument, NULL, 10) * NS_PER_S;
+        host->paused_ns = world.now_ns + strtol(argument, nullptr, 10) * NS_PER_S;
         sim_clock_set(&host->boot, host->paused_ns, now.boot_ns);
         sim_clock_set(&host->wall, host->paused_ns, now.real_ns);
     } else {

@@ -51,13 +51,13 @@ static void on_arrival(const struct event *event) {
     const struct packet *packet = event->data;
     struct fan_request *request = packet->request;
     TRACE("%s reaches node %d%s", packet->host->name, event->index,
-          request == NULL ? ", without a reply" : "");
+          request == nullptr ? ", without a reply" : "");
     const redisReply *raw = server_run(event->index, packet->is_batch, packet->command);
-    if (request == NULL || packet->host->life != event->life) {
+    if (request == nullptr || packet->host->life != event->life) {
         return;
     }
     struct store_reply *reply = post_reply(packet->host, request, packet->replied_ns);
-    if (raw == NULL) {
+    if (raw == nullptr) {
         reply->reason = REASON_STORE_REFUSED;
         return;
     }

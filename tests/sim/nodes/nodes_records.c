@@ -37,7 +37,7 @@ static struct {
 } records;
 
 static int version_of(const char *text) {
-    return text != NULL ? (int)strtol(text, NULL, 10) : MISSING;
+    return text != nullptr ? (int)strtol(text, nullptr, 10) : MISSING;
 }
 
 static void add_version(int parent, bool is_mark, char text[16]) {
@@ -205,4 +205,4 @@ static bool is_over(void) {
     return true;
 }
 
-const struct workload records_workload = {reset, plan, forget, forget, NULL, is_over, act};
+const struct workload records_workload = {reset, plan, forget, forget, nullptr, is_over, act};

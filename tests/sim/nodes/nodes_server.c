@@ -40,11 +40,11 @@ static int sha1hex(lua_State *state) {
 static void load_script(const char *folder, const char *const *parts) {
     static char text[SCRIPT_BYTES_MAX];
     size_t used = 0;
-    for (; *parts != NULL; parts++) {
+    for (; *parts != nullptr; parts++) {
         char path[1000];
         (void)snprintf(path, sizeof path, "%s/%s.lua", folder, *parts);
         FILE *file = fopen(path, "r");
-        if (file == NULL) {
+        if (file == nullptr) {
             perror(path);
             exit(64);
         }
@@ -60,8 +60,8 @@ void servers_open(const char *folder) {
     lua_register(lua, "publish", publish);
     lua_register(lua, "sha1hex", sha1hex);
     check(luaL_dofile(lua, NODES_FOLDER "/nodes_server.lua"));
-    load_script(folder, (const char *[]){"server", "replicas", "read", "table", "votes", NULL});
-    load_script(folder, (const char *[]){"server", "replicas", "cells", NULL});
+    load_script(folder, (const char *[]){"server", "replicas", "read", "table", "votes", nullptr});
+    load_script(folder, (const char *[]){"server", "replicas", "cells", nullptr});
 }
 
 void servers_close(void) {
@@ -70,7 +70,7 @@ void servers_close(void) {
 
 int server_do(int node, const char *verb, const char *argument) {
     TRACE("node %d %s %s", node, verb, argument);
-    world.has_lost |= strstr("flushes empties reverts", verb) != NULL;
+    world.has_lost |= strstr("flushes empties reverts", verb) != nullptr;
     lua_settop(lua, CELLS_SCRIPT);
     lua_getglobal(lua, "happen");
     lua_pushinteger(lua, node);
@@ -146,5 +146,5 @@ const redisReply *server_run(int node, bool is_batch, const char *command) {
     lua_getfield(lua, -1, "err");
     bool refused = !lua_isnil(lua, -1);
     lua_pop(lua, 1);
-    return refused ? NULL : read_reply();
+    return refused ? nullptr : read_reply();
 }

@@ -25,7 +25,7 @@ static bool only_races, only_lasting;
 static int play_stories(const char *path, bool trace) {
     int status = 0;
     const char *title;
-    for (seed = 1; (title = story_play(path, seed, trace)) != NULL; seed++) {
+    for (seed = 1; (title = story_play(path, seed, trace)) != nullptr; seed++) {
         if (world.violation[0] != '\0') {
             printf("VIOLATION in \"%s\": %s\n", title, world.violation);
             status = 1;
@@ -41,7 +41,7 @@ static int play_seeds(uint64_t count, const struct workload *only, bool trace) {
     unsigned long scripts = 0;
     unsigned long successes = 0;
     for (uint64_t end = seed + count; seed < end; seed++) {
-        world_reset(only != NULL ? only : mix[seed % 4], seed, trace);
+        world_reset(only != nullptr ? only : mix[seed % 4], seed, trace);
         faults_plan(only_races, only_lasting || seed / 4 % 5 == 2);
         for (int i = 0; i < world.host_count; i++) {
             host_start(&world.hosts[i]);
@@ -62,15 +62,15 @@ static int play_seeds(uint64_t count, const struct workload *only, bool trace) {
 
 int main(int count, char **words) {
     const char *folder = SCRIPTS_FOLDER;
-    const char *stories = NULL;
-    const struct workload *only = NULL;
+    const char *stories = nullptr;
+    const struct workload *only = nullptr;
     uint64_t schedules = 0;
     bool trace = false;
     bool valid = true;
     for (int i = 1; i < count; i++) {
         if (strcmp(words[i], "--seeds") == 0 && i + 2 < count) {
-            seed = strtoull(words[++i], NULL, 10);
-            schedules = strtoull(words[++i], NULL, 10);
+            seed = strtoull(words[++i], nullptr, 10);
+            schedules = strtoull(words[++i], nullptr, 10);
         } else if (strcmp(words[i], "--stories") == 0 && i + 1 < count) {
             stories = words[++i];
         } else if (strcmp(words[i], "--scripts") == 0 && i + 1 < count) {
@@ -91,7 +91,7 @@ int main(int count, char **words) {
             valid &= strcmp(words[i], "--trace") == 0;
         }
     }
-    if (!valid || (stories == NULL) == (schedules == 0)) {
+    if (!valid || (stories == nullptr) == (schedules == 0)) {
         (void)fputs(
             "usage: nodes (--seeds FROM COUNT [--locks | --races | --records | --jobs] [--lasting] "
             "| --stories FILE) [--trace] [--scripts FOLDER]\n",
@@ -101,7 +101,7 @@ int main(int count, char **words) {
     servers_open(folder);
     trap_watch(&seed);
     int status =
-        stories != NULL ? play_stories(stories, trace) : play_seeds(schedules, only, trace);
+        stories != nullptr ? play_stories(stories, trace) : play_seeds(schedules, only, trace);
     servers_close();
     return status;
 }

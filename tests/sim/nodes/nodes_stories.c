@@ -28,7 +28,7 @@ static void on_host(struct host *host, const char *verb, char *argument) {
         set_links(host, argument);
     } else if (strcmp(verb, "lists") == 0) {
         host->first_node = (int)strtol(argument, &argument, 10);
-        host->node_count = (int)strtol(argument, NULL, 10) + 1 - host->first_node;
+        host->node_count = (int)strtol(argument, nullptr, 10) + 1 - host->first_node;
         host_restart(host);
     } else if (strcmp(verb, "floors") == 0) {
         host->config.token_floor = TOKEN_MAX / 2;
@@ -36,7 +36,7 @@ static void on_host(struct host *host, const char *verb, char *argument) {
     } else if (strcmp(verb, "crashes") == 0) {
         host_restart(host);
     } else if (strcmp(verb, "leaps") == 0) {
-        host->wall.value_ns += parse_ns(argument, NULL);
+        host->wall.value_ns += parse_ns(argument, nullptr);
     } else if (strcmp(verb, "is") == 0) {
         if (strcmp(host->outcome, argument) != 0) {
             violate("at %.1f s, %s is %s, not %s", (double)world.now_ns / NS_PER_S, host->name,
@@ -51,9 +51,9 @@ static void on_node(int node, const char *verb, char *argument) {
     if (strcmp(verb, "hides") == 0) {
         world.nodes[node].hidden = true;
     } else if (strcmp(verb, "leaps") == 0) {
-        world.nodes[node].ahead_ns += parse_ns(argument, NULL);
+        world.nodes[node].ahead_ns += parse_ns(argument, nullptr);
     } else if (strcmp(verb, "stops") == 0) {
-        world.nodes[node].down_ns = world.now_ns + parse_ns(argument, NULL);
+        world.nodes[node].down_ns = world.now_ns + parse_ns(argument, nullptr);
     } else if (strcmp(verb, "has") == 0) {
         long expected = strtol(argument, &argument, 10);
         if (server_do(node, argument + 1, "") != expected) {
@@ -70,7 +70,7 @@ static void on_sentence(const struct event *event) {
     if (*argument != '\0') {
         *argument++ = '\0';
     }
-    if (event->host != NULL) {
+    if (event->host != nullptr) {
         on_host(event->host, verb, argument);
     } else {
         on_node(event->index, verb, argument);
@@ -78,15 +78,15 @@ static void on_sentence(const struct event *event) {
 }
 
 static void post_sentences(char *line) {
-    for (char *rest, *at = strtok_r(line, ";\n", &rest); at != NULL;
-         at = strtok_r(NULL, ";\n", &rest)) {
+    for (char *rest, *at = strtok_r(line, ";\n", &rest); at != nullptr;
+         at = strtok_r(nullptr, ";\n", &rest)) {
         int64_t at_ns = parse_ns(at, &at);
         const char *verb = at + 1 + strcspn(at + 1, " ") + 1;
         world.end_ns = max_i64(world.end_ns, at_ns + NS_PER_S);
         for (const char *who = at + 1; *who != ' '; who++) {
             post((struct event){.at_ns = at_ns,
                                 .call = on_sentence,
-                                .host = *who >= 'A' ? &world.hosts[*who - 'A'] : NULL,
+                                .host = *who >= 'A' ? &world.hosts[*who - 'A'] : nullptr,
                                 .index = *who - '0',
                                 .data = memory_text(verb)});
         }
@@ -115,11 +115,11 @@ const char *story_play(const char *path, uint64_t index, bool trace) {
     char line[sizeof title];
     uint64_t count = 0;
     FILE *file = fopen(path, "r");
-    if (file == NULL) {
+    if (file == nullptr) {
         perror(path);
         exit(64);
     }
-    while (fgets(line, sizeof line, file) != NULL) {
+    while (fgets(line, sizeof line, file) != nullptr) {
         if (line[0] >= 'a' && ++count == index) {
             (void)snprintf(title, sizeof title, "%.*s", (int)strcspn(line, "\n"), line);
             begin(title, trace);
@@ -129,7 +129,7 @@ const char *story_play(const char *path, uint64_t index, bool trace) {
     }
     (void)fclose(file);
     if (count < index) {
-        return NULL;
+        return nullptr;
     }
     world_play();
     return title;

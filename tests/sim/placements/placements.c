@@ -45,10 +45,10 @@ int placements_taken(void) {
 }
 
 static bool contains(const char *const *words, const char *word) {
-    while (*words != NULL && strcmp(*words, word) != 0) {
+    while (*words != nullptr && strcmp(*words, word) != 0) {
         words++;
     }
-    return *words != NULL;
+    return *words != nullptr;
 }
 
 bool placements_has(const char *feature) {
@@ -112,7 +112,7 @@ static int usage(const char *program) {
                   "usage: %s --search FAULTS | --search-all FAULTS | --replay N,N [FEATURE...]\n"
                   "FAULTS is at most %d. The features are:",
                   program, FAULTS_MAX);
-    for (const char *const *feature = search.world->features; *feature != NULL; feature++) {
+    for (const char *const *feature = search.world->features; *feature != nullptr; feature++) {
         (void)fprintf(stderr, " %s", *feature);
     }
     (void)fputs("\n", stderr);
@@ -120,7 +120,7 @@ static int usage(const char *program) {
 }
 
 bool placements_are_wanted(int count, char **words) {
-    static const char *const modes[] = {"--search", "--search-all", "--replay", NULL};
+    static const char *const modes[] = {"--search", "--search-all", "--replay", nullptr};
     return count > 1 && contains(modes, words[1]);
 }
 
@@ -138,7 +138,7 @@ int placements_main(const struct searched_world *searched, int count, char **wor
         return usage(words[0]);
     }
     search.features = words + 3;
-    (void)setvbuf(stdout, NULL, _IOLBF, 0);
+    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
     (void)signal(SIGABRT, on_abort);
     if (search.tracing) {
         (void)play(first > 0 ? numbers : 0);

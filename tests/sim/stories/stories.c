@@ -61,7 +61,7 @@ static void tick(struct stage *stage, struct tally *tally) {
         working += application_works(pod);
         busy += application_is_busy(pod);
         if (sidecar_leads(pod) && pod != stage->leader) {
-            tally->moves += stage->leader != NULL;
+            tally->moves += stage->leader != nullptr;
             stage->leader = pod;
         }
     }
@@ -103,7 +103,7 @@ static void end_period(struct play *play) {
 static struct pod *pod_named(struct stage *stage, char name) {
     int index = name - 'A';
     if (index < 0 || index >= MAP_REPLICAS_MAX || index > stage->world.replica_count) {
-        return NULL;
+        return nullptr;
     }
     struct pod *pod = &stage->pods[index];
     if (index == stage->world.replica_count) {
@@ -120,7 +120,7 @@ static struct pod *pod_named(struct stage *stage, char name) {
 }
 
 static void tell(struct play *play, struct pod *pod, const char *phrases) {
-    if (pod == NULL) {
+    if (pod == nullptr) {
         refuse(play->story->title, "there is no such replica", phrases);
     }
     for (struct span rest = span_of(phrases); rest.length > 0;) {
@@ -146,7 +146,7 @@ static void play_line(struct play *play, const char *line) {
         pass(stage, ns[0], ns[0], &unseen);
     } else if (phrase_match("watch %", line, ns) || phrase_match("watch % to %", line, ns)) {
         pass(stage, ns[0], ns[1], &play->tally);
-    } else if (colon == NULL) {
+    } else if (colon == nullptr) {
         refuse(play->story->title, "this line has no colon", line);
     } else if (colon[1] == '\0') {
         end_period(play);
@@ -196,7 +196,7 @@ static void play_with_each_loop(const struct story *story, uint64_t seed, bool t
 static bool read_story(FILE *file, struct story *story) {
     char line[LINE_SIZE];
     *story = (struct story){.count = 0};
-    while (fgets(line, sizeof line, file) != NULL && (line[0] != '\n' || story->count == 0)) {
+    while (fgets(line, sizeof line, file) != nullptr && (line[0] != '\n' || story->count == 0)) {
         line[strcspn(line, "\n")] = '\0';
         const char *text = line + strspn(line, " ");
         if (text[0] == '\0' || text[0] == '#') {
@@ -218,11 +218,11 @@ int main(int argc, char **argv) {
         refuse(argv[0], "usage", "stories FILE [TITLE [SEED]]");
     }
     FILE *file = fopen(argv[1], "r");
-    if (file == NULL) {
+    if (file == nullptr) {
         refuse(argv[0], "can't read", argv[1]);
     }
     while (read_story(file, &story)) {
-        if (argc > 2 && strstr(story.title, argv[2]) == NULL) {
+        if (argc > 2 && strstr(story.title, argv[2]) == nullptr) {
             continue;
         }
         for (uint64_t i = 1; i <= (argc == 4 ? 1 : SEEDS); i++) {

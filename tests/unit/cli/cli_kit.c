@@ -18,7 +18,7 @@ int fake_setup(void **state) {
     memset(&fake, 0, sizeof fake);
     (void)strcpy(fake.directory, "/tmp/gavel-test-XXXXXX");
     *state = &fake;
-    if (mkdtemp(fake.directory) == NULL) {
+    if (mkdtemp(fake.directory) == nullptr) {
         return 1;
     }
     (void)snprintf(fake.socket, sizeof fake.socket, "%s/gavel.sock", fake.directory);
@@ -28,7 +28,7 @@ int fake_setup(void **state) {
 static void stop_fake(struct fake_sidecar *fake) {
     if (fake->process > 0) {
         (void)kill(fake->process, SIGKILL);
-        (void)waitpid(fake->process, NULL, 0);
+        (void)waitpid(fake->process, nullptr, 0);
         fake->process = 0;
     }
 }
@@ -60,7 +60,7 @@ static int serve(int connection, const struct fake_reply *reply) {
         length++;
     }
     line[length] = '\0';
-    (void)poll(NULL, 0, reply->delay_ms);
+    (void)poll(nullptr, 0, reply->delay_ms);
     size_t size = reply->size > 0 ? reply->size : strlen(reply->text);
     (void)send(connection, reply->text, size, MSG_NOSIGNAL);
     return strcmp(line, reply->request) != 0;
@@ -77,7 +77,7 @@ static int serve_all(int fd, const struct fake_reply *replies, size_t count) {
     int wrong = 0;
     int staying = -1;
     for (size_t i = 0; i < count; i++) {
-        int connection = accept(fd, NULL, NULL);
+        int connection = accept(fd, nullptr, nullptr);
         if (connection < 0) {
             return 2;
         }
@@ -144,7 +144,7 @@ int fake_run_with(struct fake_sidecar *fake, char *const *arguments, char *const
     char name[] = "gavelctl";
     char *all[16] = {name};
     int count = 1;
-    for (; arguments[count - 1] != NULL; count++) {
+    for (; arguments[count - 1] != nullptr; count++) {
         all[count] = arguments[count - 1];
     }
     int out = open(fake->directory, O_TMPFILE | O_RDWR, 0600);
@@ -157,13 +157,13 @@ int fake_run_with(struct fake_sidecar *fake, char *const *arguments, char *const
     if (child == 0) {
         (void)clearenv();
         (void)setenv("TMPDIR", fake->directory, 1); /* where the user has no sidecar */
-        for (; *environment != NULL; environment++) {
+        for (; *environment != nullptr; environment++) {
             (void)putenv(*environment);
         }
         (void)dup2(fake->terminal ? terminal : out, STDOUT_FILENO);
         (void)dup2(err, STDERR_FILENO);
-        int status = cli_main("gavelctl", "", NULL, count, all);
-        (void)fflush(NULL);
+        int status = cli_main("gavelctl", "", nullptr, count, all);
+        (void)fflush(nullptr);
         _exit(status);
     }
     if (fake->terminal) {
@@ -182,11 +182,11 @@ int fake_run(struct fake_sidecar *fake, char *const *arguments) {
     char option[] = "--socket";
     char *all[16];
     size_t count = 0;
-    for (; arguments[count] != NULL; count++) {
+    for (; arguments[count] != nullptr; count++) {
         all[count] = arguments[count];
     }
     all[count] = option;
     all[count + 1] = fake->socket;
-    all[count + 2] = NULL;
-    return fake_run_with(fake, all, (char *[]){NULL});
+    all[count + 2] = nullptr;
+    return fake_run_with(fake, all, (char *[]){nullptr});
 }

@@ -36,14 +36,14 @@ static void fail(const char *what) {
 static page_word *find_mapping(const char *path) {
     FILE *maps = fopen("/proc/self/maps", "re");
     char line[512];
-    while (maps != NULL && fgets(line, sizeof line, maps) != NULL) {
-        if (strstr(line, path) != NULL) {
+    while (maps != nullptr && fgets(line, sizeof line, maps) != nullptr) {
+        if (strstr(line, path) != nullptr) {
             fclose(maps);
-            return (page_word *)strtoull(line, NULL, 16);
+            return (page_word *)strtoull(line, nullptr, 16);
         }
     }
     fail("the page is not mapped");
-    return NULL;
+    return nullptr;
 }
 
 static void make_page(void) {
@@ -51,12 +51,12 @@ static void make_page(void) {
     char path[64];
     char lock[64];
     struct error error = {""};
-    if (mkdtemp(directory) == NULL) {
+    if (mkdtemp(directory) == nullptr) {
         fail("cannot create a directory");
     }
     const struct pages_setup setup = {.directory = directory, .board = &board, .good_for_ns = 0};
     pages = pages_create(&setup, &error);
-    if (pages == NULL) {
+    if (pages == nullptr) {
         fail(error.text);
     }
     snprintf(path, sizeof path, "%s/threads.lease", directory);
@@ -86,11 +86,11 @@ static void *write_all(void *argument) {
     for (uint64_t number = 1; number <= count; number++) {
         write_number(number);
         if (number % 64 == 0) { /* pause, or no reader would find a consistent page */
-            nanosleep(&(struct timespec){.tv_nsec = 1000}, NULL);
+            nanosleep(&(struct timespec){.tv_nsec = 1000}, nullptr);
         }
     }
     atomic_store(&over, true);
-    return NULL;
+    return nullptr;
 }
 
 static int64_t read_clock(enum page_clock clock) {
@@ -101,7 +101,7 @@ static int64_t read_clock(enum page_clock clock) {
 }
 
 static void check_consistent(const struct gavel_page_answer *answer, const char *holder) {
-    uint64_t number = strtoull(holder, NULL, 10);
+    uint64_t number = strtoull(holder, nullptr, 10);
     if (strlen(holder) != HOLDER_DIGITS || number < finished_at_clock) {
         fail("an answer older than a finished change");
     }
@@ -128,24 +128,24 @@ static void *read_all(void *argument) {
             fail("neither consistent nor busy");
         }
     } while (!atomic_load(&over));
-    return NULL;
+    return nullptr;
 }
 
 int main(int argc, char **argv) {
-    uint64_t changes = argc > 1 ? strtoull(argv[1], NULL, 10) : 20000;
+    uint64_t changes = argc > 1 ? strtoull(argv[1], nullptr, 10) : 20000;
     pthread_t writer;
     pthread_t readers[READERS];
     uint64_t consistent[READERS] = {};
     make_page();
     write_number(0);
     for (int i = 0; i < READERS; i++) {
-        pthread_create(&readers[i], NULL, read_all, &consistent[i]);
+        pthread_create(&readers[i], nullptr, read_all, &consistent[i]);
     }
-    pthread_create(&writer, NULL, write_all, &changes);
-    pthread_join(writer, NULL);
+    pthread_create(&writer, nullptr, write_all, &changes);
+    pthread_join(writer, nullptr);
     uint64_t sum = 0;
     for (int i = 0; i < READERS; i++) {
-        pthread_join(readers[i], NULL);
+        pthread_join(readers[i], nullptr);
         sum += consistent[i];
     }
     printf("%llu changes, %llu consistent reads\n", (unsigned long long)changes,

@@ -30,7 +30,7 @@ static atomic_bool stalled, resumed, worked;
 /* Stands for a thread that gets no processor. */
 static void stall(int) {
     atomic_store(&stalled, true);
-    (void)poll(NULL, 0, 200);
+    (void)poll(nullptr, 0, 200);
     atomic_store(&resumed, true);
 }
 
@@ -46,7 +46,7 @@ static int work(struct gavel_leadership *leadership, void *context) {
 }
 
 static void *run(void *gavel) {
-    return gavel_run(gavel, work, NULL) == -1 && errno == ECANCELED ? gavel : NULL;
+    return gavel_run(gavel, work, nullptr) == -1 && errno == ECANCELED ? gavel : nullptr;
 }
 
 /* Creates a client, and calls `attach` with it. Returns the sidecar's end of the connection. */
@@ -62,14 +62,14 @@ static int connect_client(struct gavel **gavel, void (*attach)(struct gavel *gav
     assert_non_null(*gavel);
     gavel_set_times(*gavel, HANG_S * INT64_C(1000000000), 0);
     attach(*gavel);
-    int sidecar = accept(listener, NULL, NULL);
+    int sidecar = accept(listener, nullptr, nullptr);
     assert_true(sidecar >= 0);
     assert_int_equal(close(listener) | unlink(address.sun_path) | rmdir(folder), 0);
     return sidecar;
 }
 
 static void start_run(struct gavel *gavel) {
-    assert_int_equal(pthread_create(&runner, NULL, run, gavel), 0);
+    assert_int_equal(pthread_create(&runner, nullptr, run, gavel), 0);
 }
 
 /* Starts gavel_run() in `runner`, and stalls that while it waits to lead. */
@@ -78,10 +78,10 @@ static struct gavel *start_stalled_run(void) {
     assert_int_equal(close(connect_client(&gavel, start_run)), 0);
     atomic_store(&stalled, false);
     atomic_store(&resumed, false);
-    assert_int_equal(sigaction(SIGUSR1, &(struct sigaction){.sa_handler = stall}, NULL), 0);
+    assert_int_equal(sigaction(SIGUSR1, &(struct sigaction){.sa_handler = stall}, nullptr), 0);
     assert_int_equal(pthread_kill(runner, SIGUSR1), 0);
     while (!atomic_load(&stalled)) {
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
     return gavel;
 }
@@ -117,7 +117,7 @@ static void detach_in_handler(int) {
 static size_t count_running_threads(void) {
     glob_t found;
     size_t count = 0;
-    assert_int_equal(glob("/proc/self/task/*/stat", 0, NULL, &found), 0);
+    assert_int_equal(glob("/proc/self/task/*/stat", 0, nullptr, &found), 0);
     for (size_t i = 0; i < found.gl_pathc; i++) {
         char state = '?';
         FILE *file = fopen(found.gl_pathv[i], "r");
@@ -134,7 +134,7 @@ static size_t count_running_threads(void) {
  * client's mutex, which is why gavel.h forbids that. */
 static void wait_until_idle(void) {
     for (int looks = 0; looks < 3; looks = count_running_threads() == 1 ? looks + 1 : 0) {
-        (void)poll(NULL, 0, 5);
+        (void)poll(nullptr, 0, 5);
     }
 }
 
@@ -143,7 +143,7 @@ static void wait_until_idle(void) {
 static void detach_returns_in_a_handler_that_has_interrupted_run(void **) {
     static const char *const replies[] = {"", "error busy it is taken\n", "ok\n", "ok\n"};
     struct sigaction action = {.sa_handler = detach_in_handler};
-    assert_int_equal(sigaction(SIGUSR1, &action, NULL), 0);
+    assert_int_equal(sigaction(SIGUSR1, &action, nullptr), 0);
     for (size_t i = 0; i < 4; i++) {
         struct gavel *gavel;
         int sidecar = connect_client(&gavel, start_run);
@@ -155,7 +155,7 @@ static void detach_returns_in_a_handler_that_has_interrupted_run(void **) {
             assert_true(dprintf(sidecar, "lease 7 60000 %lld000000000 60000\n",
                                 (long long)now.tv_sec + 60) > 0);
             while (!atomic_load(&worked)) {
-                (void)poll(NULL, 0, 1);
+                (void)poll(nullptr, 0, 1);
             }
             assert_true(dprintf(sidecar, "revoke 7 1000\n") > 0);
         }
@@ -171,7 +171,7 @@ static void ignore_revocation(void *, uint64_t) {
 }
 
 static void attach_with_callback(struct gavel *gavel) {
-    assert_int_equal(gavel_attach(gavel, ignore_revocation, NULL), 0);
+    assert_int_equal(gavel_attach(gavel, ignore_revocation, nullptr), 0);
 }
 
 /* The client is still reading empty lines when it is detached, and finds the revocation behind
@@ -202,5 +202,5 @@ int main(void) {
         cmocka_unit_test(detach_returns_in_a_handler_that_has_interrupted_run),
     };
     (void)alarm(HANG_S);
-    return cmocka_run_group_tests(tests, NULL, NULL);
+    return cmocka_run_group_tests(tests, nullptr, nullptr);
 }

@@ -9,10 +9,10 @@ bool __wrap_tls_check(const struct tls_files *files, struct tls_finding *finding
 bool __wrap_tls_check(const struct tls_files *files, struct tls_finding *finding) {
     memset(finding, 0, sizeof *finding);
     for (int file = 0; file < TLS_FILES; file++) {
-        const char *path = files->paths[file] != NULL ? files->paths[file] : "";
+        const char *path = files->paths[file] != nullptr ? files->paths[file] : "";
         finding->file = (enum tls_file)file;
-        finding->key_exposed = file == TLS_KEY && strstr(path, "exposed") != NULL;
-        if (strstr(path, "broken") != NULL) {
+        finding->key_exposed = file == TLS_KEY && strstr(path, "exposed") != nullptr;
+        if (strstr(path, "broken") != nullptr) {
             error_set(&finding->error, "is broken: mend it");
             return false;
         }
@@ -22,7 +22,7 @@ bool __wrap_tls_check(const struct tls_files *files, struct tls_finding *finding
 
 static size_t count_of(char *const *words) {
     size_t count = 0;
-    while (words[count] != NULL) {
+    while (words[count] != nullptr) {
         count++;
     }
     return count;
@@ -41,7 +41,7 @@ static void load_all(struct loaded *loaded, char *const *first, char *const *arg
     memcpy(all + before, arguments, count * sizeof *all);
     memcpy(variables, environment, given * sizeof *variables);
     variables[given] = runtime;
-    variables[given + 1] = NULL;
+    variables[given + 1] = nullptr;
     loaded->result =
         config_load(&loaded->config, (int)(before + count), all, variables, &loaded->report);
 }
@@ -75,8 +75,8 @@ void assert_one_error(const struct loaded *loaded, char *const *words) {
     assert_int_equal(loaded->report.errors.count, 1);
     const char *line = loaded->report.errors.lines[0];
     assert_null(strchr(line, '\n'));
-    for (; *words != NULL; words++) {
-        if (strstr(line, *words) == NULL) {
+    for (; *words != nullptr; words++) {
+        if (strstr(line, *words) == nullptr) {
             fail_msg("\"%s\" is not in: %s", *words, line);
         }
     }
@@ -84,7 +84,7 @@ void assert_one_error(const struct loaded *loaded, char *const *words) {
 
 bool has_line(const struct config_list *list, const char *part) {
     for (size_t i = 0; i < list->count; i++) {
-        if (strstr(list->lines[i], part) != NULL) {
+        if (strstr(list->lines[i], part) != nullptr) {
             return true;
         }
     }

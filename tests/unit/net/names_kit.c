@@ -32,7 +32,7 @@ void names_kit_hang(const char *prefix) {
 }
 
 void names_kit_reset(void) {
-    names_kit_hang(NULL);
+    names_kit_hang(nullptr);
     names_kit_resolve_to("127.0.0.1");
     (void)pthread_mutex_lock(&mutex);
     while (running > 0) {
@@ -67,21 +67,21 @@ bool names_kit_wait_running(unsigned count) {
 /* Converts the addresses, in their order. */
 static int make_list(char *addresses, const struct addrinfo *hints, struct addrinfo **found) {
     struct addrinfo numeric = *hints;
-    char *rest = NULL;
+    char *rest = nullptr;
     numeric.ai_flags |= AI_NUMERICHOST;
-    *found = NULL;
-    for (char *word = strtok_r(addresses, " ", &rest); word != NULL;
-         word = strtok_r(NULL, " ", &rest)) {
-        struct addrinfo *item = NULL;
-        if (__real_getaddrinfo(word, NULL, &numeric, &item) != 0) {
+    *found = nullptr;
+    for (char *word = strtok_r(addresses, " ", &rest); word != nullptr;
+         word = strtok_r(nullptr, " ", &rest)) {
+        struct addrinfo *item = nullptr;
+        if (__real_getaddrinfo(word, nullptr, &numeric, &item) != 0) {
             abort();
         }
-        while (*found != NULL) {
+        while (*found != nullptr) {
             found = &(*found)->ai_next;
         }
         *found = item;
     }
-    return *found != NULL ? 0 : EAI_NONAME;
+    return *found != nullptr ? 0 : EAI_NONAME;
 }
 
 int __wrap_getaddrinfo(const char *host, const char *service, const struct addrinfo *hints,
@@ -95,7 +95,7 @@ int __wrap_getaddrinfo(const char *host, const char *service, const struct addri
     (void)pthread_mutex_lock(&mutex);
     started++;
     running++;
-    while (hanging != NULL && strncmp(host, hanging, strlen(hanging)) == 0) {
+    while (hanging != nullptr && strncmp(host, hanging, strlen(hanging)) == 0) {
         (void)pthread_cond_wait(&changed, &mutex);
     }
     memcpy(addresses, resolved, sizeof addresses);

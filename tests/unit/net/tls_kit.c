@@ -47,8 +47,8 @@ const char *tls_kit_write(const char *file, const char *bytes, size_t size) {
 static void add_extension(X509 *certificate, int id, const char *value) {
     X509V3_CTX context;
     X509V3_set_ctx_nodb(&context);
-    X509V3_set_ctx(&context, certificate, certificate, NULL, NULL, 0);
-    X509_EXTENSION *extension = X509V3_EXT_conf_nid(NULL, &context, id, value);
+    X509V3_set_ctx(&context, certificate, certificate, nullptr, nullptr, 0);
+    X509_EXTENSION *extension = X509V3_EXT_conf_nid(nullptr, &context, id, value);
     assert_non_null(extension);
     assert_int_equal(X509_add_ext(certificate, extension, -1), 1);
     X509_EXTENSION_free(extension);
@@ -65,7 +65,8 @@ static void write_files(struct tls_identity *identity, const char *name) {
     assert_int_equal(fclose(out), 0);
     out = fopen(identity->key_path, "w");
     assert_non_null(out);
-    assert_int_equal(PEM_write_PKCS8PrivateKey(out, identity->key, NULL, NULL, 0, NULL, NULL), 1);
+    assert_int_equal(
+        PEM_write_PKCS8PrivateKey(out, identity->key, nullptr, nullptr, 0, nullptr, nullptr), 1);
     assert_int_equal(fclose(out), 0);
     assert_int_equal(chmod(identity->key_path, 0600), 0);
 }
@@ -74,7 +75,7 @@ struct tls_identity tls_kit_issue(const struct tls_identity *ca, const struct tl
     static long serial = 1;
     struct tls_identity identity = {.certificate = X509_new(), .key = EVP_EC_gen("P-256")};
     X509 *certificate = identity.certificate;
-    assert_true(certificate != NULL && identity.key != NULL);
+    assert_true(certificate != nullptr && identity.key != nullptr);
     (void)X509_set_version(certificate, X509_VERSION_3);
     ASN1_INTEGER_set(X509_get_serialNumber(certificate), serial++);
     X509_gmtime_adj(X509_getm_notBefore(certificate), plan->from_s != 0 ? plan->from_s : -DAY_S);
@@ -85,14 +86,14 @@ struct tls_identity tls_kit_issue(const struct tls_identity *ca, const struct tl
     X509_set_subject_name(certificate, subject);
     X509_NAME_free(subject);
     X509_set_issuer_name(certificate,
-                         X509_get_subject_name(ca != NULL ? ca->certificate : certificate));
+                         X509_get_subject_name(ca != nullptr ? ca->certificate : certificate));
     X509_set_pubkey(certificate, identity.key);
     add_extension(certificate, NID_basic_constraints,
-                  ca == NULL ? "critical,CA:TRUE" : "critical,CA:FALSE");
-    if (plan->names != NULL) {
+                  ca == nullptr ? "critical,CA:TRUE" : "critical,CA:FALSE");
+    if (plan->names != nullptr) {
         add_extension(certificate, NID_subject_alt_name, plan->names);
     }
-    assert_true(X509_sign(certificate, ca != NULL ? ca->key : identity.key, EVP_sha256()) > 0);
+    assert_true(X509_sign(certificate, ca != nullptr ? ca->key : identity.key, EVP_sha256()) > 0);
     write_files(&identity, plan->file);
     return identity;
 }
@@ -113,9 +114,9 @@ void tls_pair_begin(struct tls_pair *pair, const struct tls_identity *server, in
     assert_int_equal(SSL_CTX_use_PrivateKey(context, server->key), 1);
     (void)SSL_CTX_set_min_proto_version(context, version);
     (void)SSL_CTX_set_max_proto_version(context, version);
-    if (client_ca != NULL) {
+    if (client_ca != nullptr) {
         X509_STORE_add_cert(SSL_CTX_get_cert_store(context), client_ca->certificate);
-        SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
+        SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
     }
     pair->server = SSL_new(context);
     pair->server_in = BIO_new(BIO_s_mem());
@@ -148,7 +149,7 @@ static void process_input(struct tls_pair *pair) {
 void tls_pair_connect(struct tls_pair *pair, const struct tls_files *files, const char *host) {
     struct tls_finding finding;
     pair->tls = tls_create(files, &finding);
-    if (pair->tls == NULL) {
+    if (pair->tls == nullptr) {
         fail_msg("%s", finding.error.text);
     }
     pair->session = tls_begin(pair->tls, host);
@@ -208,7 +209,7 @@ void tls_pair_serve(struct tls_pair *pair, const char *bytes, size_t size) {
 }
 
 void tls_pair_end(struct tls_pair *pair) {
-    if (pair->session != NULL) {
+    if (pair->session != nullptr) {
         tls_end(pair->session);
     }
     tls_destroy(pair->tls);

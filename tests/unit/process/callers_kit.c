@@ -29,21 +29,21 @@ static struct caller *caller_at(int fd) {
     struct sockaddr_storage address;
     socklen_t size = sizeof address;
     if (getpeername(fd, (struct sockaddr *)&address, &size) != 0) {
-        return NULL;
+        return nullptr;
     }
     LIST_EACH (caller, &callers, caller, link) {
         if (caller->address_size == size && memcmp(&caller->address, &address, size) == 0) {
             return caller;
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 static void announce(struct caller *caller, const char *reply) {
-    if (caller != NULL) {
+    if (caller != nullptr) {
         trace("%s to %d: %s", caller->node->identity, caller->number, reply);
     }
-    if (caller != NULL && caller->before_reply != NULL) {
+    if (caller != nullptr && caller->before_reply != nullptr) {
         caller->before_reply(caller, reply);
     }
 }
@@ -82,10 +82,10 @@ enum MHD_Result __wrap_MHD_queue_response(struct MHD_Connection *connection, uns
                                           struct MHD_Response *response) {
     struct caller *caller = caller_of(connection);
     const char *token = MHD_get_response_header(response, "Fencing-Token");
-    if (token != NULL) {
-        last_token = strtoull(token, NULL, 10);
+    if (token != nullptr) {
+        last_token = strtoull(token, nullptr, 10);
     }
-    if (caller != NULL) {
+    if (caller != nullptr) {
         (void)snprintf(caller->reply, sizeof caller->reply, "HTTP %u", status);
         announce(caller, caller->reply);
     }
@@ -112,7 +112,7 @@ static void await_delivery(int fd) {
         if (ioctl(fd, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged == 0) {
             return;
         }
-        (void)poll(NULL, 0, 1);
+        (void)poll(nullptr, 0, 1);
     }
 }
 
@@ -164,7 +164,7 @@ void caller_start(struct caller *caller, struct node *node, const char *request)
         die("cannot connect to %s", node->identity);
     }
     const struct caller *last = LIST_ITEM(callers.last, caller, link);
-    caller->number = last != NULL ? last->number + 1 : 1;
+    caller->number = last != nullptr ? last->number + 1 : 1;
     caller->present = true;
     list_append(&callers, &caller->link);
     caller_send(caller, request);
@@ -174,7 +174,7 @@ static void note_token(const char *line) {
     static const char *const verbs[] = {"run ", "lease ", "revoke "};
     for (size_t i = 0; i < sizeof verbs / sizeof verbs[0]; i++) {
         if (strncmp(line, verbs[i], strlen(verbs[i])) == 0) {
-            last_token = strtoull(line + strlen(verbs[i]), NULL, 10);
+            last_token = strtoull(line + strlen(verbs[i]), nullptr, 10);
         }
     }
 }
@@ -192,7 +192,7 @@ bool caller_read(struct caller *caller) {
     }
     if (!caller->http) {
         const char *end = memchr(text, '\n', (size_t)count);
-        assert(end != NULL);
+        assert(end != nullptr);
         count = end + 1 - text;
         text_copy_printable(caller->reply, sizeof caller->reply, text, (size_t)count - 1);
         note_token(caller->reply);
@@ -203,12 +203,12 @@ bool caller_read(struct caller *caller) {
 
 static bool is_client_of(const struct client *client, const struct caller *caller) {
     uv_os_fd_t fd;
-    return client != NULL && uv_fileno((const uv_handle_t *)&client->pipe, &fd) == 0 &&
+    return client != nullptr && uv_fileno((const uv_handle_t *)&client->pipe, &fd) == 0 &&
            caller_at(fd) == caller;
 }
 
 bool caller_is_held(const struct caller *caller) {
-    if (caller->node == NULL || !node_is_up(caller->node)) {
+    if (caller->node == nullptr || !node_is_up(caller->node)) {
         return false;
     }
     if (caller->http) {
@@ -217,7 +217,7 @@ bool caller_is_held(const struct caller *caller) {
     for (uint64_t id = socket_last_id(caller->node->socket); id > 0; id--) {
         const struct client *client = socket_find_client(caller->node->socket, id);
         if (is_client_of(client, caller)) {
-            return client->dialogue != NULL;
+            return client->dialogue != nullptr;
         }
     }
     return false;
@@ -241,12 +241,12 @@ void caller_vanish(struct caller *caller, enum farewell farewell) {
 }
 
 void caller_finish(struct caller *caller) {
-    if (caller->node == NULL) {
+    if (caller->node == nullptr) {
         return;
     }
     if (caller->fd >= 0) {
         (void)close(caller->fd);
     }
     list_remove(&callers, &caller->link);
-    *caller = (struct caller){.node = NULL};
+    *caller = (struct caller){.node = nullptr};
 }

@@ -72,7 +72,7 @@ int64_t sidecars_now_ns(void) {
 }
 
 bool node_is_up(const struct node *node) {
-    return node->loop != NULL && node->socket != NULL;
+    return node->loop != nullptr && node->socket != nullptr;
 }
 
 /* How long its loop may sleep. */
@@ -90,7 +90,7 @@ static int64_t idle_ns(const struct node *node) {
 int __real_uv_run(uv_loop_t *loop, uv_run_mode mode);
 
 static bool runs(const struct node *node) {
-    return node->loop != NULL && !node->frozen && uv_loop_alive(node->loop);
+    return node->loop != nullptr && !node->frozen && uv_loop_alive(node->loop);
 }
 
 bool sidecars_turn(int64_t until_ns) {
@@ -161,14 +161,14 @@ struct socket_server *__wrap_socket_create(const struct socket_setup *setup, str
 
 void __wrap_socket_close(struct socket_server *server) {
     for (struct node *node = nodes; node < nodes + NODES; node++) {
-        node->socket = node->socket != server ? node->socket : NULL;
+        node->socket = node->socket != server ? node->socket : nullptr;
     }
     __real_socket_close(server);
 }
 
 struct http_api *__wrap_http_create(const struct http_setup *setup, struct error *error) {
     struct http_api *api = __real_http_create(setup, error);
-    newest()->port = api != NULL ? http_port(api) : 0;
+    newest()->port = api != nullptr ? http_port(api) : 0;
     return api;
 }
 
@@ -184,7 +184,7 @@ static void play_and_drain(void);
 /* sidecar_run() returns only when its sidecar has ended. So where it would run its loop, we start
  * the next sidecar, and the last one runs the test and all loops. */
 int __wrap_uv_run(uv_loop_t *loop, uv_run_mode mode) {
-    if (newest()->loop != NULL) {
+    if (newest()->loop != nullptr) {
         return __real_uv_run(loop, mode);
     }
     newest()->loop = loop;
@@ -209,7 +209,7 @@ void node_drain(struct node *node) {
     }
     node->draining = true;
     trace("%s drains", node->identity);
-    if (node->term != NULL) {
+    if (node->term != nullptr) {
         node->on_term(node->term, SIGTERM);
     } else if (send(node->owner_link, "", 1, MSG_NOSIGNAL) != 1) {
         die("cannot end %s", node->identity);
@@ -253,7 +253,7 @@ static void start_next(void) {
     struct config config;
     struct config_report report;
     int link[2];
-    if (config_load(&config, sizeof arguments / sizeof arguments[0], arguments, (char *[]){NULL},
+    if (config_load(&config, sizeof arguments / sizeof arguments[0], arguments, (char *[]){nullptr},
                     &report) != CONFIG_GOOD) {
         exit(config_report_print(&report, identity, stderr));
     }
@@ -263,7 +263,7 @@ static void start_next(void) {
     struct owner owner = {
         .link = link[0], .name = identity, .guest = true, .has_log = true, .detach = detach};
     node->owner_link = link[1];
-    int status = sidecar_run(&config, node == &nodes[NODE_GUEST] ? &owner : NULL);
+    int status = sidecar_run(&config, node == &nodes[NODE_GUEST] ? &owner : nullptr);
     if (status != 0) {
         die("%s has ended with status %d", identity, status);
     }
@@ -278,8 +278,8 @@ size_t sidecars_open_sockets(void) {
     struct stat file;
     size_t count = 0;
     DIR *directory = opendir("/proc/self/fd");
-    assert(directory != NULL);
-    while ((entry = readdir(directory)) != NULL) {
+    assert(directory != nullptr);
+    while ((entry = readdir(directory)) != nullptr) {
         count += fstatat(dirfd(directory), entry->d_name, &file, 0) == 0 && S_ISSOCK(file.st_mode);
     }
     (void)closedir(directory);

@@ -177,7 +177,7 @@ static const char *path_of(enum http_route route, bool *exists) {
     case ROUTE_UNKNOWN:
     case ROUTE_BAD:
     case ROUTE_SERVER:
-        return NULL;
+        return nullptr;
     case ROUTE_ROOT:
         return "/";
     case ROUTE_LIST:
@@ -202,7 +202,7 @@ static const char *path_of(enum http_route route, bool *exists) {
         return "/v1/leader";
     }
     *exists = false;
-    return NULL;
+    return nullptr;
 }
 
 static enum http_route route_of(const char *request) {
@@ -230,7 +230,7 @@ static void require_command(const char *request) {
 static void check_methods(const char *path) {
     static const char *const methods[] = {"GET", "POST", "PUT", "PATCH", "DELETE"};
     for (size_t i = 0; i < sizeof methods / sizeof methods[0]; i++) {
-        struct caller caller = {.node = NULL};
+        struct caller caller = {.node = nullptr};
         char request[64];
         (void)snprintf(request, sizeof request, "%s %s", methods[i], path);
         caller_start(&caller, &nodes[NODE_A], request);
@@ -244,14 +244,14 @@ static void check_methods(const char *path) {
 
 static void check_complete(void *) {
     for (const struct node *node = nodes; node < nodes + NODES; node++) {
-        for (size_t i = 0; node->verbs[i] != NULL; i++) {
+        for (size_t i = 0; node->verbs[i] != nullptr; i++) {
             require_command(node->verbs[i]);
         }
     }
     bool exists = true;
     for (enum http_route route = 0; exists; route++) {
         const char *path = path_of(route, &exists);
-        if (path != NULL) {
+        if (path != nullptr) {
             check_methods(path);
         }
     }

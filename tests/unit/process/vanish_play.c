@@ -58,7 +58,7 @@ static void vanish(struct play *play) {
 static void before_reply(struct caller *caller, const char *reply) {
     struct play *play = caller->context;
     struct transcript *transcript = play->transcript;
-    if (play->departure != NULL && transcript->count == play->departure->moment.replies) {
+    if (play->departure != nullptr && transcript->count == play->departure->moment.replies) {
         vanish(play);
     }
     if (transcript->count == REPLIES_MAX) {
@@ -73,8 +73,8 @@ static void before_reply(struct caller *caller, const char *reply) {
 static void cause(struct play *play, enum trouble trouble) {
     const struct command *command = play->scene->command;
     struct node *node = node_for(play, command->request.to);
-    if (trouble == TROUBLE_CONTRARY && command->contrary.text != NULL &&
-        play->contrary.node == NULL) {
+    if (trouble == TROUBLE_CONTRARY && command->contrary.text != nullptr &&
+        play->contrary.node == nullptr) {
         caller_start(&play->contrary, node_for(play, command->contrary.to), command->contrary.text);
     } else if (trouble == TROUBLE_STORE_FROZEN) {
         trace("the store freezes");
@@ -111,7 +111,7 @@ static void read_replies(struct play *play) {
     const struct command *command = play->scene->command;
     while (caller_read(&play->caller)) {
         if (play->next < sizeof command->next / sizeof command->next[0] &&
-            command->next[play->next].after != NULL &&
+            command->next[play->next].after != nullptr &&
             starts_with(play->caller.reply, command->next[play->next].after)) {
             caller_send(&play->caller, command->next[play->next++].text);
         }
@@ -126,7 +126,7 @@ static void run_command(struct play *play) {
     play->sent_ns = sidecars_now_ns();
     int64_t end_ns = play->sent_ns + (command->endless ? ENDLESS_NS : DEADLINE_NS);
     int64_t vanish_ns =
-        play->departure != NULL ? play->sent_ns + play->departure->moment.after_ns : NEVER_NS;
+        play->departure != nullptr ? play->sent_ns + play->departure->moment.after_ns : NEVER_NS;
     (void)cause_troubles(play);
     play->caller = (struct caller){.before_reply = before_reply, .context = play};
     caller_start(&play->caller, node_for(play, command->request.to), command->request.text);
@@ -167,13 +167,13 @@ static const char *find_leftover(const struct node *node) {
     if (counters->locks.held > 0 || counters->locks.waiting > 0) {
         return "a call for a lock";
     }
-    return node->group->order_count > 0 ? "an order" : NULL;
+    return node->group->order_count > 0 ? "an order" : nullptr;
 }
 
 static void await_no_leftovers(size_t sockets) {
     int64_t until_ns = sidecars_now_ns() + RECOVERY_NS;
     for (struct node *node = nodes; node < nodes + NODES; node++) {
-        while (node_is_up(node) && (node->draining || find_leftover(node) != NULL)) {
+        while (node_is_up(node) && (node->draining || find_leftover(node) != nullptr)) {
             if (sidecars_now_ns() >= until_ns) {
                 die("%s keeps %s", node->identity,
                     node->draining ? "draining" : find_leftover(node));
@@ -186,14 +186,14 @@ static void await_no_leftovers(size_t sockets) {
             die("a sidecar keeps an HTTP connection");
         }
         if (sidecars_now_ns() >= until_ns - RECOVERY_NS / 2) {
-            (void)poll(NULL, 0, 50); /* a busy kernel may not have delivered the FIN yet */
+            (void)poll(nullptr, 0, 50); /* a busy kernel may not have delivered the FIN yet */
         }
         run_for(NS_PER_S);
     }
 }
 
 static bool replies_with(struct node *node, const struct probe *probe) {
-    struct caller caller = {.node = NULL};
+    struct caller caller = {.node = nullptr};
     if (!node_is_up(node)) {
         return false;
     }
@@ -227,7 +227,7 @@ static void check_service(const struct play *play) {
         node = &nodes[node_is_up(&nodes[NODE_A]) ? NODE_A : NODE_B];
     }
     await_probe(node, node, &answers);
-    if (command->probe != NULL) {
+    if (command->probe != nullptr) {
         await_probe(node, node, command->probe);
     }
 }
@@ -237,11 +237,11 @@ static void play_scene(void *context) {
     const struct command *command = play->scene->command;
     size_t sockets = sidecars_open_sockets();
     run_for(play->scene->delay_ns);
-    if (command->before.text != NULL) {
+    if (command->before.text != nullptr) {
         caller_start(&play->before, node_for(play, command->before.to), command->before.text);
         await_reply(&play->before);
     }
-    if (command->then != NULL) {
+    if (command->then != nullptr) {
         caller_finish(&play->before);
         caller_start(&play->before, node_for(play, command->before.to), command->then);
         await_reply(&play->before);

@@ -66,8 +66,8 @@ struct rig *rig_create(void) {
 
 void rig_listen(struct rig *rig) {
     const struct socket_dialogue dialogues[] = {
-        {&check_dialogue, NULL},  {&status_dialogue, NULL}, {&watch_dialogue, NULL},
-        {&attach_dialogue, NULL}, {&resign_dialogue, NULL}, rig->extra,
+        {&check_dialogue, nullptr},  {&status_dialogue, nullptr}, {&watch_dialogue, nullptr},
+        {&attach_dialogue, nullptr}, {&resign_dialogue, nullptr}, rig->extra,
     };
     struct socket_setup setup = {.loop = &rig->loop,
                                  .board = &rig->board,
@@ -79,7 +79,7 @@ void rig_listen(struct rig *rig) {
                                  .application = on_application,
                                  .dialogues = dialogues,
                                  .dialogue_count = sizeof dialogues / sizeof dialogues[0] -
-                                                   (rig->extra.dialogue == NULL),
+                                                   (rig->extra.dialogue == nullptr),
                                  .ttl_ns = 10 * NS_PER_S,
                                  .context = rig};
     struct error error = {""};
@@ -87,7 +87,7 @@ void rig_listen(struct rig *rig) {
     rig->board.count = 2; /* for rig_add_election() */
     rig->server = socket_create(&setup, &error);
     rig->board.count = count;
-    if (rig->server == NULL) {
+    if (rig->server == nullptr) {
         fail_msg("%s", error.text);
     }
 }
@@ -103,7 +103,7 @@ void rig_add_election(struct rig *rig) {
 
 void rig_close_server(struct rig *rig) {
     socket_close(rig->server);
-    rig->server = NULL;
+    rig->server = nullptr;
     RIG_UNTIL(rig, !uv_loop_alive(&rig->loop));
 }
 
@@ -112,7 +112,7 @@ static void remove_directory(const struct rig *rig) {
     DIR *directory = opendir(rig->directory);
     assert_non_null(directory);
     const struct dirent *entry;
-    while ((entry = readdir(directory)) != NULL) {
+    while ((entry = readdir(directory)) != nullptr) {
         char path[512];
         snprintf(path, sizeof path, "%s/%s", rig->directory, entry->d_name);
         if (strncmp(entry->d_name, ".gavel-", 7) == 0) {
@@ -127,7 +127,7 @@ static void remove_directory(const struct rig *rig) {
 }
 
 void rig_destroy(struct rig *rig) {
-    if (rig->server != NULL) {
+    if (rig->server != nullptr) {
         rig_close_server(rig);
     }
     assert_null(rig->board.observers.first);
@@ -262,14 +262,14 @@ bool rig_reads(struct rig *rig, const struct peer *peer) {
 
 bool peer_has_line(struct peer *peer) {
     peer_read(peer);
-    return memchr(peer->text, '\n', peer->length) != NULL;
+    return memchr(peer->text, '\n', peer->length) != nullptr;
 }
 
 const char *peer_line(struct rig *rig, struct peer *peer) {
     static char line[sizeof peer->text];
     RIG_UNTIL(rig, peer_has_line(peer) || peer->ended);
     const char *end = memchr(peer->text, '\n', peer->length);
-    if (end == NULL) {
+    if (end == nullptr) {
         return "(ended)";
     }
     size_t length = (size_t)(end - peer->text);

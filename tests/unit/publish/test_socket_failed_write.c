@@ -19,14 +19,14 @@ static const struct dialogue keep_dialogue = {
     .verb = "keep", .start = keep, .send_buffer = 4096, .gone = count_gone};
 
 static struct peer *connect_kept(struct rig *rig) {
-    kept = NULL;
+    kept = nullptr;
     gone_calls = 0;
     rig->extra.dialogue = &keep_dialogue;
     rig->limits.stuck_ms = 3600000;
     rig_listen_again(rig);
     struct peer *peer = peer_connect(rig);
     peer_send(peer, "keep\nresign\n");
-    RIG_UNTIL(rig, kept != NULL);
+    RIG_UNTIL(rig, kept != nullptr);
     return peer;
 }
 
@@ -71,5 +71,5 @@ int main(void) {
         RIG_TEST(test_later_requests_are_dropped),
         RIG_TEST(test_peer_that_was_not_reading),
     };
-    return cmocka_run_group_tests_name("socket failed write", tests, NULL, NULL);
+    return cmocka_run_group_tests_name("socket failed write", tests, nullptr, nullptr);
 }

@@ -87,17 +87,17 @@ static inline bool fixture_run(struct fixture *fixture, int64_t time_ms, const u
     timer.data = &time_ms;
     uv_update_time(&fixture->loop);
     uv_timer_start(&timer, on_tick, TICK_MS, TICK_MS);
-    while (time_ms > 0 && !(count != NULL && read_count(count) >= min)) {
+    while (time_ms > 0 && !(count != nullptr && read_count(count) >= min)) {
         uv_run(&fixture->loop, UV_RUN_ONCE);
     }
-    uv_close((uv_handle_t *)&timer, NULL);
+    uv_close((uv_handle_t *)&timer, nullptr);
     uv_run(&fixture->loop, UV_RUN_NOWAIT);
-    return count != NULL && read_count(count) >= min;
+    return count != nullptr && read_count(count) >= min;
 }
 
 static inline void expect_no_wake(struct fixture *fixture, int64_t time_ms) {
     fixture->wakes[0] = fixture->wakes[1] = 0;
-    fixture_run(fixture, time_ms, NULL, 0);
+    fixture_run(fixture, time_ms, nullptr, 0);
     assert_int_equal(fixture->wakes[0], 0);
     assert_int_equal(fixture->wakes[1], 0);
 }

@@ -28,9 +28,9 @@ static inline void postgres_server_stop(struct postgres_server *server) {
 /* NULL if PostgreSQL is not installed. */
 static inline struct postgres_server *postgres_server_start(void) {
     struct postgres_server *server = calloc(1, sizeof *server);
-    if (server == NULL || !served_start(&server->served, "postgres", NULL)) {
+    if (server == nullptr || !served_start(&server->served, "postgres", nullptr)) {
         free(server);
-        return NULL;
+        return nullptr;
     }
     server->port = server->served.port;
     return server;

@@ -198,7 +198,7 @@ static void describe_replicas(const struct model *model, char *text) {
 
 static void poll_sentinel(struct model *model, int index) {
     char text[TEXT_SIZE];
-    redisReply *reply = NULL;
+    redisReply *reply = nullptr;
     redisReader *reader = redisReaderCreate();
     describe_peers(model, index, text);
     assert_int_equal(redisReaderFeed(reader, text, strlen(text)), REDIS_OK);
@@ -252,8 +252,8 @@ struct model_answer model_request(struct model *model, enum call_kind kind) {
                                    .down_after_ms = (uint64_t)model->timeout_ms};
     struct majority majority = majority_judge(&model->majority, &facts);
     assert_null(majority.risk); /* the status shows "failover acknowledged" */
-    if (majority.refusal != NULL || majority.replicas == 0) {
-        return (struct model_answer){.counts = majority.refusal == NULL};
+    if (majority.refusal != nullptr || majority.replicas == 0) {
+        return (struct model_answer){.counts = majority.refusal == nullptr};
     }
     unsigned acknowledged = 0;
     for (int i = 0; i < model->replica_count; i++) {

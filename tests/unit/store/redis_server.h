@@ -36,9 +36,9 @@ static inline unsigned redis_server_free_port(void) {
 /* Returns NULL if the server is not reachable. */
 static inline redisContext *redis_server_connect(const struct redis_server *server) {
     redisContext *context = redisConnectUnix(server->socket);
-    if (context != NULL && context->err != 0) {
+    if (context != nullptr && context->err != 0) {
         redisFree(context);
-        return NULL;
+        return nullptr;
     }
     return context;
 }
@@ -60,9 +60,9 @@ static inline void redis_server_stop(struct redis_server *server) {
 /* `extra` has more arguments, ended by NULL, or is NULL. Returns NULL if Redis is not installed. */
 static inline struct redis_server *redis_server_start(const char *const *extra) {
     struct redis_server *server = calloc(1, sizeof *server);
-    if (server == NULL || !served_start(&server->served, "redis", extra)) {
+    if (server == nullptr || !served_start(&server->served, "redis", extra)) {
         free(server);
-        return NULL;
+        return nullptr;
     }
     server->port = server->served.port;
     server->socket = server->served.socket;
@@ -79,13 +79,13 @@ static inline redisReply *redis_server_do(const struct redis_server *server, con
                                           ...) {
     va_list arguments;
     redisContext *context = redis_server_connect(server);
-    if (context == NULL) {
+    if (context == nullptr) {
         abort();
     }
     va_start(arguments, format);
     redisReply *reply = redisvCommand(context, format, arguments);
     va_end(arguments);
-    if (reply == NULL) {
+    if (reply == nullptr) {
         abort();
     }
     redisFree(context);
@@ -96,14 +96,14 @@ static inline redisReply *redis_server_do(const struct redis_server *server, con
 static inline void redis_server_run(const struct redis_server *server, const char *format, ...) {
     va_list arguments;
     redisContext *context = redis_server_connect(server);
-    if (context == NULL) {
+    if (context == nullptr) {
         abort();
     }
     va_start(arguments, format);
     redisReply *reply = redisvCommand(context, format, arguments);
     va_end(arguments);
-    if (reply == NULL || reply->type == REDIS_REPLY_ERROR) {
-        fprintf(stderr, "%s: %s\n", format, reply == NULL ? "no reply" : reply->str);
+    if (reply == nullptr || reply->type == REDIS_REPLY_ERROR) {
+        fprintf(stderr, "%s: %s\n", format, reply == nullptr ? "no reply" : reply->str);
         abort();
     }
     freeReplyObject(reply);

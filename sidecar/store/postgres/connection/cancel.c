@@ -59,14 +59,14 @@ static pid_t start_child(PGcancel *request) {
         }
         _exit(0);
     }
-    (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
+    (void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return child;
 }
 
 static void on_closed(uv_handle_t *handle) {
     struct pg_cancel *cancel = handle->data;
     struct open_handles *handles = cancel->link->handles;
-    cancel->link->cancel = NULL;
+    cancel->link->cancel = nullptr;
     PQfinish(cancel->conn);
     free(cancel);
     handles_remove(handles);
@@ -74,7 +74,7 @@ static void on_closed(uv_handle_t *handle) {
 
 static void on_poll(uv_timer_t *timer) {
     const struct pg_cancel *cancel = timer->data;
-    if (waitpid(cancel->child, NULL, WNOHANG) != 0) {
+    if (waitpid(cancel->child, nullptr, WNOHANG) != 0) {
         uv_close((uv_handle_t *)timer, on_closed);
         return;
     }
@@ -88,12 +88,12 @@ static void on_poll(uv_timer_t *timer) {
 }
 
 void pg_link_cancel(struct pg_link *link) {
-    if (link->cancel != NULL || link->handles->closing) {
+    if (link->cancel != nullptr || link->handles->closing) {
         return;
     }
-    assert(link->conn != NULL);
+    assert(link->conn != nullptr);
     PGcancel *request = PQgetCancel(link->conn);
-    if (request == NULL) {
+    if (request == nullptr) {
         return;
     }
     pid_t child = start_child(request);
@@ -106,7 +106,7 @@ void pg_link_cancel(struct pg_link *link) {
     cancel->conn = link->conn;
     cancel->child = child;
     cancel->started_ns = clock_now().boot_ns;
-    link->conn = NULL;
+    link->conn = nullptr;
     link->cancel = cancel;
     handles_add(link->handles);
     (void)uv_timer_init(link->loop, &cancel->timer);

@@ -29,7 +29,7 @@ void pg_hold_replied(struct pg_hold *hold, const struct pg_params *params,
         hold->until_ns = 0;
         hold->no_room_until_ns = NEVER_NS; /* the server hides its limits */
     }
-    if (result == NULL) {
+    if (result == nullptr) {
         return;
     }
     bool has_place = now_ns < hold->until_ns || pg_is_true(pg_value(result, 0, "room"));

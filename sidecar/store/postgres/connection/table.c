@@ -94,7 +94,8 @@ static bool is_present(const struct pg_reply *reply, enum pg_table_id id) {
         [PG_JOB_TABLE] = &pg_job_table,
         [PG_LOCK_TABLE] = &pg_lock_table,
     };
-    return strstr(pg_value(pg_find_result(reply, "kind"), 0, "present"), tables[id]->name) != NULL;
+    return strstr(pg_value(pg_find_result(reply, "kind"), 0, "present"), tables[id]->name) !=
+           nullptr;
 }
 
 bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *params,
@@ -135,7 +136,7 @@ bool pg_table_must_wait(const struct pg_table *table, const struct pg_params *pa
 struct pg_creation pg_table_creation(const struct pg_reply *reply) {
     const PGresult *found = pg_find_result(reply, "kind");
     unsigned roles = 0;
-    for (size_t i = 0; found != NULL && i < PG_WEB_ROLES; i++) {
+    for (size_t i = 0; found != nullptr && i < PG_WEB_ROLES; i++) {
         roles |= pg_is_true(pg_value(found, 0, pg_web_roles[i])) ? 1U << i : 0;
     }
     return (struct pg_creation){
@@ -151,7 +152,7 @@ bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *lim
     char roles[32];
     char fix[3 * PG_TEXT_MAX];
     uint64_t suppressed;
-    if (found == NULL || pg_value(found, 0, "exposed")[0] == '\0') {
+    if (found == nullptr || pg_value(found, 0, "exposed")[0] == '\0') {
         return false;
     }
     if (log_allow(limit, EXPOSED_EVERY_MS, &suppressed)) {

@@ -58,7 +58,7 @@ struct pg_decision pg_decide_with_holder(struct pg_election *election, const PGr
                                          int row) {
     struct pg_decision decision = pg_decide(&election->op, OUTCOME_NO);
     struct store_reply *reply = &decision.event.reply;
-    int pid = (int)strtol(pg_value(keys, row, "other"), NULL, 10);
+    int pid = (int)strtol(pg_value(keys, row, "other"), nullptr, 10);
     reply->reason = REASON_HELD_BY_OTHER;
     reply->held = pid > 0 || election->grant.held;
     if (pg_has_row(keys, row)) {
@@ -71,13 +71,13 @@ struct pg_decision pg_decide_with_holder(struct pg_election *election, const PGr
         memcpy(reply->holder_nonce, election->grant.nonce, NONCE_BYTES);
         pg_copy_line(reply->holder, sizeof reply->holder, election->params->setup->identity);
         reply->held_since_ms = election->grant.granted_ms;
-    } else if (pid > 0 && (int)strtol(pg_value(keys, row, "backend"), NULL, 10) == pid) {
+    } else if (pid > 0 && (int)strtol(pg_value(keys, row, "backend"), nullptr, 10) == pid) {
         election->foreign_pid = 0;
         const char *nonce = pg_value(keys, row, "nonce");
         reply->holder_nonce_known =
             parse_hex(nonce, strlen(nonce), reply->holder_nonce, NONCE_BYTES);
         pg_copy_line(reply->holder, sizeof reply->holder, pg_value(keys, row, "holder"));
-        reply->held_since_ms = strtoll(pg_value(keys, row, "granted_ms"), NULL, 10);
+        reply->held_since_ms = strtoll(pg_value(keys, row, "granted_ms"), nullptr, 10);
     } else if (pid > 0) {
         report_foreign_holder(election, pid, pg_value(keys, row, "application"), &decision.event);
     } else {

@@ -77,8 +77,8 @@ static struct pg_decision after_probe(struct pg_election *election, struct pg_ke
                               pg_value(reply.keys, reply.row, "token"))) {
         return pg_decide_no(election, "the table has a later grant, or no record of this one");
     }
-    return reply.not_renewed != NULL ? pg_decide_unsure(REASON_STORE_REFUSED, reply.not_renewed)
-                                     : pg_decide_yes(election);
+    return reply.not_renewed != nullptr ? pg_decide_unsure(REASON_STORE_REFUSED, reply.not_renewed)
+                                        : pg_decide_yes(election);
 }
 
 static struct pg_decision after_acquire(struct pg_election *election,
@@ -189,7 +189,7 @@ struct pg_decision pg_request_extra_probe_replied(struct pg_election *election, 
     bool renews = op->stage == PG_STAGE_LOCK_QUEUED && op->request.op == OP_RENEW &&
                   !op->request.raise_token && pg_owns_grant(election) && election->grant.minted;
     /* The row may be older than our token. So bad news is left to the renewal's own probe. */
-    if (!renews || reply.not_renewed != NULL || strcmp(pg_value(keys, row, "own"), "1") != 0 ||
+    if (!renews || reply.not_renewed != nullptr || strcmp(pg_value(keys, row, "own"), "1") != 0 ||
         !row_matches_name(election, keys, row) ||
         !pg_row_matches_grant(election, pg_value(keys, row, "nonce"),
                               pg_value(keys, row, "token"))) {

@@ -54,7 +54,7 @@ struct pg_grant {
     int64_t longest_ttl_ns;
     int64_t granted_ms;   /* on the server's clock */
     uint64_t prior_token; /* of the grant before; 0: unknown */
-    char prior_holder[sizeof((struct store_reply *)NULL)->holder];
+    char prior_holder[sizeof((struct store_reply *)nullptr)->holder];
 };
 
 /* One election: its grant, and the request in flight. */

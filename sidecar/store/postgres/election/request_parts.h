@@ -18,7 +18,7 @@
 }
 
 static inline uint64_t pg_parse_number(const char *text) {
-    return strtoull(text, NULL, 10);
+    return strtoull(text, nullptr, 10);
 }
 
 /* Parses a ttl from the table, which others can write to. Returns 0 if it is not a valid ttl. */

@@ -43,7 +43,7 @@ static const char *why_lock_is_unseen(const PGresult *row) {
                "servers";
     }
     return pg_is_true(pg_value(row, 0, "held"))
-               ? NULL
+               ? nullptr
                : "the second connection does not see the lease: it was lost";
 }
 
@@ -52,17 +52,17 @@ static const char *why_not_written(const struct pg_reply *reply,
                                    const struct pg_election *election) {
     const PGresult *row = pg_find_result(reply, "row");
     const PGresult *standbys = pg_find_result(reply, "standbys");
-    if (standbys != NULL && !pg_is_synchronous(standbys)) {
+    if (standbys != nullptr && !pg_is_synchronous(standbys)) {
         return pg_no_standby;
     }
-    if (row != NULL && PQntuples(row) == 1) {
+    if (row != nullptr && PQntuples(row) == 1) {
         if (strcmp(pg_value(row, 0, "row"), election->name.namespace_) != 0 ||
             strcmp(pg_value(row, 0, "name"), election->name.name) != 0) {
             return "its advisory lock belongs to another election in the table: change "
                    "--pg-key of one of them";
         }
         const char *unseen = why_lock_is_unseen(row);
-        return unseen != NULL ? unseen : "no token was issued: it would exceed 10^14";
+        return unseen != nullptr ? unseen : "no token was issued: it would exceed 10^14";
     }
     return "no token was issued: it would exceed 10^14, or the second connection "
            "does not see the lease";
@@ -94,7 +94,7 @@ static struct pg_decision after_mint(struct pg_election *election, const struct 
     if (!pg_is_committed(reply)) {
         return pg_unlock_and_fail(&election->op, pg_why_not_committed(reply));
     }
-    if (result == NULL || PQntuples(result) != 1) {
+    if (result == nullptr || PQntuples(result) != 1) {
         return pg_unlock_and_fail(&election->op, why_not_written(reply, election));
     }
     if (lacks_standby(election, result)) {
@@ -108,7 +108,7 @@ static struct pg_decision after_mint(struct pg_election *election, const struct 
     grant->doubt = parse_prior(pg_value(result, 0, "prior"));
     grant->prior = grant->doubt == DOUBT_NONE ? PRIOR_CLEAN : PRIOR_NONE;
     grant->longest_ttl_ns = pg_parse_ttl(pg_value(result, 0, "longest_ttl_ms"));
-    grant->granted_ms = strtoll(pg_value(result, 0, "granted_ms"), NULL, 10);
+    grant->granted_ms = strtoll(pg_value(result, 0, "granted_ms"), nullptr, 10);
     return pg_row_confirmed(election);
 }
 
@@ -119,7 +119,7 @@ static struct pg_decision after_raise(struct pg_election *election, const struct
     if (!pg_is_committed(reply)) {
         return reply_not_committed(reply);
     }
-    if (result != NULL && PQntuples(result) == 1) {
+    if (result != nullptr && PQntuples(result) == 1) {
         /* The row has this token even if no standby confirms it. We keep the lock, and a later
          * touch or read compares the row with `grant.token`. */
         election->grant.token = pg_parse_number(pg_value(result, 0, "raised"));
@@ -129,7 +129,7 @@ static struct pg_decision after_raise(struct pg_election *election, const struct
                    : pg_row_confirmed(election);
     }
     format_hex(election->op.request.nonce, NONCE_BYTES, nonce);
-    if (row != NULL && strcmp(pg_value(row, 0, "nonce"), nonce) == 0) {
+    if (row != nullptr && strcmp(pg_value(row, 0, "nonce"), nonce) == 0) {
         return pg_decide_unsure(REASON_STORE_REFUSED, why_not_written(reply, election));
     }
     return pg_decide_no(election, "the table has a later grant, or no record of this one");
@@ -142,20 +142,20 @@ static struct pg_decision after_touch_or_read(struct pg_election *election,
                                               const struct pg_reply *reply) {
     const PGresult *row = pg_find_result(reply, "row");
     const PGresult *touched = pg_find_result(reply, "beaten");
-    if (!pg_is_committed(reply) || row == NULL) {
+    if (!pg_is_committed(reply) || row == nullptr) {
         return reply_not_committed(reply);
     }
     if (PQntuples(row) != 1 ||
         !pg_row_matches_grant(election, pg_value(row, 0, "nonce"), pg_value(row, 0, "token"))) {
         return pg_decide_no(election, "the table has a later grant, or no record of this one");
     }
-    if (why_lock_is_unseen(row) != NULL) {
+    if (why_lock_is_unseen(row) != nullptr) {
         return pg_decide_unsure(REASON_STORE_REFUSED, why_lock_is_unseen(row));
     }
     if (action == PG_ROW_READ) {
         const char *why = pg_why_not_renewed(reply, election->params);
-        return why != NULL ? pg_decide_unsure(REASON_STORE_REFUSED, why)
-                           : pg_row_confirmed(election);
+        return why != nullptr ? pg_decide_unsure(REASON_STORE_REFUSED, why)
+                              : pg_row_confirmed(election);
     }
     if (PQntuples(touched) != 1) {
         return pg_decide_unsure(REASON_STORE_REFUSED,
@@ -176,7 +176,7 @@ static struct pg_decision after_mark(struct pg_election *election, const struct 
     const PGresult *result = pg_find_result(reply, "marked");
     if (!pg_is_committed(reply)) {
         pg_request_mark_failed(election, pg_why_not_committed(reply));
-    } else if (result == NULL || PQntuples(result) != 1) {
+    } else if (result == nullptr || PQntuples(result) != 1) {
         const char *why = "the table has a later grant, or belongs to another server";
         if (election->op.request.late) {
             why = "the lease has expired, and the server no longer shows this grant";

@@ -81,7 +81,7 @@ bool pg_named_read_name(const char *key, char name[LOCK_NAME_MAX + 1]) {
 
 static void read_session(struct lock_table *table, const char *key, const char *text) {
     uint64_t id;
-    if (lock_id_parse(key, strlen(key), &id) && lock_table_session(table, id) == NULL) {
+    if (lock_id_parse(key, strlen(key), &id) && lock_table_session(table, id) == nullptr) {
         struct lock_session *session = lock_table_add_session(table, id);
         if (!lock_session_parse(session, text, strlen(text))) {
             session->lease_ms = LOCK_LEASE_MAX_MS;
@@ -90,7 +90,7 @@ static void read_session(struct lock_table *table, const char *key, const char *
 }
 
 bool pg_named_read_items(struct lock_table *table, const PGresult *items) {
-    if (items == NULL || PQntuples(items) > 1 + LOCK_SESSIONS_MAX + LOCK_LIST_MAX) {
+    if (items == nullptr || PQntuples(items) > 1 + LOCK_SESSIONS_MAX + LOCK_LIST_MAX) {
         return false;
     }
     for (int row = 0; row < PQntuples(items); row++) {
@@ -129,7 +129,7 @@ bool pg_named_read_look(struct lock_step *step, const PGresult *items, int64_t n
         suffices &= !entry->changed;
     }
     lock_table_finish(&table);
-    step->result.table = NULL;
+    step->result.table = nullptr;
     step->result.verdict = step->session != 0 ? LOCK_STEP_LOOKED : LOCK_STEP_DONE;
     return suffices;
 }

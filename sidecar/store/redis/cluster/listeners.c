@@ -14,11 +14,11 @@ static bool place(const struct redis_listeners *listeners, struct redis_subscrib
     struct redis_endpoint current = node_of(resolver);
     const struct redis_endpoint *node =
         redis_cluster_good_node(listeners->cluster, &current, except);
-    if (node != NULL && !redis_endpoint_is_same(node, &current)) {
+    if (node != nullptr && !redis_endpoint_is_same(node, &current)) {
         resolver_set_host(resolver, node->host, node->port);
         redis_subscriber_move(subscriber);
     }
-    return node != NULL;
+    return node != nullptr;
 }
 
 void redis_listeners_init(struct redis_listeners *listeners, const struct redis_cluster *cluster,
@@ -33,7 +33,7 @@ void redis_listeners_init(struct redis_listeners *listeners, const struct redis_
 }
 
 void redis_listeners_review(struct redis_listeners *listeners) {
-    (void)place(listeners, listeners->first, listeners->first_resolver, NULL);
+    (void)place(listeners, listeners->first, listeners->first_resolver, nullptr);
     struct redis_endpoint taken = node_of(listeners->first_resolver);
     if (listeners->first->state == REDIS_SUBSCRIBER_IDLE ||
         !place(listeners, &listeners->second, &listeners->second_resolver, &taken)) {

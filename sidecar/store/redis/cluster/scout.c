@@ -17,7 +17,7 @@
 static const char other_cluster[] = "belongs to another cluster, or to none";
 
 static size_t known_count(const struct redis_scout *scout) {
-    return scout->map != NULL ? scout->map->count : 0;
+    return scout->map != nullptr ? scout->map->count : 0;
 }
 
 /* The attempts that it takes to ask the known nodes and the seed. */
@@ -39,7 +39,7 @@ static struct redis_slots *read_map(struct redis_handshake *handshake, const red
     refusal[0] = '\0';
     if (reply->type != REDIS_REPLY_ERROR) {
         struct redis_slots *map = redis_slots_parse(reply, handshake->setup.host);
-        if (map == NULL) {
+        if (map == nullptr) {
             snprintf(handshake->problem, sizeof handshake->problem,
                      "unexpected reply to CLUSTER SLOTS");
         }
@@ -52,7 +52,7 @@ static struct redis_slots *read_map(struct redis_handshake *handshake, const red
              lacks_right ? " (permit it with +cluster|slots)" : "", shown);
     if (lacks_right || !redis_failure_is_refusal(reply->str)) {
         snprintf(handshake->problem, sizeof handshake->problem, "%s", refusal);
-        return NULL;
+        return nullptr;
     }
     struct redis_endpoint server = {.port = handshake->setup.port};
     snprintf(server.host, sizeof server.host, "%s", handshake->setup.host);
@@ -67,8 +67,8 @@ bool redis_scout_recognizes(const struct redis_scout *scout, struct redis_handsh
                             const redisReply *reply) {
     char refusal[REDIS_CONNECTOR_TEXT];
     struct redis_slots *map = read_map(handshake, reply, refusal);
-    bool ours = map != NULL && is_ours(scout, map);
-    if (map != NULL && !ours) {
+    bool ours = map != nullptr && is_ours(scout, map);
+    if (map != nullptr && !ours) {
         snprintf(handshake->problem, sizeof handshake->problem, "%s", other_cluster);
     }
     redis_slots_free(map);
@@ -79,7 +79,7 @@ static bool on_slots(void *context, struct redis_handshake *handshake, const red
     struct redis_scout *scout = context;
     redis_slots_free(scout->fresh);
     scout->fresh = read_map(handshake, reply, scout->fresh_refusal);
-    if (scout->fresh == NULL) {
+    if (scout->fresh == nullptr) {
         return false;
     }
     bool counts = scout->at_seed && !scout->checks_seed;
@@ -98,13 +98,13 @@ static bool on_slots(void *context, struct redis_handshake *handshake, const red
 static const struct redis_endpoint *choose_source(struct redis_scout *scout) {
     size_t count = known_count(scout);
     if (scout->checks_seed || scout->failures % SEED_EVERY == 1) {
-        return NULL;
+        return nullptr;
     }
     if (scout->hint.port != 0) {
         return &scout->hint;
     }
     /* With all of them in trouble, the last one is as good as any. */
-    const struct redis_endpoint *node = NULL;
+    const struct redis_endpoint *node = nullptr;
     for (size_t i = 0; i < count; i++) {
         node = &scout->map->members[scout->turn++ % count].endpoint;
         if (node->port != 0 &&
@@ -112,7 +112,7 @@ static const struct redis_endpoint *choose_source(struct redis_scout *scout) {
             break;
         }
     }
-    return node != NULL && node->port != 0 ? node : NULL;
+    return node != nullptr && node->port != 0 ? node : nullptr;
 }
 
 static int64_t step_ns(const struct redis_scout *scout) {
@@ -131,9 +131,9 @@ static void on_timer(struct timer *timer) {
     struct redis_scout *scout = timer->context;
     const struct redis_url *url = &scout->setup.connector.access->url;
     const struct redis_endpoint *node = choose_source(scout);
-    resolver_set_host(&scout->resolver, node != NULL ? node->host : url->host,
-                      node != NULL ? node->port : url->port);
-    scout->at_seed = node == NULL;
+    resolver_set_host(&scout->resolver, node != nullptr ? node->host : url->host,
+                      node != nullptr ? node->port : url->port);
+    scout->at_seed = node == nullptr;
     scout->stranger = scout->stranger && !scout->at_seed;
     scout->saw_other_cluster = false;
     scout->hint.port = 0;
@@ -155,7 +155,7 @@ static void take_map(struct redis_scout *scout) {
     }
     redis_slots_free(scout->map);
     scout->map = scout->fresh;
-    scout->fresh = NULL;
+    scout->fresh = nullptr;
     memcpy(scout->refusal, scout->fresh_refusal, sizeof scout->refusal);
     scout->mapped_ns = clock_now().boot_ns;
 }
@@ -170,11 +170,11 @@ static void on_open(void *context, struct redis_stream *stream) {
     scout->outlived = 0;
     timer_start_after(&scout->timer, REFRESH_NS - backoff_spread(REFRESH_NS / 4));
     if (scout->wanted) {
-        redis_scout_refresh(scout, NULL);
+        redis_scout_refresh(scout, nullptr);
     }
     if (scout->checks_seed) {
         scout->checks_seed = false;
-        scout->setup.on_seed(scout->setup.context, NULL);
+        scout->setup.on_seed(scout->setup.context, nullptr);
     }
     scout->setup.on_map(scout->setup.context);
 }
@@ -232,7 +232,7 @@ void redis_scout_init(struct redis_scout *scout, const struct redis_scout_setup 
 void redis_scout_refresh(struct redis_scout *scout, const struct redis_endpoint *hint) {
     int64_t max_ns = scout->setup.backoff_max_ns;
     int64_t now_ns = clock_now().boot_ns;
-    if (hint != NULL) {
+    if (hint != nullptr) {
         scout->hint = *hint;
     }
     scout->wanted = true;

@@ -26,7 +26,7 @@ static void cancel_attempt(struct redis_attempt *attempt) {
 static void on_timer(struct timer *timer) {
     struct redis_dialer *dialer = timer->context;
     const struct redis_timing *timing = dialer->setup.timing;
-    int64_t min_ns = dialer->setup.sentinels != NULL ? QUICK_MIN_SENTINELS_NS : QUICK_MIN_NS;
+    int64_t min_ns = dialer->setup.sentinels != nullptr ? QUICK_MIN_SENTINELS_NS : QUICK_MIN_NS;
     if (min_ns < timing->patience_ns) {
         min_ns = timing->patience_ns;
     }

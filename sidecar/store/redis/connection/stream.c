@@ -33,11 +33,11 @@ static void on_down(void *context, const char *why) {
 
 static void on_data(void *context, const char *bytes, size_t size) {
     struct redis_stream *stream = context;
-    redisReply *reply = NULL;
+    redisReply *reply = nullptr;
     enum redis_reader_result result = REDIS_READER_NONE;
     stream->reading = true;
     redis_reader_feed(&stream->reader, bytes, size);
-    while (stream->stream != NULL &&
+    while (stream->stream != nullptr &&
            (result = redis_reader_next(&stream->reader, &reply)) == REDIS_READER_REPLY) {
         stream->events->on_reply(stream->context, reply);
         freeReplyObject(reply);
@@ -46,7 +46,7 @@ static void on_data(void *context, const char *bytes, size_t size) {
         stream->events->on_down(stream->context, stream->reader.problem);
     }
     stream->reading = false;
-    if (stream->stream == NULL) {
+    if (stream->stream == nullptr) {
         destroy(stream);
     }
 }
@@ -73,7 +73,7 @@ const char *redis_stream_name(const struct redis_stream *stream) {
 
 void redis_stream_set_owner(struct redis_stream *stream, const struct redis_stream_events *events,
                             void *context) {
-    assert(events != NULL);
+    assert(events != nullptr);
     stream->events = events;
     stream->context = context;
 }
@@ -99,7 +99,7 @@ const char *redis_stream_timeout_reason(const struct redis_stream *stream) {
 
 void redis_stream_close(struct redis_stream *stream) {
     stream_close(stream->stream);
-    stream->stream = NULL;
+    stream->stream = nullptr;
     if (!stream->reading) {
         destroy(stream);
     }

@@ -24,12 +24,12 @@ bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber) {
 
 static void pause_in(struct redis_subscriber *subscriber, enum redis_subscriber_state state,
                      int64_t pause_ns, const char *why) {
-    if (subscriber->stream != NULL) {
+    if (subscriber->stream != nullptr) {
         redis_stream_close(subscriber->stream);
-        subscriber->stream = NULL;
+        subscriber->stream = nullptr;
     }
     subscriber->state = state;
-    store_status_not_listening(subscriber->setup.status, LOG_INFO, NULL, why);
+    store_status_not_listening(subscriber->setup.status, LOG_INFO, nullptr, why);
     timer_start_after(&subscriber->timer, pause_ns);
     subscriber->setup.on_settled(subscriber->setup.context);
 }
@@ -69,8 +69,8 @@ static bool send_channels(struct redis_subscriber *subscriber, size_t count,
 
 /* Subscribes to the first `count` channels. */
 static bool subscribe(struct redis_subscriber *subscriber, size_t count) {
-    assert(subscriber->stream != NULL && count <= subscriber->setup.count);
-    if (subscriber->setup.channel != NULL) {
+    assert(subscriber->stream != nullptr && count <= subscriber->setup.count);
+    if (subscriber->setup.channel != nullptr) {
         return send_channels(subscriber, 1,
                              (const char *[]){"SUBSCRIBE", subscriber->setup.channel});
     }
@@ -142,7 +142,7 @@ static bool is_text(const redisReply *reply, const char *text) {
 
 static void on_message(struct redis_subscriber *subscriber, const redisReply *reply) {
     struct redis_release release;
-    if (subscriber->setup.channel != NULL) {
+    if (subscriber->setup.channel != nullptr) {
         subscriber->setup.on_text(subscriber->setup.context, reply->element[2]);
         return;
     }
@@ -256,9 +256,9 @@ void redis_subscriber_check_early(struct redis_subscriber *subscriber) {
 
 void redis_subscriber_stop(struct redis_subscriber *subscriber) {
     redis_route_cancel(&subscriber->route);
-    if (subscriber->stream != NULL) {
+    if (subscriber->stream != nullptr) {
         redis_stream_close(subscriber->stream);
-        subscriber->stream = NULL;
+        subscriber->stream = nullptr;
     }
     timer_stop(&subscriber->timer);
     subscriber->state = REDIS_SUBSCRIBER_IDLE;
@@ -274,7 +274,7 @@ void redis_subscriber_move(struct redis_subscriber *subscriber) {
 }
 
 void redis_subscriber_reload(struct redis_subscriber *subscriber) {
-    if (subscriber->state != REDIS_SUBSCRIBER_IDLE && subscriber->stream == NULL) {
+    if (subscriber->state != REDIS_SUBSCRIBER_IDLE && subscriber->stream == nullptr) {
         redis_route_cancel(&subscriber->route);
         connect_now(subscriber);
     }
@@ -282,9 +282,9 @@ void redis_subscriber_reload(struct redis_subscriber *subscriber) {
 
 void redis_subscriber_close(struct redis_subscriber *subscriber) {
     redis_route_close(&subscriber->route);
-    if (subscriber->stream != NULL) {
+    if (subscriber->stream != nullptr) {
         redis_stream_close(subscriber->stream);
-        subscriber->stream = NULL;
+        subscriber->stream = nullptr;
     }
     timer_close(&subscriber->timer);
 }

@@ -25,7 +25,7 @@ const char *redis_cells_key(const struct store_setup *setup, size_t election,
 }
 
 static const char *or_empty(const char *text) {
-    return text != NULL ? text : "";
+    return text != nullptr ? text : "";
 }
 
 static struct redis_command format_cells(const struct redis_shared *shared,
@@ -51,7 +51,7 @@ static struct redis_command format_cells(const struct redis_shared *shared,
 }
 
 static char *copy_text(const redisReply *text) {
-    return text->len > 0 ? memory_text_part(text->str, text->len) : NULL;
+    return text->len > 0 ? memory_text_part(text->str, text->len) : nullptr;
 }
 
 static bool parse_cells(struct redis_shared *, const struct store_call *call, const redisReply *raw,
@@ -77,4 +77,4 @@ static bool parse_cells(struct redis_shared *, const struct store_call *call, co
     return true;
 }
 
-const struct redis_codec redis_cells_codec = {format_cells, parse_cells, NULL};
+const struct redis_codec redis_cells_codec = {format_cells, parse_cells, nullptr};

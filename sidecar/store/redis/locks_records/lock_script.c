@@ -64,7 +64,7 @@ static void format_head(struct head *head, const struct lock_step *step) {
     }
     if (!step->listing) {
         lock_id_format(step->epoch, head->epoch);
-    } else if (step->only != NULL) {
+    } else if (step->only != nullptr) {
         (void)snprintf(head->epoch, sizeof head->epoch, "l:%s", step->only);
     }
     if (step->session != 0) {
@@ -79,10 +79,10 @@ static void format_head(struct head *head, const struct lock_step *step) {
 static char *format_others(const struct lock_step *step) {
     size_t count = step->removal_count + step->suspect_count;
     if (count == 0) {
-        return NULL;
+        return nullptr;
     }
     size_t size = count * (LOCK_ID_DIGITS + NUMBER_SIZE + sizeof ": ");
-    char *text = memory_grow(NULL, size, 1);
+    char *text = memory_grow(nullptr, size, 1);
     size_t used = 0;
     for (size_t i = 0; i < step->removal_count; i++) {
         used += (size_t)snprintf(text + used, size - used, "%016" PRIx64 ":%" PRIu64 " ",
@@ -126,7 +126,7 @@ static struct redis_command finish_command(const char **arguments, size_t count,
                                            const struct lock_step *step, const struct head *head,
                                            const char *caller) {
     assert(step->removal_count <= LOCK_REMOVALS_MAX);
-    struct wish *wishes = memory_grow(NULL, step->change_count, sizeof *wishes);
+    struct wish *wishes = memory_grow(nullptr, step->change_count, sizeof *wishes);
     arguments[count++] = head->flags;
     arguments[count++] = head->epoch;
     arguments[count++] = head->session;
@@ -135,7 +135,7 @@ static struct redis_command finish_command(const char **arguments, size_t count,
     }
     arguments[count++] = caller;
     char *others = format_others(step);
-    arguments[count++] = others != NULL ? others : "";
+    arguments[count++] = others != nullptr ? others : "";
     for (size_t i = 0; i < step->change_count; i++) {
         format_wish(&wishes[i], &step->changes[i]);
         arguments[count++] = wishes[i].field;
@@ -191,7 +191,7 @@ static struct redis_command format_votes(const struct redis_shared *shared,
     format_caller(caller, sizeof caller, request->first_slot, shared->node_list,
                   shared->setup->identity);
     const char **arguments = (const char **)memory_grow(
-        NULL, HEAD_ARGUMENTS + 1 + 2 * step->change_count, sizeof *arguments);
+        nullptr, HEAD_ARGUMENTS + 1 + 2 * step->change_count, sizeof *arguments);
     size_t count = 0;
     arguments[count++] = body ? "EVAL" : "EVALSHA";
     arguments[count++] = body ? redis_script_votes.body : redis_script_votes.sha1;
@@ -359,7 +359,7 @@ static bool has_session(const struct store_call *call) {
 }
 
 const struct redis_codec redis_locks_codec = {format_locks, parse_locks, has_session};
-const struct redis_codec redis_votes_codec = {format_votes, parse_votes, NULL};
+const struct redis_codec redis_votes_codec = {format_votes, parse_votes, nullptr};
 
 bool redis_locks_read_turn(const redisReply *text, uint64_t *session, const char **name) {
     struct span rest = {text->str, text->len};

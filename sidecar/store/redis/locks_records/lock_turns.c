@@ -16,7 +16,7 @@ static void on_text(void *context, const redisReply *text) {
 /* A message may have been missed, or waiters must poll from now on. */
 static void on_settled(void *context) {
     const struct redis_turns *turns = context;
-    turns->setup->on_lock_turn(turns->setup->context, 0, NULL);
+    turns->setup->on_lock_turn(turns->setup->context, 0, nullptr);
 }
 
 void redis_turns_init(struct redis_turns *turns, const struct store_setup *setup,
