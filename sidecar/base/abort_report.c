@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define REPORT_TIMEOUT_S 2
+constexpr int REPORT_TIMEOUT_S = 2;
 #define ADVICE                                                                                     \
     "check the limits on memory and threads, and that getrandom is allowed; otherwise report a "   \
     "bug"

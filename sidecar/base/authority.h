@@ -9,7 +9,7 @@
 /* Parses "HOST:PORT", in URLs and addresses. Callers add their own limits and
  * messages. libc only, re-entrant. */
 
-#define AUTHORITY_PORT_DIGITS_MAX 5
+constexpr int AUTHORITY_PORT_DIGITS_MAX = 5;
 
 struct authority_host {
     struct span name; /* without brackets */

@@ -6,7 +6,7 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-#define FAR_FUTURE_S ((time_t)(sizeof(time_t) > 4 ? INT64_MAX : INT32_MAX))
+constexpr time_t FAR_FUTURE_S = sizeof(time_t) > 4 ? INT64_MAX : INT32_MAX;
 
 /* The timer never expires. The kernel cancels it when the clock is set, which makes it readable.
  * Setting it again resets that, and reports the cancellation as an error. */

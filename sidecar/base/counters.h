@@ -29,7 +29,7 @@ enum counter_code {
     CODE_COUNT
 };
 
-#define DURATION_BUCKETS 12
+constexpr int DURATION_BUCKETS = 12;
 /* Upper bounds in seconds; the last bucket of a histogram is +Inf. */
 extern const double duration_bounds_s[DURATION_BUCKETS];
 

@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define MAX_NS (INT64_C(10000) * 3600 * 1000000000)
+constexpr int64_t MAX_NS = INT64_C(10000) * 3600 * 1000000000;
 
 static const struct {
     const char *name;
@@ -16,8 +16,8 @@ static const struct {
              {"m", INT64_C(60000000000)},
              {"s", INT64_C(1000000000)},
              {"ms", INT64_C(1000000)}};
-#define UNIT_COUNT (sizeof units / sizeof units[0])
-#define UNIT_DAY 0
+constexpr size_t UNIT_COUNT = sizeof units / sizeof units[0];
+constexpr int UNIT_DAY = 0;
 #define DIGITS "0123456789"
 
 /* Returns the index of the unit that `name` begins with, or UNIT_COUNT. "ms" must not match "m". */

@@ -3,7 +3,7 @@
 
 /* Has room for the advice after several Kubernetes names. Each layer that passes an error on needs
  * this much. */
-#define ERROR_TEXT_SIZE 512
+constexpr int ERROR_TEXT_SIZE = 512;
 
 /* An error message for users. Never contains a secret. Functions that take one set it only when
  * they fail. */

@@ -6,8 +6,8 @@
 
 /* FNV-1a. Its values are part of stored formats, so they must never change. `hash` is FNV32_START
  * or FNV64_START, or the result for the bytes that came before. */
-#define FNV32_START UINT32_C(2166136261)
-#define FNV64_START UINT64_C(14695981039346656037)
+constexpr uint32_t FNV32_START = 2166136261;
+constexpr uint64_t FNV64_START = 14695981039346656037U;
 
 static inline uint32_t fnv32(uint32_t hash, const void *bytes, size_t size) {
     for (const unsigned char *byte = bytes; size > 0; byte++, size--) {

@@ -7,7 +7,7 @@
 #include <assert.h>
 #include <string.h>
 
-#define ROOM_MIN 1024 /* enough for most answers */
+constexpr int ROOM_MIN = 1024; /* enough for most answers */
 
 /* Returns where to write up to `length` bytes, or NULL if they do not fit. */
 static char *reserve(struct json_writer *json, size_t length) {

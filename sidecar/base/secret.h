@@ -37,7 +37,7 @@ const char *secret_quote(const char *text, char *out, size_t size);
  * query with a secret, and is 0 if the URL may have a login. */
 size_t secret_visible_length(const char *url);
 /* Copies that start, and SECRET_HIDDEN in place of any rest. Returns `out`. */
-#define SECRET_URL_BYTES 512 /* a longer URL is truncated */
+constexpr int SECRET_URL_BYTES = 512; /* a longer URL is truncated */
 const char *secret_show_url(const char *url, char out[SECRET_URL_BYTES]);
 
 #endif

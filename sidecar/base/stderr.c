@@ -11,7 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define ROOM_WAIT_MS 100 /* for a reader that is only busy with the command's output */
+constexpr int ROOM_WAIT_MS = 100; /* for a reader that is only busy with the command's output */
 
 /* Setting O_NONBLOCK on stderr would affect every process that shares it. Pipes and terminals can
  * be reopened instead. Sockets have MSG_DONTWAIT, and files do not block. */

@@ -2,7 +2,7 @@
 
 #include "base/clock.h"
 
-#define STALL_NS (20 * NS_PER_MS)
+constexpr int64_t STALL_NS = 20 * NS_PER_MS;
 
 static void on_timer(uv_timer_t *handle);
 

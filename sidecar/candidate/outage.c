@@ -5,8 +5,8 @@
 
 #include <ctype.h>
 
-#define INTERVAL_MIN_NS NS_PER_S
-#define INTERVAL_MAX_NS (60 * NS_PER_S)
+constexpr int64_t INTERVAL_MIN_NS = NS_PER_S;
+constexpr int64_t INTERVAL_MAX_NS = 60 * NS_PER_S;
 
 /* Skips digits, because a text may have a time or a count that differs in each reply. */
 static uint32_t hash_problem(const char *problem) {

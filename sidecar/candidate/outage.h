@@ -3,7 +3,7 @@
 
 #include <stdint.h>
 
-#define OUTAGE_PROBLEMS_MAX 4
+constexpr int OUTAGE_PROBLEMS_MAX = 4;
 
 /* Decides which of an election's store problems are logged. There is one line a second at most, and
  * a problem that is in the log already backs off to one a minute. Start with a zeroed one. */

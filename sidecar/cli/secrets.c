@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define DESCRIPTORS_MAX 1024
+constexpr int DESCRIPTORS_MAX = 1024;
 
 /* A text that is no valid URL may contain anything. */
 static bool may_have_secret(const char *text, struct store_url *parsed) {

@@ -6,7 +6,7 @@
 
 /* Times as people read them. */
 
-#define WHEN_TEXT_SIZE 48
+constexpr int WHEN_TEXT_SIZE = 48;
 
 /* Parses the sidecar's "2026-12-01T20:36:54.879Z". `text` may be NULL. */
 [[nodiscard]] bool when_parse(const char *text, time_t *at);

@@ -5,7 +5,7 @@
 
 /* Returns whether --app-check may request this URL: http:// on localhost, 127.x.x.x or [::1]. If
  * not, `error` is a phrase that follows the value. */
-#define APP_CHECK_PATH_MAX 400
+constexpr int APP_CHECK_PATH_MAX = 400;
 [[nodiscard]] bool app_check_allows(const char *url, struct error *error);
 
 #endif

@@ -16,7 +16,7 @@ void report_usage(struct config_report *report, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 /* Later warnings are dropped. */
-#define WARNINGS_MAX 50
+constexpr int WARNINGS_MAX = 50;
 void report_warning(struct config_report *report, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 

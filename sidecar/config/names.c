@@ -3,8 +3,8 @@
 #include <stddef.h>
 #include <string.h>
 
-#define NAME_LENGTH_MAX 100
-#define IDENTITY_LENGTH_MAX 128
+constexpr int NAME_LENGTH_MAX = 100;
+constexpr int IDENTITY_LENGTH_MAX = 128;
 
 static bool is_letter_or_digit(char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9');

@@ -4,8 +4,8 @@
 
 #include <string.h>
 
-#define LETTERS_MAX 64
-#define DISTANCE_MAX 2
+constexpr int LETTERS_MAX = 64;
+constexpr int DISTANCE_MAX = 2;
 
 size_t spelling_distance(struct span typed, const char *name) {
     unsigned char table[LETTERS_MAX + 1][LETTERS_MAX + 1] = {{}}; /* for each pair of prefixes */

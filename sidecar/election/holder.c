@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#define SINCE_MAX_MS INT64_C(253402300799999) /* end of the year 9999, the last with 4 digits */
+constexpr int64_t SINCE_MAX_MS = 253402300799999; /* end of the year 9999, the last with 4 digits */
 
 static bool text_equals(const char *a, const char *b) {
     while (*a != '\0' && *a == *b) {

@@ -14,7 +14,8 @@ struct instant {
     int64_t real_ns;
 };
 
-#define NS_PER_US INT64_C(1000)
+constexpr int64_t NS_PER_US = 1000;
+/* These are macros because the C client defines them too, and some files include both headers. */
 #define NS_PER_MS INT64_C(1000000)
 #define NS_PER_S INT64_C(1000000000)
 #define NEVER_NS INT64_MAX /* a deadline that never comes */

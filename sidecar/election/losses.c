@@ -38,8 +38,8 @@
 #include <string.h>
 
 /* A loss counts for the longer of these times. */
-#define LOSS_MEMORY_NS (300 * NS_PER_S)
-#define LOSS_MEMORY_TTLS 10
+constexpr int64_t LOSS_MEMORY_NS = 300 * NS_PER_S;
+constexpr int LOSS_MEMORY_TTLS = 10;
 
 bool losses_require_handover(const struct election *election) {
     return election->losses.unreliable && !election->advice.needed;

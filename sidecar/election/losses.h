@@ -3,7 +3,8 @@
 
 #include <stdint.h>
 
-#define LOSSES_ALLOWED 2 /* in a short time, since one failover may reset a connection twice */
+/* In a short time, since one failover may reset a connection twice. */
+constexpr int LOSSES_ALLOWED = 2;
 
 struct election;
 struct election_event;

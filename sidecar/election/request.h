@@ -14,7 +14,7 @@ enum store_op {
     OP_RECORDS, /* a batch of small records, see store/records.h */
     OP_LOCKS,   /* a step in the table of named locks, see store/lock_step.h */
 };
-#define OP_COUNT (OP_LOCKS + 1)
+constexpr int OP_COUNT = OP_LOCKS + 1;
 
 static inline const char *store_op_name(enum store_op op) {
     static const char *const names[OP_COUNT] = {"none",    "acquire", "renew",

@@ -2,7 +2,7 @@
 
 #include "election/instant.h"
 
-#define ATTEMPT_MAX_NS (2 * NS_PER_S)
+constexpr int64_t ATTEMPT_MAX_NS = 2 * NS_PER_S;
 
 int64_t election_attempt_ns(const struct election_config *config) {
     int64_t attempt_ns = config->ttl_ns / 6;

@@ -8,10 +8,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define DAY_MS INT64_C(86400000)
-#define KEPT_MS (100 * DAY_MS)
-#define KEPT_PERIODS 3
-#define NEW_TTLS 3 /* a first call waits for one ttl, and longer on a slow store */
+constexpr int64_t DAY_MS = 86400000;
+constexpr int64_t KEPT_MS = 100 * DAY_MS;
+constexpr int KEPT_PERIODS = 3;
+constexpr int NEW_TTLS = 3; /* a first call waits for one ttl, and longer on a slow store */
 
 struct job *job_find(const struct job_set *set, const char *key) {
     for (size_t i = 0; i < set->count; i++) {

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define HASH_BYTES (JOB_HASH_LENGTH / 2)
+constexpr int HASH_BYTES = JOB_HASH_LENGTH / 2;
 #define ALPHANUMERIC "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789"
 
 static bool is_own_key(const char *name) {

@@ -8,8 +8,8 @@
  * for. A key is added only to a page with fewer than 8, and pages fill up in order. So the
  * compare-and-swap of each page keeps the limit, however many replicas add keys at once.
  */
-#define JOBS_MAX 200
-#define LISTING_PAGES 32
+constexpr int JOBS_MAX = 200;
+constexpr int LISTING_PAGES = 32;
 #define LISTING_PREFIX "jobs." /* of a page's record, followed by its number */
 
 struct listing {

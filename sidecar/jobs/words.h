@@ -6,7 +6,7 @@
 
 /* Parses the words of a record. Each function moves *at past one word and the space behind it, and
  * returns false if that word is missing or out of bounds. */
-#define WORDS_TIME_MAX_MS INT64_C(100000000000000) /* in the year 5138 */
+constexpr int64_t WORDS_TIME_MAX_MS = 100000000000000; /* in the year 5138 */
 
 [[nodiscard]] bool words_number(const char **at, uint64_t most, uint64_t *number);
 [[nodiscard]] bool words_time(const char **at, int64_t *time_ms);

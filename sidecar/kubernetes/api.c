@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define TOKEN_AGE_MAX_NS (60 * NS_PER_S)
-#define REFUSED_PAUSE_NS (2 * NS_PER_S)
-#define FAILED_LOG_EVERY_MS 60000
-#define PATH_SIZE 600
+constexpr int64_t TOKEN_AGE_MAX_NS = 60 * NS_PER_S;
+constexpr int64_t REFUSED_PAUSE_NS = 2 * NS_PER_S;
+constexpr int FAILED_LOG_EVERY_MS = 60000;
+constexpr int PATH_SIZE = 600;
 
 /* What the thread has read; NULL: not wanted, or `error` says why not. */
 struct reading {

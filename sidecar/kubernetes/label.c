@@ -12,12 +12,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CORRECT_EVERY_NS (10 * NS_PER_S)
-#define FIRST_RETRY_NS (500 * NS_PER_MS)
-#define PATCH_TIMEOUT_NS (5 * NS_PER_S)
-#define REMOVAL_WAIT_NS (250 * NS_PER_MS) /* from the end of leadership */
-#define FAILED_LOG_EVERY_MS 60000
-#define WORD_MAX 63
+constexpr int64_t CORRECT_EVERY_NS = 10 * NS_PER_S;
+constexpr int64_t FIRST_RETRY_NS = 500 * NS_PER_MS;
+constexpr int64_t PATCH_TIMEOUT_NS = 5 * NS_PER_S;
+constexpr int64_t REMOVAL_WAIT_NS = 250 * NS_PER_MS; /* from the end of leadership */
+constexpr int FAILED_LOG_EVERY_MS = 60000;
+constexpr int WORD_MAX = 63;
 #define WORD_SHAPE "1 to 63 letters, digits, '-', '_' or '.', with a letter or digit at both ends"
 
 /* The patches of one pod. Only one is in flight at a time, so that they take effect in order. */

@@ -13,7 +13,7 @@
 #include <string.h>
 
 #define ACCOUNT_DIRECTORY "/var/run/secrets/kubernetes.io/serviceaccount"
-#define FILE_MAX 16384
+constexpr int FILE_MAX = 16384;
 #define MOUNT_HINT "set automountServiceAccountToken: true for the pod"
 
 bool kube_is_object_name(const char *name) {

@@ -8,8 +8,8 @@
  * account. KUBERNETES_SERVICE_ACCOUNT_DIR names another folder for those. Functions that read a
  * file block. Any thread may call them.
  */
-#define KUBE_NAMESPACE_MAX 63 /* characters */
-#define KUBE_NAME_MAX 253
+constexpr int KUBE_NAMESPACE_MAX = 63; /* characters */
+constexpr int KUBE_NAME_MAX = 253;
 
 struct pod_id {
     char name[KUBE_NAME_MAX + 1];

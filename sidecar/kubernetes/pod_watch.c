@@ -19,15 +19,17 @@
  * because a watch says nothing about a pod that does not exist.
  */
 
-#define REPLY_TIMEOUT_NS (5 * NS_PER_S)
-#define WATCH_MIN_NS (240 * NS_PER_S)
-#define WATCH_SPREAD_NS (60 * NS_PER_S)
-#define WATCH_HEALTHY_NS (10 * NS_PER_S) /* a watch that lasts this long resets the backoff */
-#define OUTAGE_PAUSE_MAX_NS (10 * NS_PER_S)
-#define REFUSED_PAUSE_FIRST_NS (5 * NS_PER_S) /* the Role may be applied just after the pod */
-#define REFUSED_PAUSE_MAX_NS (300 * NS_PER_S)
-#define QUIET_FAILURES 6 /* in a row, before an outage is logged */
-#define PATH_SIZE (KUBE_NAMESPACE_MAX + KUBE_NAME_MAX + 128)
+constexpr int64_t REPLY_TIMEOUT_NS = 5 * NS_PER_S;
+constexpr int64_t WATCH_MIN_NS = 240 * NS_PER_S;
+constexpr int64_t WATCH_SPREAD_NS = 60 * NS_PER_S;
+/* A watch that lasts this long resets the backoff. */
+constexpr int64_t WATCH_HEALTHY_NS = 10 * NS_PER_S;
+constexpr int64_t OUTAGE_PAUSE_MAX_NS = 10 * NS_PER_S;
+/* The Role may be applied just after the pod. */
+constexpr int64_t REFUSED_PAUSE_FIRST_NS = 5 * NS_PER_S;
+constexpr int64_t REFUSED_PAUSE_MAX_NS = 300 * NS_PER_S;
+constexpr int QUIET_FAILURES = 6; /* in a row, before an outage is logged */
+constexpr int PATH_SIZE = KUBE_NAMESPACE_MAX + KUBE_NAME_MAX + 128;
 
 #define OUTAGE_ADVICE "check that the network policy lets this pod reach the API server"
 #define NAME_ADVICE "set GAVEL_IDENTITY from the field metadata.name"

@@ -4,8 +4,8 @@
 #include "base/list.h"
 #include "store/lock_step.h"
 
-#define LOCK_COMMAND_MAX 64
-#define LOCK_CALLS_MAX 10000 /* held or waiting, in one sidecar */
+constexpr int LOCK_COMMAND_MAX = 64;
+constexpr int LOCK_CALLS_MAX = 10000; /* held or waiting, in one sidecar */
 
 enum call_state {
     CALL_WAITING,

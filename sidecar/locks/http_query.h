@@ -3,9 +3,9 @@
 
 #include "store/lock_step.h"
 
-#define LOCK_QUERY_ID_MAX 128 /* bytes */
-#define LOCK_QUERY_TTL_MIN_NS (100 * NS_PER_MS)
-#define LOCK_QUERY_TIME_MAX_NS (3600 * NS_PER_S)
+constexpr int LOCK_QUERY_ID_MAX = 128; /* bytes */
+constexpr int64_t LOCK_QUERY_TTL_MIN_NS = 100 * NS_PER_MS;
+constexpr int64_t LOCK_QUERY_TIME_MAX_NS = 3600 * NS_PER_S;
 
 /* What a request for /v1/locks says. Whatever it doesn't give is empty or 0. */
 struct lock_query {

@@ -20,9 +20,9 @@
 
 #include "base/minmax.h"
 
-#define POLL_MIN_NS (5 * NS_PER_MS)
-#define POLL_MAX_NS (250 * NS_PER_MS)
-#define POLL_PER_NAME_NS NS_PER_MS
+constexpr int64_t POLL_MIN_NS = 5 * NS_PER_MS;
+constexpr int64_t POLL_MAX_NS = 250 * NS_PER_MS;
+constexpr int64_t POLL_PER_NAME_NS = NS_PER_MS;
 
 /* Without messages from the store, a busy lock is polled often, and a quiet one less and less. */
 int64_t pace_poll_due_ns(const struct session *session) {

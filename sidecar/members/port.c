@@ -10,11 +10,11 @@
 #include <unistd.h>
 
 /* The kernel's interface, from netlink(7) and sock_diag(7). musl comes without these headers. */
-#define NETLINK_SOCK_DIAG 4
-#define SOCK_DIAG_BY_FAMILY 20
-#define NLMSG_DONE 3
-#define NLM_F_REQUEST 0x1
-#define NLM_F_DUMP 0x300
+constexpr int NETLINK_SOCK_DIAG = 4;
+constexpr int SOCK_DIAG_BY_FAMILY = 20;
+constexpr int NLMSG_DONE = 3;
+constexpr int NLM_F_REQUEST = 0x1;
+constexpr int NLM_F_DUMP = 0x300;
 
 struct netlink_header {
     uint32_t length;

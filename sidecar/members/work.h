@@ -11,7 +11,7 @@ void work_begin(struct group *group, struct candidacy *candidacy, int64_t length
  * port had closed, it may have crashed and been restarted. Such pieces are counted in `unended`. */
 void work_end(const struct group *group, struct candidacy *candidacy);
 
-#define WORK_UNENDED_REPORTED 3
+constexpr int WORK_UNENDED_REPORTED = 3;
 
 /* Whether the last WORK_UNENDED_REPORTED pieces may all have ended in a crash. A healthy loop with
  * long pieces and no work=0s looks the same, so this is no reason to step down. */
@@ -34,7 +34,7 @@ int64_t work_deadline_ns(const struct group *group, const struct candidacy *cand
 /* Whether the application is at work for any election. */
 [[nodiscard]] bool work_is_in_progress(struct group *group);
 
-#define WORK_TEXT_SIZE (IDENTITY_MAX + RECORD_ELECTION_SIZE + 80)
+constexpr int WORK_TEXT_SIZE = IDENTITY_MAX + RECORD_ELECTION_SIZE + 80;
 
 /* Describes the work that defers our step down in this election, or in any of ALL_ELECTIONS.
  * Returns false if there is none. The text stays the same while that work lasts. */

@@ -5,9 +5,9 @@
 
 #include <assert.h>
 
-#define FIRST_NS (50 * NS_PER_MS)
-#define DOUBLINGS_MAX 10
-#define LEASE_MAX_NS (900 * NS_PER_MS)
+constexpr int64_t FIRST_NS = 50 * NS_PER_MS;
+constexpr int DOUBLINGS_MAX = 10;
+constexpr int64_t LEASE_MAX_NS = 900 * NS_PER_MS;
 
 int64_t backoff_spread(int64_t max_ns) {
     assert(max_ns >= 0);

@@ -9,8 +9,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define BACKLOG 512
-#define PORT_ATTEMPTS 16 /* a port that is free on IPv4 may be in use on IPv6 */
+constexpr int BACKLOG = 512;
+constexpr int PORT_ATTEMPTS = 16; /* a port that is free on IPv4 may be in use on IPv6 */
 
 union address {
     struct sockaddr any;

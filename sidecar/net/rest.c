@@ -52,19 +52,19 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REPLY_MAX ((size_t)2 << 20) /* also of one message */
+constexpr size_t REPLY_MAX = (size_t)2 << 20; /* also of one message */
 /* Of JSON values in one reply or message. Parsed, each takes up to 260 bytes however short it is. A
  * pod with 2,000 environment variables has about half as many. The worst reply within both limits
  * takes about 17 MB, and 16 at once 46 MB. */
-#define VALUES_MAX 32768
+constexpr int VALUES_MAX = 32768;
 #define TOO_MANY_VALUES "the reply is too large: it has more than 32768 JSON values"
 /* Every call may keep a failure while it pauses. Of a longer one, only the problem is kept. */
-#define KEPT_FAILURE_MAX 4096
+constexpr int KEPT_FAILURE_MAX = 4096;
 /* Each call in flight takes a connection. Streams are not counted. */
-#define IN_FLIGHT_MAX 16
-#define URGENT_IN_FLIGHT_MAX 48
-#define ATTEMPTS_MAX 3 /* of one call, at a time */
-#define LINGER_NS (60 * NS_PER_S)
+constexpr int IN_FLIGHT_MAX = 16;
+constexpr int URGENT_IN_FLIGHT_MAX = 48;
+constexpr int ATTEMPTS_MAX = 3; /* of one call, at a time */
+constexpr int64_t LINGER_NS = 60 * NS_PER_S;
 
 /* One HTTP request in flight. */
 struct attempt {

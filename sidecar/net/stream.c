@@ -9,14 +9,14 @@
 #include <string.h>
 #include <sys/socket.h>
 
-#define READ_SIZE 16384
-#define PLAINTEXT_SIZE 4096
-#define CLOSE_NOTIFY_SIZE 128
+constexpr int READ_SIZE = 16384;
+constexpr int PLAINTEXT_SIZE = 4096;
+constexpr int CLOSE_NOTIFY_SIZE = 128;
 /* When to drop a connection whose peer has gone silent. Requests have their own timeouts. */
-#define KEEPALIVE_IDLE_S 10
-#define KEEPALIVE_INTERVAL_S 5
-#define KEEPALIVE_COUNT 2
-#define USER_TIMEOUT_MS 15000
+constexpr int KEEPALIVE_IDLE_S = 10;
+constexpr int KEEPALIVE_INTERVAL_S = 5;
+constexpr int KEEPALIVE_COUNT = 2;
+constexpr int USER_TIMEOUT_MS = 15000;
 
 struct stream {
     union {

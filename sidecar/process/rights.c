@@ -2,7 +2,7 @@
 
 #include "base/json.h"
 
-#define TIMEOUT_NS (10 * NS_PER_S)
+constexpr int64_t TIMEOUT_NS = 10 * NS_PER_S;
 
 static void reply(struct client *client, bool usable, const char *detail) {
     struct json_writer json = {.text = nullptr};

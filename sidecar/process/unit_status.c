@@ -8,10 +8,11 @@
 #include <inttypes.h>
 #include <string.h>
 
-#define ELECTIONS_SHOWN 3
-#define DELAY_NS (50 * NS_PER_MS)  /* a burst of changes makes one message */
-#define REFRESH_NS (10 * NS_PER_S) /* a message may be dropped, and the store's URL may change */
-#define MESSAGE_SIZE 2048          /* systemd ignores messages of more than 4096 bytes */
+constexpr int ELECTIONS_SHOWN = 3;
+constexpr int64_t DELAY_NS = 50 * NS_PER_MS; /* a burst of changes makes one message */
+/* A message may be dropped, and the store's URL may change. */
+constexpr int64_t REFRESH_NS = 10 * NS_PER_S;
+constexpr int MESSAGE_SIZE = 2048; /* systemd ignores messages of more than 4096 bytes */
 
 static void append_election(char *message, const struct board *board,
                             const struct board_entry *entry, const struct answer *answer) {

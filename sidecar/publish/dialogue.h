@@ -11,8 +11,8 @@
  * finds the verb in socket_setup.dialogues. The dialogue either replies at once, or keeps the
  * connection from client_begin() until client_end().
  */
-#define LINE_MAX_BYTES 512 /* of a request, without the newline */
-#define WORDS_MAX 8        /* after the verb */
+constexpr int LINE_MAX_BYTES = 512; /* of a request, without the newline */
+constexpr int WORDS_MAX = 8;        /* after the verb */
 
 /* One connection. It is freed in a later turn of the loop than the one that closes it. Dialogues
  * only read these members. */

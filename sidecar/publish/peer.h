@@ -4,8 +4,8 @@
 #include <stddef.h>
 #include <sys/types.h>
 
-#define PEER_TEXT_MAX 64
-#define PEER_NAME_MAX 15 /* TASK_COMM_LEN, without the NUL */
+constexpr int PEER_TEXT_MAX = 64;
+constexpr int PEER_NAME_MAX = 15; /* TASK_COMM_LEN, without the NUL */
 
 /* Reads the name of a process into `name`, which must be "". It stays so if the name cannot be read
  * or is not printable ASCII. */

@@ -5,9 +5,9 @@
 #include <assert.h>
 #include <string.h>
 
-#define RING (RECENT_MINUTES + 1)
-#define LAG_MAX_S 0.1
-#define LAGGING_SAMPLES 3
+constexpr int RING = RECENT_MINUTES + 1;
+constexpr double LAG_MAX_S = 0.1;
+constexpr int LAGGING_SAMPLES = 3;
 
 /* --- The process ------------------------------------------------------------------------------ */
 

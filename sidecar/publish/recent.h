@@ -7,10 +7,10 @@
 /* What has happened in the last minutes. The alerts look back that far, so the verdict must too.
  * Zeroed at first. Times are BOOTTIME. */
 
-#define RECENT_MINUTES 15
-#define RECENT_CHANGES 5 /* of leader, within BOARD_FLAPPING_MINUTES, are too many */
+constexpr int RECENT_MINUTES = 15;
+constexpr int RECENT_CHANGES = 5; /* of leader, within BOARD_FLAPPING_MINUTES, are too many */
 /* If faults have caused this many of them, it was not just one restart of the store. */
-#define RECENT_FAULTS 3
+constexpr int RECENT_FAULTS = 3;
 
 enum recent_kind {
     RECENT_STALLS,

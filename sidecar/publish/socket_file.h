@@ -6,7 +6,7 @@
 #include <sys/types.h>
 #include <sys/un.h>
 
-#define SOCKET_PATH_SIZE sizeof(((struct sockaddr_un *)0)->sun_path) /* with the NUL */
+constexpr size_t SOCKET_PATH_SIZE = sizeof(((struct sockaddr_un *)0)->sun_path); /* with the NUL */
 
 /*
  * A listening Unix socket. A lock on PATH.lock excludes other servers on the same path. The lock

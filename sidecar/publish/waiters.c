@@ -9,7 +9,7 @@
 
 /* Waiters resumed per loop iteration, at some 30 us each. A change that many are waiting for must
  * not delay other requests. */
-#define RESUME_BATCH 32
+constexpr int RESUME_BATCH = 32;
 
 struct waiter {
     struct httpd_hold hold; /* must be first: on_wait_ended() casts it back */

@@ -6,11 +6,11 @@
 
 /* What the status and the log say about each code of enum warning. */
 
-#define WARNING_TEXT_SIZE (ERROR_TEXT_SIZE + 256)
+constexpr int WARNING_TEXT_SIZE = ERROR_TEXT_SIZE + 256;
 
-#define WARNINGS_OF_REPLICATION (WARNING_STORE_REPLICATED_ASYNC | WARNING_OVERLAP_POSSIBLE)
+constexpr int WARNINGS_OF_REPLICATION = WARNING_STORE_REPLICATED_ASYNC | WARNING_OVERLAP_POSSIBLE;
 /* These describe healthy stores too, so they are only notices. GavelWarning leaves them out. */
-#define WARNINGS_AS_NOTICES (WARNINGS_OF_REPLICATION | WARNING_EVICTION_POLICY)
+constexpr int WARNINGS_AS_NOTICES = WARNINGS_OF_REPLICATION | WARNING_EVICTION_POLICY;
 
 /* Says what is wrong, and what ends the warning. Returns `text`. */
 const char *warning_explain(const struct board *board, unsigned bit, char text[WARNING_TEXT_SIZE]);

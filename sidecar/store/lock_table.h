@@ -25,7 +25,7 @@ struct lock_user {
     int64_t since_ms; /* of a holder, for people */
     int slot;         /* LOCK_WAITER: none */
 };
-#define LOCK_WAITER (-1)
+constexpr int LOCK_WAITER = -1;
 
 struct lock_entry {
     struct list_link link;

@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NUMBER_MAX UINT64_C(9007199254740991) /* exact in a double */
+constexpr uint64_t NUMBER_MAX = 9007199254740991; /* exact in a double */
 #define USER_TEXT_MAX (sizeof " 63::" + LOCK_ID_DIGITS + 20)
 
 const char *lock_id_format(uint64_t id, char text[LOCK_ID_DIGITS + 1]) {

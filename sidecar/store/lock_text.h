@@ -12,7 +12,7 @@
  *
  * The parsers need no NUL. The texts that are returned are to be released with free().
  */
-#define LOCK_ID_DIGITS 16
+constexpr int LOCK_ID_DIGITS = 16;
 
 /* Writes a NUL too. Returns `text`. */
 const char *lock_id_format(uint64_t id, char text[LOCK_ID_DIGITS + 1]);

@@ -5,7 +5,7 @@
 #include "base/error.h"
 #include "base/log.h"
 
-#define STORE_RISK_SIZE 256
+constexpr int STORE_RISK_SIZE = 256;
 
 /* How a store is doing, for metrics, `gavel status` and the log. The store's caller owns it and
  * zeroes it at the start. The store updates it through the functions below. */
@@ -27,8 +27,8 @@ struct store_status {
 };
 
 /* A reply or a problem is about one election, given by its index, or about one of these. */
-#define STORE_ABOUT_ALL SIZE_MAX
-#define STORE_ABOUT_RECORDS (SIZE_MAX - 1)
+constexpr size_t STORE_ABOUT_ALL = SIZE_MAX;
+constexpr size_t STORE_ABOUT_RECORDS = SIZE_MAX - 1;
 
 /* A request has worked. Clears the problem, unless it is about something else. */
 void store_status_ok(struct store_status *status, size_t about);
@@ -39,7 +39,7 @@ struct store_event;
 void store_status_reply(struct store_status *status, size_t about, const struct store_event *event);
 
 /* Counts and logs a new connection. `fields` say where it leads. `version` may be empty. */
-#define STORE_CONNECTED_FIELDS_MAX 3
+constexpr int STORE_CONNECTED_FIELDS_MAX = 3;
 void store_status_connected(struct store_status *status, const char *version,
                             const struct log_field *fields, size_t count);
 /* The next connection is the first one to a further server, and so no reconnect. */

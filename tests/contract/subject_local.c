@@ -9,7 +9,7 @@
 
 /* To simulate a hung disk, blocked jobs fill libuv's thread pool. */
 #define POOL_THREADS "2"
-#define BLOCKERS 2
+constexpr int BLOCKERS = 2;
 
 struct test_folder {
     char dir[128];

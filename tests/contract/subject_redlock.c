@@ -9,7 +9,7 @@
 /* Three independent servers. freeze() stops all of them, because the suite needs a store that does
  * not answer. */
 
-#define NODES 3
+constexpr int NODES = 3;
 
 static struct redis_server *servers[NODES];
 

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 /* SKIP_RETURN_CODE in CMakeLists.txt */
-#define EXIT_SKIPPED 77
+constexpr int EXIT_SKIPPED = 77;
 
 /* An argument is a pattern for the tests to run. */
 int main(int count, char **arguments) {

@@ -11,8 +11,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#define NS_PER_S INT64_C(1000000000)
-#define RATE_ONE 1000000
+constexpr int64_t NS_PER_S = 1000000000;
+constexpr int RATE_ONE = 1000000;
 
 struct moved {
     int64_t anchor_ns;

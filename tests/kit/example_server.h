@@ -11,7 +11,7 @@
  * example_store.c, and knows nothing about gavel. It has buckets of keys, and each request works on
  * one bucket, atomically.
  */
-#define EXAMPLE_NAME_MAX 256
+constexpr int EXAMPLE_NAME_MAX = 256;
 
 enum example_status { EXAMPLE_OK, EXAMPLE_CONFLICT, EXAMPLE_TIMEOUT };
 

@@ -9,7 +9,7 @@
  * A small HTTP client for tests of a server on `loop` in the same thread. Its functions run the
  * loop while they wait, for at most CLIENT_TIMEOUT_MS.
  */
-#define CLIENT_TIMEOUT_MS 5000
+constexpr int CLIENT_TIMEOUT_MS = 5000;
 
 struct reply {
     int status; /* 0: no complete reply */

@@ -8,7 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define ARGUMENTS_MAX 64
+constexpr int ARGUMENTS_MAX = 64;
 
 static void require(bool condition, const char *what) {
     if (!condition) {

@@ -2,7 +2,7 @@
 
 #include <assert.h>
 
-#define CHOICES_MAX 64
+constexpr int CHOICES_MAX = 64;
 
 static struct {
     uint64_t rest;   /* of the sequence to follow */

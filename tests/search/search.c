@@ -14,9 +14,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#define DEPTH_MAX 400
-#define STATES_MAX 150000000
-#define USAGE 64
+constexpr int DEPTH_MAX = 400;
+constexpr int STATES_MAX = 150000000;
+constexpr int USAGE = 64;
 
 /* States are not stored, only the way to each. */
 struct state {

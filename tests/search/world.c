@@ -10,10 +10,10 @@
 #include <stddef.h>
 #include <string.h>
 
-#define DRIFT_NS (900 * NS_PER_MS)
+constexpr int64_t DRIFT_NS = 900 * NS_PER_MS;
 /* A machine runs for a moment around its pause. Otherwise a Redlock round would take the replies
  * from before the pause for its own, because they have the same BOOTTIME. */
-#define AWAKE_NS NS_PER_MS
+constexpr int64_t AWAKE_NS = NS_PER_MS;
 
 void world_start(struct world *world) {
     memset(world, 0, sizeof *world);

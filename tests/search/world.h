@@ -15,19 +15,22 @@
  * unless the adversary pays for another fate.
  */
 
-#define REPLICAS_MAX 3
-#define NODES_MAX 3
-#define LINKS_MAX 3
-#define STUCK_MAX 3 /* for each replica */
-#define BACKUPS_MAX 3
-#define MOVES_MAX 128
+constexpr int REPLICAS_MAX = 3;
+constexpr int NODES_MAX = 3;
+constexpr int LINKS_MAX = 3;
+constexpr int STUCK_MAX = 3; /* for each replica */
+constexpr int BACKUPS_MAX = 3;
+constexpr int MOVES_MAX = 128;
 
-#define TTL_NS (10 * NS_PER_S) /* the defaults */
-#define MARGIN_NS (2 * NS_PER_S)
-#define START_NS (100000 * NS_PER_S)        /* on every clock, at the start and after each fold */
-#define FIRST_TOKEN UINT64_C(1000000000000) /* far above these clocks, see world_token_floor() */
-#define TOKEN_STEP 1000
-#define NAMES_MAX 100 /* in a folded world, where new nonces and numbers start above that */
+constexpr int64_t TTL_NS = 10 * NS_PER_S; /* the defaults */
+constexpr int64_t MARGIN_NS = 2 * NS_PER_S;
+/* On every clock, at the start and after each fold. */
+constexpr int64_t START_NS = 100000 * NS_PER_S;
+/* Far above these clocks, see world_token_floor(). */
+constexpr uint64_t FIRST_TOKEN = 1000000000000;
+constexpr int TOKEN_STEP = 1000;
+/* In a folded world, where new nonces and numbers start above that. */
+constexpr int NAMES_MAX = 100;
 
 struct cas_request {
     bool write;

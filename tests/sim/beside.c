@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#define ELECTIONS 3
+constexpr int ELECTIONS = 3;
 
 static struct world worlds[ELECTIONS];
 static struct world lone;

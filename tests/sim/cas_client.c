@@ -3,7 +3,7 @@
 #include "host.h"
 #include "network.h"
 
-#define REQUESTS_MAX 60 /* per ttl; retries after errors alone make up to 25 */
+constexpr int REQUESTS_MAX = 60; /* per ttl; retries after errors alone make up to 25 */
 
 void cas_client_start(struct host *host) {
     host->cas =

@@ -1,7 +1,7 @@
 #include "clocks.h"
 
-#define MILLION INT64_C(1000000)
-#define FARTHEST_NS (INT64_MAX / MILLION)
+constexpr int64_t MILLION = 1000000;
+constexpr int64_t FARTHEST_NS = INT64_MAX / MILLION;
 
 int64_t sim_clock_read(const struct sim_clock *clock, int64_t true_ns) {
     int64_t passed_ns = true_ns - clock->true_ns;

@@ -16,7 +16,7 @@
 void faults_random(struct world *world);
 
 /* Loses the key in one of LOSSES ways. False: not possible now. */
-#define LOSSES 7
+constexpr int LOSSES = 7;
 bool faults_lose_key(struct world *world, int kind);
 
 void faults_crash(struct world *world, struct host *host, int64_t back_after_ns);

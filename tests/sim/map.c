@@ -6,12 +6,12 @@
 #include <string.h>
 
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
-#define ASK_TIMEOUT_NS (10 * NS_PER_S)
-#define STEP_NS (NS_PER_S / 2) /* between two durations ... */
-#define STEPS 32               /* ... up to 16 s */
-#define LONGEST_NS (25 * NS_PER_S)
-#define SLOW_STEPS 12 /* round trips of up to 6 s */
-#define FOR_GOOD_NS (3600 * NS_PER_S)
+constexpr int64_t ASK_TIMEOUT_NS = 10 * NS_PER_S;
+constexpr int64_t STEP_NS = NS_PER_S / 2; /* between two durations ... */
+constexpr int STEPS = 32;                 /* ... up to 16 s */
+constexpr int64_t LONGEST_NS = 25 * NS_PER_S;
+constexpr int SLOW_STEPS = 12; /* round trips of up to 6 s */
+constexpr int64_t FOR_GOOD_NS = 3600 * NS_PER_S;
 #define NEW_SERVER .of_store = true, .new_server = true
 #define HANG .effect = MAP_COMMITS_HANG, .of_store = true
 

@@ -9,7 +9,7 @@
  * each seed, with the default times, and its worst result counts. check_map.py judges the results.
  */
 
-#define MAP_SEEDS 4 /* by default */
+constexpr int MAP_SEEDS = 4; /* by default */
 
 /* Prints a line for each cell whose name begins with `prefix`. False: there is no such cell. The
  * schedule has the first seed, and is set to the one being played. */

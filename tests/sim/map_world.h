@@ -10,14 +10,15 @@
  * link behaves like TCP through a relay: it may hold messages, but only a reset loses them.
  */
 
-#define MAP_TTL_NS (10 * NS_PER_S)
-#define MAP_MARGIN_NS (2 * NS_PER_S)
-#define MAP_VALID_NS (2 * NS_PER_S)
-#define MAP_SILENCE_NS MAP_TTL_NS /* after which a sidecar gives up a connection to PostgreSQL */
-#define MAP_SLOW_NS (60 * NS_PER_S)
-#define MAP_BEFORE_EXPIRY_NS (NS_PER_S / 4)
-#define MAP_REPLICAS_MAX 3
-#define MAP_PACKETS_MAX 32
+constexpr int64_t MAP_TTL_NS = 10 * NS_PER_S;
+constexpr int64_t MAP_MARGIN_NS = 2 * NS_PER_S;
+constexpr int64_t MAP_VALID_NS = 2 * NS_PER_S;
+/* After which a sidecar gives up a connection to PostgreSQL. */
+constexpr int64_t MAP_SILENCE_NS = MAP_TTL_NS;
+constexpr int64_t MAP_SLOW_NS = 60 * NS_PER_S;
+constexpr int64_t MAP_BEFORE_EXPIRY_NS = NS_PER_S / 4;
+constexpr int MAP_REPLICAS_MAX = 3;
+constexpr int MAP_PACKETS_MAX = 32;
 
 enum map_effect {
     MAP_HELD,           /* messages wait until the fault is over */

@@ -5,7 +5,7 @@
 #include <string.h>
 
 /* Versions are opaque to the protocol. These have one letter for every four bits. */
-#define VERSION_LETTERS 4
+constexpr int VERSION_LETTERS = 4;
 
 void model_cas_set_revision(char version[CAS_VERSION_MAX], uint64_t revision) {
     memset(version, 0, CAS_VERSION_MAX);

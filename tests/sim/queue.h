@@ -51,7 +51,7 @@ struct message {
     } body;
 };
 
-#define QUEUE_MAX 1024
+constexpr int QUEUE_MAX = 1024;
 
 /* Messages ordered by time, then by arrival. Does not allocate. */
 struct queue {

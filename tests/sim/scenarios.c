@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-#define TRIES_MAX 400
+constexpr int TRIES_MAX = 400;
 
 int64_t scenario_ttl_share(struct world *world, int64_t low_percent, int64_t high_percent) {
     int64_t ttl_ns = world->plan.ttl_max_ns;

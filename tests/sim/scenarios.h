@@ -8,8 +8,8 @@
  * candidates are not aware of them.
  */
 
-#define SCENARIOS 11
-#define SCENARIO_SHORT_GRANT 9 /* needs different ttls */
+constexpr int SCENARIOS = 11;
+constexpr int SCENARIO_SHORT_GRANT = 9; /* needs different ttls */
 
 /* Starts a scenario unless another one is in progress. */
 void scenarios_start(struct world *world, int kind);

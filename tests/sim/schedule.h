@@ -9,8 +9,8 @@
  * leaving one out does not change the others.
  */
 
-#define AT_ONCE_MAX 5000 /* events at one point in time; more means an endless loop */
-#define FAULTS_MAX 128   /* of hosts and store, and as many of applications */
+constexpr int AT_ONCE_MAX = 5000; /* events at one point in time; more means an endless loop */
+constexpr int FAULTS_MAX = 128;   /* of hosts and store, and as many of applications */
 
 /* Parts that can be turned off to simplify a schedule. */
 enum schedule_part {

@@ -3,9 +3,9 @@
 #include "base/minmax.h"
 #include "members_cluster.h"
 
-#define ROUNDS 2
-#define TTL_NS NS_PER_S
-#define PATIENT_TTLS 3
+constexpr int ROUNDS = 2;
+constexpr int64_t TTL_NS = NS_PER_S;
+constexpr int PATIENT_TTLS = 3;
 
 static void check_shares(struct cluster *cluster) {
     int best = -1;

@@ -44,7 +44,7 @@
 #include <string.h>
 #include <time.h>
 
-#define EXIT_USAGE 64
+constexpr int EXIT_USAGE = 64;
 
 struct options {
     struct schedule schedule; /* of the first seed */

@@ -3,10 +3,10 @@
 #include "faults.h"
 #include "readers.h"
 
-#define SAMPLES_PER_TTL 50
-#define FIRST_LEADER_TTLS 7 /* to start, acquire, wait for an older lease, and renew */
-#define HANDOVER_TTLS 2     /* after the last validity */
-#define CAPACITY_PER_HOST 5 /* requests per ttl; it needs 3 at rest */
+constexpr int SAMPLES_PER_TTL = 50;
+constexpr int FIRST_LEADER_TTLS = 7; /* to start, acquire, wait for an older lease, and renew */
+constexpr int HANDOVER_TTLS = 2;     /* after the last validity */
+constexpr int CAPACITY_PER_HOST = 5; /* requests per ttl; it needs 3 at rest */
 
 /* Give or take a half. */
 static void set_round_trip(struct world *world, int64_t mean_ns) {

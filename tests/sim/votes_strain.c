@@ -1,11 +1,11 @@
 /* Schedules in which a majority of nodes works, but badly. There must be a leader all the time. */
 #include "votes.h"
 
-#define STRAINED_EVERY 8 /* seeds */
-#define SAMPLES_PER_TTL 50
-#define CAPACITY_PER_HOST 6 /* requests per ttl and node; it needs 3 at rest */
-#define RESET_EVERY_NS (6 * NS_PER_S)
-#define RESET_NS (300 * NS_PER_MS) /* until the host has new connections */
+constexpr int STRAINED_EVERY = 8; /* seeds */
+constexpr int SAMPLES_PER_TTL = 50;
+constexpr int CAPACITY_PER_HOST = 6; /* requests per ttl and node; it needs 3 at rest */
+constexpr int64_t RESET_EVERY_NS = 6 * NS_PER_S;
+constexpr int64_t RESET_NS = 300 * NS_PER_MS; /* until the host has new connections */
 
 /* Time to acquire, wait for an older lease and renew. Far nodes need room for split votes. */
 static int64_t election_ns(const struct votes_strain *strain) {

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define LETTERS_MAX 16 /* in one word */
+constexpr int LETTERS_MAX = 16; /* in one word */
 
 enum kind { FLAG, VALUE, DEFAULT, REFUSED };
 

@@ -12,9 +12,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define OUTCOME_NS (5 * NS_PER_S)     /* how long to wait for the outcome of the last run */
-#define RETRY_MAX_NS (900 * NS_PER_S) /* Kubernetes backs off for up to 10 minutes */
-#define ON_TIME_NS (60 * NS_PER_S)    /* cron and systemd's timers are no more exact */
+constexpr int64_t OUTCOME_NS = 5 * NS_PER_S; /* how long to wait for the outcome of the last run */
+constexpr int64_t RETRY_MAX_NS = 900 * NS_PER_S; /* Kubernetes backs off for up to 10 minutes */
+constexpr int64_t ON_TIME_NS = 60 * NS_PER_S;    /* cron and systemd's timers are no more exact */
 
 /* Leaves `text` alone if the job's last run has succeeded or is running. */
 static void describe_failure(const json_t *job, char text[JOB_FAILURE_SIZE]) {

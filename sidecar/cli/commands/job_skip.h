@@ -5,7 +5,7 @@
 
 /* What `job` prints when it gets no run, and with which status it then exits. */
 
-#define JOB_FAILURE_SIZE 256
+constexpr int JOB_FAILURE_SIZE = 256;
 
 /* Asks the sidecar. If so, `text` says how the run has failed, and which repeats are left. */
 [[nodiscard]] bool job_last_run_has_failed(const struct arguments *arguments,

@@ -11,7 +11,7 @@
 #include <string.h>
 #include <sysexits.h>
 
-#define LOCK_KEY_MAX 64
+constexpr int LOCK_KEY_MAX = 64;
 
 /* clang-format off */
 static const char usage[] =

@@ -6,7 +6,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define WORDS_SIZE (ARGUMENT_NAME_BYTES + 48)
+constexpr int WORDS_SIZE = ARGUMENT_NAME_BYTES + 48;
 
 #define STEER_EXIT_STATUS(done)                                                                    \
     "Exit status: 0 once it " done ", 1 if that is refused or fails, 2 if the sidecar or the\n"    \

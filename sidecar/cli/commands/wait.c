@@ -5,8 +5,9 @@
 #include <poll.h>
 #include <stdio.h>
 
-#define RETRY_NS (100 * NS_PER_MS)
-#define ATTEMPT_NS (2 * NS_PER_S) /* then try again: a hung sidecar may have been replaced */
+constexpr int64_t RETRY_NS = 100 * NS_PER_MS;
+/* Then try again: a hung sidecar may have been replaced. */
+constexpr int64_t ATTEMPT_NS = 2 * NS_PER_S;
 
 struct waiting {
     const struct arguments *arguments;

@@ -8,8 +8,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define POLL_MS 2
-#define RETRY_NS NS_PER_S /* after the first failure: the next address or password may work */
+constexpr int POLL_MS = 2;
+/* After the first failure: the next address or password may work. */
+constexpr int64_t RETRY_NS = NS_PER_S;
 
 struct finding {
     json_t *overview;    /* the last one; NULL: the sidecar has sent none */

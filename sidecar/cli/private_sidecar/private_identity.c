@@ -13,10 +13,10 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#define NUMBER_MAX 1000
-#define DYING_MS 100 /* a process that was killed a moment ago may still hold its name */
-#define PREDECESSOR_MS 2000
-#define RETRY_MS 10
+constexpr int NUMBER_MAX = 1000;
+constexpr int DYING_MS = 100; /* a process that was killed a moment ago may still hold its name */
+constexpr int PREDECESSOR_MS = 2000;
+constexpr int RETRY_MS = 10;
 
 /* Two names stand for an identity. The process that the user has started holds the first, so that
  * is free as soon as it is killed. Its sidecar holds the second while it cleans up. */

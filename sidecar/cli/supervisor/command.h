@@ -20,8 +20,8 @@
  * - Soon after SIGQUIT. The same, but the SIGTERM is delayed.
  * The lease's deadline and `max_time_ns` apply throughout.
  */
-#define EXIT_STOPPED 124 /* as timeout(1) */
-#define EXIT_GAVEL 125
+constexpr int EXIT_STOPPED = 124; /* as timeout(1) */
+constexpr int EXIT_GAVEL = 125;
 
 struct command_rules {
     const char *name; /* starts each message, as in "gavel exec" */

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#define INHERITED_MAX 1024
+constexpr int INHERITED_MAX = 1024;
 
 static int inherited[INHERITED_MAX];
 static size_t inherited_count;

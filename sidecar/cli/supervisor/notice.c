@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#define TERMINAL_DELAY_NS (200 * NS_PER_MS)
-#define DELAY_NS (2 * NS_PER_S)
+constexpr int64_t TERMINAL_DELAY_NS = 200 * NS_PER_MS;
+constexpr int64_t DELAY_NS = 2 * NS_PER_S;
 
 void notice_reset(struct notice *notice) {
     *notice =

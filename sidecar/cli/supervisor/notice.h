@@ -8,7 +8,7 @@
  * after 200 ms. Elsewhere cron may mail each line, so only a wait that is not for a holder gets
  * one, after 2 s and once for each cause. Pure: it reads no clock and prints nothing.
  */
-#define NOTICE_TEXT_MAX 600
+constexpr int NOTICE_TEXT_MAX = 600;
 
 enum wait_cause {
     WAIT_UNKNOWN,    /* the sidecar has the request, and has not said why it takes time */

@@ -15,12 +15,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#define RECONNECT_NS (100 * NS_PER_MS)
-#define SLEEP_MAX_NS NS_PER_S /* the wall clock may be set at any time */
-#define PROBE_FIRST_NS NS_PER_S
-#define PROBE_TERMINAL_NS (100 * NS_PER_MS) /* the first one on a terminal */
-#define PROBE_TROUBLE_NS (500 * NS_PER_MS)  /* also the interval on a terminal */
-#define PROBE_REPLY_NS NS_PER_S
+constexpr int64_t RECONNECT_NS = 100 * NS_PER_MS;
+constexpr int64_t SLEEP_MAX_NS = NS_PER_S; /* the wall clock may be set at any time */
+constexpr int64_t PROBE_FIRST_NS = NS_PER_S;
+constexpr int64_t PROBE_TERMINAL_NS = 100 * NS_PER_MS; /* the first one on a terminal */
+constexpr int64_t PROBE_TROUBLE_NS = 500 * NS_PER_MS;  /* also the interval on a terminal */
+constexpr int64_t PROBE_REPLY_NS = NS_PER_S;
 
 void supervisor_exit(struct supervisor *supervisor, int status) {
     assert(!command_runs(&supervisor->command));

@@ -42,9 +42,10 @@
 #include <time.h>
 #include <unistd.h>
 
-#define TICK_NS (200 * NS_PER_MS)  /* no signal tells of `fg` */
-#define CONTINUE_AGAIN_NS NS_PER_S /* a pager first restores the screen, and then stops itself */
-#define SIGNAL_END SIGRTMIN        /* for the listener; delivered after all standard signals */
+constexpr int64_t TICK_NS = 200 * NS_PER_MS; /* no signal tells of `fg` */
+/* A pager first restores the screen, and then stops itself. */
+constexpr int64_t CONTINUE_AGAIN_NS = NS_PER_S;
+#define SIGNAL_END SIGRTMIN /* for the listener; delivered after all standard signals */
 
 /* Shared by guard, supervisor and listener. */
 struct sharing {

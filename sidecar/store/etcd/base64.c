@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BASE64_MAX ((size_t)ETCD_VALUE_MAX / 3 * 4)
+constexpr size_t BASE64_MAX = (size_t)ETCD_VALUE_MAX / 3 * 4;
 
 json_t *etcd_encode_bytes(const char *bytes, size_t size) {
     unsigned char *base64 = memory_grow(nullptr, size / 3 + 2, 4);

@@ -5,7 +5,7 @@
 
 /* Keys and values in etcd. In JSON they are base64. */
 
-#define ETCD_VALUE_MAX 600 /* bytes, with the NUL; those of elections are all shorter */
+constexpr int ETCD_VALUE_MAX = 600; /* bytes, with the NUL; those of elections are all shorter */
 
 json_t *etcd_encode(const char *text);
 /* Returns the length. A value that is too long or not base64 becomes a control character, which no

@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define OPERATIONS_MAX 128  /* etcd's default for --max-txn-ops */
-#define RANGE_KEYS_MAX 1400 /* so many of the longest records fit into a reply */
+constexpr int OPERATIONS_MAX = 128;  /* etcd's default for --max-txn-ops */
+constexpr int RANGE_KEYS_MAX = 1400; /* so many of the longest records fit into a reply */
 
 struct etcd_store {
     struct kv kv;

@@ -7,10 +7,10 @@
 #include <stdio.h>
 #include <string.h>
 
-#define NAME_SIZE (LOCK_ID_DIGITS + 1 + LOCK_NAME_MAX + 2)
+constexpr int NAME_SIZE = LOCK_ID_DIGITS + 1 + LOCK_NAME_MAX + 2;
 #define KEY_SIZE (ETCD_LOCK_ROOT_MAX + sizeof "session/" + NAME_SIZE)
 /* So many locks with the most waiters fit into a reply, together with all sessions. */
-#define PAGE_LOCKS 48
+constexpr int PAGE_LOCKS = 48;
 
 /* --- Requests --------------------------------------------------------------------------------- */
 

@@ -5,11 +5,11 @@
 
 /* Named locks as keys and transactions. The key of an item is ROOT KIND "/" NAME. No I/O. */
 
-#define ETCD_LOCK_ROOT_MAX 400
+constexpr int ETCD_LOCK_ROOT_MAX = 400;
 /* Each lock takes up to three of the 128 operations in a branch of a transaction. The largest step
  * needs all 128, because the four conditions of the nested renewal count too. */
-#define ETCD_LOCK_CHANGES_MAX 32
-#define ETCD_LOCK_NAMES_MAX 36
+constexpr int ETCD_LOCK_CHANGES_MAX = 32;
+constexpr int ETCD_LOCK_NAMES_MAX = 36;
 
 json_t *etcd_locks_transaction(const char *root, const struct kv_txn *txn, const char *birth);
 /* The create_request of a watch. */

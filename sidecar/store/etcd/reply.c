@@ -7,8 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REFUSED_PAUSE_NS (2 * NS_PER_S)
-#define TOKEN_SIZE_MAX 8192
+constexpr int64_t REFUSED_PAUSE_NS = 2 * NS_PER_S;
+constexpr int TOKEN_SIZE_MAX = 8192;
 #define AUTHORIZATION "Authorization: "
 
 /* Status codes of gRPC. The HTTP status for each differs between builds of etcd. */

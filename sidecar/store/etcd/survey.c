@@ -7,8 +7,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define FIRST_WAIT_MAX_NS (500 * NS_PER_MS) /* what a silent endpoint adds to the start */
-#define LOGIN_PAUSE_NS (60 * NS_PER_S)      /* each login costs etcd a password hash */
+/* What a silent endpoint adds to the start. */
+constexpr int64_t FIRST_WAIT_MAX_NS = 500 * NS_PER_MS;
+constexpr int64_t LOGIN_PAUSE_NS = 60 * NS_PER_S; /* each login costs etcd a password hash */
 
 /* The requests to one endpoint. */
 struct probe {

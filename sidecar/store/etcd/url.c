@@ -8,7 +8,7 @@
 #include <strings.h>
 
 #define SCHEME "etcd:"
-#define DEFAULT_PORT 2379
+constexpr int DEFAULT_PORT = 2379;
 #define DEFAULT_PREFIX "gavel/"
 
 bool etcd_url_claims(const char *text) {

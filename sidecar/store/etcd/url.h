@@ -4,8 +4,8 @@
 #include "net/origin.h"
 #include "store/store.h"
 
-#define ETCD_ENDPOINTS_MAX 9
-#define ETCD_TEXT_MAX 255 /* bytes of a user, a password or a prefix */
+constexpr int ETCD_ENDPOINTS_MAX = 9;
+constexpr int ETCD_TEXT_MAX = 255; /* bytes of a user, a password or a prefix */
 
 /*
  * etcd://[USER:PASSWORD@]HOST[:PORT],HOST...[?prefix=PREFIX]

@@ -16,7 +16,7 @@
 
 #define KIND "kubernetes"
 #define PROXY_URL KIND ":http://127.0.0.1:8001"
-#define SUGGESTION_MAX 100
+constexpr int SUGGESTION_MAX = 100;
 
 struct kube_store {
     struct kv kv;

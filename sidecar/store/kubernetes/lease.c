@@ -13,7 +13,7 @@
 
 #define GROUP "coordination.k8s.io/v1"
 #define LEASES "/apis/" GROUP "/namespaces/%s/leases"
-#define PATH_SIZE 512
+constexpr int PATH_SIZE = 512;
 #define JSON_PATCH "Content-Type: application/json-patch+json"
 
 /* --- Requests --------------------------------------------------------------------------------- */

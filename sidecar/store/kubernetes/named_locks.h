@@ -9,8 +9,8 @@
 
 /* Writers don't compare the number of items, so each may pass the limit by one step. Annotations
  * may have 256 KiB, which is room for 800 items with the longest names. */
-#define KUBE_LOCK_ITEMS_MAX 200
-#define KUBE_LOCK_CHANGES_MAX 32
+constexpr int KUBE_LOCK_ITEMS_MAX = 200;
+constexpr int KUBE_LOCK_CHANGES_MAX = 32;
 
 /* kv_ops.transact and kv_ops.watch for the table. */
 void kube_locks_transact(const struct leases *leases, struct kv_call *call);

@@ -9,10 +9,10 @@
 #include <string.h>
 
 #define KEY_SIZE (sizeof "underscore.gavel/" + STORE_RECORD_NAME_MAX)
-#define NAME_SIZE 128
-#define CONFLICTS_MAX 16 /* for one round */
+constexpr int NAME_SIZE = 128;
+constexpr int CONFLICTS_MAX = 16; /* for one round */
 /* A request ends just before its batches expire, because it knows the cause. */
-#define HEAD_START_NS (3 * NS_PER_MS)
+constexpr int64_t HEAD_START_NS = 3 * NS_PER_MS;
 
 /* Serves the batches of one election that were submitted before its last read. */
 struct round {

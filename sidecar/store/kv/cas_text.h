@@ -6,8 +6,8 @@
 /* An election's record as text: as a whole, and member by member for a store with its own format.
  */
 
-#define CAS_TEXT_MAX 600 /* bytes, with the NUL */
-#define CAS_TTL_MAX_MS INT32_MAX
+constexpr int CAS_TEXT_MAX = 600; /* bytes, with the NUL */
+constexpr int CAS_TTL_MAX_MS = INT32_MAX;
 
 /* "gavel1 STATE TOKEN TTL_MS SINCE_MS BEAT NONCE HOLDER", or "" for CAS_FREE. BEAT rises with each
  * write. Returns `text`. */

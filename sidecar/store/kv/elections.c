@@ -11,9 +11,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WATCH_PAUSE_NS NS_PER_S
-#define SPREAD_DOUBLINGS_MAX 7
-#define SPREAD_MAX_NS (100 * NS_PER_MS)
+constexpr int64_t WATCH_PAUSE_NS = NS_PER_S;
+constexpr int SPREAD_DOUBLINGS_MAX = 7;
+constexpr int64_t SPREAD_MAX_NS = 100 * NS_PER_MS;
 
 struct kv_election {
     struct kv_watch watch; /* the first member */

@@ -10,9 +10,9 @@
 #include <string.h>
 
 #define FORMAT "gavel1 "
-#define ID_AT (sizeof FORMAT - 1)
-#define OPENED_AT (ID_AT + LOCK_ID_DIGITS + 1)
-#define TOKEN_DIGITS 15
+constexpr size_t ID_AT = sizeof FORMAT - 1;
+constexpr size_t OPENED_AT = ID_AT + LOCK_ID_DIGITS + 1;
+constexpr int TOKEN_DIGITS = 15;
 
 /* --- Items ------------------------------------------------------------------------------------ */
 

@@ -42,8 +42,8 @@ enum kv_kind {
 #define HEAD_TOKEN "token"
 #define HEAD_LEFT "left"
 
-#define KV_BIRTH_MAX 64
-#define KV_TOKEN_SIZE 24
+constexpr int KV_BIRTH_MAX = 64;
+constexpr int KV_TOKEN_SIZE = 24;
 
 /* Starts zeroed. Each object maps names to strings of any bytes, or to null for "there is none". */
 struct kv_items {

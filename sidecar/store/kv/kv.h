@@ -67,7 +67,7 @@ struct kv_ops {
 
 /* --- The store -------------------------------------------------------------------------------- */
 
-#define KV_WATCHES_MAX 32 /* each takes a connection; further elections only poll */
+constexpr int KV_WATCHES_MAX = 32; /* each takes a connection; further elections only poll */
 
 /* The first member of the store's own struct. */
 struct kv {

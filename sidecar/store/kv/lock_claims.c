@@ -16,9 +16,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define CLAIM_AFTER_NS (10 * NS_PER_MS)
-#define CLAIM_DIGITS 5
-#define CLAIM_MAX_MS 99999
+constexpr int64_t CLAIM_AFTER_NS = 10 * NS_PER_MS;
+constexpr int CLAIM_DIGITS = 5;
+constexpr int CLAIM_MAX_MS = 99999;
 
 static bool is_ours(const struct kv_run *run, const char *claim) {
     return claim != nullptr && strcmp(claim, run->claim) == 0;

@@ -8,17 +8,24 @@
 #include "base/minmax.h"
 #include "net/backoff.h"
 
-#define VALID_PERCENT 80              /* of the lease is left after a renewal: safety.good_for_ns */
-#define WRITE_NS (20 * NS_PER_MS)     /* what a write may add to a round trip without a queue */
-#define CONGESTED_NS (10 * NS_PER_S)  /* how long a queue is remembered, and the longest pause */
-#define LONG_WAY_NS (400 * NS_PER_MS) /* a new session takes any slower request for queued */
-#define FEW_SESSIONS 4                /* a table with no more than these is never crowded */
-#define TRIES_GIVING_WAY 3 /* in a crowded table; later ones give way only behind a queue */
-#define PAUSE_DOUBLINGS_MAX 10
-#define OUTSIDE_NS (2 * NS_PER_S) /* the longest pause outside a table of many sessions ... */
-#define OUTSIDE_FACTOR 32 /* ... or this many times our delay in a queue, if that is longer */
-#define INSISTS_ONE_IN 4  /* returns from outside, so that busy sessions can't starve a new one */
-#define LATE_SESSIONS 4   /* fewer may just have died, or have lost a race */
+constexpr int VALID_PERCENT = 80; /* of the lease is left after a renewal: safety.good_for_ns */
+/* What a write may add to a round trip without a queue. */
+constexpr int64_t WRITE_NS = 20 * NS_PER_MS;
+/* How long a queue is remembered, and the longest pause. */
+constexpr int64_t CONGESTED_NS = 10 * NS_PER_S;
+/* A new session takes any slower request for queued. */
+constexpr int64_t LONG_WAY_NS = 400 * NS_PER_MS;
+constexpr int FEW_SESSIONS = 4; /* a table with no more than these is never crowded */
+/* In a crowded table; later ones give way only behind a queue. */
+constexpr int TRIES_GIVING_WAY = 3;
+constexpr int PAUSE_DOUBLINGS_MAX = 10;
+/* The longest pause outside a table of many sessions ... */
+constexpr int64_t OUTSIDE_NS = 2 * NS_PER_S;
+/* ... or this many times our delay in a queue, if that is longer. */
+constexpr int OUTSIDE_FACTOR = 32;
+/* Returns from outside, so that busy sessions can't starve a new one. */
+constexpr int INSISTS_ONE_IN = 4;
+constexpr int LATE_SESSIONS = 4; /* fewer may just have died, or have lost a race */
 
 static int64_t session_count(const struct kv_run *run) {
     return (int64_t)json_object_size(run->view.items.of[ITEM_SESSION]);

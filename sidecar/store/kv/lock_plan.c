@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define USE_SIZE (LOCK_ID_DIGITS + 1 + LOCK_NAME_MAX + 1)
-#define BUSY_PART 20 /* a session is busy for this part of its lease after a beat */
+constexpr int USE_SIZE = LOCK_ID_DIGITS + 1 + LOCK_NAME_MAX + 1;
+constexpr int BUSY_PART = 20; /* a session is busy for this part of its lease after a beat */
 
 struct work {
     const struct kv_plan *plan;

@@ -28,7 +28,7 @@
 
 /* If the layout is whole, a new session waits outside while so many others are busy writing. A
  * table with more sessions than this is crowded: see lock_pace.h. */
-#define KV_WRITERS_MAX 15
+constexpr int KV_WRITERS_MAX = 15;
 
 /* How a backend keeps the table. */
 struct kv_layout {

@@ -3,9 +3,9 @@
 #include "base/clock.h"
 #include "store/kv/locks.h"
 
-#define IDLE_NS (LOCK_LEASE_MAX_MS * NS_PER_MS)
-#define PAUSE_NS NS_PER_S
-#define REFUSED_PAUSE_NS (30 * NS_PER_S)
+constexpr int64_t IDLE_NS = LOCK_LEASE_MAX_MS * NS_PER_MS;
+constexpr int64_t PAUSE_NS = NS_PER_S;
+constexpr int64_t REFUSED_PAUSE_NS = 30 * NS_PER_S;
 
 static void report(const struct kv_turns *turns, const char *name) {
     const struct store_setup *setup = turns->locks->setup;

@@ -44,7 +44,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define REFUSALS_MAX 8
+constexpr int REFUSALS_MAX = 8;
 #define OUTRUN "timeout while other sidecars kept changing the same locks"
 
 static bool is_whole(const struct kv_run *run) {

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define KEY_SIZE 256
+constexpr int KEY_SIZE = 256;
 
 /* The transactions for one batch. */
 struct exchange {

@@ -6,10 +6,10 @@
 
 #include <string.h>
 
-#define LOCKS_WATCH_SEND_NS (10 * NS_PER_S)
-#define LOCKS_WATCH_SILENCE_NS (60 * NS_PER_S)
-#define VERSION_TIMEOUT_NS (2 * NS_PER_S)
-#define HTTP_GONE 410 /* the watch has named a version that is too old */
+constexpr int64_t LOCKS_WATCH_SEND_NS = 10 * NS_PER_S;
+constexpr int64_t LOCKS_WATCH_SILENCE_NS = 60 * NS_PER_S;
+constexpr int64_t VERSION_TIMEOUT_NS = 2 * NS_PER_S;
+constexpr int HTTP_GONE = 410; /* the watch has named a version that is too old */
 
 /* --- Transactions ----------------------------------------------------------------------------- */
 

@@ -9,7 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define LINKS_MAX 16 /* in one path */
+constexpr int LINKS_MAX = 16; /* in one path */
 
 /* Returns -1. */
 static int close_and_fail(int fd, int error_number) {

@@ -13,7 +13,7 @@
 
 /* Opens the folder at an absolute path, with O_PATH. Root follows another user's symbolic link only
  * if that user owns its target or the last folder, and otherwise fails with ROOT_FOREIGN_LINK. */
-#define ROOT_FOREIGN_LINK EXDEV
+constexpr int ROOT_FOREIGN_LINK = EXDEV;
 int root_open_path(const char *path);
 
 /* openat() with O_CREAT and mode 0600. It follows no link. */

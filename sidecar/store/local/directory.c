@@ -204,32 +204,32 @@ static char *resolve(const char *dir, struct error *error) {
 /* --- File systems ----------------------------------------------------------------------------- */
 
 /* <linux/magic.h> lacks some of these, and does not come with every libc. */
-#define EXT4_MAGIC 0x0000EF53UL
-#define XFS_MAGIC 0x58465342UL
-#define BTRFS_MAGIC 0x9123683EUL
-#define ZFS_MAGIC 0x2FC12FC1UL
-#define F2FS_MAGIC 0xF2F52010UL
-#define TMPFS_MAGIC 0x01021994UL
-#define OVERLAYFS_MAGIC 0x794C7630UL
-#define NFS_MAGIC 0x00006969UL
-#define SMB_MAGIC 0x0000517BUL
-#define CIFS_MAGIC 0xFF534D42UL
-#define SMB2_MAGIC 0xFE534D42UL
-#define CEPH_MAGIC 0x00C36400UL
-#define GFS2_MAGIC 0x01161970UL
-#define OCFS2_MAGIC 0x7461636FUL
-#define LUSTRE_MAGIC 0x0BD00BD0UL
-#define GPFS_MAGIC 0x47504653UL
-#define AFS_MAGIC 0x5346414FUL
-#define KAFS_MAGIC 0x6B414653UL
-#define CODA_MAGIC 0x73757245UL
-#define FUSE_MAGIC 0x65735546UL
-#define V9FS_MAGIC 0x01021997UL
-#define VBOXSF_MAGIC 0x786F4256UL
-#define VMHGFS_MAGIC 0xBACBACBCUL
-#define RAMFS_MAGIC 0x858458F6UL
-#define PROC_MAGIC 0x00009FA0UL
-#define SYSFS_MAGIC 0x62656572UL
+constexpr unsigned long EXT4_MAGIC = 0x0000EF53UL;
+constexpr unsigned long XFS_MAGIC = 0x58465342UL;
+constexpr unsigned long BTRFS_MAGIC = 0x9123683EUL;
+constexpr unsigned long ZFS_MAGIC = 0x2FC12FC1UL;
+constexpr unsigned long F2FS_MAGIC = 0xF2F52010UL;
+constexpr unsigned long TMPFS_MAGIC = 0x01021994UL;
+constexpr unsigned long OVERLAYFS_MAGIC = 0x794C7630UL;
+constexpr unsigned long NFS_MAGIC = 0x00006969UL;
+constexpr unsigned long SMB_MAGIC = 0x0000517BUL;
+constexpr unsigned long CIFS_MAGIC = 0xFF534D42UL;
+constexpr unsigned long SMB2_MAGIC = 0xFE534D42UL;
+constexpr unsigned long CEPH_MAGIC = 0x00C36400UL;
+constexpr unsigned long GFS2_MAGIC = 0x01161970UL;
+constexpr unsigned long OCFS2_MAGIC = 0x7461636FUL;
+constexpr unsigned long LUSTRE_MAGIC = 0x0BD00BD0UL;
+constexpr unsigned long GPFS_MAGIC = 0x47504653UL;
+constexpr unsigned long AFS_MAGIC = 0x5346414FUL;
+constexpr unsigned long KAFS_MAGIC = 0x6B414653UL;
+constexpr unsigned long CODA_MAGIC = 0x73757245UL;
+constexpr unsigned long FUSE_MAGIC = 0x65735546UL;
+constexpr unsigned long V9FS_MAGIC = 0x01021997UL;
+constexpr unsigned long VBOXSF_MAGIC = 0x786F4256UL;
+constexpr unsigned long VMHGFS_MAGIC = 0xBACBACBCUL;
+constexpr unsigned long RAMFS_MAGIC = 0x858458F6UL;
+constexpr unsigned long PROC_MAGIC = 0x00009FA0UL;
+constexpr unsigned long SYSFS_MAGIC = 0x62656572UL;
 
 /* A file system must show locks to all processes of the host, and keep the record. */
 enum file_system_support {

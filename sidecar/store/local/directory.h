@@ -17,7 +17,7 @@ void problem_set_errno(struct problem *problem, const char *what, const char *fo
                        const char *name, int error_number);
 
 #define DIRECTORY_SCHEME "local:"
-#define DIRECTORY_PATH_MAX 1024 /* bytes of DIR, before and after resolving links */
+constexpr int DIRECTORY_PATH_MAX = 1024; /* bytes of DIR, before and after resolving links */
 
 /* The folder of one namespace. Immutable after directory_init(), so any thread may read it. */
 struct directory {
@@ -34,8 +34,8 @@ struct directory_files {
     const char *folder; /* its path, DIR/NS */
     const char *election;
 };
-#define DIRECTORY_NAME_MAX 100 /* bytes of the name of an election or a namespace */
-#define DIRECTORY_FILE_MAX (DIRECTORY_NAME_MAX + 8)
+constexpr int DIRECTORY_NAME_MAX = 100; /* bytes of the name of an election or a namespace */
+constexpr int DIRECTORY_FILE_MAX = DIRECTORY_NAME_MAX + 8;
 
 /* Validates the URL without accessing the disk. */
 [[nodiscard]] bool directory_check(const char *url, struct error *error);

@@ -15,7 +15,7 @@
 /* --- Lock file: an open-file-description lock on DIR/NS/NAME.lock ----------------------------- */
 
 /* Attempts to lock a file that is replaced between open and lock. */
-#define LOCK_ATTEMPTS 8
+constexpr int LOCK_ATTEMPTS = 8;
 
 enum lock_file_result { LOCK_FILE_LOCKED, LOCK_FILE_BUSY, LOCK_FILE_ERROR };
 enum lock_file_state { LOCK_FILE_FREE, LOCK_FILE_HELD, LOCK_FILE_UNREADABLE };

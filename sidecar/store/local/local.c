@@ -13,12 +13,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define POLL_NS NS_PER_S /* a fallback, the watch is faster */
-#define LOG_EVERY_MS 60000
+constexpr int64_t POLL_NS = NS_PER_S; /* a fallback, the watch is faster */
+constexpr int LOG_EVERY_MS = 60000;
 /* The kernel frees a lock just after inotify reports the close. The second WAKE is for the rare
  * case that this takes longer. */
-#define WAKE_DELAY_NS (3 * NS_PER_MS)
-#define SECOND_WAKE_NS (20 * NS_PER_MS)
+constexpr int64_t WAKE_DELAY_NS = 3 * NS_PER_MS;
+constexpr int64_t SECOND_WAKE_NS = 20 * NS_PER_MS;
 
 /* One election. While `job_running`, the thread pool owns `lease` and `job`. */
 struct slot {

@@ -20,8 +20,8 @@
  *
  * Numbers are decimal without leading zeros. Any other content proves nothing about older leases.
  */
-#define RECORD_TEXT_MAX 512
-#define RECORD_TTL_MAX_NS (3600 * NS_PER_S)
+constexpr int RECORD_TEXT_MAX = 512;
+constexpr int64_t RECORD_TTL_MAX_NS = 3600 * NS_PER_S;
 
 struct record {
     uint64_t token;         /* 1 to TOKEN_MAX */

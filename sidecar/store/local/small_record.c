@@ -18,7 +18,7 @@
 
 /* No record has this name, because they start with a letter or digit. */
 #define TEMPORARY ".tmp"
-#define LOCK_PAUSE_NS NS_PER_MS
+constexpr int64_t LOCK_PAUSE_NS = NS_PER_MS;
 
 /* An election's folder of records. */
 struct folder {

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define FOLDER_RIGHTS (R_OK | W_OK | X_OK)
+constexpr int FOLDER_RIGHTS = R_OK | W_OK | X_OK;
 
 /* A missing file can be created if its folder may be used. */
 static bool may_use(const struct directory_files *files, const char *stem, const char *suffix,

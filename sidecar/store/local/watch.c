@@ -10,12 +10,12 @@
 #include <sys/inotify.h>
 #include <unistd.h>
 
-#define TICK_MS 100
-#define TICKS_PER_ATTEMPT 20
-#define READS_MAX 256 /* in one iteration; enough for the kernel's default queue */
+constexpr int TICK_MS = 100;
+constexpr int TICKS_PER_ATTEMPT = 20;
+constexpr int READS_MAX = 256; /* in one iteration; enough for the kernel's default queue */
 
-#define FILE_EVENTS (IN_CLOSE_WRITE | IN_ATTRIB)
-#define FOLDER_EVENTS (IN_DELETE_SELF | IN_MOVE_SELF)
+constexpr int FILE_EVENTS = IN_CLOSE_WRITE | IN_ATTRIB;
+constexpr int FOLDER_EVENTS = IN_DELETE_SELF | IN_MOVE_SELF;
 
 /* Blocks on the lookup of the folder, so it runs in the thread pool, except at start. */
 static void open_watch(struct watch *watch) {

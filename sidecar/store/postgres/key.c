@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define HASHED_MAX 512 /* two names of at most 100 characters fit */
+constexpr int HASHED_MAX = 512; /* two names of at most 100 characters fit */
 
 static uint64_t hash(const char *namespace_, const char *name) {
     char text[HASHED_MAX];

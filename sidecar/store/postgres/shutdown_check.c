@@ -4,8 +4,9 @@
 
 #include <string.h>
 
-#define LOGIN_EVERY_NS (5 * NS_PER_S)
-#define LOGINS_FOR_NS (300 * NS_PER_S) /* longer than a cluster manager needs for a failover */
+constexpr int64_t LOGIN_EVERY_NS = 5 * NS_PER_S;
+/* Longer than a cluster manager needs for a failover. */
+constexpr int64_t LOGINS_FOR_NS = 300 * NS_PER_S;
 
 static void on_opened(void *context) {
     struct pg_session *session = context;

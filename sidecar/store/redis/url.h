@@ -6,12 +6,12 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define REDIS_SECRET_MAX 512 /* bytes of a user name or password */
-#define REDIS_HOST_MAX 255
-#define REDIS_MASTER_MAX 128 /* characters of the master's name in Sentinel */
+constexpr int REDIS_SECRET_MAX = 512; /* bytes of a user name or password */
+constexpr int REDIS_HOST_MAX = 255;
+constexpr int REDIS_MASTER_MAX = 128; /* characters of the master's name in Sentinel */
 /* Those that Sentinel allows in that name. */
 #define REDIS_MASTER_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
-#define REDIS_SENTINELS_MAX 16
+constexpr int REDIS_SENTINELS_MAX = 16;
 
 struct redis_endpoint {
     char host[REDIS_HOST_MAX + 1]; /* name or address, IPv6 without brackets */

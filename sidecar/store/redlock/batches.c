@@ -14,9 +14,9 @@
 #include <string.h>
 
 /* How long a majority that disagrees waits for the other nodes. */
-#define LINGER_SHARE 10 /* of the timeout */
-#define LINGER_MAX_NS (200 * NS_PER_MS)
-#define BACKLOG_MAX 8 /* a node that is this many batches behind the others gets no more */
+constexpr int LINGER_SHARE = 10; /* of the timeout */
+constexpr int64_t LINGER_MAX_NS = 200 * NS_PER_MS;
+constexpr int BACKLOG_MAX = 8; /* a node that is this many batches behind the others gets no more */
 
 enum part_state { PART_ASKED, PART_REPLIED, PART_REPAIRING, PART_ENDED };
 

@@ -16,7 +16,7 @@
  * missing record is restored at once, before another node loses its memory too. So readers can
  * still undo a deletion that is in flight.
  */
-#define REDLOCK_DIFFERENCES_MAX 1024
+constexpr int REDLOCK_DIFFERENCES_MAX = 1024;
 
 struct redlock_difference {
     uint64_t digest; /* of the node, the record and both texts */

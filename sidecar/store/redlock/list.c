@@ -9,7 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
-#define NAME_MAX_BYTES (REDIS_HOST_MAX + 32)
+constexpr int NAME_MAX_BYTES = REDIS_HOST_MAX + 32;
 
 static const char scheme[] = "redlock:";
 static const char error_prefix[] = "store URL: ";

@@ -12,8 +12,9 @@
  * Each URL is that of one Redis server (redis://, rediss://, redis+unix:). Write a comma in a
  * password as %2C. A node is named HOST:PORT/DATABASE, without credentials.
  */
-#define REDLOCK_NODES_MIN 3
-#define REDLOCK_LIST_MAX 2000 /* bytes of all names; what the scripts accept is a little more */
+constexpr int REDLOCK_NODES_MIN = 3;
+/* Bytes of all names; what the scripts accept is a little more. */
+constexpr int REDLOCK_LIST_MAX = 2000;
 
 struct redlock_list {
     size_t count;

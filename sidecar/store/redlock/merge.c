@@ -5,7 +5,7 @@
 
 #include <string.h>
 
-#define LINGER_SHARE 8 /* of the patience */
+constexpr int LINGER_SHARE = 8; /* of the patience */
 
 struct listing {
     struct fan_task task;

@@ -17,7 +17,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define BLOCK_MAX 10000
+constexpr int BLOCK_MAX = 10000;
 
 static char *unescape(char *text) {
     char *to = text;

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define REPLY_MAX 100
+constexpr int REPLY_MAX = 100;
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

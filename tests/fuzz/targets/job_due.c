@@ -9,8 +9,8 @@
 #include <string.h>
 #include <time.h>
 
-#define AT_MS INT64_C(1824945000000) /* 2027-10-31T01:10Z, in Berlin the second 2:10 */
-#define HOUR_MS INT64_C(3600000)
+constexpr int64_t AT_MS = 1824945000000; /* 2027-10-31T01:10Z, in Berlin the second 2:10 */
+constexpr int64_t HOUR_MS = 3600000;
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define WORDS_MAX 64
+constexpr int WORDS_MAX = 64;
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

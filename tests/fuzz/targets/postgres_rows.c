@@ -24,7 +24,7 @@ static const char *const columns[] = {
     "row",     "held",       "here",   "standbys",    "commit",
     "marked",  "beaten",     "tried",  "yes",         "unlocked",
     "fact"};
-#define COLUMNS (sizeof columns / sizeof columns[0])
+constexpr size_t COLUMNS = sizeof columns / sizeof columns[0];
 
 /* The remaining input. */
 struct input {

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#define CROWD_BIT (UINT64_C(1) << 62) /* in the number of a connection */
+constexpr uint64_t CROWD_BIT = UINT64_C(1) << 62; /* in the number of a connection */
 
 void crowd_call(const struct host *host, int64_t at_ms) {
     for (int i = 0; i < world.crowd && host->jobs != nullptr; i++) {

@@ -6,9 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define EVENTS_MAX 20000
-#define TURNS_MAX 300000
-#define OVERTIME_NS (200 * NS_PER_S)
+constexpr int EVENTS_MAX = 20000;
+constexpr int TURNS_MAX = 300000;
+constexpr int64_t OVERTIME_NS = 200 * NS_PER_S;
 
 struct world world;
 static struct event heap[EVENTS_MAX];

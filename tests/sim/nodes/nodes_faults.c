@@ -1,8 +1,8 @@
 /* Chooses the world of a random schedule, and what goes wrong in it. */
 #include "nodes_world.h"
 
-#define PPM_MAX 100000
-#define DAY_MS 86400000
+constexpr int PPM_MAX = 100000;
+constexpr int DAY_MS = 86400000;
 
 static int minority(void) {
     return (world.node_count - 1) / 2;

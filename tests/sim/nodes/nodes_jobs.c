@@ -13,11 +13,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CALLS_MAX 64
-#define DUES_MAX 8
-#define PERIOD_MS 14000
-#define NEW_JOB_NS (12 * NS_PER_S) /* until its first run, on the slowest clock */
-#define ANSWER_NS (10 * NS_PER_S)  /* a poll to see another run end, and several batches */
+constexpr int CALLS_MAX = 64;
+constexpr int DUES_MAX = 8;
+constexpr int PERIOD_MS = 14000;
+constexpr int64_t NEW_JOB_NS = 12 * NS_PER_S; /* until its first run, on the slowest clock */
+/* A poll to see another run end, and several batches. */
+constexpr int64_t ANSWER_NS = 10 * NS_PER_S;
 
 static struct {
     struct call {

@@ -1,10 +1,10 @@
 /* Faults that go on until long after the last call. The workloads judge progress meanwhile. */
 #include "nodes_world.h"
 
-#define OUTLASTS_NS (60 * NS_PER_S)
-#define LEASE_NS (12 * NS_PER_S) /* on the slowest clock */
-#define POLL_NS (4 * NS_PER_S)   /* the same */
-#define RESET_NS (50 * NS_PER_MS)
+constexpr int64_t OUTLASTS_NS = 60 * NS_PER_S;
+constexpr int64_t LEASE_NS = 12 * NS_PER_S; /* on the slowest clock */
+constexpr int64_t POLL_NS = 4 * NS_PER_S;   /* the same */
+constexpr int64_t RESET_NS = 50 * NS_PER_MS;
 
 static bool is_repaired(void) {
     return world.now_ns >= world.end_ns + OUTLASTS_NS;

@@ -16,7 +16,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define CALLERS_MAX 64
+constexpr int CALLERS_MAX = 64;
 
 struct caller {
     struct lock_call call; /* the first member */

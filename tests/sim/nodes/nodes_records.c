@@ -12,8 +12,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define VERSIONS_MAX 2000
-#define MISSING 0 /* the first version */
+constexpr int VERSIONS_MAX = 2000;
+constexpr int MISSING = 0; /* the first version */
 
 struct version {
     int parent;

@@ -10,8 +10,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define MEMBERS_MAX 200
-#define SCRIPT_BYTES_MAX 65536
+constexpr int MEMBERS_MAX = 200;
+constexpr int SCRIPT_BYTES_MAX = 65536;
 
 enum { VOTES_SCRIPT = 1, CELLS_SCRIPT }; /* on Lua's stack */
 

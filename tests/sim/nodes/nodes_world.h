@@ -11,11 +11,11 @@
 
 /* Sidecars on the nodes of Redlock, in virtual time. Times are true times unless they name a clock.
  */
-#define WALL_NS (INT64_C(1800000000) * NS_PER_S)
-#define NODES_MAX 5
-#define HOSTS_MAX 8
-#define NAMES_MAX 3
-#define TIMERS_MAX 3 /* of a sidecar's jobs */
+constexpr int64_t WALL_NS = INT64_C(1800000000) * NS_PER_S;
+constexpr int NODES_MAX = 5;
+constexpr int HOSTS_MAX = 8;
+constexpr int NAMES_MAX = 3;
+constexpr int TIMERS_MAX = 3; /* of a sidecar's jobs */
 
 enum link_state { LINK_UP, LINK_REFUSES, LINK_DROPS, LINK_DROPS_REPLIES, LINK_RESETS };
 

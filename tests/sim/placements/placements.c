@@ -7,7 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#define FAULTS_MAX 3
+constexpr int FAULTS_MAX = 3;
 
 static struct {
     const struct searched_world *world;

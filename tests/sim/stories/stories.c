@@ -12,10 +12,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define SEEDS 8
-#define LINE_SIZE 160
-#define LINES_MAX 24
-#define START_NS (1000 * NS_PER_S)
+constexpr int SEEDS = 8;
+constexpr int LINE_SIZE = 160;
+constexpr int LINES_MAX = 24;
+constexpr int64_t START_NS = 1000 * NS_PER_S;
 
 struct story {
     char title[LINE_SIZE];

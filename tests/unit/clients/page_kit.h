@@ -6,8 +6,8 @@
 
 /* A board with one or two elections, their pages in a temporary directory, and a reader of the
  * first page. */
-#define PAGE_TOKEN UINT64_C(1796157414879)
-#define PAGE_GOOD_FOR_NS (8 * NS_PER_S)
+constexpr uint64_t PAGE_TOKEN = 1796157414879;
+constexpr int64_t PAGE_GOOD_FOR_NS = 8 * NS_PER_S;
 
 struct page_fixture {
     char folder[32];

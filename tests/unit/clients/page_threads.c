@@ -14,9 +14,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#define READERS 3
-#define LEAD_NS INT64_C(1000000000000)
-#define HOLDER_DIGITS 160
+constexpr int READERS = 3;
+constexpr int64_t LEAD_NS = 1000000000000;
+constexpr int HOLDER_DIGITS = 160;
 
 static char holder_text[HOLDER_DIGITS + 1]; /* the number being written */
 static struct board_entry entry = {.name = "threads"};

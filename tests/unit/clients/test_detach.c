@@ -22,7 +22,7 @@
 
 /* The C client is ended while it is busy: in gavel_run(), or with the sidecar's lines. */
 
-#define HANG_S 60 /* SIGALRM then ends the test */
+constexpr int HANG_S = 60; /* SIGALRM then ends the test */
 
 static pthread_t runner;
 static atomic_bool stalled, resumed, worked;

@@ -8,7 +8,7 @@
 /* A health listener on all addresses, on a loop that runs in this thread. The board has two
  * elections, but only the first one is visible until a test sets its count to 2. */
 #define END "\r\nHost: 10.1.2.3:4041\r\n\r\n"
-#define TOKEN UINT64_C(1796157414879)
+constexpr uint64_t TOKEN = 1796157414879;
 
 struct health_fixture {
     uv_loop_t loop;

@@ -6,8 +6,8 @@
 
 /* An HTTP server for tests, on a loop that runs in this thread. The reply to "/big" has BIG_BYTES,
  * all others are "hello". */
-#define CONNECTIONS_MIN 8 /* no server has a lower limit */
-#define BIG_BYTES ((size_t)16 * 1024 * 1024)
+constexpr int CONNECTIONS_MIN = 8; /* no server has a lower limit */
+constexpr size_t BIG_BYTES = (size_t)16 * 1024 * 1024;
 #define REQUEST "GET /a HTTP/1.1\r\nHost: x\r\n\r\n"
 #define REQUEST_BIG "GET /big HTTP/1.1\r\nHost: x\r\n\r\n"
 

@@ -10,7 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define DAY_S 86400
+constexpr int DAY_S = 86400;
 
 static char folder[32];
 

@@ -18,7 +18,7 @@
 
 /* A busy kernel may deliver TCP packets late, and the simulated clock would run away meanwhile. So
  * we wait for them, in real time. */
-#define DELIVERY_MS 10000
+constexpr int DELIVERY_MS = 10000;
 
 static struct list callers;
 static uint64_t last_token;

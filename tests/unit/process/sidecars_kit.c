@@ -21,9 +21,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#define START_NS (1000 * NS_PER_S)
-#define BOOTED_NS (INT64_C(1800000000) * NS_PER_S) /* since 1970 */
-#define PATIENCE_NS (60 * NS_PER_S)
+constexpr int64_t START_NS = 1000 * NS_PER_S;
+constexpr int64_t BOOTED_NS = INT64_C(1800000000) * NS_PER_S; /* since 1970 */
+constexpr int64_t PATIENCE_NS = 60 * NS_PER_S;
 
 struct node nodes[NODES];
 

@@ -9,7 +9,7 @@
  * default times, and one election, "billing". The clock of the whole process is simulated: it jumps
  * to the next timer whenever all sidecars are idle. Random numbers come from a seed.
  */
-#define VERBS_MAX 32
+constexpr int VERBS_MAX = 32;
 
 enum node_name { NODE_A, NODE_B, NODE_GUEST, NODES };
 

@@ -50,7 +50,7 @@ struct moment {
     int64_t after_ns; /* since the request */
 };
 
-#define SCENE_TROUBLES 2
+constexpr int SCENE_TROUBLES = 2;
 struct scene {
     const struct command *command;
     uint64_t seed;
@@ -68,7 +68,7 @@ struct departure {
     enum farewell farewell;
 };
 
-#define REPLIES_MAX 256
+constexpr int REPLIES_MAX = 256;
 struct transcript {
     bool held;
     bool vanished;

@@ -6,9 +6,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#define ENDLESS_NS (25 * NS_PER_S)  /* enough to lose a lease, or to drain */
-#define DEADLINE_NS (90 * NS_PER_S) /* later than that of any command */
-#define RECOVERY_NS (150 * NS_PER_S)
+constexpr int64_t ENDLESS_NS = 25 * NS_PER_S;  /* enough to lose a lease, or to drain */
+constexpr int64_t DEADLINE_NS = 90 * NS_PER_S; /* later than that of any command */
+constexpr int64_t RECOVERY_NS = 150 * NS_PER_S;
 
 struct play {
     const struct scene *scene;

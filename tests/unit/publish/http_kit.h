@@ -7,7 +7,7 @@
 /* The HTTP API on a loop that runs in this thread. The board has two elections, but only the first
  * one is visible until a test sets its count to 2. */
 #define HOST "Host: localhost\r\n\r\n"
-#define TOKEN UINT64_C(1796157414879)
+constexpr uint64_t TOKEN = 1796157414879;
 
 struct http_fixture {
     uv_loop_t loop;

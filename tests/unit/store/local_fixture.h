@@ -7,8 +7,8 @@
 
 #include <string.h>
 
-#define WAIT_MS INT64_C(10000) /* for events that must arrive */
-#define TICK_MS 10
+constexpr int64_t WAIT_MS = 10000; /* for events that must arrive */
+constexpr int TICK_MS = 10;
 
 static uv_mutex_t mutex; /* for variables that the thread pool changes too */
 

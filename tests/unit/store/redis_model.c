@@ -5,11 +5,11 @@
 
 #include <inttypes.h>
 
-#define START_MS INT64_C(2000000000000) /* serves as both the wall clock and BOOTTIME */
-#define SECOND_MS 1000
-#define HELLO_EVERY_MS 2000
-#define REPL_TIMEOUT_MS 60000
-#define TEXT_SIZE 2048
+constexpr int64_t START_MS = 2000000000000; /* serves as both the wall clock and BOOTTIME */
+constexpr int SECOND_MS = 1000;
+constexpr int HELLO_EVERY_MS = 2000;
+constexpr int REPL_TIMEOUT_MS = 60000;
+constexpr int TEXT_SIZE = 2048;
 
 /* --- The servers ------------------------------------------------------------------------------ */
 

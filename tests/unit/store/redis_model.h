@@ -23,9 +23,9 @@
  * The master, voter 0 and the sidecar share a machine. In a cluster, voter 0 is the master itself.
  */
 
-#define MODEL_STEP_MS 100
-#define MODEL_VOTERS_MAX 7
-#define MODEL_REPLICAS_MAX 3
+constexpr int MODEL_STEP_MS = 100;
+constexpr int MODEL_VOTERS_MAX = 7;
+constexpr int MODEL_REPLICAS_MAX = 3;
 
 /* What a voter knows about another one. */
 struct model_peer {

@@ -9,9 +9,9 @@
 
 /* Drives a round by hand. Requests stay in `pending` until the test answers them. */
 
-#define TTL (10 * S)
-#define MARGIN (2 * S)
-#define ATTEMPT (1500 * MS)
+constexpr int64_t TTL = 10 * S;
+constexpr int64_t MARGIN = 2 * S;
+constexpr int64_t ATTEMPT = 1500 * MS;
 
 struct cluster {
     struct round round;

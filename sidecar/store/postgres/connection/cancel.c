@@ -16,10 +16,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define TIMEOUT_NS (5 * NS_PER_S)
-#define EXIT_TIMEOUT_NS (500 * NS_PER_MS) /* once the store is closing */
-#define POLL_MS 10
-#define DESCRIPTORS_MAX 65536 /* to close one by one; a container's limit may be a billion */
+constexpr int64_t TIMEOUT_NS = 5 * NS_PER_S;
+constexpr int64_t EXIT_TIMEOUT_NS = 500 * NS_PER_MS; /* once the store is closing */
+constexpr int POLL_MS = 10;
+/* To close one by one; a container's limit may be a billion. */
+constexpr int DESCRIPTORS_MAX = 65536;
 
 struct pg_cancel {
     uv_timer_t timer;

@@ -2,7 +2,7 @@
 
 #include <string.h>
 
-#define NO_ROOM_PAUSE_TTLS 6
+constexpr int NO_ROOM_PAUSE_TTLS = 6;
 
 void pg_hold_extend(struct pg_hold *hold, const struct pg_params *params, int64_t now_ns) {
     if (now_ns >= hold->no_room_until_ns && now_ns < hold->until_ns) {

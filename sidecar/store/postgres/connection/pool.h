@@ -16,7 +16,7 @@
  * Callbacks come only from the loop, and may call anything.
  */
 enum pg_client { PG_CLIENT_ROWS, PG_CLIENT_RECORDS, PG_CLIENT_COUNT };
-#define PG_POOL_SIZE 2
+constexpr int PG_POOL_SIZE = 2;
 
 /* Each client waits for at most one reply. */
 struct pg_pool_client {

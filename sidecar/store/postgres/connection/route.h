@@ -20,10 +20,10 @@ void pg_url_environment(char *names, size_t size);
  * Iterates over the hosts of the URL and the addresses of each. Names are resolved off the loop.
  * The host that worked last comes first. Owned by the caller.
  */
-#define PG_HOSTS_MAX 16
-#define PG_HOST_SIZE 256
-#define PG_PORT_SIZE 8
-#define PG_ADDRESSES_MAX 8
+constexpr int PG_HOSTS_MAX = 16;
+constexpr int PG_HOST_SIZE = 256;
+constexpr int PG_PORT_SIZE = 8;
+constexpr int PG_ADDRESSES_MAX = 8;
 
 /* The servers of the URL: only what is needed to resolve their names first, because libpq would do
  * that on the loop. */

@@ -6,8 +6,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#define EXPOSED_EVERY_MS 3600000
-#define RESTORE_TTLS 3
+constexpr int EXPOSED_EVERY_MS = 3600000;
+constexpr int RESTORE_TTLS = 3;
 /* What one login creates belongs to it alone, unless it acts as its group. */
 #define GRANT_CURE "run deploy/sql/grants.sql%s; with a login per pod, use ?options=-crole%%3DGROUP"
 

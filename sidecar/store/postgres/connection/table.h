@@ -35,7 +35,7 @@ struct pg_creation pg_table_creation(const struct pg_reply *reply);
 void pg_table_report_published(const struct pg_reply *reply);
 /* Whether the reply to pg_sql_create() shows that we or another sidecar have created the table or
  * its schema. The other one may have wanted another table, so it can take two attempts. */
-#define PG_CREATIONS_MAX 2
+constexpr int PG_CREATIONS_MAX = 2;
 [[nodiscard]] bool pg_table_was_created(const struct pg_reply *reply);
 
 #endif

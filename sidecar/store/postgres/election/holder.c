@@ -16,8 +16,9 @@
 
 /* How long a sidecar may hold the lock before its row names it. After that, the holder is reported
  * as foreign. */
-#define MINT_TIME_MAX_NS (2 * NS_PER_S)
-#define SLOW_MINT_TTLS 3 /* the same for a session with a sidecar's name, which may be far away */
+constexpr int64_t MINT_TIME_MAX_NS = 2 * NS_PER_S;
+/* The same for a session with a sidecar's name, which may be far away. */
+constexpr int SLOW_MINT_TTLS = 3;
 
 static void name_session(struct store_reply *reply, int pid) {
     (void)snprintf(reply->holder, sizeof reply->holder, "session-%d", pid);

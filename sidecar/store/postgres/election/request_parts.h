@@ -9,7 +9,7 @@
 
 /* Shared by the files that implement request.h. */
 
-#define PG_TTL_MAX_MS 3600000 /* the longest --ttl */
+constexpr int PG_TTL_MAX_MS = 3600000; /* the longest --ttl */
 
 /* Whether we hold the lock, and for the nonce of this request. */
 [[nodiscard]] static inline bool pg_owns_grant(const struct pg_election *election) {

@@ -6,13 +6,14 @@
 #include <stdio.h>
 #include <string.h>
 
-#define REFRESH_NS (300 * NS_PER_S) /* to know new nodes before they are needed */
-#define STEP_MIN_NS (200 * NS_PER_MS)
-#define SEED_EVERY 3 /* of the attempts after a failure; its name may have new addresses */
-#define ROUND_MAX 8  /* known nodes that stand for all of them */
-#define DOUBLINGS_MAX 8
-#define CALM_PAUSES 4 /* after this many of the longest pauses, the next one is short again */
-#define LOG_EVERY_MS 600000
+constexpr int64_t REFRESH_NS = 300 * NS_PER_S; /* to know new nodes before they are needed */
+constexpr int64_t STEP_MIN_NS = 200 * NS_PER_MS;
+constexpr int SEED_EVERY = 3; /* of the attempts after a failure; its name may have new addresses */
+constexpr int ROUND_MAX = 8;  /* known nodes that stand for all of them */
+constexpr int DOUBLINGS_MAX = 8;
+/* After this many of the longest pauses, the next one is short again. */
+constexpr int CALM_PAUSES = 4;
+constexpr int LOG_EVERY_MS = 600000;
 
 static const char other_cluster[] = "belongs to another cluster, or to none";
 

@@ -5,8 +5,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#define QUICK_MIN_NS (200 * NS_PER_MS)
-#define QUICK_MIN_SENTINELS_NS NS_PER_S /* several are asked first */
+constexpr int64_t QUICK_MIN_NS = 200 * NS_PER_MS;
+constexpr int64_t QUICK_MIN_SENTINELS_NS = NS_PER_S; /* several are asked first */
 
 static void start_attempt(struct redis_attempt *attempt, int64_t timeout_ns) {
     if (!attempt->running) {

@@ -42,7 +42,7 @@ struct redis_dialer {
     bool active;
 };
 
-#define REDIS_AUTH_PAUSE_NS NS_PER_S /* after a refused login */
+constexpr int64_t REDIS_AUTH_PAUSE_NS = NS_PER_S; /* after a refused login */
 
 void redis_dialer_init(struct redis_dialer *dialer, const struct redis_dialer_setup *setup);
 /* Cancels running attempts, and starts over after the pause. Never calls back before it returns. */

@@ -10,12 +10,12 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define BACKOFF_MAX_NS (5 * NS_PER_S)
-#define DENIED_PAUSE_NS (60 * NS_PER_S)
-#define AUTH_PAUSE_NS (2 * NS_PER_S)
-#define CHECK_EVERY_NS (10 * NS_PER_S)
+constexpr int64_t BACKOFF_MAX_NS = 5 * NS_PER_S;
+constexpr int64_t DENIED_PAUSE_NS = 60 * NS_PER_S;
+constexpr int64_t AUTH_PAUSE_NS = 2 * NS_PER_S;
+constexpr int64_t CHECK_EVERY_NS = 10 * NS_PER_S;
 /* Just under the default time between requests, which varies by 0.1 s for a follower. */
-#define CHECK_EARLY_NS (3100 * NS_PER_MS)
+constexpr int64_t CHECK_EARLY_NS = 3100 * NS_PER_MS;
 
 bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber) {
     return subscriber->state != REDIS_SUBSCRIBER_CONNECTING &&

@@ -5,12 +5,12 @@
 
 #include <stddef.h>
 
-#define SLOW_SHARE 4          /* of the patience */
-#define CONNECT_ROUND_TRIPS 6 /* TCP, TLS and the handshake, with a reserve */
-#define SILENT_ROUND_TRIPS_MAX 5
-#define STEP_MIN_NS NS_PER_S
-#define STEP_DOUBLINGS 3
-#define STEP_MAX_NS (30 * NS_PER_S)
+constexpr int SLOW_SHARE = 4;          /* of the patience */
+constexpr int CONNECT_ROUND_TRIPS = 6; /* TCP, TLS and the handshake, with a reserve */
+constexpr int SILENT_ROUND_TRIPS_MAX = 5;
+constexpr int64_t STEP_MIN_NS = NS_PER_S;
+constexpr int STEP_DOUBLINGS = 3;
+constexpr int64_t STEP_MAX_NS = 30 * NS_PER_S;
 
 /* One slow reply is a pause of the server, and says nothing about the next. */
 static int64_t usual_ns(const struct redis_timing *timing) {

@@ -3,7 +3,7 @@
 
 #include <stdint.h>
 
-#define REDIS_ROUND_TRIPS 8 /* that are remembered */
+constexpr int REDIS_ROUND_TRIPS = 8; /* that are remembered */
 
 /* How fast the server has been, and the time limits that follow from it. All connections of a store
  * share one. Starts zeroed, except for `useful_ns`. */
@@ -15,7 +15,7 @@ struct redis_timing {
 };
 
 /* A live server may take this many times as long for one reply as for another. */
-#define REDIS_ROUND_TRIP_SPREAD 4
+constexpr int REDIS_ROUND_TRIP_SPREAD = 4;
 
 void redis_timing_connected(struct redis_timing *timing, int64_t connect_ns, int64_t round_trip_ns);
 void redis_timing_replied(struct redis_timing *timing, int64_t round_trip_ns);

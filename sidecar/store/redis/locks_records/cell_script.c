@@ -6,10 +6,10 @@
 
 #include <stdio.h>
 
-#define HEAD_ARGUMENTS 5
-#define CELL_ARGUMENTS 3
-#define CELL_MEMBERS 3
-#define CELL_FRAMING_BYTES 48
+constexpr int HEAD_ARGUMENTS = 5;
+constexpr int CELL_ARGUMENTS = 3;
+constexpr int CELL_MEMBERS = 3;
+constexpr int CELL_FRAMING_BYTES = 48;
 
 static_assert(REDIS_COMMON_MEMBERS + STORE_BATCH_MAX * CELL_MEMBERS <= REDIS_REPLY_ELEMENTS_MAX &&
                   STORE_BATCH_MAX * (NODE_CELL_MAX + STORE_RECORD_TEXT_MAX + CELL_FRAMING_BYTES) <=

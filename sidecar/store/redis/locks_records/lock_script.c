@@ -14,8 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#define HEAD_ARGUMENTS 13 /* votes.lua has one more key */
-#define NUMBER_SIZE 24
+constexpr int HEAD_ARGUMENTS = 13; /* votes.lua has one more key */
+constexpr int NUMBER_SIZE = 24;
 
 enum {
     MEMBER_VERDICT = REDIS_COMMON_MEMBERS,

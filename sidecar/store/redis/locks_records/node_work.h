@@ -26,7 +26,7 @@ struct node_step {
     struct lock_table table; /* of a survey or a listing; the caller finishes it */
 };
 
-#define NODE_CELL_MAX 544 /* characters: a record and its head, see redlock/cell.h */
+constexpr int NODE_CELL_MAX = 544; /* characters: a record and its head, see redlock/cell.h */
 
 /* The texts of one record. They are on the heap, and the caller frees them. NULL: there is none. */
 struct node_cell {
