@@ -77,9 +77,10 @@ def test_the_unit_names_the_program_under_the_prefix_of_the_installation(tmp_pat
 
 
 @pytest.mark.parametrize("flags, expected", [
-    ("", ["_FORTIFY_SOURCE 3", "__OPTIMIZE__ 1", "__SSP_STRONG__ 3"]),
-    ("-Os -fstack-protector-all -D_FORTIFY_SOURCE=2",
-     ["_FORTIFY_SOURCE 2", "__OPTIMIZE_SIZE__ 1", "__OPTIMIZE__ 1", "__SSP_ALL__ 2"]),
+    # GCC chooses the level by the glibc that it was built for.
+    ("", "_FORTIFY_SOURCE [23], __OPTIMIZE__ 1, __SSP_STRONG__ 3"),
+    ("-Os -fstack-protector-all -D_FORTIFY_SOURCE=1",
+     "_FORTIFY_SOURCE 1, __OPTIMIZE_SIZE__ 1, __OPTIMIZE__ 1, __SSP_ALL__ 2"),
 ])
 def test_a_plain_build_is_hardened_and_keeps_the_flags_of_packagers(tmp_path, flags, expected):
     build_type = ["-DCMAKE_BUILD_TYPE=None"] if flags else []
@@ -89,7 +90,8 @@ def test_a_plain_build_is_hardened_and_keeps_the_flags_of_packagers(tmp_path, fl
     with open(tmp_path / "compile_commands.json", encoding="utf-8") as f:
         command = [c["command"] for c in json.load(f) if c["file"].endswith("/sidecar/main.c")][0].split()
     macros = run(*command[:command.index("-o")], "-dM", "-E", "-xc", os.devnull).stdout
-    assert sorted(re.findall(r"#define ((?:_FORTIFY_SOURCE|__OPTIMIZE|__SSP).*)", macros)) == expected
+    found = ", ".join(sorted(re.findall(r"#define ((?:_FORTIFY_SOURCE|__OPTIMIZE|__SSP).*)", macros)))
+    assert re.fullmatch(expected, found), found
     assert not [w for w in command if w == "-Werror"]
 
 
