@@ -85,7 +85,7 @@ def test_retries_of_0_are_sent_only_with_a_due_time(callers: Callers) -> None:  
                                         ("1" * 48, "1" * 48)], ids=["empty", "comma", "newline", "long"])
 def test_a_due_time_that_would_break_the_request_is_not_sent(callers: Callers, due: str,  # noqa: F811
                                                              shown: str) -> None:
-    assert "JOB_DUE_TEXT_SIZE 48" in text_of("sidecar/jobs/due.h")
+    assert "JOB_DUE_TEXT_SIZE = 48;" in text_of("sidecar/jobs/due.h")
     for caller in callers(b"done pod-b 3000\n", ATTACHES, JOB_DUE=due):
         error = " ".join(caller.program.wait_for("job"))
         assert "1 to 47" in error and f'due "{shown}' in error.replace("'", '"'), (caller.language, error)
