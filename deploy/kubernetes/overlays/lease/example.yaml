@@ -8,5 +8,5 @@ spec:
     spec:
       containers:
         - name: app
-          image: gavel:0.16.0
+          image: gavel:0.17.0
           command: ["/usr/bin/gavelctl", "watch", "app"]
