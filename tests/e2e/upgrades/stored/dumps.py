@@ -1,7 +1,7 @@
 """Copies a store's contents to and from JSON, and sets the clock for all that writes or reads such a dump.
 
 A file VERSION.json has a dump for each store. Its `data` is what that release has stored, and its `facts` are what
-the release has reported about it."""
+the release has reported about it. The dump `pair` is a Redis whose only replica has fallen silent together with HOLDER."""
 
 import base64
 import collections
@@ -16,7 +16,8 @@ from collections.abc import Iterator
 from typing import Any
 from unittest import mock
 
-from e2e.support.crew import Crew, read_listing
+from e2e.support.crew import PATIENCE_S, Crew, read_listing
+from kit.clock import wait_until
 from kit.clockshim import ClockShim
 from kit.etcd import Etcd, encode
 from kit.kubernetes import lease_path
@@ -31,6 +32,8 @@ PERIOD_MS = 3_600_000
 DUE_MS = WRITTEN_S * 1000 - 2 * PERIOD_MS  # the last due time that the jobs have served
 PAUSED, HOLDER = "pod-a", "pod-b"
 REPEATED = "backup"  # a job whose run for DUE_MS has failed, and that has one repeat left
+NAMED = "invoices"  # a job that has named DUE_MS as its due time, and has failed twice
+VOTERS = "gavel:{default}:sidecars"
 LOCK = "Zoë's order/42"
 # etcd derives the cluster's ID from this URL. A single node never connects to it.
 SAME_ETCD_CLUSTER = ("--initial-advertise-peer-urls", "unix://peer:0", "--initial-cluster", "n0=unix://peer:0")
@@ -58,6 +61,21 @@ def empty_store(store: str, clock: dict[str, str]) -> Iterator[tuple[Crew, conte
         yield crew, stack
 
 
+@contextlib.contextmanager
+def replicated(crew: Crew) -> Iterator[Redis]:
+    """Gives the crew's Redis a replica for a while."""
+    assert isinstance(crew.store, RedisStore)
+    master = crew.store.server
+    master.cli("CONFIG", "SET", "repl-diskless-sync-delay", 0)
+    with contextlib.closing(Redis(master.folder + "/replica", ["--replicaof", f"127.0.0.1 {master.port}"])) as replica:
+        wait_until(lambda: "state=online" in master.cli("INFO", "replication"), PATIENCE_S, "the replica has synced")
+        yield replica
+
+
+def wait_outvoted(pod: Sidecar) -> None:
+    wait_until(lambda: f"DEL {VOTERS} " in pod.ask("overview"), PATIENCE_S, "the vote is lost", poll=0.2)
+
+
 def listed(pod: Sidecar, request: str, member: str) -> list[str]:
     """One line for each entry of a listing, with the keys that all releases have."""
     return [" ".join(str(entry[key]) for key in KEYS[member].split()) for entry in read_listing(pod, request)[member]]
@@ -80,6 +98,7 @@ def _load_redis(server: Redis, commands: list[str], servers: list[Redis]) -> Non
     nodes = ",".join(sorted(f"127.0.0.1:{node.port}/0" for node in servers))
     for command in commands:
         command = re.sub(r"\w{40}:\w{40}", identity, command)
+        command = re.sub(r"(?<=\t)\w{40}(?=\t)", identity[:40], command)  # a vote's field is the run id
         server.cli(*re.sub(r"(?<=\tlist\t).*", nodes, command).split("\t"))
 
 

@@ -8,6 +8,7 @@ import json
 import threading
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
+from datetime import datetime
 from typing import Any
 
 import pytest
@@ -15,8 +16,8 @@ import pytest
 from e2e.support.crew import PATIENCE_S, read_listing
 from e2e.upgrades.mixed_locks import users
 from e2e.upgrades.mixed_members import steer
-from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, PAUSED, PERIOD_MS, REPEATED, WRITTEN_S,
-                                       empty_store, listed, load, wall_clock)
+from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, NAMED, PAUSED, PERIOD_MS, REPEATED, WRITTEN_S,
+                                       empty_store, listed, load, replicated, wait_outvoted, wall_clock)
 from kit.builds import OLD, require
 from kit.locker import Locker
 from kit.schedule import RawCall
@@ -62,7 +63,37 @@ def check_repeat(pod: Sidecar, failed_token: int) -> None:
         assert call.answer().split()[:2] == ["done", PAUSED]
 
 
+def check_named_due(pod: Sidecar, runs: list[str]) -> None:
+    """The stored repeat has doubled the pause from 5 s to 10 s."""
+    assert listed(pod, f"runs {NAMED}", "runs") == runs
+    failed_token, _, _, _, started, _ = runs[0].split()
+    started_ms = round(datetime.fromisoformat(started).timestamp() * 1000)
+    with contextlib.closing(RawCall(pod)) as call:
+        call.ask(NAMED, PERIOD_MS, started_ms + 9_000, due=str(DUE_MS // 1000))
+        assert call.answer().split()[:2] == ["busy", HOLDER]
+        call.ask(NAMED, PERIOD_MS, started_ms + 10_000, due=str(DUE_MS // 1000))
+        verdict, token = call.answer().split()[:2]
+        assert verdict == "run" and int(token) > int(failed_token)
+
+
+def check_vote(dump: dict[str, Any], clock: dict[str, str]) -> None:
+    """The stored tie holds until a third sidecar starts."""
+    with contextlib.ExitStack() as case:
+        with STARTING:
+            crew, _ = case.enter_context(empty_store("redis", clock))
+            with replicated(crew):
+                load(crew, dump["data"])
+            pod = crew.add(PAUSED)
+        wait_outvoted(pod)
+        assert not pod.leads()
+        crew.add("pod-c")
+        crew.leader(dump["facts"]["token"])
+
+
 def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
+    if store == "pair":
+        check_vote(dump, clock)
+        return
     facts = dump["facts"]
     with contextlib.ExitStack() as case:
         with STARTING:
@@ -76,10 +107,12 @@ def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
             locker = stack.enter_context(contextlib.closing(Locker(pod.socket_path)))
             lock_call = locker.ask(LOCK)
         jobs = facts.get("job_tokens", {})
-        repeated = [REPEATED] if "failed_token" in facts else []
+        repeated = [name for name, fact in ((REPEATED, "failed_token"), (NAMED, "named_runs")) if fact in facts]
         assert {job["name"] for job in read_listing(pod, "read-jobs")["jobs"]} == {*jobs, *repeated}
-        if repeated:
+        if REPEATED in repeated:
             check_repeat(pod, facts["failed_token"])
+        if NAMED in repeated:
+            check_named_due(pod, facts["named_runs"])
         for name, token in jobs.items():
             check_job(pod, name, token, facts.get("runs", {}).get(name))
         assert pod.wait_leader(PATIENCE_S).token > facts["token"]
