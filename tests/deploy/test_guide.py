@@ -34,7 +34,7 @@ pytestmark = pytest.mark.skipif(strict.skip_reason() is not None, reason=str(str
 
 
 def test_the_objects_for_the_operator(tmp_path: Path) -> None:
-    script = block_with("PrometheusRule", *PAGES).replace("kubectl apply -f -", "cat")
+    script = block_with("PrometheusRule", page_service.PAGE).replace("kubectl apply -f -", "cat")
     env = {"PATH": f"{strict.TOOLS}:{os.environ['PATH']}", "HOME": str(tmp_path)}
     monitor, rules = yaml.safe_load_all(subprocess.check_output(["sh", "-euc", script], cwd=ROOT, env=env))
     assert strict.problems([monitor, rules], str(tmp_path)) == []
