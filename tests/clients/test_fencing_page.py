@@ -225,7 +225,7 @@ def test_the_file_upgrades_a_released_guard(postgres: Postgres, closing: Closing
 
     owner.ask(read_guard("postgres.sql") + block_with("EXECUTE FUNCTION", *FENCING))
     owner.ask("GRANT INSERT ON charge TO writer; GRANT USAGE ON charge_id_seq TO writer")
-    owner.ask("SELECT pg_advisory_lock(gavel_guard_key('billing'))")  # this stalled the guard of 0.6.0
+    owner.ask("SELECT pg_advisory_lock(gavel_guard_key('billing'))")  # stalls a guard that waits for this lock
     writer.ask(f"SET statement_timeout = '20s'; SELECT gavel_fence('billing', {TOKEN})")
     transaction = block_with("VALUES ($1);", *FENCING)
     writer.ask(transaction.replace("$1", str(TOKEN)))

@@ -76,7 +76,7 @@ def test_a_run_keeps_its_due_time_when_its_sidecar_restarts(replicas: Callable[.
 
 
 def test_retries_of_0_are_sent_only_with_a_due_time(callers: Callers) -> None:  # noqa: F811
-    """Without one, they are the default, and a sidecar of 0.15.0 would refuse them."""
+    """Without one, 0 is the default, and a sidecar that doesn't know the option would refuse it."""
     for caller in callers(b"done pod-b 3000\n", JOB_RETRIES="0"):
         assert caller.end() == (["false"], []), caller.language
 

@@ -1,5 +1,5 @@
-"""Jobs with retries and without a due time, as the manual of 0.16.0 sets them up, under a real kubelet. A pod is lost
-during its run, and one other pod does the work."""
+"""Jobs with retries and without a due time, under a real kubelet. A pod is lost during its run, and one other pod does
+the work."""
 
 import json
 import time

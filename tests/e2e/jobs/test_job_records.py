@@ -70,7 +70,7 @@ def wait_told(call: RawCall, text: str) -> None:
 
 @pytest.mark.quick
 def test_stored_formats(redis: Redis, start: Start) -> None:
-    """Version 0.2.0 reads the job's record and the list, and drops any word that it doesn't know."""
+    """Other versions read the job's record and the list, and drop any word that they don't know."""
     names = ["x" * 59, "x" * 60, "Prüfung::Daily"]
     keys = [names[0], *map(hash_of, names[1:])]
     assert run_all(start("pod-a", "--ttl", "500ms"), names) == 3

@@ -1,5 +1,5 @@
-"""Plays the guide's schedules for a job with a due time, and the earlier ones with retries, on a clock that jumps from
-call to call. The tests in deploy/ run the CronJobs."""
+"""Plays the guide's schedules for a job with a due time, and those of kit/jobs_without_due.md, on a clock that jumps
+from call to call. The tests in deploy/ run the CronJobs."""
 
 import configparser
 import re

@@ -129,7 +129,7 @@ def test_what_root_writes_belongs_to_the_stores_user(home: Path) -> None:
     owners = {path.name: (path.stat().st_uid, path.stat().st_gid) for path in home.rglob("*")}
     assert {"default", "a.lock", "a.record", "a.jobs", "named.locks", "table", "turn"} < set(owners)
     assert set(owners.values()) == {(NOBODY, NOBODY)}, owners
-    os.chown(home / "default/a.lock", 0, 0)  # as 0.3.0 left it
+    os.chown(home / "default/a.lock", 0, 0)  # a file that root owns must not stop the next leader
     assert run(GAVEL, "exec", "a", "--store", f"local:{home}", *AT_ONCE, "--", "true").returncode == 0
 
 

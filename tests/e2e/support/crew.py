@@ -16,7 +16,7 @@ PATIENCE_S = 60
 
 
 class Crew:
-    """On Kubernetes the sidecars have only the Role of 0.2.0."""
+    """On Kubernetes the sidecars have only the documented Role for their elections."""
 
     def __init__(self, store: str, folder: str, closing: Closing, elections: Sequence[str] = ("a",),
                  ttl_s: float = 2, server_options: Sequence[str] = ()) -> None:
