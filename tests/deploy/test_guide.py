@@ -172,7 +172,7 @@ def test_from_the_secret_to_a_failure(cluster: Cluster, kind: str, tmp_path: Pat
 
         find_leader = block_with("LEADER=", *PAGES) + 'printf %s "$LEADER"'
         wait_until(lambda: reader.sh(find_leader) == leader, 60, "the page's command finds the leader", poll=1)
-        assert leader in reader.sh(block_with("gavelctl status", page_service.PAGE), leader)
+        assert leader in reader.sh(block_with("gavelctl status", page_service.PAGE))
         frozen = leader
         reader.follow("-STOP", frozen)
         leader, token = reader.next_leader(prometheus, token)
