@@ -102,7 +102,7 @@ def test_a_wrong_due_time_gets_the_sidecar_s_message(start: Callable[..., Sideca
 
 
 def test_an_old_sidecar_must_be_upgraded_first(start: Callable[..., Sidecar], call: Call, folder: str) -> None:
-    """Delete this once the previous release knows `due`."""
+    """PREVIOUS(0.16.0): its sidecar doesn't know `due`."""
     require(OLD)
     os.mkdir(folder + "/state")
     pod = start("pod-a", elections=ATTACHES, store=f"local:{folder}/state", binary=OLD.gavel)

@@ -99,14 +99,14 @@ class MixedJobs:
 
 
 def check_retries(pods: list[Sidecar]) -> None:
-    """Only the calls on this version's sidecar have retries. Every run fails."""
+    """Each version repeats the other's run, and only once. Every run fails."""
     new, old = sorted(pods, key=lambda pod: pod.binary != NEW.gavel)
     first_ms = time.time_ns() // 1_000_000 - 3 * HOUR_MS
     started: list[tuple[str, int]] = []
 
     def runs(pod: Sidecar, minute: int) -> bool:
         with contextlib.closing(RawCall(pod)) as call:
-            call.ask("backup", HOUR_MS, first_ms + minute * 60_000, retries=1 if pod is new else 0)
+            call.ask("backup", HOUR_MS, first_ms + minute * 60_000, retries=1)
             verdict, detail, *_ = call.answer().split()
             if verdict == "run":
                 assert not started or int(detail) > started[-1][1]
@@ -116,9 +116,9 @@ def check_retries(pods: list[Sidecar]) -> None:
                 assert (verdict, detail) == ("done", started[-1][0])
         return verdict == "run"
 
-    assert [runs(new, 0), runs(old, 1), runs(new, 2), runs(old, 3), runs(new, 4)] == [True, False, True, False, False]
+    assert [runs(new, 0), runs(old, 1), runs(new, 2), runs(old, 3)] == [True, True, False, False]
     assert runs(new, 60) and runs(old, 120), "a pending repeat holds back the next due time"
-    assert not runs(new, 121), "a run without retries has inherited the pending repeat"
+    assert [runs(new, 121), runs(old, 122)] == [True, False], "the next due time has inherited the pending repeat"
     for pod in pods:
         def shown() -> list[tuple[Any, ...]]:
             return [pick(run, "holder token state") for run in json.loads(pod.ask("runs backup", PATIENCE_S))["runs"]]
@@ -146,8 +146,7 @@ def check_due(pods: list[Sidecar]) -> None:
     wait_until(lambda: call_at(new, 0) == "run", PATIENCE_S, "the failed run is repeated", 0.5)
     assert [call_at(new, 0), call_at(old, 2), call_at(old, 60), call_at(new, 60)] == ["done", "done", "run", "done"]
     assert [call_at(new, 120, status=3), call_at(old, 180), call_at(new, 120)] == ["run", "run", "done"]
-    if "retries" in old.ask("job x 0 0 0 0"):  # its usage; then it repeats the failure of a named due time
-        assert [call_at(new, 240, status=3), call_at(old, 241, retries=3), call_at(new, 240)] == ["run", "run", "done"]
+    assert [call_at(new, 240, status=3), call_at(old, 241, retries=3), call_at(new, 240)] == ["run", "run", "done"]
 
 
 def run_report(pod: Sidecar, end: str) -> None:

@@ -87,7 +87,7 @@ def check_vote(dump: dict[str, Any], clock: dict[str, str]) -> None:
         wait_outvoted(pod)
         assert not pod.leads()
         crew.add("pod-c")
-        crew.leader(dump["facts"]["token"])
+        crew.leader()
 
 
 def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:

@@ -79,7 +79,7 @@ def dump_vote(build: Build) -> dict[str, Any]:
     """The vote has to begin before the time at which the test loads it, so this has an earlier clock."""
     with wall_clock(WRITTEN_S - 3600) as clock, empty_store("redis", clock) as (crew, _), replicated(crew) as replica:
         holder = crew.add(HOLDER, binary=build.gavel)
-        token = holder.wait_leader(PATIENCE_S).token
+        holder.wait_leader(PATIENCE_S)
         survivor = crew.add(PAUSED, binary=build.gavel)
         wait_until(lambda: replica.cli("HLEN", VOTERS) == 2, PATIENCE_S, "both have a vote")
         replica.freeze()
@@ -87,7 +87,7 @@ def dump_vote(build: Build) -> dict[str, Any]:
         wait_outvoted(survivor)
         survivor.kill9()
         survivor.wait()
-        return {"facts": {"token": token}, "data": save(crew)}
+        return {"data": save(crew)}
 
 
 def main(folder: str) -> None:
