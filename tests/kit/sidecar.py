@@ -53,9 +53,14 @@ def clean_env(extra=None):
     return env
 
 
+def _for_shims(program: str, env: dict[str, str]) -> str:
+    """A static gavel would ignore LD_PRELOAD."""
+    return os.path.join(BUILD, "gavel") if program == GAVEL and "LD_PRELOAD" in env else program
+
+
 def run(program, *args, env=None, timeout=30, **kwargs):
     """Runs gavel or gavelctl until it exits."""
-    done = subprocess.run([program, *args], env=clean_env(env), timeout=timeout, text=True,
+    done = subprocess.run([_for_shims(program, env or {}), *args], env=clean_env(env), timeout=timeout, text=True,
                           stdin=subprocess.DEVNULL, capture_output=True, **kwargs)
     check_end(f"{program} {' '.join(args)}", done.returncode, done.stderr)
     return done
@@ -105,7 +110,7 @@ class Sidecar:
         self.options = list(options)
         self.env = dict(env or {})
         self.http, self.health = http, health
-        self.binary = os.path.join(BUILD, "gavel") if binary == GAVEL and "LD_PRELOAD" in self.env else binary
+        self.binary = _for_shims(binary, self.env)
         self.prefix = list(prefix)
         self.socket_path = os.path.join(self.folder, identity[:20] + ".sock")
         self.page_dir = os.path.join(self.folder, identity[:20] + ".pages")
