@@ -1,7 +1,7 @@
 """Copies a store's contents to and from JSON, and sets the clock for all that writes or reads such a dump.
 
 A file VERSION.json has a dump for each store. Its `data` is what that release has stored, and its `facts` are what
-the release has reported about it. The dump `pair` is a Redis whose only replica has fallen silent together with HOLDER."""
+the release has reported about it. The dump `pair` is a Redis whose only replica fell silent together with HOLDER."""
 
 import base64
 import collections
