@@ -105,9 +105,9 @@ def lost_jobs(release: Release) -> float:
 
 def upgrade(release: Release) -> float:
     """Takes an OldRelease to this chart with its image pinned, and then to this image."""
-    began, old = time.time(), set(release.pods())
+    began = time.time()
     release.helm("upgrade", "app", str(CHART), "--reuse-values")
-    release.settle(without=set() if release.store else old)  # on a Lease, the token's mount changes
+    release.settle()
     old = set(release.pods())
     release.helm("upgrade", "app", str(CHART), "--values", "-", text=json.dumps(release.values))
     release.settle(without=old)
