@@ -91,7 +91,9 @@ def one_round(number, old, new, current):
     assert int(stale) < int(lowest), "the token did not increase"
     assert int(late) + int(refused) == WRITES
     if current:
-        assert current(True) == int(highest), "a stale write was accepted"
+        # On a busy host, the new leader may get a second token between its checks. Each row keeps its own.
+        expected = lowest if new.election == "rows" else highest
+        assert current(True) == int(expected), f"a stale write was accepted: {stale}, then {lowest} to {highest}"
         return int(late), current(False) < int(highest)
     return int(late), True
 
