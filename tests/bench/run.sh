@@ -26,6 +26,7 @@ need_to_build
 need_command ninja ninja-build
 need_command python3 python3
 need_module yaml python3-yaml
+need_module pytest python3-pytest
 need_command openssl openssl
 need_redis
 install_without_services
