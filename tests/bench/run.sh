@@ -1,7 +1,7 @@
 #!/bin/sh
 # sh tests/bench/run.sh [--dynamic] [--quick] [GROUP...]
 #
-# Benchmarks the static gavel against theoretical limits and similar programs. Takes about 40 minutes on two
+# Benchmarks the static gavel against theoretical limits and similar programs. Takes about 50 minutes on two
 # processors; nothing else should be running. Needs Node 26. Installs missing packages and the programs to compare
 # with. If one is unavailable, its rows are marked as skipped. Writes a table and a plot to
 # build/bench/results/bench.md and bench.svg.
