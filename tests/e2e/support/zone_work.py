@@ -3,7 +3,7 @@ Each second a new job is due, and all three call it."""
 
 import dataclasses
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Container, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from e2e.support.redis_zones import PATIENCE_S, Zones
@@ -70,6 +70,10 @@ class Work:
             self.jobs.append(Job(name, boottime_ns(), [self._callers.submit(_call, pod, name) for pod in self.pods]))
             self._no_more.wait(1)
 
+    def waiting_jobs(self) -> set[str]:
+        """The names of those whose call in zone 0 has no answer yet."""
+        return {job.name for job in self.jobs if not job.calls[0].done()}
+
     def end_jobs(self) -> None:
         """No further job becomes due. Those that are due go on."""
         self._no_more.set()
@@ -95,7 +99,7 @@ class Work:
             late_s = (min(job.runs()) - job.due_ns) / S - NEW_JOB_S
             in_time(late_s <= jobs_late_s, f"{job.name} was {late_s:.1f} s late")
 
-    def check_goes_on(self) -> None:
+    def check_goes_on(self, may_run_twice: Container[str] = ()) -> None:
         """There is a leader, and each sidecar gets a lock and a job. Never were there two leaders, or two runs."""
         self.end_jobs()
         last = [self._callers.submit(_call, pod, f"last-of-{pod.identity}") for pod in self.pods]
@@ -105,7 +109,7 @@ class Work:
                 self._closing(Locker(pod.socket_path)).lock(pod.identity)
             in_time(all(call.result() for call in last), "a sidecar gets no job")
         finally:  # slowness must not hide a second run
-            if twice := [job.name for job in self.jobs if len(job.runs()) > 1]:
+            if twice := [job.name for job in self.jobs if len(job.runs()) > 1 and job.name not in may_run_twice]:
                 raise Violation(f"these ran twice: {twice}")
         self.sampler.stop()
 

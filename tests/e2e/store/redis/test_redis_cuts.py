@@ -72,7 +72,10 @@ def check_old_master_grants_nothing(work: Work, closing: Closing) -> None:
 @pytest.mark.long
 @pytest.mark.parametrize("still_cut", [False, True], ids=["with-its-network", "inside-a-cut"])
 def test_the_machine_of_a_cluster_master_resumes(still_cut: bool, folder: str, closing: Closing) -> None:
-    """The master drops its replica at once, so no silent replica shows that it may have been replaced."""
+    """The master drops its replica at once, so no silent replica shows that it may have been replaced.
+
+    With its network, it may hear another master before its successor. The promise excludes that, and a job that was
+    waiting at the freeze can then run twice: see sidecar/store/redis/README.md."""
     hosts = separable_hosts(closing)
     zones = InCluster(folder, closing, Hosts.GROUPS)
     old = zones.servers[0]
@@ -81,6 +84,7 @@ def test_the_machine_of_a_cluster_master_resumes(still_cut: bool, folder: str, c
 
     old.freeze()
     work.leader.freeze()
+    waiting = work.waiting_jobs()
     hosts.cut(0)  # a paused machine also loses its packets
     pause(PAUSE_S)
     zones.wait_replaced(old)
@@ -92,7 +96,7 @@ def test_the_machine_of_a_cluster_master_resumes(still_cut: bool, folder: str, c
     check_old_master_grants_nothing(work, closing)
 
     hosts.heal()
-    work.check_goes_on()
+    work.check_goes_on(may_run_twice=() if still_cut else waiting)
 
 
 @pytest.mark.long
