@@ -45,9 +45,10 @@ def test_minimal_permissions(redis, start_with, timely):
     wait_until(lambda: requests(a, "renew", "yes") >= 1, 5)
     why = wait_until(lambda: a.event("store-not-listening"), 5)[0]["why"]
     assert "NOPERM" in why and "subscribe" in why
-    assert a.status()["lock_space"] == "" and not a.status()["warnings"]
+    assert a.status()["lock_space"] == "" and a.status()["warnings"] == ["overlap-possible"]
     grant(redis, *KEYS, *LEAST, "+info", "+publish", "+role", "&gavel:*")
     wait_until(lambda: a.status()["lock_space"], 5, "the server's identity")
+    wait_until(lambda: not a.status()["warnings"], 5, "the warning ends")
     assert a.check().token == token
     assert a.stop() == 0
     assert redis.lease() is None, "the lock was not released"

@@ -225,6 +225,7 @@ def test_nodes_that_hide_their_identity_elect(nodes, start):
     wait_until(lambda: a.leads() or b.leads(), 20)
     old, new = (a, b) if a.leads() else (b, a)
     assert "each new leader waits" in old.event("store-limited")[0]["effect"]
+    assert "overlap-possible" not in old.status()["warnings"]  # its nodes need no replicas
     token = old.check().token
     three[0].redis.kill()  # two servers are a majority, and not one
     assert old.stop() == 0
