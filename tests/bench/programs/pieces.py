@@ -1,26 +1,21 @@
 """The example's loop for production, with pieces that only print the time. With the argument `alone`, it asks nobody,
 because its parent holds the lock."""
 
-import os
-import signal
 import sys
 import time
-import types
+from threading import Event
 
-os.environ["DATABASE_URL"] = "unused"
-sys.modules["psycopg2"] = types.ModuleType("psycopg2")
-
-import loop  # noqa: E402
+from sidecar import poll, until_sigterm
 
 
-def piece(_: int) -> None:
+def piece(*_: object) -> None:
     print(time.time(), flush=True)
 
 
-signal.signal(signal.SIGTERM, lambda *_: loop.stopping.set())
-if sys.argv[1:] == ["alone"]:
-    piece(0)
-    while not loop.stopping.wait(1):
-        piece(0)
-else:
-    loop.poll(piece, work="20s")
+def alone(stop: Event) -> None:
+    piece()
+    while not stop.wait(1):
+        piece()
+
+
+until_sigterm(alone if sys.argv[1:] == ["alone"] else lambda stop: poll(stop, piece, work="20s"))

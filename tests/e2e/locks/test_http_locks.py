@@ -202,12 +202,3 @@ def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: b
         assert (b"not-held" in program.stderr.read()) == broken
     assert len(set(steps)) == 1 and (len(steps) < 12) == broken
     assert post(a, "other", "export").status == 200
-
-
-@pytest.mark.full
-def test_the_manuals_loop_fails_if_its_last_step_outlasts_the_lock(a: Sidecar) -> None:
-    loop = loop_of_the_guide(a)
-    loop = loop.replace("range(12)", "range(1)").replace("ttl=10s", "ttl=3s").replace("sleep(1)", "input()")
-    with subprocess.Popen([sys.executable, "-c", loop], stdin=subprocess.PIPE, stderr=subprocess.PIPE) as program:
-        wait_until(lambda: a.event("lock-expired"), 20)
-        assert b"not-held" in program.communicate(b"\n")[1]

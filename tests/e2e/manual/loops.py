@@ -34,8 +34,8 @@ def print(text, token, **_):
     os.write(1, f"{text} {token}\\n".encode())
 """
 SERVICE = """
-import loop
-loop.poll(lambda token: print("write with", token), work="20s")
+import sidecar
+sidecar.until_sigterm(lambda stop: sidecar.poll(stop, lambda token, _: print("write with", token), work="20s"))
 """
 # What gunicorn does with its configuration, in one worker.
 GUNICORN = """
@@ -65,9 +65,9 @@ def python(code: str) -> list[str]:
 
 
 def example_loop(piece: str, http_port: int) -> str:
-    """The whole program deploy/example/loop.py, with this expression as its work. It needs no database."""
-    code = replace_once(text_of("deploy/example/loop.py"), "poll(charge,", f"poll(lambda token: {piece},")
-    return replace_once(replace_once(code, 'os.getenv("DATABASE_URL")', '"unused"'), "4040", str(http_port))
+    """A whole program that polls with deploy/example/sidecar.py, with this expression as its work."""
+    return (replace_once(text_of("deploy/example/sidecar.py"), "4040", str(http_port))
+            + f'until_sigterm(lambda stop: poll(stop, lambda token, _: {piece}, work="20s"))')
 
 
 def printed_loops() -> dict[str, Loop]:
@@ -96,7 +96,7 @@ class Pair:
         self._pods.append(pod)
         if has_application:
             env = clean_env({"GAVEL_HTTP": f"localhost:{pod.http_port}", "GAVEL_SOCKET": pod.socket_path,
-                             "GAVELCTL": GAVELCTL, "DATABASE_URL": "unused",
+                             "GAVELCTL": GAVELCTL,
                              "PYTHONPATH": f"{ROOT}/sidecar/clients/python:{ROOT}/deploy/example", **env})
             self._applications.append(self._closing(
                 Daemon(self._command, f"{self._folder}/{name}.log", cwd=self._folder, env=env)))
