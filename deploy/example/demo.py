@@ -33,7 +33,7 @@ def stop(process: subprocess.Popen[bytes], number: int = signal.SIGTERM) -> int:
     process.send_signal(signal.SIGCONT)
     process.send_signal(number)
     with suppress(subprocess.TimeoutExpired):
-        return process.wait(60)  # the grace period of deployment.yaml
+        return process.wait(130)  # the grace period of deployment.yaml
     process.kill()
     return process.wait()
 
@@ -118,7 +118,7 @@ def main() -> None:
         print(f"""The replicas a and b are running. The first leader, job and lock each wait 10 s.
 Try these in another terminal:
   . {demo.folder}/b.env
-  {shlex.join(SERVICE)} report
+  {shlex.join(SERVICE)} make-up 2026-01-01T02:00Z
   {shlex.join(SERVICE)} refund 1
   {shlex.quote(GAVEL)} status
   kill {demo.services["a"].pid}    # stops a's service; b's is {demo.services["b"].pid}

@@ -1,9 +1,9 @@
 -- Run this after the guard, sidecar/clients/guards/postgres.sql.
--- A real service would also have unique keys. Without them, work that is done twice shows as two rows.
+-- A real service would also have unique keys for charges and refunds. Without them, work done twice shows as two rows.
 CREATE TABLE invoice AS SELECT generate_series(1, 10000) AS id;
 CREATE TABLE charge (invoice int NOT NULL, token bigint NOT NULL);
 CREATE TABLE refund (invoice int NOT NULL);
-CREATE TABLE report (written timestamptz NOT NULL, charges bigint NOT NULL);
+CREATE TABLE report (due timestamptz PRIMARY KEY, charges bigint NOT NULL);
 
 -- These refuse any write outside a guarded transaction.
 CREATE TRIGGER require_guard BEFORE INSERT OR UPDATE OR DELETE ON charge

@@ -1,5 +1,6 @@
 """Tests the service from outside, with real sidecars and PostgreSQL: sh deploy/example/run.sh test"""
 
+import json
 import signal
 import subprocess
 import time
@@ -55,14 +56,18 @@ class TwoReplicas(unittest.TestCase):
         self.assertEqual(self.start("a", *SERVICE, "refund", "1").wait(), 1)
         self.assertEqual(self.count("refund"), 1)
 
-    def test_a_report_runs_once_outlasts_a_shutdown_and_can_be_repeated(self) -> None:
+    def test_a_report_runs_once_outlasts_a_shutdown_and_can_be_made_up(self) -> None:
         self.wait_for_a_slow_insert("report")
         for service in self.demo.services.values():
             service.terminate()
         self.assertEqual([service.wait(30) for service in self.demo.services.values()], [0, 0])
-        self.assertEqual(self.count("report"), 1)
-        self.assertEqual(self.start("b", *SERVICE, "report").wait(), 0)
-        self.assertEqual(self.count("report"), 2)
+        runs = json.loads(subprocess.check_output([GAVEL, "jobs", "--runs", "report", "--json"],
+                                                  env=self.demo.environments["a"]))["runs"]
+        self.assertEqual({run["state"] for run in runs}, {"succeeded"})
+        self.assertEqual(len({run["due"] for run in runs}), len(runs))
+        self.assertEqual(self.count(f"report WHERE due = '{runs[0]['due']}'"), 1)
+        self.assertEqual(self.start("b", *SERVICE, "make-up", "2026-01-01T02:00Z").wait(), 0)
+        self.assertEqual(self.count("report WHERE due = '2026-01-01T02:00Z'"), 1)
 
 
 if __name__ == "__main__":

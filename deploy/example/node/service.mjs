@@ -60,15 +60,14 @@ async function loop ({ signal, require }) { // require() returns the token, or t
   }
 }
 
-async function schedule (period) { // by the clock, so that all replicas call together
-  while (true) {
-    const due = new Date((Math.floor(Date.now() / period) + 1) * period)
-    while (Date.now() < due && !stopping.signal.aborted) await sleep(Math.min(due - Date.now(), 60_000), stopping.signal)
-    if (stopping.signal.aborted) return
-    if (Date.now() - due > period / 4) continue // a late call could take the next run
-    await gavel.job('report', period, ({ token }) => guarded('job/report', token, db => db.query(
-      'INSERT INTO report SELECT $1, count(*) FROM invoice WHERE NOT paid ON CONFLICT DO NOTHING', [due]
-    ))).catch(console.error)
+const report = ({ token, due }) => guarded('job/report', token, db => db.query(
+  'INSERT INTO report SELECT $1, count(*) FROM invoice WHERE NOT paid ON CONFLICT DO NOTHING', [due]
+))
+
+async function schedule (period) { // keeps calling, so that a run that has failed is repeated
+  while (!stopping.signal.aborted) {
+    await gavel.job('report', period, report, { due: '00:00Z' }).catch(console.error)
+    await sleep(Math.min(period / 10, 60_000), stopping.signal)
   }
 }
 
