@@ -68,7 +68,7 @@ TROUBLE = """func trouble(token int64, began time.Time) func() {
 }
 
 """.replace("CRASH_AFTER_S", str(CRASH_AFTER_S))
-CHARGE = "func charge(db *sql.DB, token int64) error {"
+CHARGE = "func charge(ctx context.Context, token int64) error {"
 
 
 @dataclasses.dataclass
@@ -207,7 +207,7 @@ def selected_cases(request: pytest.FixtureRequest) -> list[str]:
 @contextmanager
 def billing_cluster(request: pytest.FixtureRequest, folder: Path,
                     variants: dict[str, dict[str, str]]) -> Iterator[Cluster]:
-    """It has gavel's image, and localhost/billing:TAG for each variant, which are replacements in the page's code."""
+    """It has gavel's image, and localhost/billing:TAG for each variant, which are replacements in the loop's code."""
     if reason := skip_reason() or strict.skip_reason() or ClusterPrometheus.skip_reason():
         pytest.skip(reason)
     request.getfixturevalue("own_network")
@@ -216,7 +216,8 @@ def billing_cluster(request: pytest.FixtureRequest, folder: Path,
         load_gavel(cluster, folder)
         for tag, replacements in variants.items():
             program = page_service.build(folder / tag, {
-                **replacements, CHARGE: f"{TROUBLE}{CHARGE}\nbegan := time.Now()",
+                **replacements, '"database/sql"': '"database/sql"; "fmt"; "net/http"',
+                CHARGE: f"{TROUBLE}{CHARGE}\nbegan := time.Now()",
                 "return tx.Commit()": "defer trouble(token, began)()\nreturn tx.Commit()"})
             cluster.load(f"localhost/billing:{tag}", program.parent, {"Entrypoint": ["/" + program.name]})
         yield cluster

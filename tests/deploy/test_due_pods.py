@@ -31,7 +31,7 @@ import sidecar
 
 signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 
-def settle(token, due=""):
+def settle(token, due="", deadline=0):
     subprocess.run(["/usr/bin/dash", "/shared/work"], env={"GAVEL_TOKEN": str(token), "GAVEL_DUE": due}, check=True)
 
 def note(call, *status):
@@ -129,7 +129,7 @@ class Loop(Pods):
         arguments = pod["initContainers"][0]["args"]
         at = arguments.index("--ask-timeout")  # as the guide says, because the application doesn't poll
         del arguments[at:at + 2]
-        loop = scene.adapt(block_with("run_once", *guides("scheduled-jobs#over-http")))
+        loop = scene.adapt(block_with("keep_calling", *guides("scheduled-jobs#a-job-that-must-happen")))
         self.objects.add_deployment(pod, APPLICATION + loop, replicas=0)
 
     def _scale(self, replicas: int) -> None:

@@ -130,7 +130,8 @@ class Reader:
 
 def load_images(cluster: Cluster, folder: Path) -> None:
     """The application also opens the port that the page's last steps follow."""
-    listen = {"failures := 3": 'go http.ListenAndServe(":8080", nil); failures := 3'}
+    listen = {'"database/sql"': '"database/sql"; "net/http"',
+              "func main() {": 'func main() { go http.ListenAndServe(":8080", nil)'}
     program = page_service.build(folder / "go", listen)
     for name, file in ("billing", program), ("busybox", "/bin/busybox"):
         (folder / name).mkdir()

@@ -14,6 +14,7 @@ from unittest import mock
 
 import pytest
 
+from e2e.manual.loops import replace_once
 from kit.clockshim import ClockShim
 from kit.readme import WITHOUT_DUE, block_with, guides, text_of, with_example
 from kit.sidecar import GAVEL, Sidecar, run
@@ -87,16 +88,14 @@ def crontab_line(host: Host, calls: Iterator[None]) -> None:
 
 
 def http_loop(host: Host, calls: Iterator[None]) -> None:
-    """Its sleep moves the clock to the next call."""
-    def settle(token: int, due: str) -> None:
+    """Each round of its loop moves the clock to the next call."""
+    def settle(token: int, due: str, deadline: float) -> None:
         run("backup", env={**host.env, "GAVEL_DUE": due}).check_returncode()
 
-    code = with_example(block_with("while True", *guides("scheduled-jobs#over-http")))
-    code = code.replace("4040", str(host.pod.http_port)).replace("time.sleep(60)", "next(calls)")
-    assert "next(calls)" in code
-    next(calls)
-    with pytest.raises(StopIteration):
-        exec(code, {"settle": settle, "calls": calls})
+    code = with_example(block_with("keep_calling", *guides("scheduled-jobs#a-job-that-must-happen")))
+    code = replace_once(code, "until_sigterm(nightly.keep_calling)", "nightly.keep_calling(stop)")
+    stop = mock.Mock(is_set=lambda: next(calls, True))
+    exec(code.replace("4040", str(host.pod.http_port)), {"settle": settle, "stop": stop})
 
 
 @pytest.mark.parametrize("caller", [crontab_line, http_loop])
@@ -114,7 +113,7 @@ def test_a_late_call_repeats_a_failed_night_and_leaves_the_next(caller: Callable
 def test_a_lost_night_is_made_up_by_hand(start: Callable[..., Sidecar], folder: str) -> None:
     host = Host(start, folder, NIGHTLY)
     _, scheduled = crontab_in(*guides("scheduled-jobs#a-job-that-must-happen"))
-    (by_hand,) = re.findall(r"(?m)^    gavelctl (.*)", text_of(*guides("scheduled-jobs#start-an-extra-run-by-hand")))
+    (by_hand,) = re.findall(r"(?m)^    gavelctl (.*)", text_of(*guides("scheduled-jobs#make-up-a-lost-night")))
     for hours, command in (26, scheduled), (33, [GAVEL, *by_hand.split()]), (34, scheduled), (50, scheduled):
         host.set_clock(MIDNIGHT + timedelta(hours=hours))
         assert run(*command, env=host.env).returncode == 0
