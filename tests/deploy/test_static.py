@@ -19,6 +19,7 @@ import pytest
 
 from deploy import containers
 from deploy.machine import base_system, exclusive, output
+from e2e.support.polled_jobs import PolledJobs
 from kit.certificates import Authority
 from kit.daemon import Daemon
 from kit.etcd import Etcd
@@ -221,6 +222,15 @@ def test_an_election_a_job_and_a_lock_on_each_store(name: str, tmp_path: Path, s
         results = list(pool.map(lambda case: host.use(*case), cases))
     for case, done in zip(cases, results):
         assert done.returncode == 0 and done.stdout.startswith("gavel "), (case, done.stderr)
+
+
+@pytest.mark.parametrize("store", ["redis", "postgres"])
+def test_it_has_the_hashes_for_the_polls_of_jobs(store: str) -> None:
+    """Redis needs SHA-1, and PostgreSQL SHA-256."""
+    with tempfile.TemporaryDirectory(prefix="gv-") as folder, ExitStack() as stack:
+        jobs = PolledJobs(store, folder, lambda thing: stack.enter_context(closing(thing)), str(FILE))
+        jobs.run()
+        jobs.wait_until_polls_return_no_records()
 
 
 @pytest.mark.parametrize("store", ["redis", "postgres", "etcd"])
