@@ -11,7 +11,7 @@ from kit.postgres_server import Postgres, chown_to_nobody, run_as_nobody
 
 
 class Pgpool(Daemon):
-    def __init__(self, folder: str, primary: Postgres, standby: Postgres) -> None:
+    def __init__(self, folder: str, primary: Postgres, standby: Postgres, **more: str) -> None:
         self.port = free_port()
         self.url = f"postgres://app@127.0.0.1:{self.port}/app"
         settings = {
@@ -20,6 +20,7 @@ class Pgpool(Daemon):
             "num_init_children": 8, "load_balance_mode": "on", "write_function_list": "nextval,setval",
             **dict.fromkeys(("socket_dir", "unix_socket_directories", "pcp_socket_dir", "wd_ipc_socket_dir", "logdir"),
                             folder)}
+        settings |= more
         for i, server in enumerate((primary, standby)):
             settings |= {f"backend_hostname{i}": "127.0.0.1", f"backend_port{i}": server.port, f"backend_weight{i}": i}
         os.makedirs(folder)

@@ -11,7 +11,8 @@ import pytest
 from e2e.support.takeovers import wait_log, wait_settled, wait_status
 from kit.clock import wait_until
 from kit.locker import Locker
-from kit.postgres_server import Postgres
+from kit.pgpool import Pgpool
+from kit.postgres_server import Postgres, standby_of
 from kit.readme import text_of
 from kit.relay import REQUEST, Relay
 from kit.schedule import end_of, job
@@ -50,6 +51,33 @@ def test_polls_do_not_read_pg_locks(pods: Pods, postgres: Postgres, closing: Clo
     postgres.sql("UPDATE gavel_election SET holder = 'next'")
     for follower, election, _ in followers:
         wait_status(follower, election, holder="next", timeout=5)
+
+
+def test_most_polls_for_one_election_do_not_read_its_row(pods: Pods, postgres: Postgres, closing: Closing) -> None:
+    """With log_statement, each poll that reads it logs the whole prepared statement."""
+    pods("a", "--mode", "efficiency", ttl="10s")[0].wait_leader(30)
+    relay = closing(Relay(postgres.port))
+    follower, = pods("b", "--members", "off", ttl="10s", store=f"postgres://app@127.0.0.1:{relay.port}/app")
+    wait_status(follower, holder="pod-a")
+    requests = record_requests(relay)
+    wait_until(lambda: len(requests) >= 20, 30, "it has polled")
+    reads = sum(b"EXECUTE gavel_poll" in data for data in requests[:20])
+    assert reads > 0
+    in_time(reads < 12, f"{reads} of 20 polls have read the row")
+
+
+@pytest.mark.long
+def test_polls_behind_pgpool_reach_the_primary(pods: Pods, postgres: Postgres, folder: str, closing: Closing) -> None:
+    """On a standby, the key would always look free."""
+    standby = closing(standby_of(postgres, folder + "/standby", options=["log_statement=all"]))
+    pool = closing(Pgpool(folder + "/pgpool", postgres, standby, allow_sql_comments="on"))
+    pods("a", "--mode", "efficiency", ttl="10s")[0].wait_leader(30)
+    relay = closing(Relay(pool.port))
+    follower, = pods("b", "--members", "off", ttl="10s", store=f"postgres://app@127.0.0.1:{relay.port}/app")
+    wait_status(follower, holder="pod-a")
+    requests = record_requests(relay)
+    wait_until(lambda: len(requests) >= 12, 30, "it has polled")
+    assert not re.search("statement: (?!.*PREPARE).*pg_try_advisory_xact_lock_shared", standby.log())
 
 
 def test_probes_do_not_read_pg_locks(pods: Pods, postgres: Postgres, closing: Closing) -> None:
