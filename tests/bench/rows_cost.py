@@ -4,6 +4,7 @@ Each case has a server of its own, and all run at the same time. A relay counts 
 TLS and the headers of TCP. The CPU time is that of the whole server. No checkpoint or vacuum runs meanwhile.
 """
 
+import os
 import statistics
 import time
 from collections.abc import Iterator
@@ -14,6 +15,7 @@ from bench.figures import Row, at_most, number, without_goal
 from bench.testbed import Testbed, cpu_ns
 from kit import http_jobs
 from kit.clock import wait_until
+from kit.many_jobs import run_all
 from kit.pg_wire import PgWire
 from kit.relay import REQUEST, Relay
 from kit.resp import Resp
@@ -22,6 +24,7 @@ from kit.sidecar import Sidecar
 REPLICAS = (3, 30)
 WINDOW_S = 180  # two beats of each of 30 members
 JOB_EVERY_S = 60
+FINISHED_JOBS = [f"nightly-report-{i}" for i in range(20)]
 SETTLE_S = 35  # until the connections of the start have closed, and the job is due again
 DAY_S = 86400
 FOREIGN_LOCKS = 100_000
@@ -56,8 +59,8 @@ class Server:
 class PostgresServer(Server):
     name, log_name = "PostgreSQL", "WAL"
 
-    def __init__(self, testbed: Testbed) -> None:
-        super().__init__(stores.postgres(testbed, "autovacuum=off", "checkpoint_timeout=1h"))
+    def __init__(self, testbed: Testbed, *options: str) -> None:
+        super().__init__(stores.postgres(testbed, "autovacuum=off", "checkpoint_timeout=1h", *options))
         self.url = f"postgres://app@127.0.0.1:{self.relay.port}/app"
         self._admin = testbed.closing(PgWire(self.store.server.port, "super", "app"))
         self._clients: list[PgWire] = []
@@ -71,6 +74,17 @@ class PostgresServer(Server):
     def poll_plain_lock(self) -> None:
         for client in self._clients:
             client.ask("SELECT pg_try_advisory_lock(1)")
+
+
+class LoggingPostgresServer(PostgresServer):
+    """Logging costs CPU time, so the other rows do without it."""
+    name, log_name = "PostgreSQL with log_statement=all", "statement log"
+
+    def __init__(self, testbed: Testbed) -> None:
+        super().__init__(testbed, "log_statement=all")
+
+    def log_bytes(self) -> int:
+        return os.path.getsize(self.store.server.log_path)
 
 
 class RedisServer(Server):
@@ -164,10 +178,19 @@ class ElectionWithJob(Election):
         return int(reply.status)
 
 
+class ElectionWithFinishedJobs(Election):
+    name = f"an election and {len(FINISHED_JOBS)} finished jobs"
+
+    def prepare(self) -> None:
+        super().prepare()
+        assert sum(run_all(sidecar, FINISHED_JOBS) for sidecar in self.sidecars) == len(FINISHED_JOBS)
+
+
 def store_cost(testbed: Testbed) -> Iterator[Row]:
+    sizes = testbed.rounds(REPLICAS, REPLICAS[:1])
     cases = [kind(server(testbed.closing(Testbed(testbed.quick))), replicas)
-             for server in (PostgresServer, RedisServer) for replicas in testbed.rounds(REPLICAS, REPLICAS[:1])
-             for kind in (PlainLock, Election, ElectionWithJob)]
+             for server, counts in ((PostgresServer, sizes), (LoggingPostgresServer, sizes[:1]), (RedisServer, sizes))
+             for replicas in counts for kind in (PlainLock, Election, ElectionWithJob, ElectionWithFinishedJobs)]
     with ThreadPoolExecutor(len(cases)) as threads:
         list(threads.map(lambda case: case.prepare(), cases))
         time.sleep(SETTLE_S)
