@@ -180,8 +180,16 @@ def test_they_count_towards_the_limit_of_calls(a: Sidecar, closing: Closing) -> 
     assert post(a, "one").status == 200
 
 
+PARTNER = """
+import time
+orders = range(12)
+class partner:
+    def upload(order, token): print(token, flush=True); time.sleep(1)
+"""
+
+
 def loop_of_the_guide(pod: Sidecar) -> str:
-    loop = with_example(block_with('lock("export")', "deploy/docs/guides/locks.md#over-http"))
+    loop = PARTNER + with_example(block_with("from sidecar import", "deploy/docs/guides/locks.md"))
     return loop.replace("4040", str(pod.http_port))
 
 
@@ -196,9 +204,9 @@ def test_the_manuals_loop_works_only_while_it_has_the_lock(a: Sidecar, broken: b
         for line in program.stdout:
             steps.append(line)
             if broken:
-                a.ask("break export")
+                a.ask("break partner-api")
             elif len(steps) < 12:
-                assert post(a, "other", "export").status == 409
+                assert post(a, "other", "partner-api").status == 409
         assert (b"not-held" in program.stderr.read()) == broken
     assert len(set(steps)) == 1 and (len(steps) < 12) == broken
-    assert post(a, "other", "export").status == 200
+    assert post(a, "other", "partner-api").status == 200
