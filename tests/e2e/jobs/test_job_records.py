@@ -14,6 +14,7 @@ import pytest
 
 from e2e.support.replicas import Closing
 from kit.clock import S, boottime_ns, wait_until
+from kit.http_jobs import delete, post
 from kit.kubernetes import Kubernetes
 from kit.many_jobs import HOUR_MS, LIMIT, calling, end_all, run_all, verdicts
 from kit.redis_server import Redis
@@ -330,3 +331,23 @@ def test_a_started_run_resumes_at_once_after_a_restart_of_store_and_sidecar(redi
     with contextlib.closing(RawCall(start("pod-b", "--ttl", "1h"))) as call:
         call.send(line)
         assert call.answer().split()[:2] == ["run", token]
+
+
+@pytest.mark.parametrize("has_dues", [True, False], ids=["killed", "older-version"])
+def test_the_next_run_lists_a_lost_night_that_the_history_lacks(redis: Redis, start: Start, has_dues: bool) -> None:
+    """Tonight's first sidecar has left no history. A version that drops the due times may have made the night up."""
+    pod, other = (start(name, "--http-jobs", "--mode", "efficiency") for name in ("pod-a", "pod-b"))
+    tonight = int(time.time()) - 3600
+    last_night, key = tonight - DAY_MS // 1000, "runs." + hash_of("mail")
+    assert delete(pod, post(pod, once_per="1d", due=last_night), status=3) == 204
+    history = wait_until(lambda: re.fullmatch(r"(.* 2 3 pod-a) .*", records(redis).get(key, "")))
+    assert post(other, once_per="1d", due=tonight, ttl="1s").status == 200
+    wait_until(lambda: " 124 pod-b" in records(redis)[key])
+    other.kill9()
+    redis.cli("HSET", KEY, key, history[0 if has_dues else 1])
+    if has_dues:
+        pod.kill9()  # it may have read the newer history
+        pod.start()
+    assert delete(pod, post(pod, once_per="1d", due=tonight, now="true")) == 204
+    lost = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(last_night))
+    assert read_now(pod)["mail"]["lost"] == [lost] * has_dues
