@@ -351,3 +351,15 @@ def test_the_next_run_lists_a_lost_night_that_the_history_lacks(redis: Redis, st
     assert delete(pod, post(pod, once_per="1d", due=tonight, now="true")) == 204
     lost = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(last_night))
     assert read_now(pod)["mail"]["lost"] == [lost] * has_dues
+
+
+@pytest.mark.parametrize("status", [0, 3])
+def test_a_night_is_not_lost_if_only_an_older_history_has_its_success(redis: Redis, start: Start, status: int) -> None:
+    """There, a late success only ends the repeats in the record, which is that of a later attempt."""
+    due = (now_ms() - DAY_MS - HOUR_MS) // 1000 * 1000
+    at = due + 90_000
+    redis.cli("HSET", KEY, "job.mail", f"1 {at} x {due} {at} {at} 0 {DAY_MS} 60000 1 3 1 5 pod-x 0 {at} 2",
+              "runs." + hash_of("mail"), f"1 0 0 {due} {(at + 9) * (not status)} 1 {due} 0 90009 2 {status} pod-y")
+    pod = start("pod-a", "--http-jobs", "--mode", "efficiency")
+    assert delete(pod, post(pod, once_per="1d", due=(due + DAY_MS) // 1000)) == 204
+    assert len(read_now(pod)["mail"]["lost"]) == bool(status)
