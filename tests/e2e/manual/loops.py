@@ -33,10 +33,6 @@ def print(text, token, **_):
         raise OSError("still warming up")
     os.write(1, f"{text} {token}\\n".encode())
 """
-SERVICE = """
-import sidecar
-sidecar.until_sigterm(lambda stop: sidecar.poll(stop, lambda token, _: print("write with", token), work="20s"))
-"""
 # What gunicorn does with its configuration, in one worker.
 GUNICORN = """
 import types
@@ -64,18 +60,11 @@ def python(code: str) -> list[str]:
     return [sys.executable, "-Bc", WORK + code]
 
 
-def example_loop(piece: str, http_port: int) -> str:
-    """A whole program that polls with deploy/example/sidecar.py, with this expression as its work."""
-    return (replace_once(text_of("deploy/example/sidecar.py"), "4040", str(http_port))
-            + f'until_sigterm(lambda stop: poll(stop, lambda token, _: {piece}, work="20s"))')
-
-
 def printed_loops() -> dict[str, Loop]:
     client = block_with("gavel.run(work)", *guides("clients"))
     reporting = text_of("deploy/example/report_failures.py")
     gunicorn = text_of("deploy/example/gunicorn_client.py") + GUNICORN
     return {"readme": Loop(python(block_with("while True:", "README.md")), attaches=False, sends_failing=True),
-            "service": Loop(python(SERVICE), attaches=False, sends_failing=True),
             "client": Loop(python(client), attaches=True, sends_failing=False),
             "client-reporting": Loop(python(reporting), attaches=True, sends_failing=True),
             "gunicorn": Loop(python(gunicorn), attaches=True, sends_failing=False)}
@@ -97,7 +86,7 @@ class Pair:
         if has_application:
             env = clean_env({"GAVEL_HTTP": f"localhost:{pod.http_port}", "GAVEL_SOCKET": pod.socket_path,
                              "GAVELCTL": GAVELCTL,
-                             "PYTHONPATH": f"{ROOT}/sidecar/clients/python:{ROOT}/deploy/example", **env})
+                             "PYTHONPATH": f"{ROOT}/sidecar/clients/python", **env})
             self._applications.append(self._closing(
                 Daemon(self._command, f"{self._folder}/{name}.log", cwd=self._folder, env=env)))
         if name == "a":

@@ -103,11 +103,9 @@ def test_a_broken_client_that_reports_is_replaced(folder: str, redis: Redis, clo
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("name", ["readme", "service"])
-def test_a_leader_that_crashes_in_each_piece_is_replaced(name: str, folder: str, redis: Redis,
-                                                         closing: Closing) -> None:
+def test_a_leader_that_crashes_in_each_piece_is_replaced(folder: str, redis: Redis, closing: Closing) -> None:
     """It is back within a second, so --ask-timeout never notices. test_production.py has the other loops."""
-    pair = Pair(Path(folder, name), redis.url, closing, printed_loops()[name].command)
+    pair = Pair(Path(folder, "readme"), redis.url, closing, printed_loops()["readme"].command)
     broken = pair.add(POD, CRASHES="1")
     pair.add(POD)
 
