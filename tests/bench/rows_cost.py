@@ -43,7 +43,7 @@ class Server:
         self.relay.tap = lambda _, data, __: self._sizes.append(len(data))
 
     def totals(self) -> tuple[float, ...]:
-        return self.relay.connections, self.relay.requests, sum(self._sizes), self.log_bytes(), self.store.cpu_ms()
+        return self.relay.connections, self.relay.requests, sum(self._sizes), self.log_bytes()
 
     def log_bytes(self) -> int:
         raise NotImplementedError
@@ -120,13 +120,15 @@ class Case:
         """What the applications do in this second."""
 
     def measure(self, seconds: int) -> Row:
+        cpu_before_ms = self.server.store.cpu_ms()  # takes seconds on a host with many processes
         start, before, connections = time.monotonic(), self.server.totals(), []
         for second in range(seconds):
             self.act(second)
             time.sleep(max(0, start + second + 1 - time.monotonic()))
             connections.append(self.server.relay.open_connections)
         elapsed = time.monotonic() - start
-        logins, requests, traffic, log, cpu_ms = ((b - a) / elapsed for a, b in zip(before, self.server.totals()))
+        logins, requests, traffic, log = ((b - a) / elapsed for a, b in zip(before, self.server.totals()))
+        cpu_ms = (self.server.store.cpu_ms() - cpu_before_ms) / elapsed
         return without_goal(
             f"{self.replicas} replicas on {self.server.name}, {self.name}",
             f"{number(statistics.mean(connections))} connections, {number(logins * 60)} logins/min, "
