@@ -1,4 +1,4 @@
-"""Lets promtool play series with a value for each second to one of the shipped alerts."""
+"""Lets promtool play series to one of the shipped alerts."""
 
 import json
 from pathlib import Path
@@ -16,7 +16,7 @@ Expectation = tuple[str, int, list[str]]  # a query, the second at which it runs
 
 
 def check_rule(folder: Path, alert: str, evaluation_s: int, inputs: dict[str, list[dict[str, str]]],
-               expected: list[Expectation]) -> None:
+               expected: list[Expectation], sample_s: int = 1) -> None:
     """Each of the named inputs is played on its own, and must meet all expectations."""
     (rule,) = (rule for rule in yaml.safe_load(text_of(MONITORING, "alerts.yaml"))["groups"][0]["rules"]
                if rule["alert"] == alert)
@@ -25,7 +25,7 @@ def check_rule(folder: Path, alert: str, evaluation_s: int, inputs: dict[str, li
     checks = [{"expr": f"group by (election) ({query})", "eval_time": f"{second}s",
                "exp_samples": [{"labels": f'{{election="{name}"}}', "value": 1} for name in names]}
               for query, second, names in expected]
-    tests = [{"name": name, "interval": "1s", "promql_expr_test": checks, "input_series": series}
+    tests = [{"name": name, "interval": f"{sample_s}s", "promql_expr_test": checks, "input_series": series}
              for name, series in inputs.items()]
     (folder / "test.json").write_text(
         json.dumps({"rule_files": ["rules.json"], "evaluation_interval": f"{evaluation_s}s", "tests": tests}))
