@@ -21,21 +21,53 @@ from typing import Any, NamedTuple
 
 from deploy.node_store import NodeStore
 from kit.clock import wait_until
+from kit.readme import block_with, guides, text_of
 from kit.sidecar import GAVEL, run
 
 PATIENCE_S = 360
-SHORT_PERIOD_S = 240
+DAY_S = 86400
+# These faults need a first run before a due time passes. Each has its period, and the seconds until that due time.
+SCHEDULES = {"late-resume": (240, 180), "lost-night": (DAY_S, 240)}
+RUNS_KEPT = 5
 OUTAGE_S = 100  # longer than a run's lease
 
-# The first run lasts until the test sends its exit status. The others succeed at once.
+# The first run lasts until the test sends its exit status, even if it is told to stop. The others succeed at once,
+# unless the file `broken-DUE` exists.
 WORK = """#!/usr/bin/dash
+trap '' TERM INT
 read -r host </proc/sys/kernel/hostname
 note() { echo "$1 $host $GAVEL_TOKEN ${GAVEL_DUE:-none} $(date +%s.%N)" >>/shared/events; }
 [ -s /shared/events ] || is_first=1
 note start
 [ -z "$is_first" ] || read -r status </shared/status
+[ ! -e "/shared/broken-$GAVEL_DUE" ] || status=1
 [ "${status:-0}" = 0 ] || { note fail; exit "$status"; }
 note succeed
+"""
+
+# Comes before the guide's loop. It has the work, and notes the calls.
+APPLICATION = """
+import socket, subprocess, time, uuid
+import sidecar
+
+def settle(token, due, deadline):
+    subprocess.run(["/usr/bin/dash", "/shared/work"], env={"GAVEL_TOKEN": str(token), "GAVEL_DUE": due}, check=True)
+
+def note(call, *status):
+    with open("/shared/calls", "a") as calls:
+        print(socket.gethostname(), call, time.time(), *status, file=calls)
+
+def noted(*arguments, run_once=sidecar.run_once, **options):
+    call, status = uuid.uuid4(), 1
+    note(call)
+    try:
+        ran = run_once(*arguments, **options)
+        status = 0
+        return ran
+    finally:
+        note(call, status)
+
+sidecar.run_once = noted
 """
 
 
@@ -75,6 +107,7 @@ class Scene:
     def __init__(self, name: str, folder: Path, store: NodeStore, period_s: int, due: int) -> None:
         """`due` is any one of the due times, at a whole minute."""
         self.name, self.folder, self.store, self.period_s, self.due = name, folder, store, period_s, due
+        self.time_of_day = time.strftime("%H:%M", time.gmtime(due))
         self.shared = folder / "shared"
         self.shared.mkdir(parents=True)
         os.mkfifo(self.shared / "status")
@@ -84,8 +117,15 @@ class Scene:
             path.chmod(0o666)
 
     def adapt(self, recipe: str) -> str:
-        period = "1d" if self.period_s == 86400 else f"{self.period_s}s"
-        return replace_once(replace_once(recipe, "1d", period), "02:00", time.strftime("%H:%M", time.gmtime(self.due)))
+        period = "1d" if self.period_s == DAY_S else f"{self.period_s}s"
+        return replace_once(replace_once(recipe, "1d", period), "02:00", self.time_of_day)
+
+    def write_program(self) -> None:
+        """The guide's loop over HTTP becomes /shared/main.py."""
+        loop = self.adapt(block_with("keep_calling", *guides("scheduled-jobs#a-job-that-must-happen")))
+        files = {"main.py": APPLICATION + loop, "sidecar.py": text_of("deploy/example/sidecar.py"), "work": WORK}
+        for name, text in files.items():
+            (self.shared / name).write_text(text)
 
     def notes(self, file: str) -> list[list[str]]:
         return [line.split() for line in re.findall(".*\n", (self.shared / file).read_text())]
@@ -219,12 +259,13 @@ def late_resume(scene: Scene, scheduler: Scheduler, first: Event) -> list[Run]:
     return [Run(due, "start succeed", "succeeded") for due in (*earlier, missed, missed + scene.period_s)]
 
 
-FAULTS = {"killed": killed, "dead-node": dead_node, "failure-in-outage": failure_in_outage,
-          "success-in-outage": success_in_outage, "late-resume": late_resume}
+Faults = dict[str, Callable[[Scene, Any, Event], list[Run]]]  # some need a certain kind of scheduler
+FAULTS: Faults = {"killed": killed, "dead-node": dead_node, "failure-in-outage": failure_in_outage,
+                  "success-in-outage": success_in_outage, "late-resume": late_resume}
 
 
-def cases_of(*schedulers: str) -> list[str]:
-    return [f"{name}-{fault}-{store}" for name in schedulers for fault in FAULTS for store in ("redis", "postgres")]
+def cases_of(*schedulers: str, faults: Faults = FAULTS) -> list[str]:
+    return [f"{name}-{fault}-{store}" for name in schedulers for fault in faults for store in ("redis", "postgres")]
 
 
 def wait_for_later_calls(scene: Scene, scheduler: Scheduler, since: float) -> None:
@@ -244,23 +285,21 @@ def check_runs(scene: Scene, scheduler: Scheduler, expected: list[Run]) -> None:
     shown = run(GAVEL, "jobs", "--runs", scheduler.job, "--json", "--store", scene.store.server.url,
                 "--namespace", scheduler.namespace, "--election", "billing")
     history = json.loads(shown.stdout)["runs"][::-1]
-    assert [entry["token"] for entry in history] == tokens, history
-    assert all(re.fullmatch(each.state, entry["state"]) for each, entry in zip(expected, history)), history
+    assert [entry["token"] for entry in history] == tokens[-RUNS_KEPT:], history
+    assert all(re.fullmatch(each.state, entry["state"]) for each, entry in zip(expected[-RUNS_KEPT:], history)), history
 
 
-def play(case: str, folder: Path, deploy: Callable[[str, Scene], Scheduler]) -> str:
+def play(case: str, folder: Path, deploy: Callable[[str, Scene], Scheduler], faults: Faults = FAULTS) -> str:
     """`deploy` gets the first word of the case. Returns a summary, whose time counts from the end of the fault."""
     name, *words, kind = case.split("-")
-    fault = FAULTS["-".join(words)]
+    fault = "-".join(words)
     with closing(NodeStore(kind)) as store:
-        minute = int(time.time()) // 60 * 60
-        # The late resume needs time for its first run, before the due time that it is to miss.
-        period_s, due = (SHORT_PERIOD_S, minute + 180) if fault is late_resume else (86400, minute - 3600)
-        scene = Scene(case, folder / case, store, period_s, due)
+        period_s, due_in_s = SCHEDULES.get(fault, (DAY_S, -3600))
+        scene = Scene(case, folder / case, store, period_s, int(time.time()) // 60 * 60 + due_in_s)
         with closing(deploy(name, scene)) as scheduler:
             scheduler.start()
             first = scene.wait(scene.events, "the first run starts")[0]
-            expected = fault(scene, scheduler, first)
+            expected = faults[fault](scene, scheduler, first)
             since = time.time()
             count = sum(each.state == "succeeded" for each in expected)
             success = scene.wait(lambda: scene.events("succeed")[count - 1:], "the last success")[0]

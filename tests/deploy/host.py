@@ -18,6 +18,7 @@ BASE_FILES = {
     "systemd/system/default.target": "[Unit]\n",
     "systemd/system/sysinit.target": "[Unit]\n",  # every service requires it
     "systemd/system/service.d/log.conf": "[Service]\nStandardOutput=append:/var/log/%N.log\n"}
+SHUTDOWN_UNITS = ("poweroff.target", "systemd-poweroff.service", "shutdown.target", "umount.target", "final.target")
 
 
 def skip_reason() -> str | None:
@@ -25,12 +26,13 @@ def skip_reason() -> str | None:
 
 
 class Host:
-    """Its name is that of `folder`. The output of its services is in root/var/log there."""
+    """Its name is that of `folder`. The output of its services is in `logs`."""
 
     def __init__(self, folder: Path, more_usr: Path, shared: Path, files: dict[str, str]) -> None:
         """`more_usr` lies on top of /usr, and `shared` is /shared. `files` go into /etc."""
         self.address = str(next(_addresses))
         root = folder / "root"
+        self.logs = root / "var/log"
         for name in "etc", "usr", "var/log":
             (root / name).mkdir(parents=True)
         for name in "bin", "sbin", "lib", "lib64":
@@ -41,6 +43,8 @@ class Host:
         for name, text in {"machine-id": f"{os.urandom(16).hex()}\n", **BASE_FILES, **files}.items():
             (root / "etc" / name).parent.mkdir(parents=True, exist_ok=True)
             (root / "etc" / name).write_text(text)
+        for name in SHUTDOWN_UNITS:
+            shutil.copy(f"/lib/systemd/system/{name}", root / "etc/systemd/system")
         self._node = Node(folder, [[
             "env", *(f"{name}={value}" for name, value in NSPAWN_ENVIRONMENT.items()),
             "systemd-nspawn", "--directory", str(root), "--machine", folder.name, "--register=no", "--keep-unit",
@@ -70,6 +74,13 @@ class Host:
 
     def run(self, *command: str) -> str:
         return output("nsenter", "--target", self._init, "--all", *command, env=ENVIRONMENT)
+
+    def begin_shutdown(self) -> None:
+        self.run("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "poweroff.target")
+
+    @property
+    def is_up(self) -> bool:
+        return bool(self._node.running)
 
     def close(self) -> None:
         """All its processes die at once."""

@@ -1,6 +1,7 @@
 """CronJobs and Python applications that call jobs, on a kit.cluster.Cluster."""
 
 import shutil
+from collections.abc import Sequence
 from pathlib import Path
 
 from deploy.helm_release import PATIENCE_S, load_gavel
@@ -50,9 +51,10 @@ class JobNamespace:
         self._mount(manifest["spec"]["jobTemplate"]["spec"]["template"]["spec"])
         self.cluster.call("POST", f"{self.batch_path}/cronjobs?fieldValidation=Strict", manifest)
 
-    def add_deployment(self, pod: Json, program: str, replicas: int) -> None:
-        """The Deployment `billing`. `pod` has the sidecar, and gets a container that runs this Python program."""
-        pod["containers"] = [{"name": "app", "image": PYTHON_IMAGE, "command": ["/usr/bin/python3", "-c", program]}]
+    def add_deployment(self, pod: Json, arguments: Sequence[str], replicas: int) -> None:
+        """The Deployment `billing`. `pod` has the sidecar, and gets a container that runs Python in /shared."""
+        pod["containers"] = [{"name": "billing", "image": PYTHON_IMAGE, "workingDir": "/shared",
+                              "command": ["/usr/bin/python3", *arguments]}]
         self._mount(pod, usr="/usr")
         labels = {"app": "billing"}
         self.cluster.apply(self.deployments_path, "billing", {"spec": {

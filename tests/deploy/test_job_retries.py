@@ -151,7 +151,7 @@ def deployment(workload: Workload, fault: Callable[[Workload, str], None]) -> st
     """Returns the name of the job, once each pod has skipped it after the success."""
     schedule = with_example(block_with("apscheduler", f"{WITHOUT_DUE}#later-calls-from-your-application"))
     program = APPLICATION.format(schedule=schedule.replace('hour="2-7", minute="*/10"', 'second="*/10"'))
-    workload.add_deployment(sidecar_patch()["spec"], program, replicas=2)
+    workload.add_deployment(sidecar_patch()["spec"], ["-c", program], replicas=2)
     workload.lose_the_running_pod(fault)
     workload.wait(lambda: any(ran == "True" for _, ran in workload.notes("calls")), "a run succeeds")
     count = len(workload.notes("calls"))
