@@ -67,6 +67,11 @@ def pauses(quick: bool, quiet: threading.Lock, start: Start, election: str, even
         return found
 
 
+def old_on(store: str) -> str:
+    """That release's own loop may be faster beside it."""
+    return f"the same loop beside {OLD.version} on {store}"
+
+
 def stops(testbed: Testbed) -> Iterator[Row]:
     require_old()
     need("etcdctl", "etcd-client")
@@ -74,7 +79,7 @@ def stops(testbed: Testbed) -> Iterator[Row]:
     endpoint = stores.etcd(testbed).server.endpoints[0]
     starts: dict[str, Start] = {
         **{name: functools.partial(LoopPod, NEW, url) for name, url in urls.items()},
-        **{f"{OLD.version} on {name}": functools.partial(LoopPod, OLD, url) for name, url in urls.items()},
+        **{old_on(name): functools.partial(LoopPod, OLD, url) for name, url in urls.items()},
         "client-go": functools.partial(Scheduler, stores.kubernetes(testbed).server),
         "etcdctl lock": functools.partial(UnderEtcdctl, LOOP_ALONE, endpoint),
         "etcdctl lock with a shell script": functools.partial(UnderEtcdctl, SCRIPT_ALONE, endpoint)}
@@ -87,7 +92,7 @@ def stops(testbed: Testbed) -> Iterator[Row]:
              (STOP, "Redis", "etcdctl lock"): 1}
     for event in (STOP, CRASH):
         for store in urls:
-            for peer in (f"{OLD.version} on {store}", *list(starts)[2 * len(urls):]):
+            for peer in (old_on(store), *list(starts)[2 * len(urls):]):
                 ours, theirs = (futures[event, name].result() for name in (store, peer))
                 words = f"{event.name} on {store}", summary(ours), f"{summary(theirs)}, {peer}"
                 ratio, goal = median(ours) / median(theirs), goals.get((event, store, peer))
