@@ -21,7 +21,7 @@ from kit.relay import REQUEST, Relay
 from kit.resp import Resp
 from kit.sidecar import Sidecar
 
-REPLICAS = (3, 30)
+FEW, MANY = 3, 30  # replicas
 WINDOW_S = 180  # two beats of each of 30 members
 JOB_EVERY_S = 60
 FINISHED_JOBS = [f"nightly-report-{i}" for i in range(20)]
@@ -189,10 +189,11 @@ class ElectionWithFinishedJobs(Election):
 
 
 def store_cost(testbed: Testbed) -> Iterator[Row]:
-    sizes = testbed.rounds(REPLICAS, REPLICAS[:1])
-    cases = [kind(server(testbed.closing(Testbed(testbed.quick))), replicas)
-             for server, counts in ((PostgresServer, sizes), (LoggingPostgresServer, sizes[:1]), (RedisServer, sizes))
-             for replicas in counts for kind in (PlainLock, Election, ElectionWithJob, ElectionWithFinishedJobs)]
+    kinds = (PlainLock, Election, ElectionWithJob)
+    plans = [(kind, server, FEW) for server in (PostgresServer, LoggingPostgresServer, RedisServer)
+             for kind in (*kinds, ElectionWithFinishedJobs)]
+    plans += testbed.rounds([(kind, server, MANY) for server in (PostgresServer, RedisServer) for kind in kinds], [])
+    cases = [kind(server(testbed.closing(Testbed(testbed.quick))), replicas) for kind, server, replicas in plans]
     with ThreadPoolExecutor(len(cases)) as threads:
         list(threads.map(lambda case: case.prepare(), cases))
         time.sleep(SETTLE_S)
