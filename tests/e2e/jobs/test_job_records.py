@@ -353,6 +353,28 @@ def test_the_next_run_lists_a_lost_night_that_the_history_lacks(redis: Redis, st
     assert read_now(pod)["mail"]["lost"] == [lost] * has_dues
 
 
+def test_a_night_that_an_older_version_made_up_unseen_is_not_lost(redis: Redis, start: Start) -> None:
+    """While pod-a is frozen, that version drops the due times from the history, and pod-c begins a new list."""
+    pod, older = (start(name, "--http-jobs", "--mode", "efficiency") for name in ("pod-a", "pod-b"))
+    nights = [(now_ms() - HOUR_MS - days * DAY_MS) // 1000 for days in (2, 1, 0)]
+    key = "runs." + hash_of("mail")
+    for night, status in (nights[0], 3), (nights[1], 0):
+        assert delete(pod, post(pod, once_per="1d", due=night), status=status) == 204
+    wait_until(lambda: " 2 0 pod-a" in records(redis).get(key, ""))
+    assert read_now(pod)["mail"]["lost"]
+    pod.freeze()
+    assert delete(older, post(older, once_per="1d", due=nights[0], now="true")) == 204
+    history = wait_until(lambda: re.fullmatch(r"(.* 2 0 pod-b .* pod-a) .*", records(redis)[key]))
+    older.kill9()
+    redis.cli("HSET", KEY, key, history[1])
+    third = start("pod-c", "--http-jobs", "--mode", "efficiency")
+    assert delete(third, post(third, once_per="1d", due=nights[2])) == 204
+    wait_until(lambda: " 2 0 pod-c" in records(redis)[key])
+    pod.thaw()
+    wait_until(lambda: "pod-b" in pod.ask("runs mail"), 30, "pod-a has read the history")
+    assert read_now(pod)["mail"]["lost"] == []
+
+
 @pytest.mark.parametrize("status", [0, 3])
 def test_a_night_is_not_lost_if_only_an_older_history_has_its_success(redis: Redis, start: Start, status: int) -> None:
     """There, a late success only ends the repeats in the record, which is that of a later attempt."""
