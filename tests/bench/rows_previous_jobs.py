@@ -1,6 +1,7 @@
 """Claims of jobs beside the previous release. previous.py has the method."""
 
 import functools
+import itertools
 import re
 import socket
 import time
@@ -22,6 +23,7 @@ class Caller:
     def __init__(self, testbed: Testbed, sidecar: Sidecar) -> None:
         self._testbed, self._sidecar = testbed, sidecar
         self._http = testbed.closing(socket.create_connection(("127.0.0.1", sidecar.http_port), 30))
+        self._hours = itertools.count(int(time.time()) - 10_000 * 3600, 3600)
 
     @functools.cached_property
     def _call(self) -> RawCall:
@@ -37,6 +39,15 @@ class Caller:
         (token,) = re.findall(r'"token":(\d+)', reply.decode())
         exchange(self._http, f"DELETE /v1/jobs/import?token={token}", b"\r\n\r\n")
         return took_us
+
+    def with_its_delete(self) -> float:
+        """Each call names the next due time. Unlike the others, this also counts the DELETE."""
+        time.sleep(PAUSE_S)
+        began = boottime_ns()
+        reply = exchange(self._http, f"POST /v1/jobs/hourly?once_per=1h&due={next(self._hours)}&ttl=1m", b"}")
+        (token,) = re.findall(r'"token":(\d+)', reply.decode())
+        exchange(self._http, f"DELETE /v1/jobs/hourly?token={token}", b"\r\n\r\n")
+        return (boottime_ns() - began) / 1000
 
     def over_the_socket(self) -> float:
         time.sleep(PAUSE_S)
@@ -54,7 +65,9 @@ def claims(testbed: Testbed) -> Iterator[Row]:
             both = [Caller(pair.testbed, sidecar) for sidecar in pair.sidecars]
             with ThreadPoolExecutor() as pool:  # a new job's first call waits 10 s
                 list(pool.map(Caller.over_http, both))
+                list(pool.map(Caller.with_its_delete, both))
             yield from pair.step_rows("a claim over HTTP", [caller.over_http for caller in both])
+            yield from pair.step_rows("a claim and its DELETE", [caller.with_its_delete for caller in both])
             yield from pair.step_rows("a claim over the socket", [caller.over_the_socket for caller in both])
 
 
