@@ -68,7 +68,7 @@ TROUBLE = """func trouble(token int64, began time.Time) func() {
 }
 
 """.replace("CRASH_AFTER_S", str(CRASH_AFTER_S))
-CHARGE = "func charge(ctx context.Context, token int64) error {"
+GUARDED = "func guarded(ctx context.Context, fence string, token int64, work func(tx *sql.Tx) error) error {"
 
 
 @dataclasses.dataclass
@@ -217,7 +217,7 @@ def billing_cluster(request: pytest.FixtureRequest, folder: Path,
         for tag, replacements in variants.items():
             program = page_service.build(folder / tag, {
                 **replacements, '"database/sql"': '"database/sql"; "fmt"; "net/http"',
-                CHARGE: f"{TROUBLE}{CHARGE}\nbegan := time.Now()",
+                GUARDED: f"{TROUBLE}{GUARDED}\nbegan := time.Now()",
                 "return tx.Commit()": "defer trouble(token, began)()\nreturn tx.Commit()"})
             cluster.load(f"localhost/billing:{tag}", program.parent, {"Entrypoint": ["/" + program.name]})
         yield cluster

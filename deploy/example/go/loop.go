@@ -16,21 +16,30 @@ import (
 
 var db *sql.DB
 
-func charge(ctx context.Context, token int64) error {
-	tx, err := db.BeginTx(ctx, nil) // the end of ctx rolls back
-	if err == nil {
-		_, err = tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '5s'")
-	}
-	if err == nil {
-		_, err = tx.ExecContext(ctx, "CALL gavel_guard('billing', $1, evict_after => '1s')", token)
-	}
-	if err == nil { // your work
-		_, err = tx.ExecContext(ctx, "INSERT INTO charge SELECT count(*) + 1, $1 FROM charge", token)
-	}
+// guarded runs work in a transaction that fails if a larger token has passed this fence. Never pause for 5 s in it.
+func guarded(ctx context.Context, fence string, token int64, work func(tx *sql.Tx) error) error {
+	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
+	defer tx.Rollback() // does nothing after the commit
+	if _, err := tx.ExecContext(ctx, "SET LOCAL idle_in_transaction_session_timeout = '5s'"); err != nil {
+		return err
+	}
+	if _, err := tx.ExecContext(ctx, "CALL gavel_guard($1, $2, evict_after => '1s')", fence, token); err != nil {
+		return err
+	}
+	if err := work(tx); err != nil {
+		return err
+	}
 	return tx.Commit()
+}
+
+func charge(ctx context.Context, token int64) error {
+	return guarded(ctx, "billing", token, func(tx *sql.Tx) error { // read and write only in here
+		_, err := tx.ExecContext(ctx, "INSERT INTO charge SELECT count(*) + 1, $1 FROM charge", token)
+		return err
+	})
 }
 
 func loop(stop context.Context) error {
