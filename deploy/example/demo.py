@@ -118,7 +118,6 @@ def main() -> None:
         print(f"""The replicas a and b are running. The first leader, job and lock each wait 10 s.
 Try these in another terminal:
   . {demo.folder}/b.env
-  {shlex.join(SERVICE)} make-up 2026-01-01T02:00Z
   {shlex.join(SERVICE)} refund 1
   {shlex.quote(GAVEL)} status
   kill {demo.services["a"].pid}    # stops a's service; b's is {demo.services["b"].pid}

@@ -66,8 +66,14 @@ class TwoReplicas(unittest.TestCase):
         self.assertEqual({run["state"] for run in runs}, {"succeeded"})
         self.assertEqual(len({run["due"] for run in runs}), len(runs))
         self.assertEqual(self.count(f"report WHERE due = '{runs[0]['due']}'"), 1)
-        self.assertEqual(self.start("b", *SERVICE, "make-up", "2026-01-01T02:00Z").wait(), 0)
-        self.assertEqual(self.count("report WHERE due = '2026-01-01T02:00Z'"), 1)
+
+        # Start the job's history again, with a minute that fails.
+        self.assertEqual(self.start("b", GAVEL, "jobs", "--forget", "report").wait(), 0)
+        lost = time.strftime("%FT%H:%MZ", time.gmtime(time.time() - 180))
+        for due, work in (lost, "false"), ("00:00Z", "true"):
+            self.start("b", GAVEL, "job", "report", "--once-per", "1m", "--due", due, "--", work).wait()
+        self.assertEqual([self.start("b", *SERVICE, "make-up", lost).wait() for _ in range(2)], [0, 1])
+        self.assertEqual(self.count(f"report WHERE due = '{lost}'"), 1)
 
 
 if __name__ == "__main__":

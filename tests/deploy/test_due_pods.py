@@ -173,11 +173,12 @@ class Loop(Pods):
 def find_lost_night(pods: Pods) -> str:
     """As the guide says, from the warning of `gavelctl jobs`."""
     (prefix,) = re.findall(r"`(kubectl exec POD .*?)`", prose_of(*MAKE_UP))
-    warning = replace_once(block_with("warning:", *MAKE_UP), "backup", pods.job).rpartition(" ")[0]
+    warning = replace_once(block_with("warning:", *MAKE_UP), "backup", pods.job).strip()
+    pattern = r"(\S+)".join(map(re.escape, re.split(r"\d{4}-[\d-]+T[\d:.]+Z", warning)))
     printed = pods.sh(f"{prefix.replace('POD', 'deployment/billing')} gavelctl jobs")
-    found = re.findall(rf"(?m)^{re.escape(warning)} (\S+)$", printed)
+    found = re.findall(rf"(?m)^{pattern}$", printed)
     assert len(found) == 1, printed
-    return str(found[0])
+    return str(found[0][0])
 
 
 def lost_night(scene: Scene, pods: Pods, first: Event) -> list[Run]:

@@ -26,8 +26,7 @@ def test_the_commands_that_it_suggests_work_and_it_leaves_nothing_behind(tmp_pat
         demo = subprocess.Popen(RUN, env=clean_env({"GAVEL_BIN": BIN}), stdout=file, stderr=file)
     try:
         wait_until(lambda: "charged invoice 1 " in output.read_text(), 90, "the leader works")
-        # A report by hand is refused during the scheduled one, so the example's own test covers that command.
-        lines = [line for line in re.findall(r"^  (.*)", output.read_text(), re.MULTILINE) if "make-up" not in line]
+        lines = re.findall(r"^  (.*)", output.read_text(), re.MULTILINE)
         done = subprocess.run(["sh", "-ec", "\n".join(lines)], env=clean_env(), capture_output=True, text=True)
         assert done.returncode == 0 and "refunded invoice 1" in done.stderr, done.stderr
         children = children_of(demo.pid)
