@@ -67,11 +67,11 @@ class TwoReplicas(unittest.TestCase):
         self.assertEqual(len({run["due"] for run in runs}), len(runs))
         self.assertEqual(self.count(f"report WHERE due = '{runs[0]['due']}'"), 1)
 
-        # Start the job's history again, with a minute that fails.
-        self.assertEqual(self.start("b", GAVEL, "jobs", "--forget", "report").wait(), 0)
-        lost = time.strftime("%FT%H:%MZ", time.gmtime(time.time() - 180))
-        for due, work in (lost, "false"), ("00:00Z", "true"):
-            self.start("b", GAVEL, "job", "report", "--once-per", "1m", "--due", due, "--", work).wait()
+        # Lose a due time. With a period of a second, that doesn't take two more minutes.
+        now = int(time.time())
+        for due, work in (now - 1, "false"), (now, "true"):
+            self.start("b", GAVEL, "job", "report", "--once-per", "1s", "--due", str(due), "--", work).wait()
+        lost = time.strftime("%FT%TZ", time.gmtime(now - 1))
         self.assertEqual([self.start("b", *SERVICE, "make-up", lost).wait() for _ in range(2)], [0, 1])
         self.assertEqual(self.count(f"report WHERE due = '{lost}'"), 1)
 
