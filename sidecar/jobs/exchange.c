@@ -48,6 +48,10 @@ void exchange_send(struct exchange *exchange, struct store *store,
     assert(exchange->in_flight == 0 && exchange->count > 0);
     exchange->sent_ns = clock_now().boot_ns;
     exchange->has_result = false;
+    /* A digest pays for a poll of all jobs, but would slow down the read before a claim. */
+    for (size_t i = 0; model->is_extra && i < exchange->count; i++) {
+        exchange->records[i].known = nullptr;
+    }
     for (size_t first = 0; first < exchange->count; first += STORE_BATCH_MAX) {
         struct store_batch *batch = &exchange->batches[exchange->in_flight++];
         size_t left = exchange->count - first;
