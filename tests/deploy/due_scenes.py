@@ -31,7 +31,7 @@ SCHEDULES = {"late-resume": (240, 180), "lost-night": (DAY_S, 240)}
 RUNS_KEPT = 5
 OUTAGE_S = 100  # longer than a run's lease
 
-# The first run lasts until the test sends its exit status, even if it is told to stop. The others succeed at once,
+# The first run lasts until the test sends its exit status, even after a stop signal. The others succeed at once,
 # unless the file `broken-DUE` exists.
 WORK = """#!/usr/bin/dash
 trap '' TERM INT
