@@ -15,8 +15,8 @@ constexpr int REPORT_TIMEOUT_S = 2;
 
 static void on_abort(int number, siginfo_t *info, void *) {
     int last_errno = errno;
-    if (info->si_pid == getpid()) {    /* another sender may have interrupted any function */
-        (void)alarm(REPORT_TIMEOUT_S); /* libc may have aborted while it held a lock */
+    if (info->si_pid == getpid()) { /* another sender may have interrupted any function */
+        alarm(REPORT_TIMEOUT_S);    /* libc may have aborted while it held a lock */
         if (log_is_active()) {
             log_event(LOG_ERROR, "aborted", LOG_TEXT("last_error", strerror(last_errno)),
                       LOG_TEXT("detail", ADVICE));
@@ -24,11 +24,11 @@ static void on_abort(int number, siginfo_t *info, void *) {
             stderr_print("gavel: aborted (last error: %s); " ADVICE "\n", strerror(last_errno));
         }
     }
-    (void)raise(number);
+    raise(number);
 }
 
 void abort_report_install(void) {
     struct sigaction action = {.sa_sigaction = on_abort,
                                .sa_flags = (int)(SA_SIGINFO | SA_RESETHAND)};
-    (void)sigaction(SIGABRT, &action, nullptr);
+    sigaction(SIGABRT, &action, nullptr);
 }

@@ -37,7 +37,7 @@ bool clock_boot_offset(pid_t pid, int64_t *offset_ns) {
     char path[32] = "/proc/self";
     char text[128] = "";
     if (pid != 0) {
-        (void)snprintf(path, sizeof path, "/proc/%d", (int)pid);
+        snprintf(path, sizeof path, "/proc/%d", (int)pid);
     }
     int process = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (process < 0) {
@@ -45,12 +45,12 @@ bool clock_boot_offset(pid_t pid, int64_t *offset_ns) {
     }
     bool unshared = has_unshared_time(process);
     int fd = openat(process, "timens_offsets", O_RDONLY | O_CLOEXEC);
-    (void)close(process);
+    close(process);
     if (fd < 0) {
         return false;
     }
     ssize_t length = read(fd, text, sizeof text - 1);
-    (void)close(fd);
+    close(fd);
     char *at = strstr(text, "boottime "); /* then seconds and nanoseconds */
     if (unshared || length <= 0 || at == nullptr) {
         return false;
@@ -72,7 +72,7 @@ const char *clock_format(int64_t real_ms, char text[CLOCK_TEXT_SIZE]) {
     struct tm utc;
     real_ms = real_ms < 0 ? 0 : real_ms > max_ms ? max_ms : real_ms;
     time_t seconds = (time_t)(real_ms / 1000);
-    (void)gmtime_r(&seconds, &utc);
+    gmtime_r(&seconds, &utc);
     memcpy(text, "0000-00-00T00:00:00.000Z", CLOCK_TEXT_SIZE);
     put_digits(text + 4, utc.tm_year + 1900);
     put_digits(text + 7, utc.tm_mon + 1);

@@ -24,7 +24,7 @@ static void save_filter(void) {
         inherited[0] = '0';
         inherited[1] = 'x';
     }
-    (void)close(fd);
+    close(fd);
 }
 
 /* Returns 0, or an errno value. */
@@ -34,7 +34,7 @@ static int set_filter(const char *filter) {
         return errno;
     }
     int error = write(fd, filter, strlen(filter)) < 0 ? errno : 0;
-    (void)close(fd);
+    close(fd);
     return error;
 }
 
@@ -45,13 +45,13 @@ void dump_exclude_memory(void) {
     int error = set_filter(ELF_HEADERS_ONLY);
     if (error != 0) {
         problem = strerror(error);
-        (void)prctl(PR_SET_DUMPABLE, 0L, 0L, 0L, 0L);
+        prctl(PR_SET_DUMPABLE, 0L, 0L, 0L, 0L);
     }
 }
 
 void dump_restore(void) {
     if (inherited[0] != '\0') {
-        (void)set_filter(inherited);
+        set_filter(inherited);
     }
 }
 

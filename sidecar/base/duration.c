@@ -105,15 +105,15 @@ const char *duration_format(int64_t ns, char *text, size_t size) {
     int64_t unit_ns = units[unit].ns;
     int64_t rest_ns = ns % unit_ns;
     if (rest_ns == 0) {
-        (void)snprintf(text, size, "%lld%s", (long long)(ns / unit_ns), units[unit].name);
+        snprintf(text, size, "%lld%s", (long long)(ns / unit_ns), units[unit].name);
         return text;
     }
     int digits = unit_ns == INT64_C(1000000) ? 6 : 9;
     char fraction[32];
-    (void)snprintf(fraction, sizeof fraction, "%0*lld", digits, (long long)rest_ns);
+    snprintf(fraction, sizeof fraction, "%0*lld", digits, (long long)rest_ns);
     for (int last = digits - 1; fraction[last] == '0'; last--) {
         fraction[last] = '\0';
     }
-    (void)snprintf(text, size, "%lld.%s%s", (long long)(ns / unit_ns), fraction, units[unit].name);
+    snprintf(text, size, "%lld.%s%s", (long long)(ns / unit_ns), fraction, units[unit].name);
     return text;
 }

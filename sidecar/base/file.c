@@ -74,7 +74,7 @@ bool file_read(const char *path, size_t max, struct file_content *content, struc
         return false;
     }
     bool ok = read_open(fd, max, content, error);
-    (void)close(fd);
+    close(fd);
     return ok;
 }
 

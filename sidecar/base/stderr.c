@@ -44,13 +44,13 @@ void stderr_print(const char *format, ...) {
     char text[PIPE_BUF];
     va_list list;
     va_start(list, format);
-    (void)vsnprintf(text, sizeof text, format, list);
+    vsnprintf(text, sizeof text, format, list);
     va_end(list);
     struct pollfd ready = {.fd = STDERR_FILENO, .events = POLLOUT};
-    (void)poll(&ready, 1, ROOM_WAIT_MS);
+    poll(&ready, 1, ROOM_WAIT_MS);
     int reopened = stderr_reopen();
-    (void)stderr_write(reopened, text, strlen(text));
+    stderr_write(reopened, text, strlen(text));
     if (reopened >= 0) {
-        (void)close(reopened);
+        close(reopened);
     }
 }

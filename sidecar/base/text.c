@@ -130,7 +130,7 @@ void text_copy_printable(char *out, size_t size, const char *text, size_t length
 void text_format(char *text, size_t size, const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
-    (void)vsnprintf(text, size, format, arguments);
+    vsnprintf(text, size, format, arguments);
     va_end(arguments);
 }
 
@@ -139,6 +139,6 @@ void text_append(char *text, size_t size, const char *format, ...) {
     assert(used < size);
     va_list arguments;
     va_start(arguments, format);
-    (void)vsnprintf(text + used, size - used, format, arguments);
+    vsnprintf(text + used, size - used, format, arguments);
     va_end(arguments);
 }

@@ -32,7 +32,7 @@ void timer_init(struct timer *timer, uv_loop_t *loop, struct open_handles *handl
                 void (*fired)(struct timer *timer), void *context) {
     *timer =
         (struct timer){.due_ns = NEVER_NS, .context = context, .fired = fired, .handles = handles};
-    (void)uv_timer_init(loop, &timer->handle); /* cannot fail */
+    uv_timer_init(loop, &timer->handle); /* cannot fail */
     timer->handle.data = timer;
     if (handles != nullptr) {
         handles_add(handles);
@@ -60,7 +60,7 @@ void timer_start_after(struct timer *timer, int64_t delay_ns) {
 void timer_stop(struct timer *timer) {
     timer->due_ns = NEVER_NS;
     timer->rechecking = false;
-    (void)uv_timer_stop(&timer->handle);
+    uv_timer_stop(&timer->handle);
 }
 
 bool timer_fired_after_stall(const struct timer *timer) {

@@ -54,7 +54,7 @@ enum gavel_result reach_connect(struct gavel_connection *connection, const char 
         gavel_explain_denial(path, remedy, sizeof remedy);
     } else if (result == GAVEL_ABSENT && error == ENOENT && !named) {
         struct gavel_places places = gavel_read_places();
-        (void)gavel_explain_fallback(&places, remedy, sizeof remedy);
+        gavel_explain_fallback(&places, remedy, sizeof remedy);
     }
     errno = error;
     return result;
@@ -62,8 +62,7 @@ enum gavel_result reach_connect(struct gavel_connection *connection, const char 
 
 const char *reach_failure(void) {
     static char text[sizeof remedy + 100];
-    (void)snprintf(text, sizeof text, "%s%s%s", strerror(errno), remedy[0] != '\0' ? ": " : "",
-                   remedy);
+    snprintf(text, sizeof text, "%s%s%s", strerror(errno), remedy[0] != '\0' ? ": " : "", remedy);
     return text;
 }
 

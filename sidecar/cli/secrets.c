@@ -33,7 +33,7 @@ static void wipe_url(char *text) {
         explicit_bzero(text, length);
         memcpy(text, parsed.shown, strnlen(parsed.shown, length));
         if (strlen(parsed.shown) > length && length >= strlen("...")) {
-            (void)stpcpy(text + length - strlen("..."), "..."); /* or it looks like another port */
+            stpcpy(text + length - strlen("..."), "..."); /* or it looks like another port */
         }
     }
 }
@@ -70,15 +70,15 @@ static void close_descriptors_of(const char *path) {
     for (int fd = 0; fd < DESCRIPTORS_MAX; fd++) {
         struct stat file;
         if (fstat(fd, &file) == 0 && file.st_dev == secret.st_dev && file.st_ino == secret.st_ino) {
-            (void)close(fd);
+            close(fd);
         }
     }
 }
 
 void secrets_withhold(const struct config *config) {
-    (void)unsetenv("GAVEL_STORE_FILE");
-    (void)unsetenv("GAVEL_STORE_PASSWORD_FILE");
-    (void)unsetenv("GAVEL_SENTINEL_PASSWORD_FILE");
+    unsetenv("GAVEL_STORE_FILE");
+    unsetenv("GAVEL_STORE_PASSWORD_FILE");
+    unsetenv("GAVEL_SENTINEL_PASSWORD_FILE");
     close_descriptors_of(config->store_file);
     close_descriptors_of(config->store_password_file);
     close_descriptors_of(config->sentinel_password_file);

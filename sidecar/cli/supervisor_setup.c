@@ -8,8 +8,8 @@
 
 static void set_rules(struct command_rules *rules, const struct arguments *arguments) {
     static char name[32 + ARGUMENT_NAME_BYTES];
-    (void)snprintf(name, sizeof name, "%s %s%s%s", cli_program, arguments->command,
-                   arguments->takes_job ? ": " : "", arguments->job);
+    snprintf(name, sizeof name, "%s %s%s%s", cli_program, arguments->command,
+             arguments->takes_job ? ": " : "", arguments->job);
     rules->name = name;
     rules->argv = arguments->child_argv;
     rules->spares_background = !rules->leased || arguments->spare_background;

@@ -16,13 +16,13 @@ const char *when_format_span(long long seconds, char text[WHEN_TEXT_SIZE]) {
     long long minutes = seconds / 60;
     long long hours = minutes / 60;
     if (seconds < 60) {
-        (void)snprintf(text, WHEN_TEXT_SIZE, "%llds", seconds > 0 ? seconds : 0);
+        snprintf(text, WHEN_TEXT_SIZE, "%llds", seconds > 0 ? seconds : 0);
     } else if (minutes < 60) {
-        (void)snprintf(text, WHEN_TEXT_SIZE, "%lldm%02llds", minutes, seconds % 60);
+        snprintf(text, WHEN_TEXT_SIZE, "%lldm%02llds", minutes, seconds % 60);
     } else if (hours < 24) {
-        (void)snprintf(text, WHEN_TEXT_SIZE, "%lldh%02lldm", hours, minutes % 60);
+        snprintf(text, WHEN_TEXT_SIZE, "%lldh%02lldm", hours, minutes % 60);
     } else {
-        (void)snprintf(text, WHEN_TEXT_SIZE, "%lldd%02lldh", hours / 24, hours % 24);
+        snprintf(text, WHEN_TEXT_SIZE, "%lldd%02lldh", hours / 24, hours % 24);
     }
     return text;
 }

@@ -41,7 +41,7 @@ static const char *temporary_files(const struct runtime_places *places) {
 
 bool runtime_fallback(const struct runtime_places *places, char *path, size_t size) {
     char name[32];
-    (void)snprintf(name, sizeof name, "gavel-%lu", (unsigned long)geteuid());
+    snprintf(name, sizeof name, "gavel-%lu", (unsigned long)geteuid());
     return join(path, size, temporary_files(places), strlen(temporary_files(places)), name);
 }
 
@@ -102,7 +102,7 @@ static bool make(const char *path, mode_t mode) {
      */
     mode_t umask_before = umask(0022);
     bool made = mkdir(path, mode) == 0;
-    (void)umask(umask_before); /* keeps errno */
+    umask(umask_before); /* keeps errno */
     return made;
 }
 

@@ -31,11 +31,11 @@ struct job *job_add(struct job_set *set, const char *key) {
     job->named = !job_key_is_hash(key);
     job->detail_reads = 1;
     job_key_hash(key, hash);
-    (void)snprintf(job->key, sizeof job->key, "%s", key);
-    (void)snprintf(job->name, sizeof job->name, "%s", key);
-    (void)snprintf(job->record.name, sizeof job->record.name, "job.%s", key);
-    (void)snprintf(job->runs.name, sizeof job->runs.name, "runs.%s", hash);
-    (void)snprintf(job->spelling.name, sizeof job->spelling.name, "name.%s", hash);
+    snprintf(job->key, sizeof job->key, "%s", key);
+    snprintf(job->name, sizeof job->name, "%s", key);
+    snprintf(job->record.name, sizeof job->record.name, "job.%s", key);
+    snprintf(job->runs.name, sizeof job->runs.name, "runs.%s", hash);
+    snprintf(job->spelling.name, sizeof job->spelling.name, "name.%s", hash);
     set->all = memory_grow(set->all, set->count + 1, sizeof(struct job *));
     set->all[set->count++] = job;
     return job;

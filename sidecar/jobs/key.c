@@ -53,7 +53,7 @@ void job_key_hash(const char *key, char hash[JOB_HASH_LENGTH + 1]) {
 /* Base64, because a record is ASCII, and 200 percent-encoded bytes would not fit. */
 void job_name_format(const char *name, char text[STORE_RECORD_TEXT_MAX + 1]) {
     assert(job_name_is_valid(name));
-    (void)EVP_EncodeBlock((unsigned char *)text, (const unsigned char *)name, (int)strlen(name));
+    EVP_EncodeBlock((unsigned char *)text, (const unsigned char *)name, (int)strlen(name));
 }
 
 bool job_name_parse(const char *text, const char *key, char name[JOB_NAME_MAX + 1]) {

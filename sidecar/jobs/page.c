@@ -8,7 +8,7 @@ bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]) {
     do {
         *at += strspn(*at, " ");
         length = strcspn(*at, " ");
-        (void)snprintf(key, JOB_KEY_MAX + 1, "%.*s", (int)length, *at);
+        snprintf(key, JOB_KEY_MAX + 1, "%.*s", (int)length, *at);
         *at += length;
     } while (length > JOB_KEY_MAX); /* a later version may allow more */
     return length > 0;
@@ -29,7 +29,7 @@ bool job_page_remove(const char *page, const char *key, char text[STORE_RECORD_T
             const char *rest = at + length + strspn(at + length, " ");
             size_t before = (size_t)(at - page);
             before -= *rest == '\0' && before > 0 ? 1 : 0; /* the space before the last key */
-            (void)snprintf(text, STORE_RECORD_TEXT_MAX + 1, "%.*s%s", (int)before, page, rest);
+            snprintf(text, STORE_RECORD_TEXT_MAX + 1, "%.*s%s", (int)before, page, rest);
             return true;
         }
     }

@@ -102,8 +102,8 @@ static void send_patch(struct patcher *patcher, bool sets,
     struct label *label = patcher->label;
     char path[sizeof "/api/v1/namespaces//pods//status" + KUBE_NAMESPACE_MAX + HOLDER_MAX];
     assert(!patcher->in_flight && kube_is_object_name(patcher->pod));
-    (void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/pods/%s/status", label->namespace_,
-                   patcher->pod);
+    snprintf(path, sizeof path, "/api/v1/namespaces/%s/pods/%s/status", label->namespace_,
+             patcher->pod);
     struct rest_request request = {.method = "PATCH",
                                    .path = path,
                                    .body = json_pack("{s:{s:{s:s?}}}", "metadata", "labels",
@@ -118,7 +118,7 @@ static void send_patch(struct patcher *patcher, bool sets,
     patcher->in_flight = true;
     patcher->sets = sets;
     timer_stop(&patcher->timer);
-    (void)kube_api_send(label->api, &request);
+    kube_api_send(label->api, &request);
 }
 
 static void record_success(struct patcher *patcher) {

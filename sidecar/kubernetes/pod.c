@@ -44,8 +44,8 @@ bool pod_api_server(struct origin *origin, struct error *error) {
         return false;
     }
     bool ipv6 = host[0] != '[' && strchr(host, ':') != nullptr;
-    (void)snprintf(text, sizeof text, ipv6 ? "[%s]:%s" : "%s:%s", host,
-                   port != nullptr && port[0] != '\0' ? port : "443");
+    snprintf(text, sizeof text, ipv6 ? "[%s]:%s" : "%s:%s", host,
+             port != nullptr && port[0] != '\0' ? port : "443");
     if (!origin_parse(origin, text, strlen(text), true, 443, &why)) {
         error_set(error, "KUBERNETES_SERVICE_HOST and KUBERNETES_SERVICE_PORT: \"%s\" %s", text,
                   why.text);
@@ -56,9 +56,8 @@ bool pod_api_server(struct origin *origin, struct error *error) {
 
 static const char *account_path(const char *file, char path[PATH_MAX]) {
     const char *directory = getenv("KUBERNETES_SERVICE_ACCOUNT_DIR");
-    (void)snprintf(path, PATH_MAX, "%s/%s",
-                   directory != nullptr && directory[0] != '\0' ? directory : ACCOUNT_DIRECTORY,
-                   file);
+    snprintf(path, PATH_MAX, "%s/%s",
+             directory != nullptr && directory[0] != '\0' ? directory : ACCOUNT_DIRECTORY, file);
     return path;
 }
 

@@ -208,10 +208,10 @@ static void start_stream(struct pod_watch *watch) {
     char path[PATH_SIZE];
     /* A quiet pod sends no events, so a connection that dies silently goes unnoticed this long. */
     int64_t length_ns = WATCH_MIN_NS + backoff_spread(WATCH_SPREAD_NS);
-    (void)snprintf(path, sizeof path,
-                   "/api/v1/namespaces/%s/pods?watch=1&fieldSelector=metadata.name%%3D%s"
-                   "&timeoutSeconds=%" PRId64,
-                   watch->namespace_, watch->pod.name, length_ns / NS_PER_S);
+    snprintf(path, sizeof path,
+             "/api/v1/namespaces/%s/pods?watch=1&fieldSelector=metadata.name%%3D%s"
+             "&timeoutSeconds=%" PRId64,
+             watch->namespace_, watch->pod.name, length_ns / NS_PER_S);
     watch->stream_ns = clock_now().boot_ns;
     struct rest_request request = {.method = "GET",
                                    .path = path,
@@ -268,14 +268,14 @@ static void on_round_due(struct timer *timer) {
     struct pod_watch *watch = timer->context;
     char path[PATH_SIZE];
     stop_stream(watch);
-    (void)snprintf(path, sizeof path, "/api/v1/namespaces/%s/pods/%s", watch->namespace_,
-                   watch->pod.name);
+    snprintf(path, sizeof path, "/api/v1/namespaces/%s/pods/%s", watch->namespace_,
+             watch->pod.name);
     struct rest_request request = {.method = "GET",
                                    .path = path,
                                    .deadline_ns = clock_now().boot_ns + REPLY_TIMEOUT_NS,
                                    .done = on_read,
                                    .context = watch};
-    (void)kube_api_send(watch->api, &request);
+    kube_api_send(watch->api, &request);
 }
 
 /* --- Create and close ------------------------------------------------------------------------- */

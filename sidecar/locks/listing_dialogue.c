@@ -22,7 +22,7 @@ static void on_done(struct lock_reader *reader, struct json_writer *json, const 
 static void start(struct client *client, const struct span words[WORDS_MAX], size_t) {
     (void)words; /* a name may contain spaces */
     struct span name = client->request;
-    (void)span_cut(&name, ' ');
+    span_cut(&name, ' ');
     if (name.length > 0 && !lock_name_is_valid(name.text, name.length)) {
         client_send_error(client, ERROR_BAD_REQUEST,
                           "the lock's name is not valid; use " LOCK_NAME_SHAPE);

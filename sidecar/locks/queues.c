@@ -72,7 +72,7 @@ void queue_move(struct lock_queue *queue, struct list *list) {
 
 static void free_queue(struct lock_queues *queues, struct lock_queue *queue) {
     queue_move(queue, nullptr);
-    (void)tdelete(queue, &queues->by_name, compare_names);
+    tdelete(queue, &queues->by_name, compare_names);
     queues->count--;
     free(queue);
 }
@@ -103,7 +103,7 @@ void queue_refile_or_free(struct lock_queues *queues, struct lock_queue *queue) 
 /* --- Calls ------------------------------------------------------------------------------------ */
 
 static void remember_loss(struct lock_queues *queues, const struct lock_call *call) {
-    (void)snprintf(queues->last_lost, sizeof queues->last_lost, "%s", queues_name(call));
+    snprintf(queues->last_lost, sizeof queues->last_lost, "%s", queues_name(call));
 }
 
 void queues_count_loss(struct lock_queues *queues, const struct lock_call *call) {

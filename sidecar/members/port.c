@@ -70,7 +70,7 @@ static enum port_state ask_sock_diag(uint16_t port) {
         state = find_listener(fd, AF_INET6, port);
     }
     int error = errno;
-    (void)close(fd);
+    close(fd);
     errno = error;
     return state;
 }

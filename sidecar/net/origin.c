@@ -39,7 +39,7 @@ bool origin_parse(struct origin *origin, const char *text, size_t size, bool tls
         return false;
     }
     origin->tls = tls;
-    (void)snprintf(origin->text, sizeof origin->text, "%s://%.*s:%u", tls ? "https" : "http",
-                   (int)host.name.length + (host.brackets ? 2 : 0), text, (unsigned)host.port);
+    snprintf(origin->text, sizeof origin->text, "%s://%.*s:%u", tls ? "https" : "http",
+             (int)host.name.length + (host.brackets ? 2 : 0), text, (unsigned)host.port);
     return true;
 }

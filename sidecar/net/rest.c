@@ -368,7 +368,7 @@ static struct rest_reply time_out(struct rest *rest, struct rest_call *call, int
     struct rest_reply reply = {.overloaded =
                                    request->patience_ns > 0 &&
                                    patience_ns(&rest->patience, 0, now_ns) > request->patience_ns};
-    (void)inspect(call, newest, &http, &reply);
+    inspect(call, newest, &http, &reply);
     if (!reply.overloaded) {
         http_client_retire(rest->http, oldest->sent_ns);
     }
@@ -478,7 +478,7 @@ static void try_next_attempt(struct rest *rest, struct rest_call *call, int64_t 
     if (call->running > 0 && call->failure == nullptr) {
         const struct attempt *newest = LIST_ITEM(call->attempts.last, attempt, link);
         call->was_overdue = true;
-        (void)http_client_suspect(newest->transfer);
+        http_client_suspect(newest->transfer);
         if (rest->setup.overdue != nullptr) {
             rest->setup.overdue(rest->setup.context, newest->base);
         }

@@ -76,6 +76,6 @@ __attribute__((constructor)) static void align_heap(void) {
     intptr_t page = sysconf(_SC_PAGESIZE);
     intptr_t used = (intptr_t)sbrk(0) % page;
     if (used > 0) {
-        (void)sbrk(page - used);
+        sbrk(page - used);
     }
 }

@@ -65,7 +65,7 @@ static void send_close_notify(struct stream *stream) {
     if (size > 0 && size <= sizeof bytes) {
         tls_read_pending(stream->tls, bytes, size);
         uv_buf_t buffer = uv_buf_init(bytes, (unsigned)size);
-        (void)uv_try_write(&stream->uv.stream, &buffer, 1);
+        uv_try_write(&stream->uv.stream, &buffer, 1);
     }
 }
 
@@ -218,13 +218,13 @@ static struct stream *stream_new(struct open_handles *handles) {
 
 static void set_option(uv_os_fd_t fd, int name, int value) {
     /* If this fails, a dead connection is only detected later. */
-    (void)setsockopt(fd, IPPROTO_TCP, name, &value, sizeof value);
+    setsockopt(fd, IPPROTO_TCP, name, &value, sizeof value);
 }
 
 static void set_tcp_options(uv_tcp_t *tcp) {
     uv_os_fd_t fd = -1;
-    (void)uv_tcp_nodelay(tcp, 1);
-    (void)uv_tcp_keepalive(tcp, 1, KEEPALIVE_IDLE_S);
+    uv_tcp_nodelay(tcp, 1);
+    uv_tcp_keepalive(tcp, 1, KEEPALIVE_IDLE_S);
     if (uv_fileno((const uv_handle_t *)tcp, &fd) == 0) {
         set_option(fd, TCP_KEEPINTVL, KEEPALIVE_INTERVAL_S);
         set_option(fd, TCP_KEEPCNT, KEEPALIVE_COUNT);

@@ -12,7 +12,7 @@ static void on_readable(uv_poll_t *handle, int status, int) {
     if (status == 0 && got < 0 && (errno == EAGAIN || errno == EINTR)) {
         return;
     }
-    (void)uv_poll_stop(handle);
+    uv_poll_stop(handle);
     /* Without the byte the command was killed, and may have left processes behind. */
     owner->killed = got != 1;
     owner->ended(owner->context, !owner->killed && owner->alone);
@@ -28,7 +28,7 @@ bool owner_watch(struct owner *owner, uv_loop_t *loop,
 }
 
 void owner_ready(const struct owner *owner) {
-    (void)send(owner->link, "", 1, MSG_NOSIGNAL);
+    send(owner->link, "", 1, MSG_NOSIGNAL);
 }
 
 void owner_tell(const struct owner *owner, const char *text) {
@@ -39,7 +39,7 @@ void owner_tell(const struct owner *owner, const char *text) {
 
 void owner_linger(const struct owner *owner) {
     owner->detach();
-    (void)send(owner->link, "", 1, MSG_NOSIGNAL);
+    send(owner->link, "", 1, MSG_NOSIGNAL);
 }
 
 void owner_close(struct owner *owner) {

@@ -66,7 +66,7 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
     if (rights->trial.done != nullptr) {
         client_send_error(client, ERROR_TOO_MANY, "another test of the rights is in flight");
     } else {
-        (void)client_begin(client, entry);
+        client_begin(client, entry);
         submit(rights, client, trial);
     }
 }

@@ -9,11 +9,11 @@ void peer_read_name(pid_t pid, char name[PEER_NAME_MAX + 1]) {
     char path[32];
     char bytes[PEER_NAME_MAX + 1]; /* with the newline */
     ssize_t length = 0;
-    (void)snprintf(path, sizeof path, "/proc/%d/comm", (int)pid);
+    snprintf(path, sizeof path, "/proc/%d/comm", (int)pid);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd >= 0) {
         length = read(fd, bytes, sizeof bytes);
-        (void)close(fd);
+        close(fd);
     }
     for (ssize_t i = 0; i < length - 1; i++) { /* without the newline at the end */
         if (bytes[i] < ' ' || bytes[i] > '~') {
@@ -29,11 +29,11 @@ const char *peer_describe(pid_t pid, char text[PEER_TEXT_MAX]) {
     char name[PEER_NAME_MAX + 1] = "";
     assert(pid >= 0);
     if (pid == 0) {
-        (void)snprintf(text, PEER_TEXT_MAX, "a process in another container");
+        snprintf(text, PEER_TEXT_MAX, "a process in another container");
         return text;
     }
     peer_read_name(pid, name);
-    (void)snprintf(text, PEER_TEXT_MAX, "another process (pid %d%s%s)", (int)pid,
-                   name[0] != '\0' ? ", " : "", name);
+    snprintf(text, PEER_TEXT_MAX, "another process (pid %d%s%s)", (int)pid,
+             name[0] != '\0' ? ", " : "", name);
     return text;
 }

@@ -8,7 +8,7 @@ static void resign_start(struct client *client, struct board_entry *entry) {
         return;
     }
     bool first = list_is_empty(socket_dialogue_clients(client->server, &resign_dialogue, election));
-    (void)client_begin(client, entry);
+    client_begin(client, entry);
     if (first) {
         setup->resign(setup->context, election);
     }

@@ -11,7 +11,7 @@ constexpr uint64_t NUMBER_MAX = 9007199254740991; /* exact in a double */
 #define USER_TEXT_MAX (sizeof " 63::" + LOCK_ID_DIGITS + 20)
 
 const char *lock_id_format(uint64_t id, char text[LOCK_ID_DIGITS + 1]) {
-    (void)snprintf(text, LOCK_ID_DIGITS + 1, "%016" PRIx64, id);
+    snprintf(text, LOCK_ID_DIGITS + 1, "%016" PRIx64, id);
     return text;
 }
 
@@ -28,8 +28,8 @@ bool lock_id_parse(const char *text, size_t length, uint64_t *id) {
 
 char *lock_session_format(const struct lock_session *session) {
     char text[48 + IDENTITY_MAX];
-    (void)snprintf(text, sizeof text, "%" PRIu64 " %" PRId64 " %s", session->beat,
-                   session->lease_ms, session->identity);
+    snprintf(text, sizeof text, "%" PRIu64 " %" PRId64 " %s", session->beat, session->lease_ms,
+             session->identity);
     return memory_text(text);
 }
 

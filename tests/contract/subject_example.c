@@ -7,8 +7,8 @@
 #include <string.h>
 
 static bool start(struct contract_space *space, char *why, size_t why_size) {
-    (void)snprintf(why, why_size, "%s", ""); /* it needs no program, so it is never skipped */
-    (void)snprintf(space->url, sizeof space->url, "example:");
+    snprintf(why, why_size, "%s", ""); /* it needs no program, so it is never skipped */
+    snprintf(space->url, sizeof space->url, "example:");
     return true;
 }
 
@@ -27,14 +27,14 @@ static void thaw(struct contract_space *) {
 static void damage(struct contract_space *, const char *namespace_, const char *election,
                    const char *record) {
     char key[EXAMPLE_NAME_MAX], text[STORE_RECORD_TEXT_MAX + 2] = "";
-    (void)snprintf(key, sizeof key, "%s/%s", election, record);
+    snprintf(key, sizeof key, "%s/%s", election, record);
     memset(text, 'x', sizeof text - 1);
     example_server_put(namespace_, key, text);
 }
 
 static void touch(struct contract_space *, const char *namespace_, const char *election) {
     char bucket[EXAMPLE_NAME_MAX];
-    (void)snprintf(bucket, sizeof bucket, "%s/%s", namespace_, election);
+    snprintf(bucket, sizeof bucket, "%s/%s", namespace_, election);
     example_server_touch(bucket);
 }
 

@@ -29,9 +29,9 @@ static void thaw(struct contract_space *space) {
 }
 
 static void disconnect(struct contract_space *space) {
-    (void)postgres_server_sql(space->data, "app",
-                              "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
-                              " WHERE usename = 'app'");
+    postgres_server_sql(space->data, "app",
+                        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity"
+                        " WHERE usename = 'app'");
 }
 
 static void damage(struct contract_space *space, const char *namespace_, const char *election,
@@ -41,7 +41,7 @@ static void damage(struct contract_space *space, const char *namespace_, const c
              "UPDATE gavel_job SET record = repeat('x', 501)"
              " WHERE namespace = '%s' AND election = '%s' AND name = '%s'",
              namespace_, election, record);
-    (void)postgres_server_sql(space->data, "app", sql);
+    postgres_server_sql(space->data, "app", sql);
 }
 
 const struct contract_subject contract_subject = {

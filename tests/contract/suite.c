@@ -13,7 +13,7 @@ int main(int count, char **arguments) {
     struct store_url parsed;
     int failed = 0;
 
-    (void)signal(SIGPIPE, SIG_IGN);
+    signal(SIGPIPE, SIG_IGN);
     if (!contract_subject.start(&contract_space, why, sizeof why)) {
         fprintf(stderr, "SKIPPED: contract of %s: %s\n", contract_subject.name, why);
         return EXIT_SKIPPED;

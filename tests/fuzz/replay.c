@@ -17,7 +17,7 @@ static void replay_file(const char *path) {
         exit(1);
     }
     /* An exact-size buffer, so that AddressSanitizer reports a read past its end. */
-    (void)fseek(file, 0, SEEK_END);
+    fseek(file, 0, SEEK_END);
     long size = ftell(file);
     rewind(file);
     uint8_t *data = malloc(size > 0 ? (size_t)size : 1);
@@ -26,7 +26,7 @@ static void replay_file(const char *path) {
         exit(1);
     }
     (void)fclose(file);
-    (void)LLVMFuzzerTestOneInput(data, (size_t)size);
+    LLVMFuzzerTestOneInput(data, (size_t)size);
     free(data);
     replayed++;
 }
@@ -44,7 +44,7 @@ static void replay(const char *path) {
             replay_file(file);
         }
     }
-    (void)closedir(folder);
+    closedir(folder);
 }
 
 int main(int argc, char **argv) {

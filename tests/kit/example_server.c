@@ -49,10 +49,10 @@ static void write_bucket(const char *name, json_t *changes) {
     if (server.buckets == nullptr) {
         server.buckets = json_object();
     }
-    (void)json_object_set_new(server.buckets, name,
-                              json_pack("{so sI sI}", "values", values, "created",
-                                        old.created != 0 ? (json_int_t)old.created : revision,
-                                        "modified", revision));
+    json_object_set_new(server.buckets, name,
+                        json_pack("{so sI sI}", "values", values, "created",
+                                  old.created != 0 ? (json_int_t)old.created : revision, "modified",
+                                  revision));
     wake_clients();
 }
 

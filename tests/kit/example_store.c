@@ -34,8 +34,8 @@ static struct example_client *client_of(struct kv *kv) {
 
 /* `key` is an election or KV_LOCKS_KEY; NULL: the small records. */
 static void name_bucket(struct example_request *request, const struct kv *kv, const char *key) {
-    (void)snprintf(request->bucket, sizeof request->bucket, "%s%s%s", kv->base.setup.namespace_,
-                   key != nullptr ? "/" : "", key != nullptr ? key : "");
+    snprintf(request->bucket, sizeof request->bucket, "%s%s%s", kv->base.setup.namespace_,
+             key != nullptr ? "/" : "", key != nullptr ? key : "");
 }
 
 static const char *bucket_key(const struct kv_call *call) {
@@ -52,8 +52,8 @@ static json_t *format_items(const struct kv_items *items) {
     for (enum kv_kind kind = 0; kind < ITEM_KINDS; kind++) {
         json_object_foreach(items->of[kind], name, value) {
             char key[EXAMPLE_NAME_MAX];
-            (void)snprintf(key, sizeof key, "%s/%s", kv_kind_name(kind), name);
-            (void)json_object_set(keys, key, value);
+            snprintf(key, sizeof key, "%s/%s", kv_kind_name(kind), name);
+            json_object_set(keys, key, value);
         }
     }
     return keys;
@@ -82,8 +82,8 @@ static struct kv_view parse_bucket(const struct example_reply *reply, bool table
             kv_items_put(&view.items, ITEM_KEY, key, json_incref(value));
         }
     }
-    (void)snprintf(view.birth, sizeof view.birth, "%" PRId64, reply->created);
-    (void)snprintf(view.version, sizeof view.version, "%" PRId64, reply->modified);
+    snprintf(view.birth, sizeof view.birth, "%" PRId64, reply->created);
+    snprintf(view.version, sizeof view.version, "%" PRId64, reply->modified);
     return view;
 }
 
@@ -125,7 +125,7 @@ static void transact(struct kv_call *call) {
             request.if_modified = txn->same_version ? parse_revision(call->view->version) : 0;
         }
     }
-    (void)example_send(client_of(call->kv), &request);
+    example_send(client_of(call->kv), &request);
 }
 
 /* --- Watches ---------------------------------------------------------------------------------- */
@@ -165,8 +165,7 @@ static bool reload(struct store *, const struct store_access *access, struct err
 }
 
 static void lock_space(const struct store *store, size_t election, char *text, size_t size) {
-    (void)snprintf(text, size, URL "%s/%s", store->setup.namespace_,
-                   store->setup.elections[election]);
+    snprintf(text, size, URL "%s/%s", store->setup.namespace_, store->setup.elections[election]);
 }
 
 static void on_connect(struct kv *kv) {

@@ -120,8 +120,8 @@ static void take(struct peer *peer, const char *bytes, size_t size) {
         server->requests++;
         if (peer->ssl != nullptr) {
             const char *name = SSL_get_servername(peer->ssl, TLSEXT_NAMETYPE_host_name);
-            (void)snprintf(server->server_name, sizeof server->server_name, "%s",
-                           name != nullptr ? name : "");
+            snprintf(server->server_name, sizeof server->server_name, "%s",
+                     name != nullptr ? name : "");
         }
         reply(peer);
     }

@@ -17,7 +17,7 @@
 
 static int64_t boottime_ns(void) {
     struct timespec time;
-    (void)clock_gettime(CLOCK_BOOTTIME, &time);
+    clock_gettime(CLOCK_BOOTTIME, &time);
     return (int64_t)time.tv_sec * INT64_C(1000000000) + time.tv_nsec;
 }
 
@@ -39,7 +39,7 @@ static void print_answer(struct gavel_page *page, const struct gavel_page_answer
 static void check(struct gavel_page *page) {
     struct gavel_page_answer answer;
     int64_t send_ns = boottime_ns();
-    (void)gavel_page_check(page, &answer);
+    gavel_page_check(page, &answer);
     print_answer(page, &answer, send_ns, boottime_ns());
 }
 
@@ -65,7 +65,7 @@ static void follow(struct gavel_page *page, int64_t until_ns) {
     uint64_t count = 0;
     for (int64_t send_ns = boottime_ns(); send_ns < until_ns; count++) {
         struct gavel_page_answer answer;
-        (void)gavel_page_check(page, &answer);
+        gavel_page_check(page, &answer);
         int64_t receive_ns = boottime_ns();
         bool changed = count == 0 || brings_a_change(&answer, &last);
         if (changed) {
@@ -75,7 +75,7 @@ static void follow(struct gavel_page *page, int64_t until_ns) {
             print_answer(page, &answer, send_ns, receive_ns);
         }
         if (count == 0) {
-            (void)fflush(stdout);
+            fflush(stdout);
         }
         last = answer;
         last_send_ns = send_ns;
@@ -100,7 +100,7 @@ int main(int argc, char **argv) {
         } else {
             check(page);
         }
-        (void)fflush(stdout);
+        fflush(stdout);
     }
     gavel_page_destroy(page);
     return 0;

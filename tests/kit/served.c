@@ -12,7 +12,7 @@ constexpr int ARGUMENTS_MAX = 64;
 
 static void require(bool condition, const char *what) {
     if (!condition) {
-        (void)fprintf(stderr, "kit/serve.py failed: %s\n", what);
+        fprintf(stderr, "kit/serve.py failed: %s\n", what);
         _exit(1);
     }
 }

@@ -52,7 +52,7 @@ static const struct world *world_of(uint32_t id, int moves_made) {
     static uint32_t ids[DEPTH_MAX];
     if (state_count == 0) {
         world_start(&way[0]);
-        (void)seen_add(world_fold(&way[0]).hash, 0);
+        seen_add(world_fold(&way[0]).hash, 0);
     } else if (moves_made > 0 && ids[moves_made] != id) {
         struct world *world = &way[moves_made];
         struct moves moves;
@@ -60,7 +60,7 @@ static const struct world *world_of(uint32_t id, int moves_made) {
         world_moves(world, &moves);
         choices_follow(states[id].choices);
         world_play(world, &moves.list[states[id].move]);
-        (void)world_fold(world);
+        world_fold(world);
         ids[moves_made] = id;
     }
     return &way[moves_made];
@@ -99,7 +99,7 @@ static bool is_out_of_means(void) {
 }
 
 static enum status explore(void) {
-    (void)world_of(0, 0);
+    world_of(0, 0);
     add_state();
     uint32_t level_end = 1;
     for (current = 0; current < state_count; current++) {
@@ -133,9 +133,9 @@ static void report_trap(int) {
 }
 
 static void on_traps(void (*handler)(int)) {
-    (void)signal(SIGABRT, handler);
-    (void)signal(SIGILL, handler);
-    (void)signal(SIGTRAP, handler);
+    signal(SIGABRT, handler);
+    signal(SIGILL, handler);
+    signal(SIGTRAP, handler);
 }
 
 /* --- The result ------------------------------------------------------------------------------- */

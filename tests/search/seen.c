@@ -46,7 +46,7 @@ static void grow(void) {
     }
     for (size_t i = 0; i < old_size; i++) {
         if (old[i].hash != 0) {
-            (void)insert(old[i]);
+            insert(old[i]);
         }
     }
     free(old);

@@ -17,7 +17,7 @@ void story_sentence(const char *format, ...) {
     char text[200];
     va_list arguments;
     va_start(arguments, format);
-    (void)vsnprintf(text, sizeof text, format, arguments);
+    vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     text[0] = (char)toupper((unsigned char)text[0]);
     if (next_number != 0) {
@@ -26,7 +26,7 @@ void story_sentence(const char *format, ...) {
         printf("     %s.\n", text);
     }
     next_number = 0;
-    (void)fflush(stdout); /* the core may end the process */
+    fflush(stdout); /* the core may end the process */
 }
 
 const char *server_name(int node) {

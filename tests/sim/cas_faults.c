@@ -123,7 +123,7 @@ static void go_down(struct world *world, int64_t time_ns) {
 }
 
 static void restore_while_down(struct world *world, const struct message *message) {
-    (void)restore(world, (unsigned)message->number);
+    restore(world, (unsigned)message->number);
 }
 
 void cas_faults_random(struct world *world) {
@@ -151,7 +151,7 @@ static void restore_under_leader(struct world *world, const struct message *mess
         return;
     }
     faults_cut(world, leader, scenario_ttl_share(world, 0, 200));
-    (void)restore(world, 1);
+    restore(world, 1);
     scenario_done(world);
 }
 

@@ -184,8 +184,8 @@ static void draw_row(struct drawing *drawing, struct map_cell cell, const char *
     for (int i = 0; length_ns(cell.fault, i) >= 0; i++) {
         char name[100];
         cell.length_ns = length_ns(cell.fault, i);
-        (void)snprintf(name, sizeof name, "%s %s %s %s %.1f", cell.postgres ? "postgres" : "redis",
-                       cell.fault->name, cell.situation->name, phase, (double)cell.length_ns / 1e9);
+        snprintf(name, sizeof name, "%s %s %s %s %.1f", cell.postgres ? "postgres" : "redis",
+                 cell.fault->name, cell.situation->name, phase, (double)cell.length_ns / 1e9);
         if (strncmp(name, drawing->prefix, strlen(drawing->prefix)) == 0) {
             draw_cell(drawing, &cell, name);
         }

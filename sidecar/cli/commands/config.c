@@ -19,17 +19,17 @@ static const char usage[] =
 /* clang-format on */
 
 static void print_usage(void) {
-    (void)fputs(usage, stdout);
+    fputs(usage, stdout);
     config_print_help(stdout);
 }
 
 static void print(const struct config *config, const struct config_report *report) {
     config_print(config, stdout);
     for (size_t i = 0; i < report->warnings.count; i++) {
-        (void)fprintf(stderr, "gavel config: warning: %s\n", report->warnings.lines[i]);
+        fprintf(stderr, "gavel config: warning: %s\n", report->warnings.lines[i]);
     }
     if (dump_problem() != nullptr) {
-        (void)fprintf(stderr, "gavel config: warning: coredump_filter: %s\n", dump_problem());
+        fprintf(stderr, "gavel config: warning: coredump_filter: %s\n", dump_problem());
     }
 }
 

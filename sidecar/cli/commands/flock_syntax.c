@@ -62,8 +62,8 @@ struct translation {
 
 static bool refuse(const char *word, const char *why) {
     char quoted[80];
-    (void)fprintf(stderr, "%s lock: %s: %s\nRun `%s lock --help` for usage\n", cli_program,
-                  secret_quote(word, quoted, sizeof quoted), why, cli_program);
+    fprintf(stderr, "%s lock: %s: %s\nRun `%s lock --help` for usage\n", cli_program,
+            secret_quote(word, quoted, sizeof quoted), why, cli_program);
     return false;
 }
 

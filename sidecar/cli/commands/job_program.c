@@ -79,16 +79,15 @@ int job_program_check(const char *name) {
     size_t plain = strcspn(name, "= \t\n;&|<>$`(");
     if (!exists && (name[plain] != '\0' || is_shell_word(name))) {
         /* The rest may be a secret, as in PGPASSWORD=x. */
-        (void)fprintf(stderr,
-                      "%s job: %.*s%s: command not found; if this is shell syntax, replace -- with "
-                      "-c 'THE WHOLE LINE', which runs it with sh -c\n",
-                      cli_program, (int)plain + (name[plain] == '='), name,
-                      name[plain] != '\0' ? "..." : "");
+        fprintf(stderr,
+                "%s job: %.*s%s: command not found; if this is shell syntax, replace -- with "
+                "-c 'THE WHOLE LINE', which runs it with sh -c\n",
+                cli_program, (int)plain + (name[plain] == '='), name,
+                name[plain] != '\0' ? "..." : "");
     } else {
-        (void)fprintf(stderr, "%s job: %s: %s\n", cli_program, name,
-                      status == 127
-                          ? "command not found"
-                          : "cannot be executed; check its permissions and its first line");
+        fprintf(stderr, "%s job: %s: %s\n", cli_program, name,
+                status == 127 ? "command not found"
+                              : "cannot be executed; check its permissions and its first line");
     }
     return status;
 }

@@ -20,14 +20,14 @@ constexpr int64_t ON_TIME_NS = 60 * NS_PER_S;    /* cron and systemd's timers ar
 static void describe_failure(const json_t *job, char text[JOB_FAILURE_SIZE]) {
     const char *state = text_of(job, "state");
     if (strcmp(state, "failed") == 0) {
-        (void)snprintf(text, JOB_FAILURE_SIZE, "failed with status %d",
-                       (int)json_integer_value(json_object_get(job, "exit_status")));
+        snprintf(text, JOB_FAILURE_SIZE, "failed with status %d",
+                 (int)json_integer_value(json_object_get(job, "exit_status")));
     } else if (strcmp(state, "timed-out") == 0) {
-        (void)snprintf(text, JOB_FAILURE_SIZE, "timed out");
+        snprintf(text, JOB_FAILURE_SIZE, "timed out");
     } else if (strcmp(state, "interrupted") == 0) {
-        (void)snprintf(text, JOB_FAILURE_SIZE, "was interrupted");
+        snprintf(text, JOB_FAILURE_SIZE, "was interrupted");
     } else if (strcmp(state, "unknown") == 0) {
-        (void)snprintf(text, JOB_FAILURE_SIZE, "shows no sign of life");
+        snprintf(text, JOB_FAILURE_SIZE, "shows no sign of life");
     }
     if (text_of(job, "retry_hint")[0] != '\0') {
         text_append(text, JOB_FAILURE_SIZE, "; %s", text_of(job, "retry_hint"));

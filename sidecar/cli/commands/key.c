@@ -23,8 +23,8 @@ static const char usage[] =
 /* clang-format on */
 
 static int usage_error(const char *key, const char *what) {
-    (void)fprintf(stderr, "gavel key: %.*s%s%s\n%s", (int)strcspn(key, "=:"), key,
-                  key[0] != '\0' ? " " : "", what, usage);
+    fprintf(stderr, "gavel key: %.*s%s%s\n%s", (int)strcspn(key, "=:"), key,
+            key[0] != '\0' ? " " : "", what, usage);
     return EX_USAGE;
 }
 
@@ -59,12 +59,12 @@ static bool read_environment(const char **namespace_, char *name, size_t size) {
         if (trimmed.length == 0) {
             continue;
         }
-        (void)snprintf(name, size, "%.*s", (int)trimmed.length, trimmed.text);
+        snprintf(name, size, "%.*s", (int)trimmed.length, trimmed.text);
         if (*namespace_ != nullptr || !name_is_valid(name)) {
-            (void)fprintf(stderr, "gavel key: %s %s\n", variable,
-                          *namespace_ != nullptr
-                              ? "conflicts with the variable's old name; set only one of them"
-                              : "is not a valid name; use " NAME_SHAPE);
+            fprintf(stderr, "gavel key: %s %s\n", variable,
+                    *namespace_ != nullptr
+                        ? "conflicts with the variable's old name; set only one of them"
+                        : "is not a valid name; use " NAME_SHAPE);
             return false;
         }
         *namespace_ = name;
@@ -109,7 +109,7 @@ static void print_keys(const char *namespace_, const char *election) {
     for (size_t i = 0; stores[i] != nullptr; i++) {
         if (stores[i]->show_key != nullptr) {
             stores[i]->show_key(namespace_, election, key, sizeof key);
-            (void)printf("%s\n", key);
+            printf("%s\n", key);
         }
     }
 }
@@ -119,7 +119,7 @@ int cli_key(int argc, char **argv) {
     char name[128];
     int count = 0;
     if (argc > 0 && strcmp(argv[0], "--help") == 0) {
-        (void)fputs(usage, stdout);
+        fputs(usage, stdout);
         return 0;
     }
     int status = parse_arguments(argc, argv, &namespace_, &count);

@@ -25,19 +25,19 @@ static int print_reply(const struct arguments *arguments, enum gavel_result resu
     json_t *json = json_loads(reply->raw, 0, nullptr);
     bool valid = json_is_array(json_object_get(json, member));
     if (valid && arguments->json) {
-        (void)puts(reply->raw);
+        puts(reply->raw);
     } else if (valid) {
         print(json);
         bool empty = json_array_size(json_object_get(json, member)) == 0;
         if (empty && print == members_print) {
-            (void)printf("No replica is known. Check the election's name");
+            printf("No replica is known. Check the election's name");
             if (arguments->scope_option != nullptr) {
-                (void)printf(", %s", arguments->scope_option);
+                printf(", %s", arguments->scope_option);
             }
-            (void)puts(" and --namespace.");
+            puts(" and --namespace.");
         }
         if (empty && arguments->is_private) {
-            (void)puts(MEMBERS_ELSEWHERE_TEXT ".");
+            puts(MEMBERS_ELSEWHERE_TEXT ".");
         }
     }
     json_decref(json);
@@ -66,10 +66,10 @@ int cli_members(int argc, char **argv) {
     enum gavel_result result = request_send(&arguments, "read-members", deadline_ns, &reply);
     if (result == GAVEL_OK && reply.kind == GAVEL_LINE_ERROR &&
         strcmp(reply.word, "members-off") == 0) {
-        (void)fprintf(stderr,
-                      "%s members: the sidecar runs with --members off, so only this replica is "
-                      "listed\n",
-                      cli_program);
+        fprintf(stderr,
+                "%s members: the sidecar runs with --members off, so only this replica is "
+                "listed\n",
+                cli_program);
         result = request_send(&arguments, "members", deadline_ns, &reply);
     }
     return print_reply(&arguments, result, &reply, "members", members_print);

@@ -17,13 +17,13 @@ static int print_undecided(const struct arguments *arguments, enum gavel_result 
                            bool in_progress) {
     char timeout[DURATION_TEXT_MAX];
     if (in_progress) {
-        (void)fprintf(stderr, "%s %s: still in progress after %s; `%s members` shows the outcome\n",
-                      cli_program, arguments->command,
-                      duration_format(arguments->timeout_ns, timeout, sizeof timeout), cli_program);
+        fprintf(stderr, "%s %s: still in progress after %s; `%s members` shows the outcome\n",
+                cli_program, arguments->command,
+                duration_format(arguments->timeout_ns, timeout, sizeof timeout), cli_program);
     } else {
-        (void)print_no_reply(arguments, result);
-        (void)fprintf(stderr, "It may still be in progress; `%s members` shows the outcome\n",
-                      cli_program);
+        print_no_reply(arguments, result);
+        fprintf(stderr, "It may still be in progress; `%s members` shows the outcome\n",
+                cli_program);
     }
     return EXIT_NO_ANSWER;
 }
@@ -42,7 +42,7 @@ static int steer(const struct arguments *arguments, const char *words) {
     bool begun = false;
     while ((result = request_read(arguments, &connection, deadline_ns, &line)) == GAVEL_OK &&
            line.kind == GAVEL_LINE_WAIT) {
-        (void)fprintf(stderr, "%s %s: %s\n", cli_program, arguments->command, line.text);
+        fprintf(stderr, "%s %s: %s\n", cli_program, arguments->command, line.text);
         begun = true;
     }
     gavel_close(&connection);
@@ -62,9 +62,8 @@ static const char *identity_word(const struct arguments *arguments) {
 /* Prints "IDENTITY OUTCOME in ELECTION" and `rest`. */
 static void print_outcome(const struct arguments *arguments, const char *outcome,
                           const char *rest) {
-    (void)printf("%s %s%s%s%s.\n",
-                 arguments->identity[0] != '\0' ? arguments->identity : "This replica", outcome,
-                 arguments->name[0] != '\0' ? " in " : "", arguments->name, rest);
+    printf("%s %s%s%s%s.\n", arguments->identity[0] != '\0' ? arguments->identity : "This replica",
+           outcome, arguments->name[0] != '\0' ? " in " : "", arguments->name, rest);
 }
 
 int cli_transfer(int argc, char **argv) {
@@ -86,11 +85,11 @@ int cli_transfer(int argc, char **argv) {
         return status;
     }
     char words[WORDS_SIZE];
-    (void)snprintf(words, sizeof words, "transfer %s", arguments.identity);
+    snprintf(words, sizeof words, "transfer %s", arguments.identity);
     status = steer(&arguments, words);
     if (status == 0) {
-        (void)printf("%s leads%s%s.\n", arguments.identity, arguments.name[0] != '\0' ? " " : "",
-                     arguments.name);
+        printf("%s leads%s%s.\n", arguments.identity, arguments.name[0] != '\0' ? " " : "",
+               arguments.name);
     }
     return status;
 }
@@ -117,13 +116,13 @@ int cli_pause(int argc, char **argv) {
         return status;
     }
     char words[WORDS_SIZE];
-    (void)snprintf(words, sizeof words, "pause %s %" PRId64 " %d", identity_word(&arguments),
-                   arguments.pause_ns / NS_PER_MS, arguments.force);
+    snprintf(words, sizeof words, "pause %s %" PRId64 " %d", identity_word(&arguments),
+             arguments.pause_ns / NS_PER_MS, arguments.force);
     status = steer(&arguments, words);
     if (status == 0) {
         char time[DURATION_TEXT_MAX];
-        (void)snprintf(words, sizeof words, " for %s",
-                       duration_format(arguments.pause_ns, time, sizeof time));
+        snprintf(words, sizeof words, " for %s",
+                 duration_format(arguments.pause_ns, time, sizeof time));
         print_outcome(&arguments, "is paused",
                       arguments.pause_ns > 0 ? words : " until it is resumed");
     }
@@ -148,7 +147,7 @@ int cli_resume(int argc, char **argv) {
         return status;
     }
     char words[WORDS_SIZE];
-    (void)snprintf(words, sizeof words, "resume %s", identity_word(&arguments));
+    snprintf(words, sizeof words, "resume %s", identity_word(&arguments));
     status = steer(&arguments, words);
     if (status == 0) {
         print_outcome(&arguments, "is not paused", "");

@@ -57,7 +57,7 @@ static enum step confirm_leader(struct waiting *waiting) {
     waiting->last =
         request_check(waiting->arguments, attempt_deadline_ns(waiting), &reply, &left_ns);
     if (waiting->last == GAVEL_OK && reply.kind == GAVEL_LINE_LEADER) {
-        (void)print_check(&reply, left_ns);
+        print_check(&reply, left_ns);
         return STEP_DONE;
     }
     return STEP_RETRY;
@@ -113,13 +113,13 @@ static int wait_until(struct waiting *waiting) {
         if (left_ns <= 0) {
             break;
         }
-        (void)poll(nullptr, 0, (int)(min_i64(left_ns, RETRY_NS) / NS_PER_MS) + 1);
+        poll(nullptr, 0, (int)(min_i64(left_ns, RETRY_NS) / NS_PER_MS) + 1);
     }
     if (!waiting->answered) {
         return print_no_reply(arguments, waiting->last);
     }
-    (void)fprintf(stderr, "%s wait: timed out: %s\n", cli_program,
-                  arguments->ready ? "the sidecar is not ready" : "this replica does not lead");
+    fprintf(stderr, "%s wait: timed out: %s\n", cli_program,
+            arguments->ready ? "the sidecar is not ready" : "this replica does not lead");
     return 1;
 }
 

@@ -51,7 +51,7 @@ static struct finding await_reply(const struct arguments *arguments, bool try_lo
     int64_t end_ns =
         gavel_deadline_ns(arguments->timeout_given ? arguments->timeout_ns : STORE_TIMEOUT_NS);
     do {
-        (void)poll(nullptr, 0, finding.failed ? 10 * POLL_MS : POLL_MS);
+        poll(nullptr, 0, finding.failed ? 10 * POLL_MS : POLL_MS);
         json_decref(finding.overview);
         finding.overview = request_json(arguments, "overview", STORE_TIMEOUT_NS);
         examine(&finding);
@@ -74,8 +74,8 @@ static int print_problem(const struct arguments *arguments, const struct finding
     if (finding->problem == nullptr) {
         return 0;
     }
-    (void)fprintf(stderr, "%s %s: %s: %s\n", cli_program, arguments->command,
-                  text_of(finding->overview, "store_url"), finding->problem);
+    fprintf(stderr, "%s %s: %s: %s\n", cli_program, arguments->command,
+            text_of(finding->overview, "store_url"), finding->problem);
     return EXIT_NO_ANSWER;
 }
 
@@ -93,7 +93,7 @@ static const struct {
 /* See process/rights.h. Returns NULL if there is no answer. */
 static json_t *request_right(const struct arguments *arguments, size_t part) {
     char verb[32];
-    (void)snprintf(verb, sizeof verb, "rights %s", parts[part].name);
+    snprintf(verb, sizeof verb, "rights %s", parts[part].name);
     return request_json(arguments, verb, STORE_TIMEOUT_NS);
 }
 
@@ -115,7 +115,7 @@ static json_t *request_rights(const struct arguments *arguments, const char *pro
         } else if ((right = request_right(arguments, part)) == nullptr) {
             right = make_refusal("the private sidecar does not reply");
         }
-        (void)json_object_set_new(rights, parts[part].name, right);
+        json_object_set_new(rights, parts[part].name, right);
     }
     return rights;
 }
@@ -141,8 +141,8 @@ static void warn_of_missing_rights(const struct arguments *arguments) {
     for (size_t part = ELECTIONS; part <= JOBS; part++) {
         json_t *right = request_right(arguments, part);
         if (right != nullptr && !is_usable(right)) {
-            (void)fprintf(stderr, "%s %s: this login could not be used for %s: %s\n", cli_program,
-                          arguments->command, parts[part].label, text_of(right, "detail"));
+            fprintf(stderr, "%s %s: this login could not be used for %s: %s\n", cli_program,
+                    arguments->command, parts[part].label, text_of(right, "detail"));
         }
         json_decref(right);
     }
@@ -171,8 +171,8 @@ static void print_store(const json_t *overview, json_t *rights, bool as_json) {
     json_t *json = json_pack("{ss ss ss sO sO}", "store", text_of(status, "store"), "store_url",
                              url, "namespace", text_of(status, "namespace"), "warnings",
                              json_object_get(status, "warnings"), "rights", rights);
-    (void)json_dumpf(json, stdout, JSON_COMPACT);
-    (void)putchar('\n');
+    json_dumpf(json, stdout, JSON_COMPACT);
+    putchar('\n');
     json_decref(json);
 }
 

@@ -30,8 +30,7 @@ static uint64_t digest; /* of the chosen identity; 0: none */
  * Returns 0, or an errno value. */
 static int bind_name(int fd, const char *prefix) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    (void)snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "%s-%" PRIx64, prefix,
-                   digest);
+    snprintf(address.sun_path + 1, sizeof address.sun_path - 1, "%s-%" PRIx64, prefix, digest);
     return bind(fd, (const struct sockaddr *)&address, sizeof address) == 0 ? 0 : errno;
 }
 
@@ -44,7 +43,7 @@ static int reserve(const struct config *config, char *identity) {
 
 static void close_in_fork(void) {
     if (owner_fd >= 0) {
-        (void)close(owner_fd);
+        close(owner_fd);
         owner_fd = -1;
     }
 }
@@ -55,7 +54,7 @@ int private_identity_take_over(void) {
     int fd = digest != 0 ? socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0) : -1;
     for (int ms = 0; fd >= 0 && bind_name(fd, SIDECAR_PREFIX) == EADDRINUSE && ms < PREDECESSOR_MS;
          ms += RETRY_MS) {
-        (void)poll(nullptr, 0, RETRY_MS);
+        poll(nullptr, 0, RETRY_MS);
     }
     return fd;
 }
@@ -67,21 +66,20 @@ void private_identity_choose(struct config *config) {
     }
     char identity[128];
     owner_fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    (void)pthread_atfork(nullptr, nullptr, close_in_fork);
-    (void)snprintf(identity, sizeof identity, "%.100s-exec", config->identity);
+    pthread_atfork(nullptr, nullptr, close_in_fork);
+    snprintf(identity, sizeof identity, "%.100s-exec", config->identity);
     int problem = reserve(config, identity);
     if (problem == EADDRINUSE) {
-        (void)poll(nullptr, 0, DYING_MS);
+        poll(nullptr, 0, DYING_MS);
         problem = reserve(config, identity);
     }
     for (int number = 2; problem == EADDRINUSE && number <= NUMBER_MAX; number++) {
-        (void)snprintf(identity, sizeof identity, "%.100s-exec%d", config->identity, number);
+        snprintf(identity, sizeof identity, "%.100s-exec%d", config->identity, number);
         problem = reserve(config, identity);
     }
     if (problem != 0) {
         digest = 0;
-        (void)snprintf(identity, sizeof identity, "%.100s-exec-%d", config->identity,
-                       (int)getpid());
+        snprintf(identity, sizeof identity, "%.100s-exec-%d", config->identity, (int)getpid());
     }
     free(config->identity);
     config->identity = memory_text(identity);
@@ -90,7 +88,7 @@ void private_identity_choose(struct config *config) {
 void private_identity_add_process(struct config *config) {
     if (config->settings[OPTION_IDENTITY].key == nullptr) {
         char identity[128];
-        (void)snprintf(identity, sizeof identity, "%.100s-%d", config->identity, (int)getpid());
+        snprintf(identity, sizeof identity, "%.100s-%d", config->identity, (int)getpid());
         free(config->identity);
         config->identity = memory_text(identity);
     }

@@ -16,7 +16,7 @@ void inherited_open_missing_streams(void) {
         fd = open("/dev/null", O_RDWR);
     } while (fd >= 0 && fd <= STDERR_FILENO);
     if (fd >= 0) {
-        (void)close(fd);
+        close(fd);
     }
 }
 
@@ -38,20 +38,20 @@ void inherited_list(void) {
     for (const struct dirent *entry; (entry = readdir(folder)) != nullptr;) {
         add_if_inherited((int)strtol(entry->d_name, nullptr, 10));
     }
-    (void)closedir(folder);
+    closedir(folder);
 }
 
 void inherited_close(void) {
     int null = open("/dev/null", O_RDWR | O_CLOEXEC);
     for (int fd = 0; fd <= STDERR_FILENO; fd++) {
         if (null < 0 || dup2(null, fd) < 0) {
-            (void)close(fd);
+            close(fd);
         }
     }
     if (null > STDERR_FILENO) {
-        (void)close(null);
+        close(null);
     }
     while (inherited_count > 0) {
-        (void)close(inherited[--inherited_count]);
+        close(inherited[--inherited_count]);
     }
 }

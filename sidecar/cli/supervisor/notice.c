@@ -35,7 +35,7 @@ static void plan_for_log(struct notice *notice, int64_t now_ns) {
 void notice_set(struct notice *notice, enum wait_cause cause, const char *text, int64_t now_ns) {
     bool changed = strcmp(text, notice->text) != 0;
     notice->cause = cause;
-    (void)snprintf(notice->text, sizeof notice->text, "%s", text);
+    snprintf(notice->text, sizeof notice->text, "%s", text);
     if (!notice->terminal) {
         plan_for_log(notice, now_ns);
     } else if (changed) {

@@ -32,7 +32,7 @@ void supervisor_fail(struct supervisor *supervisor, const char *format, ...) {
     char text[2 * NOTICE_TEXT_MAX];
     va_list list;
     va_start(list, format);
-    (void)vsnprintf(text, sizeof text, format, list);
+    vsnprintf(text, sizeof text, format, list);
     va_end(list);
     command_print(&supervisor->command, "%s", text);
     supervisor_exit(supervisor, EXIT_GAVEL);
@@ -55,7 +55,7 @@ void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const
     }
     va_list list;
     va_start(list, format);
-    (void)vsnprintf(text, sizeof text, format, list);
+    vsnprintf(text, sizeof text, format, list);
     va_end(list);
     for (char *at = text; *at != '\0'; at++) {
         if ((unsigned char)*at < ' ') { /* it could change the terminal */
@@ -174,14 +174,14 @@ static bool keeps_connection(const struct supervisor *supervisor) {
 
 static void close_lost_connection(struct supervisor *supervisor) {
     if (supervisor->connection.fd >= 0 && !supervisor->connected && !keeps_connection(supervisor)) {
-        (void)shutdown(supervisor->connection.fd, SHUT_RDWR); /* the guard holds a copy */
+        shutdown(supervisor->connection.fd, SHUT_RDWR); /* the guard holds a copy */
         gavel_close(&supervisor->connection);
         command_drop_lease(&supervisor->command); /* a lease ends with its connection */
     }
 }
 
 void supervisor_disconnect(struct supervisor *supervisor, const char *why) {
-    (void)snprintf(supervisor->why_closed, sizeof supervisor->why_closed, "%s", why);
+    snprintf(supervisor->why_closed, sizeof supervisor->why_closed, "%s", why);
     supervisor->connected = false;
     supervisor->reconnect_ns = gavel_deadline_ns(RECONNECT_NS);
     stop_probing(supervisor);
@@ -338,7 +338,7 @@ static void sleep_until(struct supervisor *supervisor, int64_t due_ns) {
         {.fd = supervisor->guard_gone ? -1 : command->guard.channel, .events = POLLIN},
         {.fd = supervisor->connected ? supervisor->connection.fd : -1, .events = POLLIN},
         {.fd = supervisor->probe.fd, .events = POLLIN}};
-    (void)poll(wanted, 4, wait_ns <= 0 ? 0 : (int)((wait_ns + NS_PER_MS - 1) / NS_PER_MS));
+    poll(wanted, 4, wait_ns <= 0 ? 0 : (int)((wait_ns + NS_PER_MS - 1) / NS_PER_MS));
 }
 
 /* Lines come before the command, because they may extend its lease. */

@@ -88,7 +88,7 @@ bool terminal_has_hung_up(void) {
 
 static void continue_group(pid_t group) {
     if (group > 1) { /* kill(-1) would mean all processes */
-        (void)kill(-group, SIGCONT);
+        kill(-group, SIGCONT);
     }
 }
 
@@ -134,7 +134,7 @@ static void continue_all(void) {
 /* A suspended command would keep the lease from everybody else. */
 static void refuse_suspension(void) {
     if (atomic_exchange(&shared->continue_ns, gavel_deadline_ns(CONTINUE_AGAIN_NS)) == 0) {
-        (void)dprintf(tty, "\n%s: the command cannot be suspended; Ctrl-C ends it\n", own_name);
+        dprintf(tty, "\n%s: the command cannot be suspended; Ctrl-C ends it\n", own_name);
     }
     continue_all();
 }
@@ -159,8 +159,8 @@ void terminal_child_stopped(int number) {
 [[noreturn]] static void run_listener(const sigset_t *all, pid_t parent) {
     const struct timespec tick = {.tv_nsec = TICK_NS};
     bool command_waits = false; /* the command is stopped until it gets the terminal */
-    (void)prctl(PR_SET_NAME, "gavel-terminal", 0, 0, 0);
-    (void)prctl(PR_SET_PDEATHSIG, SIGKILL); /* it holds the fuse and the connection too */
+    prctl(PR_SET_NAME, "gavel-terminal", 0, 0, 0);
+    prctl(PR_SET_PDEATHSIG, SIGKILL); /* it holds the fuse and the connection too */
     while (getppid() == parent) {
         siginfo_t info;
         int number = sigtimedwait(all, &info, &tick);
@@ -190,34 +190,34 @@ void terminal_share(pid_t group) {
     atomic_store(&shared->group, group);
     atomic_store(&shared->continue_ns, 0);
     atomic_store(&shared->command_interrupted, false);
-    (void)sigfillset(&all);
-    (void)sigprocmask(SIG_BLOCK, &all, &before);
+    sigfillset(&all);
+    sigprocmask(SIG_BLOCK, &all, &before);
     pid_t child = fork();
     if (child == 0) {
         run_listener(&all, parent);
     }
-    (void)sigprocmask(SIG_SETMASK, &before, nullptr);
+    sigprocmask(SIG_SETMASK, &before, nullptr);
     if (child > 0) {
         listener = child;
-        (void)setpgid(child, group);
+        setpgid(child, group);
     }
     /* In a pipeline, a pager may need it. Then the command gets it only when it uses it. */
     if (isatty(STDIN_FILENO) && !is_pipe(STDOUT_FILENO) && !is_pipe(STDERR_FILENO)) {
-        (void)lend();
+        lend();
     }
 }
 
 static void give_back_and_end_listener(void) {
-    (void)give_back();
+    give_back();
     if (listener != 0) { /* let it first note a Ctrl-C */
-        (void)kill(listener, SIGNAL_END);
-        (void)kill(listener, SIGCONT);
+        kill(listener, SIGNAL_END);
+        kill(listener, SIGCONT);
         siginfo_t info;
-        (void)waitid(P_PID, (id_t)listener, &info, WEXITED | WSTOPPED | WNOWAIT);
-        (void)kill(listener, SIGKILL);
-        (void)waitpid(listener, nullptr, 0);
+        waitid(P_PID, (id_t)listener, &info, WEXITED | WSTOPPED | WNOWAIT);
+        kill(listener, SIGKILL);
+        waitpid(listener, nullptr, 0);
         listener = 0;
-        (void)give_back(); /* it may have taken the terminal meanwhile */
+        give_back(); /* it may have taken the terminal meanwhile */
     }
 }
 
@@ -275,13 +275,13 @@ void terminal_pass_interrupt(void) {
         return;
     }
     if (atomic_load(&shared->caller_interrupted)) {
-        (void)raise(SIGINT);
+        raise(SIGINT);
     } else if (atomic_load(&shared->command_interrupted)) {
-        (void)kill(0, SIGINT);
+        kill(0, SIGINT);
     } else {
         return;
     }
-    (void)sigemptyset(&interrupt);
-    (void)sigaddset(&interrupt, SIGINT);
-    (void)sigprocmask(SIG_UNBLOCK, &interrupt, nullptr);
+    sigemptyset(&interrupt);
+    sigaddset(&interrupt, SIGINT);
+    sigprocmask(SIG_UNBLOCK, &interrupt, nullptr);
 }

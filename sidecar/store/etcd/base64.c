@@ -11,7 +11,7 @@ constexpr size_t BASE64_MAX = (size_t)ETCD_VALUE_MAX / 3 * 4;
 
 json_t *etcd_encode_bytes(const char *bytes, size_t size) {
     unsigned char *base64 = memory_grow(nullptr, size / 3 + 2, 4);
-    (void)EVP_EncodeBlock(base64, (const unsigned char *)bytes, (int)size);
+    EVP_EncodeBlock(base64, (const unsigned char *)bytes, (int)size);
     json_t *text = json_string((const char *)base64);
     free(base64);
     return text;

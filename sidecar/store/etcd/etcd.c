@@ -28,8 +28,8 @@ static struct etcd_store *etcd_of(struct kv *kv) {
 
 static void post(struct kv_call *call, const char *path, json_t *body,
                  void (*done)(void *call, const struct rest_reply *reply)) {
-    (void)etcd_gateway_post(&etcd_of(call->kv)->gateway, call->kind, call->lane,
-                            kv_rest_request(call, done), path, body);
+    etcd_gateway_post(&etcd_of(call->kv)->gateway, call->kind, call->lane,
+                      kv_rest_request(call, done), path, body);
 }
 
 /* --- Replies for leases and small records ----------------------------------------------------- */
@@ -39,7 +39,7 @@ static bool set_version(struct kv_view *view, const json_t *object, const char *
     if (!rest_number(object, name, INT64_MAX, &revision) || revision == 0) {
         return false;
     }
-    (void)snprintf(view->version, sizeof view->version, "%" PRIu64, revision);
+    snprintf(view->version, sizeof view->version, "%" PRIu64, revision);
     return true;
 }
 
@@ -51,7 +51,7 @@ static bool add_pair(struct kv_view *view, const char *name, const json_t *pair)
     }
     size_t size = etcd_decode(rest_text(pair, "value"), text);
     kv_items_put(&view->items, ITEM_KEY, name, json_stringn_nocheck(text, size));
-    (void)snprintf(view->birth, sizeof view->birth, "%s", rest_text(pair, "create_revision"));
+    snprintf(view->birth, sizeof view->birth, "%s", rest_text(pair, "create_revision"));
     return set_version(view, pair, "mod_revision");
 }
 
@@ -96,7 +96,7 @@ static void on_range(void *context, const struct rest_reply *reply) {
     json_t *unused;
     json_object_foreach(call->txn->reads.of[ITEM_KEY], name, unused) {
         json_t *key = etcd_key(&etcd_of(call->kv)->gateway, name);
-        (void)add_pair(&answer.found, name, json_object_get(by_key, json_string_value(key)));
+        add_pair(&answer.found, name, json_object_get(by_key, json_string_value(key)));
         json_decref(key);
     }
     json_decref(by_key);
@@ -181,7 +181,7 @@ static void send_range(struct kv_call *call) {
         last = strcmp(name, last) > 0 ? name : last;
     }
     char end[ETCD_VALUE_MAX];
-    (void)snprintf(end, sizeof end, "%s!", last); /* sorts before all longer names */
+    snprintf(end, sizeof end, "%s!", last); /* sorts before all longer names */
     post(call, "/v3/kv/range",
          json_pack("{so so si}", "key", etcd_key(gateway, first), "range_end",
                    etcd_key(gateway, end), "limit", RANGE_KEYS_MAX),
@@ -305,7 +305,7 @@ static void on_version(void *context, const struct rest_reply *reply) {
 
 static void on_connect(struct kv *kv) {
     struct rest_request request = kv_rest_version(kv, on_version);
-    (void)rest_send(etcd_of(kv)->gateway.rest, &request);
+    rest_send(etcd_of(kv)->gateway.rest, &request);
 }
 
 static void close_store(struct store *base) {
@@ -325,8 +325,8 @@ static void lock_space(const struct store *base, size_t election, char *text, si
     const struct etcd_store *store = (const struct etcd_store *)base;
     text[0] = '\0';
     if (store->kv.server[0] != '\0') {
-        (void)snprintf(text, size, "%s/%s%s/%s", store->kv.server, store->gateway.url.prefix,
-                       base->setup.namespace_, base->setup.elections[election]);
+        snprintf(text, size, "%s/%s%s/%s", store->kv.server, store->gateway.url.prefix,
+                 base->setup.namespace_, base->setup.elections[election]);
     }
 }
 

@@ -38,7 +38,7 @@ static json_t *get(const char *root, enum kv_kind kind, const char *name) {
 static json_t *get_range(const char *root, enum kv_kind kind, const char *start, const char *first,
                          int limit) {
     char end[NAME_SIZE];
-    (void)snprintf(end, sizeof end, "%s\xff", start);
+    snprintf(end, sizeof end, "%s\xff", start);
     return json_pack("{s{so so si}}", "request_range", "key", key_of(root, kind, first),
                      "range_end", key_of(root, kind, end), "limit", limit);
 }
@@ -141,11 +141,11 @@ static json_t *reads_of(const char *root, const struct kv_txn *txn, const char *
         append(operations, get_sessions(root));
     }
     for (size_t i = 0; i < txn->removal_count; i++) {
-        (void)lock_id_format(txn->removals[i].session, id);
+        lock_id_format(txn->removals[i].session, id);
         append(operations, get_range(root, ITEM_USE, id, id, ETCD_LOCK_NAMES_MAX + 1));
     }
     if (txn->after != nullptr) {
-        (void)snprintf(first, sizeof first, "%s\x01", txn->after);
+        snprintf(first, sizeof first, "%s\x01", txn->after);
         append(operations, get_range(root, ITEM_LOCK, "", first, PAGE_LOCKS));
     }
     return operations;
@@ -195,15 +195,15 @@ static enum kv_kind parse_pair(const char *root, const json_t *pair, struct kv_v
     if (kind == ITEM_HEAD && strcmp(name, HEAD_TABLE) == 0) {
         uint64_t revision;
         bool valid = rest_number(pair, "create_revision", INT64_MAX, &revision);
-        (void)snprintf(view->birth, sizeof view->birth, "%s",
-                       valid ? rest_text(pair, "create_revision") : "");
+        snprintf(view->birth, sizeof view->birth, "%s",
+                 valid ? rest_text(pair, "create_revision") : "");
     }
     json_decref(key);
     return kind;
 }
 
 void etcd_locks_parse_pair(const char *root, const json_t *pair, struct kv_view *view) {
-    (void)parse_pair(root, pair, view);
+    parse_pair(root, pair, view);
 }
 
 size_t etcd_locks_parse(const char *root, const json_t *reply, struct kv_view *view, bool *more) {

@@ -100,8 +100,8 @@ static void on_reply(void *context, const struct rest_reply *reply) {
 
 static json_t *namespace_key(const struct etcd_survey *survey, char last) {
     char key[ETCD_VALUE_MAX];
-    (void)snprintf(key, sizeof key, "%s%s%c", survey->setup.url->prefix,
-                   survey->setup.store->base.setup.namespace_, last);
+    snprintf(key, sizeof key, "%s%s%c", survey->setup.url->prefix,
+             survey->setup.store->base.setup.namespace_, last);
     return etcd_encode(key);
 }
 

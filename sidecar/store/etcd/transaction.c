@@ -8,8 +8,8 @@
 
 json_t *etcd_key(const struct etcd_gateway *gateway, const char *name) {
     char key[ETCD_VALUE_MAX];
-    (void)snprintf(key, sizeof key, "%s%s/%s", gateway->url.prefix,
-                   gateway->store->base.setup.namespace_, name);
+    snprintf(key, sizeof key, "%s%s/%s", gateway->url.prefix, gateway->store->base.setup.namespace_,
+             name);
     return etcd_encode(key);
 }
 

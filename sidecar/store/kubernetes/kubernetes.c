@@ -110,8 +110,8 @@ static bool parse(const char *url, struct store_url *parsed, struct error *error
         return false;
     }
     *parsed = (struct store_url){.tls = server.tls};
-    (void)snprintf(parsed->shown, sizeof parsed->shown, KIND "%s%s",
-                   server.text[0] != '\0' ? ":" : "", server.text);
+    snprintf(parsed->shown, sizeof parsed->shown, KIND "%s%s", server.text[0] != '\0' ? ":" : "",
+             server.text);
     return true;
 }
 
@@ -197,7 +197,7 @@ static void on_version(void *context, const struct rest_reply *reply) {
 
 static void on_connect(struct kv *kv) {
     struct rest_request request = kv_rest_version(kv, on_version);
-    (void)kube_api_send(kube_of(kv)->leases.api, &request);
+    kube_api_send(kube_of(kv)->leases.api, &request);
 }
 
 static void close_store(struct store *base) {
@@ -235,8 +235,8 @@ static bool reload(struct store *base, const struct store_access *access, struct
 
 static void lock_space(const struct store *base, size_t election, char *text, size_t size) {
     const struct kube_store *store = (const struct kube_store *)base;
-    (void)snprintf(text, size, "%s/%s/%s", kube_api_address(store->leases.api),
-                   store->leases.namespace_, base->setup.elections[election]);
+    snprintf(text, size, "%s/%s/%s", kube_api_address(store->leases.api), store->leases.namespace_,
+             base->setup.elections[election]);
 }
 
 static const struct kv_ops ops = {

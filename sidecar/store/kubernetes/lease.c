@@ -20,10 +20,10 @@ constexpr int PATH_SIZE = 512;
 
 void leases_get(const struct leases *leases, const char *name, struct rest_request request) {
     char path[PATH_SIZE];
-    (void)snprintf(path, sizeof path, LEASES "/%s", leases->namespace_, name);
+    snprintf(path, sizeof path, LEASES "/%s", leases->namespace_, name);
     request.method = "GET";
     request.path = path;
-    (void)kube_api_send(leases->api, &request);
+    kube_api_send(leases->api, &request);
 }
 
 static void set_text(json_t *object, const char *name, const char *text) {
@@ -38,20 +38,20 @@ void leases_write(const struct leases *leases, const char *name, const char *ver
     const char *query = leases->dry_run ? "?dryRun=All" : "";
     json_t *metadata = json_object_get(changes, "metadata");
     if (version[0] == '\0') {
-        (void)snprintf(path, sizeof path, LEASES "%s", leases->namespace_, query);
+        snprintf(path, sizeof path, LEASES "%s", leases->namespace_, query);
         request.method = "POST";
         set_text(changes, "apiVersion", GROUP);
         set_text(changes, "kind", "Lease");
         set_text(metadata, "name", name);
     } else {
-        (void)snprintf(path, sizeof path, LEASES "/%s%s", leases->namespace_, name, query);
+        snprintf(path, sizeof path, LEASES "/%s%s", leases->namespace_, name, query);
         request.method = "PATCH";
         request.content_type = KUBE_MERGE_PATCH;
         set_text(metadata, "resourceVersion", version);
     }
     request.path = path;
     request.body = changes;
-    (void)kube_api_send(leases->api, &request);
+    kube_api_send(leases->api, &request);
 }
 
 static void add_operation(json_t *patch, json_t *operation) {
@@ -62,8 +62,7 @@ static void add_operation(json_t *patch, json_t *operation) {
 static const char *path_of(const char *key, char path[PATH_SIZE]) {
     const char *slash = strchr(key, '/');
     assert(slash != nullptr && slash == strrchr(key, '/') && strchr(key, '~') == nullptr);
-    (void)snprintf(path, PATH_SIZE, "/metadata/annotations/%.*s~1%s", (int)(slash - key), key,
-                   slash + 1);
+    snprintf(path, PATH_SIZE, "/metadata/annotations/%.*s~1%s", (int)(slash - key), key, slash + 1);
     return path;
 }
 
@@ -101,14 +100,14 @@ void leases_add_swap(json_t *patch, const char *key, const char *before, const c
 void leases_patch(const struct leases *leases, const char *name, json_t *patch,
                   struct rest_request request) {
     char path[PATH_SIZE];
-    (void)snprintf(path, sizeof path, LEASES "/%s", leases->namespace_, name);
+    snprintf(path, sizeof path, LEASES "/%s", leases->namespace_, name);
     request.method = "PATCH";
     request.content_type = JSON_PATCH;
     request.path = path;
     request.body = patch;
     request.escapes_html = true; /* a test compares the bytes of the JSON, not the strings */
     request.backs_off = false;   /* a failed test is no reason to pause */
-    (void)kube_api_send(leases->api, &request);
+    kube_api_send(leases->api, &request);
 }
 
 /* A Role that names the Lease allows a watch only with this selector. With bookmarks and no
@@ -116,10 +115,10 @@ void leases_patch(const struct leases *leases, const char *name, json_t *patch,
 struct rest_call *leases_watch(const struct leases *leases, const char *name, const char *version,
                                struct rest_request request) {
     char path[PATH_SIZE];
-    (void)snprintf(path, sizeof path,
-                   LEASES "?watch=1&fieldSelector=metadata.name%%3D%s%s%s&timeoutSeconds=300",
-                   leases->namespace_, name,
-                   version[0] != '\0' ? "&allowWatchBookmarks=true&resourceVersion=" : "", version);
+    snprintf(path, sizeof path,
+             LEASES "?watch=1&fieldSelector=metadata.name%%3D%s%s%s&timeoutSeconds=300",
+             leases->namespace_, name,
+             version[0] != '\0' ? "&allowWatchBookmarks=true&resourceVersion=" : "", version);
     request.method = "GET";
     request.path = path;
     return kube_api_send(leases->api, &request);
@@ -225,8 +224,8 @@ bool kube_lease_parse(const json_t *lease, struct cas_record *record) {
     *record = (struct cas_record){.since_ms = parse_time(rest_text(spec, "acquireTime")),
                                   .digest = FNV64_START,
                                   .grants = count_of(spec, "leaseTransitions")};
-    (void)snprintf(record->version, sizeof record->version, "%s", version);
-    (void)json_dump_callback(spec, add_to_digest, &record->digest, JSON_SORT_KEYS);
+    snprintf(record->version, sizeof record->version, "%s", version);
+    json_dump_callback(spec, add_to_digest, &record->digest, JSON_SORT_KEYS);
     cas_set_holder(record, holder);
     const char *uid = rest_text(json_object_get(lease, "metadata"), "uid");
     if (uid[0] != '\0') {

@@ -42,9 +42,9 @@ static const char *key_of(const char *name, char key[KEY_SIZE]) {
     int last = (int)strlen(name) - 1;
     const char *sign = strchr(signs, name[last]);
     if (sign == nullptr) {
-        (void)snprintf(key, KEY_SIZE, "gavel/%s", name);
+        snprintf(key, KEY_SIZE, "gavel/%s", name);
     } else {
-        (void)snprintf(key, KEY_SIZE, "%s.gavel/%.*s0", prefixes[sign - signs], last, name);
+        snprintf(key, KEY_SIZE, "%s.gavel/%.*s0", prefixes[sign - signs], last, name);
     }
     return key;
 }
@@ -187,7 +187,7 @@ static void on_read(void *context, const struct rest_reply *reply) {
     }
     const json_t *annotations = kube_lease_annotations(reply->json);
     finish_readers(round, annotations);
-    (void)json_array_clear(round->found);
+    json_array_clear(round->found);
     json_t *changes = json_object();
     LIST_EACH (call, &round->records->queue, store_call, link) {
         if (serves(round, call)) {
@@ -296,8 +296,8 @@ static void start_round(struct kube_records *records, size_t election) {
     }
     struct round *round = memory_zeroed(1, sizeof *round);
     *round = (struct round){.records = records, .election = election, .found = json_array()};
-    (void)snprintf(round->name, sizeof round->name, KUBE_RECORDS_PREFIX "%s",
-                   records->store->setup.elections[election]);
+    snprintf(round->name, sizeof round->name, KUBE_RECORDS_PREFIX "%s",
+             records->store->setup.elections[election]);
     list_append(&records->rounds, &round->link);
     send_first_request(round);
 }
@@ -313,7 +313,7 @@ static void expire(struct store_call *call) {
     const struct kube_records *records = call->context;
     struct rest_reply failure = {.status = 0};
     error_set(&failure.problem, "API server %s: timeout", kube_api_address(records->leases->api));
-    (void)finish_batch(call, &failure);
+    finish_batch(call, &failure);
 }
 
 void kube_records_start(struct kube_records *records, struct store_call *call) {

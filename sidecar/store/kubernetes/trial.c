@@ -9,7 +9,7 @@
 static void finish(const struct kube_trial *trial, const struct rest_reply *failure) {
     struct store_event event = kube_batch_reply(trial->call, failure);
     if (failure == nullptr && trial->missing) {
-        (void)snprintf(event.text, sizeof event.text, "it would create the Lease %s", trial->name);
+        snprintf(event.text, sizeof event.text, "it would create the Lease %s", trial->name);
     }
     (void)store_finish(trial->call, &event);
 }
@@ -53,9 +53,9 @@ void kube_trial_start(struct kube_trial *trial, const struct leases *leases,
     const struct store_batch *batch = call->batch;
     *trial = (struct kube_trial){.leases = *leases, .call = call};
     trial->leases.dry_run = true;
-    (void)snprintf(trial->name, sizeof trial->name, "%s%s",
-                   batch->trial == TRIAL_RECORDS ? KUBE_RECORDS_PREFIX : "",
-                   batch->trial == TRIAL_LOCKS ? KUBE_LOCKS_LEASE
-                                               : call->store->setup.elections[batch->election]);
+    snprintf(trial->name, sizeof trial->name, "%s%s",
+             batch->trial == TRIAL_RECORDS ? KUBE_RECORDS_PREFIX : "",
+             batch->trial == TRIAL_LOCKS ? KUBE_LOCKS_LEASE
+                                         : call->store->setup.elections[batch->election]);
     leases_get(&trial->leases, trial->name, kube_batch_request(call, on_read, trial));
 }

@@ -38,7 +38,7 @@ void cas_set_holder(struct cas_record *record, const char *name) {
         length++;
     }
     bool valid = length > 0 && length <= IDENTITY_MAX && name[length] == '\0';
-    (void)snprintf(record->holder, sizeof record->holder, "%s", valid ? name : "?");
+    snprintf(record->holder, sizeof record->holder, "%s", valid ? name : "?");
 }
 
 const char *cas_text_format(const struct cas_record *record, char text[CAS_TEXT_MAX]) {
@@ -46,10 +46,10 @@ const char *cas_text_format(const struct cas_record *record, char text[CAS_TEXT_
     text[0] = '\0';
     if (record->state != CAS_FREE) {
         format_hex(record->nonce, NONCE_BYTES, nonce);
-        (void)snprintf(text, CAS_TEXT_MAX,
-                       "gavel1 %s %" PRIu64 " %" PRId64 " %" PRId64 " %" PRIu64 " %s %s",
-                       cas_state_name(record->state), record->token, cas_ttl_ms(record),
-                       record->since_ms, record->beat, nonce, record->holder);
+        snprintf(text, CAS_TEXT_MAX,
+                 "gavel1 %s %" PRIu64 " %" PRId64 " %" PRId64 " %" PRIu64 " %s %s",
+                 cas_state_name(record->state), record->token, cas_ttl_ms(record), record->since_ms,
+                 record->beat, nonce, record->holder);
     }
     return text;
 }

@@ -43,8 +43,7 @@ struct kv_elections {
 };
 
 static void set_version(struct cas_record *record, const struct kv_view *view) {
-    (void)snprintf(record->version, sizeof record->version, "%.*s", CAS_VERSION_MAX - 1,
-                   view->version);
+    snprintf(record->version, sizeof record->version, "%.*s", CAS_VERSION_MAX - 1, view->version);
     if (view->birth[0] != '\0') {
         record->birth = fnv64(FNV64_START, view->birth, strlen(view->birth));
     }
@@ -183,7 +182,7 @@ static bool reply(struct kv_election *election, const struct cas_action *action)
     struct store_event event = {.reply = action->reply};
     bool foreign = action->reply.reason == REASON_FOREIGN_VALUE;
     const char *problem = foreign ? election->watch.kv->ops->foreign : action->problem;
-    (void)snprintf(event.text, sizeof event.text, "%s", problem != nullptr ? problem : "");
+    snprintf(event.text, sizeof event.text, "%s", problem != nullptr ? problem : "");
     return finish(election, &event);
 }
 
@@ -266,7 +265,7 @@ static void on_failed(struct kv_call *call, struct store_event *failure) {
         doubt_watch(election);
     }
     kv_server_failed(call->kv, failure);
-    (void)finish(election, failure);
+    finish(election, failure);
 }
 
 void kv_elections_start(struct kv_elections *elections, struct store_call *call) {
@@ -295,7 +294,7 @@ void kv_elections_start(struct kv_elections *elections, struct store_call *call)
     if (action.reply.outcome != OUTCOME_UNSURE) {
         kv_server_answered(election->watch.kv); /* on the watch */
     }
-    (void)reply(election, &action);
+    reply(election, &action);
 }
 
 /* --- All elections ---------------------------------------------------------------------------- */

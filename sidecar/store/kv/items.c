@@ -65,7 +65,7 @@ void kv_items_apply(struct kv_items *items, const struct kv_items *changes) {
     for (enum kv_kind kind = 0; kind <= ITEM_KEY; kind++) {
         json_object_foreach(changes->of[kind], name, value) {
             if (json_is_null(value)) {
-                (void)json_object_del(items->of[kind], name);
+                json_object_del(items->of[kind], name);
             } else {
                 kv_items_put(items, kind, name, json_incref(value));
             }
@@ -119,7 +119,7 @@ void kv_items_finish(struct kv_items *items) {
 /* --- The head --------------------------------------------------------------------------------- */
 
 const char *kv_token_format(uint64_t token, char text[KV_TOKEN_SIZE]) {
-    (void)snprintf(text, KV_TOKEN_SIZE, "%0*" PRIu64, TOKEN_DIGITS, token);
+    snprintf(text, KV_TOKEN_SIZE, "%0*" PRIu64, TOKEN_DIGITS, token);
     return text;
 }
 

@@ -36,7 +36,7 @@ static int64_t yield_until_ns(struct kv_run *run, const char *claim, int64_t now
     }
     if (json_object_get(run->yields, claim) == nullptr) {
         int64_t pause_ns = min_i64((int64_t)pause_ms * NS_PER_MS, 3 * run->step->patience_ns);
-        (void)json_object_set_new_nocheck(run->yields, claim, json_integer(now_ns + pause_ns));
+        json_object_set_new_nocheck(run->yields, claim, json_integer(now_ns + pause_ns));
     }
     return min_i64(json_integer_value(json_object_get(run->yields, claim)),
                    kv_can_renew(run->step) ? NEVER_NS
@@ -102,8 +102,8 @@ void kv_claims_add(struct kv_run *run, int64_t now_ns) {
         return;
     }
     if (!standing) {
-        (void)snprintf(run->claim, sizeof run->claim, "%0*d %016" PRIx64, CLAIM_DIGITS,
-                       (int)min_i64(3 * taken_ns / NS_PER_MS, CLAIM_MAX_MS), kv_random_id());
+        snprintf(run->claim, sizeof run->claim, "%0*d %016" PRIx64, CLAIM_DIGITS,
+                 (int)min_i64(3 * taken_ns / NS_PER_MS, CLAIM_MAX_MS), kv_random_id());
     }
     json_object_foreach(txn->expected.of[ITEM_CLAIM], name, value) {
         if (!is_ours(run, json_string_value(value))) {

@@ -161,7 +161,7 @@ static void write_session(struct work *work, const struct lock_session *session)
     if (!is_stored(work, session->id) && !work->plan->copy_may_arrive) {
         expect(work->known, &work->txn->expected, ITEM_HEAD, HEAD_LEFT);
     }
-    (void)lock_id_format(session->id, id);
+    lock_id_format(session->id, id);
     replace(work, ITEM_SESSION, id, session->deleted ? nullptr : lock_session_format(session));
     if (!session->deleted) {
         return;
@@ -180,7 +180,7 @@ static void write_lock(struct work *work, const struct lock_entry *entry) {
     if (!work->plan->layout->whole &&
         uses != kv_view_has_user(work->plan->view, entry->name, session)) {
         char id[LOCK_ID_DIGITS + 1], use[USE_SIZE];
-        (void)snprintf(use, sizeof use, "%s/%s", lock_id_format(session, id), entry->name);
+        snprintf(use, sizeof use, "%s/%s", lock_id_format(session, id), entry->name);
         kv_items_put_text(&work->txn->changes, ITEM_USE, use, uses ? "" : nullptr);
     }
     replace(work, ITEM_LOCK, entry->name, text);

@@ -102,7 +102,7 @@ static void prune_locks(struct kv_run *run, const struct kv_items *names) {
     json_t *value;
     json_object_foreach(names->of[ITEM_LOCK], name, value) {
         if (!kv_view_has_user(&run->view, name, run->locks->session)) {
-            (void)json_object_del(run->view.items.of[ITEM_LOCK], name);
+            json_object_del(run->view.items.of[ITEM_LOCK], name);
         }
     }
 }
@@ -326,8 +326,8 @@ static void note_reads(struct kv_run *run) {
     json_t *value;
     json_object_foreach(run->names_read.of[ITEM_LOCK], name, value) {
         if (!is_whole(run) && json_object_get(run->txn.reads.of[ITEM_LOCK], name) == nullptr) {
-            (void)json_object_del(run->view.items.of[ITEM_LOCK], name);
-            (void)json_object_del(run->view.items.of[ITEM_CLAIM], name);
+            json_object_del(run->view.items.of[ITEM_LOCK], name);
+            json_object_del(run->view.items.of[ITEM_CLAIM], name);
         }
     }
     kv_items_finish(&run->names_read);
@@ -401,7 +401,7 @@ static bool note_last(struct kv_run *run, const struct kv_items *found) {
     json_t *value;
     json_object_foreach(found->of[ITEM_LOCK], name, value) {
         if (strcmp(name, run->last) > 0) {
-            (void)snprintf(run->last, sizeof run->last, "%s", name);
+            snprintf(run->last, sizeof run->last, "%s", name);
             further = true;
         }
     }

@@ -35,9 +35,9 @@ static void name_damage(const struct store_call *call, struct store_event *event
     const struct store_batch *batch = call->batch;
     for (size_t i = 0; i < batch->count; i++) {
         if (batch->trial == TRIAL_NONE && batch->records[i].result == RECORD_DAMAGED) {
-            (void)snprintf(event->text, sizeof event->text,
-                           "the record %s of %s was not written by gavel; delete it",
-                           batch->records[i].name, call->store->setup.elections[batch->election]);
+            snprintf(event->text, sizeof event->text,
+                     "the record %s of %s was not written by gavel; delete it",
+                     batch->records[i].name, call->store->setup.elections[batch->election]);
             return;
         }
     }

@@ -28,7 +28,7 @@ static void finish_step(struct kv *kv, struct lock_step *step, struct store_even
 
 void kv_set_server(struct kv *kv, const char *server) {
     if (strcmp(kv->server, server) != 0) {
-        (void)snprintf(kv->server, sizeof kv->server, "%s", server);
+        snprintf(kv->server, sizeof kv->server, "%s", server);
         kv_elections_forget(kv->elections);
     }
 }
@@ -37,7 +37,7 @@ void kv_connected(struct kv *kv, const char *address, const char *version) {
     struct store_status *status = kv->base.setup.status;
     char text[sizeof status->version] = "";
     if (version[0] != '\0') {
-        (void)snprintf(text, sizeof text, "%s %s", kv->base.type->kind, version);
+        snprintf(text, sizeof text, "%s %s", kv->base.type->kind, version);
     }
     store_status_connected(status, text, &LOG_TEXT("address", address), 1);
 }

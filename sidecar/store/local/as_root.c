@@ -71,7 +71,7 @@ static int enter(int from, const char *name, struct way *way) {
         return close_and_fail(link, ENOTDIR);
     }
     fd = follow(from, link, status.st_uid, way);
-    (void)close_and_fail(link, errno);
+    close_and_fail(link, errno);
     return fd;
 }
 
@@ -82,7 +82,7 @@ static int walk(int from, char *path, struct way *way) {
     for (const char *name = strtok_r(path, "/", &rest); fd >= 0 && name != nullptr;
          name = strtok_r(nullptr, "/", &rest)) {
         int next = enter(fd, name, way);
-        (void)close_and_fail(fd, errno);
+        close_and_fail(fd, errno);
         fd = next;
     }
     return fd;
@@ -94,7 +94,7 @@ int root_open_path(const char *path) {
     if (geteuid() != 0) {
         return open(path, O_PATH | O_DIRECTORY | O_CLOEXEC);
     }
-    (void)snprintf(copy, sizeof copy, "%s", path);
+    snprintf(copy, sizeof copy, "%s", path);
     int fd = walk(AT_FDCWD, copy, &way);
     bool foreign = fd >= 0 && way.user != 0 && !belongs_to(fd, way.user);
     return foreign ? close_and_fail(fd, ROOT_FOREIGN_LINK) : fd;
@@ -109,15 +109,15 @@ static bool act_as_owner(int folder) {
     if (geteuid() != 0 || fstat(folder, &status) != 0 || status.st_uid == 0) {
         return false;
     }
-    (void)setfsgid(status.st_gid);
-    (void)setfsuid(status.st_uid);
+    setfsgid(status.st_gid);
+    setfsuid(status.st_uid);
     return true;
 }
 
 static void act_as_root(void) {
     int error_number = errno;
-    (void)setfsuid(0);
-    (void)setfsgid(getegid());
+    setfsuid(0);
+    setfsgid(getegid());
     errno = error_number;
 }
 

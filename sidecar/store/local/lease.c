@@ -174,9 +174,9 @@ static void lock_file_unlock(int fd, bool announce) {
     struct flock range = whole_file();
     assert(fd >= 0);
     range.l_type = F_UNLCK;
-    (void)fcntl(fd, F_OFD_SETLK, &range); /* if it fails, close() unlocks */
+    fcntl(fd, F_OFD_SETLK, &range); /* if it fails, close() unlocks */
     if (announce) {
-        (void)futimens(fd, nullptr); /* only a hint, so errors do not matter */
+        futimens(fd, nullptr); /* only a hint, so errors do not matter */
     }
     close(fd);
 }

@@ -246,7 +246,7 @@ static void local_free(struct store *base) {
 
 static bool local_parse(const char *url, struct store_url *parsed, struct error *error) {
     memset(parsed, 0, sizeof *parsed);
-    (void)snprintf(parsed->shown, sizeof parsed->shown, "%s", url);
+    snprintf(parsed->shown, sizeof parsed->shown, "%s", url);
     return directory_check(url, error);
 }
 

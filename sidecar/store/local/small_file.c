@@ -78,7 +78,7 @@ enum small_file_result small_file_read(const struct small_file *file, char *text
 
 static bool write_temporary(int folder, const char *name, const char *text, size_t length,
                             bool sync) {
-    (void)unlinkat(folder, name, 0); /* a crash may have left one */
+    unlinkat(folder, name, 0); /* a crash may have left one */
     int fd = root_create_file(folder, name, O_WRONLY | O_EXCL);
     if (fd < 0) {
         return false;
@@ -90,7 +90,7 @@ static bool write_temporary(int folder, const char *name, const char *text, size
         saved_errno = errno;
     }
     if (!written) {
-        (void)unlinkat(folder, name, 0);
+        unlinkat(folder, name, 0);
         errno = saved_errno;
     }
     return written;
@@ -104,7 +104,7 @@ static bool replace(const struct small_file *file, const char *temporary, const 
     }
     if (renameat(file->folder, temporary, file->folder, file->name) != 0) {
         problem_set_errno(problem, "cannot replace", file->path, file->name, errno);
-        (void)unlinkat(file->folder, temporary, 0);
+        unlinkat(file->folder, temporary, 0);
         return false;
     }
     return true;

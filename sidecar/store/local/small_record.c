@@ -54,8 +54,7 @@ static bool open_folder(const struct directory *directory, const char *election,
     }
     folder->fd = open_inner(folder);
     if (folder->fd < 0 && errno == ENOENT && create) {
-        (void)root_create_folder(folder->parent,
-                                 folder->name); /* fails if another replica just did */
+        root_create_folder(folder->parent, folder->name); /* fails if another replica just did */
         folder->fd = open_inner(folder);
     }
     if (folder->fd < 0 && (errno != ENOENT || create)) {
@@ -86,7 +85,7 @@ static bool lock_folder(const struct folder *folder, int64_t until_ns, struct pr
             problem_set(problem, "cannot lock", folder->path, "", "another process holds the lock");
             return false;
         }
-        (void)nanosleep(&retry_after, nullptr);
+        nanosleep(&retry_after, nullptr);
     }
     if (!is_still_there(folder)) {
         problem_set(problem, "cannot use", folder->path, "", "the folder was replaced");

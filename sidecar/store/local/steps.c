@@ -28,7 +28,7 @@ static void prepare(struct local_worker *worker, const struct store_call *call) 
     }
     if (step->only != nullptr) {
         job->step.only = name;
-        (void)snprintf(name, LOCK_NAME_MAX + 1, "%s", step->only);
+        snprintf(name, LOCK_NAME_MAX + 1, "%s", step->only);
     }
     job->identity = call->store->setup.identity;
     job->until_ns = call->called.boot_ns + step->timeout_ns / 2;

@@ -14,7 +14,7 @@ constexpr int FOLDER_RIGHTS = R_OK | W_OK | X_OK;
 static bool may_use(const struct directory_files *files, const char *stem, const char *suffix,
                     int rights, struct problem *problem) {
     char name[DIRECTORY_FILE_MAX];
-    (void)snprintf(name, sizeof name, "%s%s", stem, suffix);
+    snprintf(name, sizeof name, "%s%s", stem, suffix);
     if (faccessat(files->fd, name, rights, AT_EACCESS) == 0 || errno == ENOENT) {
         return true;
     }

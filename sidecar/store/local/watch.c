@@ -110,7 +110,7 @@ static void on_ticker(struct timer *ticker) {
 /* The path names another folder now, or the watch has failed. */
 static void lose_watch(struct watch *watch, const char *why) {
     assert(watch->fd >= 0 && watch->wd >= 0);
-    (void)inotify_rm_watch(watch->fd, watch->wd); /* fails if the folder was removed */
+    inotify_rm_watch(watch->fd, watch->wd); /* fails if the folder was removed */
     log_watch_problem(watch, why);
     start_ticker(watch);
     watch->on_event(watch->context, nullptr, WATCH_UNAVAILABLE);
@@ -188,7 +188,7 @@ void watch_close(struct watch *watch) {
     }
     timer_close(&watch->ticker);
     if (watch->working) {
-        (void)uv_cancel((uv_req_t *)&watch->work); /* on_work_done() closes the descriptor */
+        uv_cancel((uv_req_t *)&watch->work); /* on_work_done() closes the descriptor */
     } else {
         close_fd(watch);
     }

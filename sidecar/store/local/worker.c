@@ -40,7 +40,7 @@ static void run_next(struct local_worker *worker) {
 void local_worker_abandon(struct local_worker *worker) {
     if (worker->running != nullptr) {
         worker->running = nullptr;
-        (void)uv_cancel((uv_req_t *)&worker->work);
+        uv_cancel((uv_req_t *)&worker->work);
     }
 }
 

@@ -43,14 +43,13 @@ struct pg_key pg_key_make(const struct pg_key_form *form, const char *namespace_
         key.objsubid = 2;
         key.classid = (uint32_t)to_bits(form->first);
         key.objid = (uint32_t)to_bits(form->second);
-        (void)snprintf(key.text, sizeof key.text, "%" PRId32 ", %" PRId32, form->first,
-                       form->second);
+        snprintf(key.text, sizeof key.text, "%" PRId32 ", %" PRId32, form->first, form->second);
         return key;
     }
     bool given = form != nullptr && form->form == PG_KEY_BIGINT;
     uint64_t bits = given ? to_bits(form->whole) : hash(namespace_, name);
     key.classid = (uint32_t)(bits >> 32);
     key.objid = (uint32_t)bits;
-    (void)snprintf(key.text, sizeof key.text, "%" PRId64, to_signed(bits));
+    snprintf(key.text, sizeof key.text, "%" PRId64, to_signed(bits));
     return key;
 }

@@ -164,8 +164,8 @@ static bool differs_again(const struct part *part, const struct store_record *ha
                           const char *model) {
     struct redlock_batches *batches = part->ballot->batches;
     char text[STORE_RECORD_NAME_MAX + 2 * STORE_RECORD_TEXT_MAX + 64];
-    (void)snprintf(text, sizeof text, "%td %zu %s\n%s\n%s", part - part->ballot->parts,
-                   part->batch.election, has->name, has->found, model != nullptr ? model : "\n");
+    snprintf(text, sizeof text, "%td %zu %s\n%s\n%s", part - part->ballot->parts,
+             part->batch.election, has->name, has->found, model != nullptr ? model : "\n");
     uint64_t digest = fnv64(FNV64_START, text, strlen(text));
     for (size_t i = 0; i < REDLOCK_DIFFERENCES_MAX; i++) {
         struct redlock_difference *known = &batches->differences[i];

@@ -44,8 +44,8 @@ bool cell_parse(const char *stored, struct cell *cell) {
 char *cell_format(const struct cell *cell) {
     char stored[NODE_CELL_MAX + 1];
     bool exists = cell->text != nullptr;
-    (void)snprintf(stored, sizeof stored, "%016" PRIx64 " %016" PRIx64 " %08" PRIx32 " %c%s",
-                   cell->promised, cell->accepted, cell->incarnation, exists ? '+' : '-',
-                   exists ? cell->text : "");
+    snprintf(stored, sizeof stored, "%016" PRIx64 " %016" PRIx64 " %08" PRIx32 " %c%s",
+             cell->promised, cell->accepted, cell->incarnation, exists ? '+' : '-',
+             exists ? cell->text : "");
     return memory_text(stored);
 }

@@ -67,7 +67,7 @@ void claims_fill(const struct claims *claims, struct fan_request *request, bool 
 }
 
 static void free_claim(struct claims *claims, struct claim *claim) {
-    (void)tdelete(claim, &claims->by_name, compare_wishes);
+    tdelete(claim, &claims->by_name, compare_wishes);
     free(claim);
 }
 

@@ -59,7 +59,7 @@ void redlock_work_start(struct redlock_work *work, struct store_call *call) {
     struct fan_caller caller = {.called = call->called, .done = on_task_done, .context = call};
     if (call->kind == CALL_RECORDS) {
         char key[REDIS_NAME_SIZE];
-        (void)redis_cells_key(&work->store->setup, call->batch->election, key);
+        redis_cells_key(&work->store->setup, call->batch->election, key);
         registers_start(&work->fan, call->batch, key, &caller);
     } else if (call->step->listing) {
         merge_start_listing(&work->fan, call->step, &caller);

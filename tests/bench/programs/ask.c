@@ -44,7 +44,7 @@ static void ask_once(const struct target *target, int fd) {
     do {
         ssize_t got = read(fd, buffer + length, sizeof buffer - 1 - length);
         if (got <= 0) {
-            (void)fprintf(stderr, "%s: connection closed\n", target->address);
+            fprintf(stderr, "%s: connection closed\n", target->address);
             exit(1);
         }
         length += (size_t)got;
@@ -64,7 +64,7 @@ static void ask_one(const struct target targets[2], unsigned rounds, unsigned bl
         }
         /* The first tenth only warms up the caches. */
         for (unsigned i = block / 10; i < block; i++) {
-            (void)printf("%u %" PRId64 "\n", which, times_ns[i]);
+            printf("%u %" PRId64 "\n", which, times_ns[i]);
         }
     }
 }
@@ -74,7 +74,7 @@ static void ask_many(const struct target targets[2], unsigned clients, unsigned 
     struct pool *pools[2] = {pool_create(&targets[0], clients), pool_create(&targets[1], clients)};
     for (unsigned window = 0; window < windows * 2; window++) {
         uint64_t replies = pool_run(pools[window % 2], window_ns);
-        (void)printf("%u %.0f\n", window % 2, (double)replies * 1e9 / (double)window_ns);
+        printf("%u %.0f\n", window % 2, (double)replies * 1e9 / (double)window_ns);
     }
 }
 

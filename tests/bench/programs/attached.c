@@ -15,14 +15,14 @@
 
 static int64_t boottime_ns(void) {
     struct timespec time;
-    (void)clock_gettime(CLOCK_BOOTTIME, &time);
+    clock_gettime(CLOCK_BOOTTIME, &time);
     return (int64_t)time.tv_sec * INT64_C(1000000000) + time.tv_nsec;
 }
 
 static int open_connection(const char *path, const char *verb) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     int fd = socket(AF_UNIX, SOCK_STREAM, 0);
-    (void)strncpy(address.sun_path, path, sizeof address.sun_path - 1);
+    strncpy(address.sun_path, path, sizeof address.sun_path - 1);
     if (fd < 0 || connect(fd, (const struct sockaddr *)&address, sizeof address) != 0 ||
         write(fd, verb, strlen(verb)) != (ssize_t)strlen(verb)) {
         perror(path);
@@ -32,8 +32,8 @@ static int open_connection(const char *path, const char *verb) {
 }
 
 static void print(const char *text) {
-    (void)fputs(text, stdout);
-    (void)fflush(stdout);
+    fputs(text, stdout);
+    fflush(stdout);
 }
 
 static void report_changes(int fd) {
@@ -46,8 +46,8 @@ static void report_changes(int fd) {
         if (first) {
             print(leads ? "leads\n" : "ok\n");
         } else if (leads && !led) {
-            (void)printf("leader %" PRId64 "\n", received_ns);
-            (void)fflush(stdout);
+            printf("leader %" PRId64 "\n", received_ns);
+            fflush(stdout);
         }
         first = false;
         led = leads;

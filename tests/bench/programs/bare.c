@@ -35,7 +35,7 @@ int main(int argc, char **argv) {
         int client = accept(server, nullptr, nullptr);
         if (client >= 0) {
             serve(client, reply, length + 1);
-            (void)close(client);
+            close(client);
         }
     }
 }

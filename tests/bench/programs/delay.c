@@ -22,13 +22,13 @@ static void start_copying(int from, int to, useconds_t delay_us) {
     if (fork() != 0) {
         return;
     }
-    (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
-    (void)prctl(PR_SET_TIMERSLACK, 1);
-    (void)setsockopt(to, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
+    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    prctl(PR_SET_TIMERSLACK, 1);
+    setsockopt(to, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     while ((count = read(from, data, sizeof data)) > 0 &&
            (delay_us == 0 || usleep(delay_us) == 0) && write(to, data, (size_t)count) == count) {
     }
-    (void)shutdown(to, SHUT_WR);
+    shutdown(to, SHUT_WR);
     _exit(0);
 }
 
@@ -44,9 +44,9 @@ int main(int count, char **words) {
         getsockname(listener, (struct sockaddr *)&own, &size) != 0) {
         err(1, "cannot listen");
     }
-    (void)signal(SIGCHLD, SIG_IGN);
+    signal(SIGCHLD, SIG_IGN);
     printf("%u\n", (unsigned)ntohs(own.sin_port));
-    (void)fflush(stdout);
+    fflush(stdout);
     for (;;) {
         int client = accept(listener, nullptr, nullptr);
         int server = socket(AF_INET, SOCK_STREAM, 0);

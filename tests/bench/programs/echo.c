@@ -48,7 +48,7 @@ static void on_connection(uv_stream_t *server, int status) {
     if (client == nullptr || status != 0) {
         abort();
     }
-    (void)uv_pipe_init(server->loop, client, 0);
+    uv_pipe_init(server->loop, client, 0);
     if (uv_accept(server, (uv_stream_t *)client) != 0 ||
         uv_read_start((uv_stream_t *)client, on_alloc, on_read) != 0) {
         uv_close((uv_handle_t *)client, on_closed);

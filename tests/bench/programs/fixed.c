@@ -31,11 +31,11 @@ static void on_timer(uv_timer_t *timer);
 
 static void run(struct server *server) {
     MHD_UNSIGNED_LONG_LONG timeout_ms = 0;
-    (void)MHD_run(server->daemon);
+    MHD_run(server->daemon);
     if (MHD_get_timeout(server->daemon, &timeout_ms) == MHD_YES) {
-        (void)uv_timer_start(&server->timer, on_timer, timeout_ms, 0);
+        uv_timer_start(&server->timer, on_timer, timeout_ms, 0);
     } else {
-        (void)uv_timer_stop(&server->timer);
+        uv_timer_stop(&server->timer);
     }
 }
 
@@ -66,15 +66,15 @@ int main(int argc, char **argv) {
     }
     server.response =
         MHD_create_response_from_buffer(strlen(argv[1]), argv[1], MHD_RESPMEM_PERSISTENT);
-    (void)MHD_add_response_header(server.response, "Content-Type", "application/json");
-    (void)MHD_add_response_header(server.response, "Cache-Control", "no-store");
+    MHD_add_response_header(server.response, "Content-Type", "application/json");
+    MHD_add_response_header(server.response, "Cache-Control", "no-store");
     server.daemon = MHD_start_daemon(MHD_USE_EPOLL, 0, nullptr, nullptr, answer, &server,
                                      MHD_OPTION_CONNECTION_LIMIT, 128U, MHD_OPTION_END);
     if (server.daemon == nullptr) {
         return 1;
     }
     watch(&server);
-    (void)printf("%u\n", MHD_get_daemon_info(server.daemon, MHD_DAEMON_INFO_BIND_PORT)->port);
-    (void)fflush(stdout);
+    printf("%u\n", MHD_get_daemon_info(server.daemon, MHD_DAEMON_INFO_BIND_PORT)->port);
+    fflush(stdout);
     return uv_run(uv_default_loop(), UV_RUN_DEFAULT);
 }

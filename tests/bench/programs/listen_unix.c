@@ -10,7 +10,7 @@ int listen_unix(const char *path) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     if (strlen(path) >= sizeof address.sun_path) {
-        (void)fprintf(stderr, "%s: path too long\n", path);
+        fprintf(stderr, "%s: path too long\n", path);
         exit(1);
     }
     memcpy(address.sun_path, path, strlen(path) + 1);
@@ -23,6 +23,6 @@ int listen_unix(const char *path) {
 }
 
 void print_ready(void) {
-    (void)printf("ready\n");
-    (void)fflush(stdout);
+    printf("ready\n");
+    fflush(stdout);
 }

@@ -14,7 +14,7 @@
 
 static int64_t now_ns(void) {
     struct timespec time;
-    (void)clock_gettime(CLOCK_MONOTONIC, &time);
+    clock_gettime(CLOCK_MONOTONIC, &time);
     return (int64_t)time.tv_sec * INT64_C(1000000000) + time.tv_nsec;
 }
 
@@ -22,7 +22,7 @@ static void check(struct gavel_page *page, unsigned count) {
     struct gavel_page_answer answer;
     for (unsigned i = 0; i < count; i++) {
         if (!gavel_page_check(page, &answer)) {
-            (void)fprintf(stderr, "not leader: %s\n", gavel_page_problem_text(answer.problem));
+            fprintf(stderr, "not leader: %s\n", gavel_page_problem_text(answer.problem));
             exit(1);
         }
     }
@@ -31,9 +31,9 @@ static void check(struct gavel_page *page, unsigned count) {
 static void read_clocks(unsigned count, unsigned clocks) {
     struct timespec time;
     for (unsigned i = 0; i < count; i++) {
-        (void)clock_gettime(CLOCK_BOOTTIME, &time);
+        clock_gettime(CLOCK_BOOTTIME, &time);
         if (clocks > 1) {
-            (void)clock_gettime(CLOCK_REALTIME, &time);
+            clock_gettime(CLOCK_REALTIME, &time);
         }
     }
 }
@@ -45,7 +45,7 @@ static void measure(struct gavel_page *page, unsigned which, unsigned batch) {
     } else {
         read_clocks(batch, which);
     }
-    (void)printf("%u %.2f\n", which, (double)(now_ns() - start_ns) / batch);
+    printf("%u %.2f\n", which, (double)(now_ns() - start_ns) / batch);
 }
 
 int main(int argc, char **argv) {

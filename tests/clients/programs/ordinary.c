@@ -27,12 +27,12 @@ static bool is_kind(const char *name) {
 
 static int64_t now_ns(void) {
     struct timespec now;
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(CLOCK_MONOTONIC, &now);
     return now.tv_sec * NS_PER_S + now.tv_nsec;
 }
 
 static void say_at(const char *word, uint64_t token, int64_t at_ns) {
-    (void)dprintf(STDOUT_FILENO, "%s %" PRId64 " %" PRIu64 "\n", word, at_ns, token);
+    dprintf(STDOUT_FILENO, "%s %" PRId64 " %" PRIu64 "\n", word, at_ns, token);
 }
 
 static void say(const char *word, uint64_t token) {
@@ -40,7 +40,7 @@ static void say(const char *word, uint64_t token) {
 }
 
 static void wait_for_line(void) {
-    (void)getchar();
+    getchar();
 }
 
 /* `leadership` is NULL in a program with a flag. */
@@ -53,7 +53,7 @@ static void work_once(struct gavel_leadership *leadership) {
     if (token != 0) {
         say_at("work", token, at_ns);
     }
-    (void)poll(NULL, 0, pause_ms);
+    poll(NULL, 0, pause_ms);
 }
 
 static int job_work(uint64_t token, void *context) {
@@ -77,7 +77,7 @@ static void changed(void *context, bool leader, uint64_t token) {
         wait_for_line();
     }
     if (is_kind("sleepy")) {
-        (void)poll(NULL, 0, SLEEPY_MS);
+        poll(NULL, 0, SLEEPY_MS);
     }
     flag = token;
     say(leader ? "yes" : "no", token);
@@ -85,10 +85,10 @@ static void changed(void *context, bool leader, uint64_t token) {
         struct gavel_holder holder;
         struct gavel_job job = {.name = election, .once_per_ns = 60 * NS_PER_S};
         struct gavel_lock lock = {.name = election};
-        (void)gavel_token(client);
-        (void)gavel_holder(client, &holder);
-        (void)gavel_job(client, &job, job_work, context);
-        (void)gavel_lock(client, &lock, lock_work, context);
+        gavel_token(client);
+        gavel_holder(client, &holder);
+        gavel_job(client, &job, job_work, context);
+        gavel_lock(client, &lock, lock_work, context);
     }
 }
 
@@ -118,7 +118,7 @@ static int work(struct gavel_leadership *leadership, void *context) {
 
 static void *stop_at_signal(void *signals) {
     int number = 0;
-    (void)sigwait(signals, &number);
+    sigwait(signals, &number);
     gavel_stop(client);
     return NULL;
 }
@@ -126,13 +126,13 @@ static void *stop_at_signal(void *signals) {
 static int run_until_signal(void) {
     sigset_t signals;
     pthread_t thread;
-    (void)sigemptyset(&signals);
-    (void)sigaddset(&signals, SIGTERM);
+    sigemptyset(&signals);
+    sigaddset(&signals, SIGTERM);
     if (pthread_sigmask(SIG_BLOCK, &signals, NULL) != 0 ||
         pthread_create(&thread, NULL, stop_at_signal, &signals) != 0) {
         return 1;
     }
-    (void)gavel_run(client, work, NULL);
+    gavel_run(client, work, NULL);
     return pthread_join(thread, NULL);
 }
 
@@ -154,10 +154,10 @@ int main(int argc, char **argv) {
     if (is_kind("run")) {
         status = run_until_signal();
     } else if (is_kind("close") || is_kind("detach")) {
-        (void)gavel_on_change(client, end_run, NULL);
-        (void)gavel_run(client, work, NULL);
+        gavel_on_change(client, end_run, NULL);
+        gavel_run(client, work, NULL);
     } else {
-        (void)gavel_on_change(client, changed, NULL);
+        gavel_on_change(client, changed, NULL);
         for (;;) {
             work_once(NULL);
         }

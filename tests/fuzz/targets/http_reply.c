@@ -44,19 +44,19 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     require(uv_loop_init(&loop) == 0);
     http_server_start(&server, &loop, "127.0.0.1");
     struct http_client *client = http_client_create(&loop, nullptr);
-    (void)snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)server.port);
+    snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)server.port);
     struct http_request request = {.method = "GET",
                                    .url = url,
                                    .timeout_ms = 1000,
                                    .reply_max = REPLY_MAX,
                                    .done = on_done,
                                    .context = &left};
-    (void)http_client_send(client, &request);
+    http_client_send(client, &request);
     request.status_only = true;
-    (void)http_client_send(client, &request);
+    http_client_send(client, &request);
     request.status_only = false;
     request.chunk = on_chunk;
-    (void)http_client_send(client, &request);
+    http_client_send(client, &request);
     while (left > 0) {
         uv_run(&loop, UV_RUN_ONCE);
     }

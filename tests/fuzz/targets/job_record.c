@@ -19,7 +19,7 @@ static void apply_rule(const struct job_record *record) {
     char text[STORE_RECORD_TEXT_MAX + 1];
     int64_t until_ns;
     job_remember(&memory, record, 1, NS_PER_S);
-    (void)job_decide(&memory, &call, NS_PER_S, NS_PER_S, call.at_ms, &until_ns);
+    job_decide(&memory, &call, NS_PER_S, NS_PER_S, call.at_ms, &until_ns);
     struct job_record next[] = {job_start(&memory, &call, "a", 1, NS_PER_S, 0, call.at_ms),
                                 job_forgotten(record, call.at_ms)};
     for (size_t i = 0; i < 2; i++) {

@@ -24,7 +24,7 @@ static void take_over(json_t *lease, const struct cas_record *record) {
     struct cas_lease state = {.config = &config};
     struct store_request request = {.op = OP_ACQUIRE, .nonce = {1}, .take = true};
     struct instant now = {NS_PER_S, NS_PER_S};
-    (void)cas_submit(&state, &request, now);
+    cas_submit(&state, &request, now);
     struct cas_action action = cas_answered(&state, record, false, now);
     if (action.type == CAS_REPLY) {
         now.boot_ns += record->ttl_ns;

@@ -82,7 +82,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         }
     }
     gavel_close(&connection);
-    (void)close(ends[1]);
+    close(ends[1]);
     free(bytes);
     return 0;
 }

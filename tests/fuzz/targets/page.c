@@ -77,7 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     clocks[PAGE_CLOCK_REALTIME] = times[1] & INT64_MAX;
     clocks[PAGE_CLOCK_REALTIME_COARSE] = (times[1] & INT64_MAX) - (times[3] & UINT32_MAX);
     int64_t doubted_ns = times[2] & INT64_MAX;
-    (void)gavel_page_validate(page, &host);
+    gavel_page_validate(page, &host);
     struct gavel_page_answer answer;
     char *holder = malloc(GAVEL_PAGE_HOLDER_BYTES + 1);
     require(holder != nullptr);

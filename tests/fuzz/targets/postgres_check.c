@@ -146,7 +146,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     play(&check, &observed, &(struct input){.rest = text}, flags >> 3);
     handles.closing = true;
     pg_connection_close(&connection);
-    (void)uv_run(&loop, UV_RUN_DEFAULT);
+    uv_run(&loop, UV_RUN_DEFAULT);
     require(uv_loop_close(&loop) == 0);
     pg_params_finish(&params);
     free(text);

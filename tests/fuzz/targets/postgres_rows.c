@@ -47,7 +47,7 @@ static size_t read_text(struct input *input, const char **text) {
     *text = (const char *)input->data;
     input->data += length;
     input->size -= length;
-    (void)read_byte(input);
+    read_byte(input);
     return length;
 }
 
@@ -143,7 +143,7 @@ static void play(struct pg_election *election, struct input *input) {
         if (locks) {
             job = pg_request_send_lock(election, now);
         } else {
-            (void)pg_request_send_row(election, now, 0);
+            pg_request_send_row(election, now, 0);
         }
         if (locks && reply.failed) {
             decision = pg_request_lock_failed(election, &job, returned[flags >> 4 & 3], &reply);

@@ -32,7 +32,7 @@ static void check_failure(const char *message) {
         require(pg_failure_from_sqlstate(state) <= PG_FAILURE_OTHER);
     }
     check_line(text, sizeof text);
-    (void)pg_failure_from_message(text, &fix);
+    pg_failure_from_message(text, &fix);
     require(fix != nullptr);
 }
 

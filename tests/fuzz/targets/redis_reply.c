@@ -124,7 +124,7 @@ static void check_node_work(const redisReply *answer) {
 
 static void check_error(const redisReply *reply) {
     char text[200];
-    (void)redis_failure_of(reply->str);
+    redis_failure_of(reply->str);
     text_copy_printable(text, sizeof text, reply->str, reply->len);
     for (const char *at = text; *at != '\0'; at++) {
         require(*at >= ' ' && *at <= '~');

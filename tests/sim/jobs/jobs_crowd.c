@@ -11,8 +11,8 @@ void crowd_call(const struct host *host, int64_t at_ms) {
     for (int i = 0; i < world.crowd && host->jobs != nullptr; i++) {
         char name[32];
         struct job_call call = {.at_ms = at_ms, .period_ms = world.period_ms};
-        (void)snprintf(name, sizeof name, i % 2 == 0 ? "crowd-%d" : "Crowd::%d", i);
-        (void)snprintf(call.id, sizeof call.id, "%032" PRIu64, ++world.connections);
+        snprintf(name, sizeof name, i % 2 == 0 ? "crowd-%d" : "Crowd::%d", i);
+        snprintf(call.id, sizeof call.id, "%032" PRIu64, ++world.connections);
         jobs_call(host->jobs, 0, name, &call, world.connections | CROWD_BIT);
     }
 }

@@ -107,7 +107,7 @@ static void on_break(struct world *, const struct message *message) {
             caller->broken_ns = host->session.safety.lease.boot_deadline_ns;
         }
     }
-    (void)safety_break(&host->session.safety, lock_names[stuck->name]);
+    safety_break(&host->session.safety, lock_names[stuck->name]);
     host_wake(host);
 }
 

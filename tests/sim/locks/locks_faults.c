@@ -30,7 +30,7 @@ static void pause_sidecar(struct host *host) {
 /* A caller that has seen its deadline pass stays stopped. */
 static void look_at_clocks(void) {
     LIST_EACH (caller, &world.callers, caller, link) {
-        (void)caller_trusts(caller);
+        caller_trusts(caller);
     }
 }
 

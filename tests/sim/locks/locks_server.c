@@ -24,7 +24,7 @@ static void load_table(void) {
 }
 
 static void set_birth(void) {
-    (void)snprintf(stored.birth, sizeof stored.birth, "%" PRIu64, ++world.epochs);
+    snprintf(stored.birth, sizeof stored.birth, "%" PRIu64, ++world.epochs);
 }
 
 void server_start(bool open) {
@@ -67,7 +67,7 @@ void server_use_copy(bool moves) {
     copy.items = (struct kv_items){{nullptr}};
     version++;
     if (moves && !world.layout.whole) {
-        (void)snprintf(stored.server, sizeof stored.server, "%u", world.server);
+        snprintf(stored.server, sizeof stored.server, "%u", world.server);
     } else if (moves && stored.birth[0] != '\0') {
         set_birth();
     }
@@ -78,7 +78,7 @@ void server_use_copy(bool moves) {
 static void add_rival_claims(const struct lock_step *step) {
     char claim[32];
     for (size_t i = 0; stored.birth[0] != '\0' && i < step->change_count; i++) {
-        (void)snprintf(claim, sizeof claim, "99999 %016" PRIx64, ++version);
+        snprintf(claim, sizeof claim, "99999 %016" PRIx64, ++version);
         kv_items_put_text(&stored.items, ITEM_CLAIM, step->changes[i].name, claim);
     }
 }
@@ -241,6 +241,6 @@ void server_execute(struct packet *packet) {
         packet->refused = true;
     }
     memcpy(answer->found.birth, stored.birth, sizeof stored.birth);
-    (void)snprintf(answer->found.version, sizeof answer->found.version, "%" PRIu64, version);
+    snprintf(answer->found.version, sizeof answer->found.version, "%" PRIu64, version);
     memcpy(packet->server, stored.server, sizeof packet->server);
 }

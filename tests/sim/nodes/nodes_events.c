@@ -29,7 +29,7 @@ void violate(const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
     if (world.violation[0] == '\0') {
-        (void)vsnprintf(world.violation, sizeof world.violation, format, arguments);
+        vsnprintf(world.violation, sizeof world.violation, format, arguments);
     }
     va_end(arguments);
 }
@@ -124,7 +124,7 @@ void world_reset(const struct workload *workload, uint64_t seed, bool trace) {
         host->config.changes_max = LOCK_CHANGES_MAX;
     }
     for (int i = 0; i < NODES_MAX; i++) {
-        (void)server_do(i, "reset", "");
+        server_do(i, "reset", "");
     }
     workload->reset();
 }

@@ -14,11 +14,11 @@ static int random_node(void) {
 
 static void lose_data(int node) {
     static const char *const verbs[] = {"flushes", "empties", "reverts", "reverts"};
-    (void)server_do(node, verbs[rng_index(&world.rng, 4)], "");
+    server_do(node, verbs[rng_index(&world.rng, 4)], "");
 }
 
 static void on_snapshot(const struct event *event) {
-    (void)server_do(event->index, "saves", "");
+    server_do(event->index, "saves", "");
 }
 
 static void on_node_fault(const struct event *event) {
@@ -65,13 +65,13 @@ static void on_storm(const struct event *event) {
         sim_clock_set(&host->wall, world.now_ns, host_now(host).real_ns + random_ns(-90000, 90000));
     }
     if (chance(150)) {
-        (void)server_do(random_node(), chance(400) ? "fills" : "recovers", "");
+        server_do(random_node(), chance(400) ? "fills" : "recovers", "");
     }
     if (chance(event->index)) {
         if (world.weather == WEATHER_AMNESIA) {
             lose_data(random_node());
         } else if (chance(300)) {
-            (void)server_do(random_node(), "restarts", "");
+            server_do(random_node(), "restarts", "");
         } else {
             world.nodes[random_node()].ahead_ns = random_ns(-DAY_MS, DAY_MS);
         }
@@ -82,7 +82,7 @@ static void on_end(const struct event *) {
     TRACE("the faults are over");
     world.mishaps = 0;
     for (int i = 0; i < world.node_count; i++) {
-        (void)server_do(i, "recovers", "");
+        server_do(i, "recovers", "");
     }
     for (int i = 0; i < world.host_count; i++) {
         heal_links(&world.hosts[i]);

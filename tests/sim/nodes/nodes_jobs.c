@@ -42,7 +42,7 @@ struct instant clock_now(void) {
 }
 
 const char *clock_format(int64_t real_ms, char text[CLOCK_TEXT_SIZE]) {
-    (void)snprintf(text, CLOCK_TEXT_SIZE, "%" PRId64, real_ms);
+    snprintf(text, CLOCK_TEXT_SIZE, "%" PRId64, real_ms);
     return text;
 }
 
@@ -147,7 +147,7 @@ static void on_due(const struct event *event) {
     current = event->host;
     current->outcome = "waiting";
     schedule.calls[number] = (struct call){current, event->index, world.now_ns};
-    (void)snprintf(call.id, sizeof call.id, "%032d", number);
+    snprintf(call.id, sizeof call.id, "%032d", number);
     jobs_call(current->jobs, 0, "j", &call, (uint64_t)number);
 }
 

@@ -11,12 +11,12 @@ static bool is_repaired(void) {
 }
 
 static void on_full(const struct event *event) {
-    (void)server_do(event->index, "fills", "");
+    server_do(event->index, "fills", "");
 }
 
 /* The others need this node now, and it has no vote at first. */
 static void on_restart(const struct event *event) {
-    (void)server_do(event->index, chance(500) ? "restarts" : "empties", "");
+    server_do(event->index, chance(500) ? "restarts" : "empties", "");
     world.settled_ns = world.now_ns + POLL_NS + LEASE_NS;
     world.delay_ns = POLL_NS + LEASE_NS; /* a sidecar that was idle starts to watch it late */
 }

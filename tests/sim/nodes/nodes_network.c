@@ -102,11 +102,10 @@ void network_send(void *context, struct fan_request *request) {
         state = (enum link_state)rng_between(&world.rng, LINK_REFUSES, LINK_DROPS_REPLIES);
     }
     if (chance(world.mishaps)) {
-        (void)post_request(host, request, world.now_ns + random_ns(0, chance(500) ? 100 : 20000));
+        post_request(host, request, world.now_ns + random_ns(0, chance(500) ? 100 : 20000));
     }
     if (state == LINK_REFUSES || state == LINK_DROPS) {
-        (void)post_reply(host, request,
-                         state == LINK_DROPS ? timeout_ns : world.now_ns + NS_PER_MS);
+        post_reply(host, request, state == LINK_DROPS ? timeout_ns : world.now_ns + NS_PER_MS);
         return;
     }
     int64_t arrival_ns = max_i64(world.now_ns, node->frozen_ns) + link->extra_ns + one_way_ns();
@@ -118,9 +117,9 @@ void network_send(void *context, struct fan_request *request) {
     if (state == LINK_UP && packet->replied_ns < timeout_ns) {
         packet->request = request;
     } else if (state == LINK_RESETS) {
-        (void)post_reply(host, request, packet->replied_ns);
+        post_reply(host, request, packet->replied_ns);
     } else {
-        (void)post_reply(host, request, timeout_ns);
+        post_reply(host, request, timeout_ns);
     }
 }
 

@@ -43,7 +43,7 @@ static int version_of(const char *text) {
 static void add_version(int parent, bool is_mark, char text[16]) {
     assert(records.count < VERSIONS_MAX);
     records.versions[records.count] = (struct version){.parent = parent, .is_mark = is_mark};
-    (void)snprintf(text, 16, "%d", records.count++);
+    snprintf(text, 16, "%d", records.count++);
 }
 
 static void mark_loss(char text[STORE_RECORD_TEXT_MAX + 1], uint32_t) {
@@ -135,7 +135,7 @@ static bool act(struct host *host, const char *verb, const char *) {
     struct user *user = &records.users[host - world.hosts];
     user->record = (struct store_record){.name = "r", .replace = strcmp(verb, "reads") != 0};
     if (user->seen != MISSING) {
-        (void)snprintf(user->expected, sizeof user->expected, "%d", user->seen);
+        snprintf(user->expected, sizeof user->expected, "%d", user->seen);
         user->record.expected = user->expected;
     }
     if (strcmp(verb, "claims") == 0) {
@@ -170,8 +170,7 @@ static void on_due(const struct event *event) {
     const char *verb =
         user->seen == MISSING || (!doubts && chance(event->index)) ? "claims" : "reads";
     if (!user->busy) {
-        (void)act(event->host, world.weather == WEATHER_AMNESIA && chance(20) ? "deletes" : verb,
-                  "");
+        act(event->host, world.weather == WEATHER_AMNESIA && chance(20) ? "deletes" : verb, "");
     }
 }
 

@@ -19,7 +19,7 @@ static lua_State *lua;
 
 static void check(int status) {
     if (status != 0) {
-        (void)fprintf(stderr, "%s\n", lua_tostring(lua, -1));
+        fprintf(stderr, "%s\n", lua_tostring(lua, -1));
         abort();
     }
 }
@@ -32,7 +32,7 @@ static int publish(lua_State *state) {
 static int sha1hex(lua_State *state) {
     const char *text = lua_tostring(state, 1);
     char digest[17];
-    (void)snprintf(digest, sizeof digest, "%016" PRIx64, fnv64(FNV64_START, text, strlen(text)));
+    snprintf(digest, sizeof digest, "%016" PRIx64, fnv64(FNV64_START, text, strlen(text)));
     lua_pushstring(state, digest);
     return 1;
 }
@@ -42,7 +42,7 @@ static void load_script(const char *folder, const char *const *parts) {
     size_t used = 0;
     for (; *parts != nullptr; parts++) {
         char path[1000];
-        (void)snprintf(path, sizeof path, "%s/%s.lua", folder, *parts);
+        snprintf(path, sizeof path, "%s/%s.lua", folder, *parts);
         FILE *file = fopen(path, "r");
         if (file == nullptr) {
             perror(path);
@@ -136,12 +136,12 @@ const redisReply *server_run(int node, bool is_batch, const char *command) {
     lua_pushvalue(lua, is_batch ? CELLS_SCRIPT : VOTES_SCRIPT);
     lua_pushinteger(lua, node);
     lua_pushboolean(lua, world.nodes[node].hidden);
-    (void)snprintf(number, sizeof number, "%" PRId64, now_us / 1000000);
+    snprintf(number, sizeof number, "%" PRId64, now_us / 1000000);
     lua_pushstring(lua, number);
-    (void)snprintf(number, sizeof number, "%" PRId64, now_us % 1000000);
+    snprintf(number, sizeof number, "%" PRId64, now_us % 1000000);
     lua_pushstring(lua, number);
     at = push_words(at, 3, 2, false); /* EVALSHA SHA1 2 KEY KEY */
-    (void)push_words(at, 0, count - 5, world.trace);
+    push_words(at, 0, count - 5, world.trace);
     check(lua_pcall(lua, 7, 1, 0));
     lua_getfield(lua, -1, "err");
     bool refused = !lua_isnil(lua, -1);

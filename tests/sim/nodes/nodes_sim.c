@@ -92,7 +92,7 @@ int main(int count, char **words) {
         }
     }
     if (!valid || (stories == nullptr) == (schedules == 0)) {
-        (void)fputs(
+        fputs(
             "usage: nodes (--seeds FROM COUNT [--locks | --races | --records | --jobs] [--lasting] "
             "| --stories FILE) [--trace] [--scripts FOLDER]\n",
             stderr);

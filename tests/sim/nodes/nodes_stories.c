@@ -60,7 +60,7 @@ static void on_node(int node, const char *verb, char *argument) {
             violate("node %d does not have %ld%s", node, expected, argument);
         }
     } else {
-        (void)server_do(node, verb, argument);
+        server_do(node, verb, argument);
     }
 }
 
@@ -121,7 +121,7 @@ const char *story_play(const char *path, uint64_t index, bool trace) {
     }
     while (fgets(line, sizeof line, file) != nullptr) {
         if (line[0] >= 'a' && ++count == index) {
-            (void)snprintf(title, sizeof title, "%.*s", (int)strcspn(line, "\n"), line);
+            snprintf(title, sizeof title, "%.*s", (int)strcspn(line, "\n"), line);
             begin(title, trace);
         } else if (line[0] == ' ' && count == index) {
             post_sentences(line);

@@ -31,8 +31,8 @@ bool placements_offer(const char *fault) {
         return false;
     }
     size_t length = strlen(schedule.title);
-    (void)snprintf(schedule.title + length, sizeof schedule.title - length, " %ld (%s)",
-                   schedule.offers, fault);
+    snprintf(schedule.title + length, sizeof schedule.title - length, " %ld (%s)", schedule.offers,
+             fault);
     schedule.taken++;
     if (search.tracing) {
         printf("FAULT: %s\n", fault);
@@ -67,8 +67,8 @@ static void on_abort(int) {
 static bool play(int count) {
     schedule.count = count;
     schedule.offers = schedule.taken = 0;
-    (void)snprintf(schedule.title, sizeof schedule.title, "VIOLATION in schedule%s",
-                   count == 0 ? " 0" : "");
+    snprintf(schedule.title, sizeof schedule.title, "VIOLATION in schedule%s",
+             count == 0 ? " 0" : "");
     const char *violation = search.world->play(search.tracing);
     search.schedules++;
     if (violation[0] == '\0' && schedule.taken < count) {
@@ -108,14 +108,14 @@ static int parse_numbers(char *text, long numbers[FAULTS_MAX]) {
 }
 
 static int usage(const char *program) {
-    (void)fprintf(stderr,
-                  "usage: %s --search FAULTS | --search-all FAULTS | --replay N,N [FEATURE...]\n"
-                  "FAULTS is at most %d. The features are:",
-                  program, FAULTS_MAX);
+    fprintf(stderr,
+            "usage: %s --search FAULTS | --search-all FAULTS | --replay N,N [FEATURE...]\n"
+            "FAULTS is at most %d. The features are:",
+            program, FAULTS_MAX);
     for (const char *const *feature = search.world->features; *feature != nullptr; feature++) {
-        (void)fprintf(stderr, " %s", *feature);
+        fprintf(stderr, " %s", *feature);
     }
-    (void)fputs("\n", stderr);
+    fputs("\n", stderr);
     return 64;
 }
 
@@ -138,10 +138,10 @@ int placements_main(const struct searched_world *searched, int count, char **wor
         return usage(words[0]);
     }
     search.features = words + 3;
-    (void)setvbuf(stdout, nullptr, _IOLBF, 0);
-    (void)signal(SIGABRT, on_abort);
+    setvbuf(stdout, nullptr, _IOLBF, 0);
+    signal(SIGABRT, on_abort);
     if (search.tracing) {
-        (void)play(first > 0 ? numbers : 0);
+        play(first > 0 ? numbers : 0);
     } else {
         explore(0, (int)first);
         assert(first == 0 || search.schedules > 1 || search.violations > 0);

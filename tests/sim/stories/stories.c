@@ -188,7 +188,7 @@ static bool play_story(const struct story *story, uint64_t seed, bool sends_fail
 
 static void play_with_each_loop(const struct story *story, uint64_t seed, bool trace) {
     if (play_story(story, seed, false, trace)) {
-        (void)play_story(story, seed, true, trace);
+        play_story(story, seed, true, trace);
     }
 }
 

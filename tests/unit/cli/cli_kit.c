@@ -16,19 +16,19 @@
 int fake_setup(void **state) {
     static struct fake_sidecar fake;
     memset(&fake, 0, sizeof fake);
-    (void)strcpy(fake.directory, "/tmp/gavel-test-XXXXXX");
+    strcpy(fake.directory, "/tmp/gavel-test-XXXXXX");
     *state = &fake;
     if (mkdtemp(fake.directory) == nullptr) {
         return 1;
     }
-    (void)snprintf(fake.socket, sizeof fake.socket, "%s/gavel.sock", fake.directory);
+    snprintf(fake.socket, sizeof fake.socket, "%s/gavel.sock", fake.directory);
     return 0;
 }
 
 static void stop_fake(struct fake_sidecar *fake) {
     if (fake->process > 0) {
-        (void)kill(fake->process, SIGKILL);
-        (void)waitpid(fake->process, nullptr, 0);
+        kill(fake->process, SIGKILL);
+        waitpid(fake->process, nullptr, 0);
         fake->process = 0;
     }
 }
@@ -36,14 +36,14 @@ static void stop_fake(struct fake_sidecar *fake) {
 int fake_teardown(void **state) {
     struct fake_sidecar *fake = *state;
     stop_fake(fake);
-    (void)unlink(fake->socket);
+    unlink(fake->socket);
     return rmdir(fake->directory);
 }
 
 static int listen_at(const char *path) {
     struct sockaddr_un address = {.sun_family = AF_UNIX};
-    (void)strcpy(address.sun_path, path);
-    (void)unlink(path);
+    strcpy(address.sun_path, path);
+    unlink(path);
     int fd = socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
     assert_true(fd >= 0);
     assert_int_equal(bind(fd, (struct sockaddr *)&address, sizeof address), 0);
@@ -60,9 +60,9 @@ static int serve(int connection, const struct fake_reply *reply) {
         length++;
     }
     line[length] = '\0';
-    (void)poll(nullptr, 0, reply->delay_ms);
+    poll(nullptr, 0, reply->delay_ms);
     size_t size = reply->size > 0 ? reply->size : strlen(reply->text);
-    (void)send(connection, reply->text, size, MSG_NOSIGNAL);
+    send(connection, reply->text, size, MSG_NOSIGNAL);
     return strcmp(line, reply->request) != 0;
 }
 
@@ -85,7 +85,7 @@ static int serve_all(int fd, const struct fake_reply *replies, size_t count) {
         if (replies[i].stays) {
             staying = connection;
         } else {
-            (void)close(connection);
+            close(connection);
         }
     }
     if (staying >= 0) {
@@ -101,7 +101,7 @@ void fake_start(struct fake_sidecar *fake, const struct fake_reply *replies, siz
     if (fake->process == 0) {
         _exit(serve_all(fd, replies, count));
     }
-    (void)close(fd);
+    close(fd);
 }
 
 void fake_join(struct fake_sidecar *fake) {
@@ -116,7 +116,7 @@ static void read_all(int fd, char *text, size_t size) {
     ssize_t got = pread(fd, text, size - 1, 0);
     assert_true(got >= 0);
     text[got] = '\0';
-    (void)close(fd);
+    close(fd);
 }
 
 /* Returns the end that a program writes to. */
@@ -137,7 +137,7 @@ static void copy_terminal(int reader, int out) {
     for (ssize_t got; (got = read(reader, bytes, sizeof bytes)) > 0;) {
         assert_int_equal(write(out, bytes, (size_t)got), got);
     }
-    (void)close(reader);
+    close(reader);
 }
 
 int fake_run_with(struct fake_sidecar *fake, char *const *arguments, char *const *environment) {
@@ -155,19 +155,19 @@ int fake_run_with(struct fake_sidecar *fake, char *const *arguments, char *const
     pid_t child = fork();
     assert_true(child >= 0);
     if (child == 0) {
-        (void)clearenv();
-        (void)setenv("TMPDIR", fake->directory, 1); /* where the user has no sidecar */
+        clearenv();
+        setenv("TMPDIR", fake->directory, 1); /* where the user has no sidecar */
         for (; *environment != nullptr; environment++) {
-            (void)putenv(*environment);
+            putenv(*environment);
         }
-        (void)dup2(fake->terminal ? terminal : out, STDOUT_FILENO);
-        (void)dup2(err, STDERR_FILENO);
+        dup2(fake->terminal ? terminal : out, STDOUT_FILENO);
+        dup2(err, STDERR_FILENO);
         int status = cli_main("gavelctl", "", nullptr, count, all);
-        (void)fflush(nullptr);
+        fflush(nullptr);
         _exit(status);
     }
     if (fake->terminal) {
-        (void)close(terminal);
+        close(terminal);
         copy_terminal(reader, out);
     }
     int status;

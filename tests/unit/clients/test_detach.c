@@ -30,7 +30,7 @@ static atomic_bool stalled, resumed, worked;
 /* Stands for a thread that gets no processor. */
 static void stall(int) {
     atomic_store(&stalled, true);
-    (void)poll(nullptr, 0, 200);
+    poll(nullptr, 0, 200);
     atomic_store(&resumed, true);
 }
 
@@ -38,10 +38,10 @@ static void stall(int) {
 static int work(struct gavel_leadership *leadership, void *context) {
     struct gavel *other = gavel_create("/dev/null/socket", "");
     gavel_stop(other);
-    (void)gavel_run(other, work, context);
+    gavel_run(other, work, context);
     gavel_destroy(other);
     atomic_store(&worked, true);
-    (void)gavel_leadership_wait(leadership, HANG_S * INT64_C(1000000000));
+    gavel_leadership_wait(leadership, HANG_S * INT64_C(1000000000));
     return 0;
 }
 
@@ -54,7 +54,7 @@ static int connect_client(struct gavel **gavel, void (*attach)(struct gavel *gav
     char folder[] = "/tmp/gavel-detach-XXXXXX";
     struct sockaddr_un address = {.sun_family = AF_UNIX};
     assert_non_null(mkdtemp(folder));
-    (void)snprintf(address.sun_path, sizeof address.sun_path, "%s/socket", folder);
+    snprintf(address.sun_path, sizeof address.sun_path, "%s/socket", folder);
     int listener = socket(AF_UNIX, SOCK_STREAM, 0);
     assert_int_equal(bind(listener, (struct sockaddr *)&address, sizeof address), 0);
     assert_int_equal(listen(listener, 1), 0);
@@ -81,7 +81,7 @@ static struct gavel *start_stalled_run(void) {
     assert_int_equal(sigaction(SIGUSR1, &(struct sigaction){.sa_handler = stall}, nullptr), 0);
     assert_int_equal(pthread_kill(runner, SIGUSR1), 0);
     while (!atomic_load(&stalled)) {
-        (void)poll(nullptr, 0, 1);
+        poll(nullptr, 0, 1);
     }
     return gavel;
 }
@@ -134,7 +134,7 @@ static size_t count_running_threads(void) {
  * client's mutex, which is why gavel.h forbids that. */
 static void wait_until_idle(void) {
     for (int looks = 0; looks < 3; looks = count_running_threads() == 1 ? looks + 1 : 0) {
-        (void)poll(nullptr, 0, 5);
+        poll(nullptr, 0, 5);
     }
 }
 
@@ -155,7 +155,7 @@ static void detach_returns_in_a_handler_that_has_interrupted_run(void **) {
             assert_true(dprintf(sidecar, "lease 7 60000 %lld000000000 60000\n",
                                 (long long)now.tv_sec + 60) > 0);
             while (!atomic_load(&worked)) {
-                (void)poll(nullptr, 0, 1);
+                poll(nullptr, 0, 1);
             }
             assert_true(dprintf(sidecar, "revoke 7 1000\n") > 0);
         }
@@ -201,6 +201,6 @@ int main(void) {
         cmocka_unit_test(detach_returns_if_a_revocation_is_unread),
         cmocka_unit_test(detach_returns_in_a_handler_that_has_interrupted_run),
     };
-    (void)alarm(HANG_S);
+    alarm(HANG_S);
     return cmocka_run_group_tests(tests, nullptr, nullptr);
 }

@@ -19,33 +19,33 @@ int __wrap_getaddrinfo(const char *host, const char *service, const struct addri
                        struct addrinfo **found);
 
 void names_kit_resolve_to(const char *addresses) {
-    (void)pthread_mutex_lock(&mutex);
-    (void)snprintf(resolved, sizeof resolved, "%s", addresses);
-    (void)pthread_mutex_unlock(&mutex);
+    pthread_mutex_lock(&mutex);
+    snprintf(resolved, sizeof resolved, "%s", addresses);
+    pthread_mutex_unlock(&mutex);
 }
 
 void names_kit_hang(const char *prefix) {
-    (void)pthread_mutex_lock(&mutex);
+    pthread_mutex_lock(&mutex);
     hanging = prefix;
-    (void)pthread_cond_broadcast(&changed);
-    (void)pthread_mutex_unlock(&mutex);
+    pthread_cond_broadcast(&changed);
+    pthread_mutex_unlock(&mutex);
 }
 
 void names_kit_reset(void) {
     names_kit_hang(nullptr);
     names_kit_resolve_to("127.0.0.1");
-    (void)pthread_mutex_lock(&mutex);
+    pthread_mutex_lock(&mutex);
     while (running > 0) {
-        (void)pthread_cond_wait(&changed, &mutex);
+        pthread_cond_wait(&changed, &mutex);
     }
     started = 0;
-    (void)pthread_mutex_unlock(&mutex);
+    pthread_mutex_unlock(&mutex);
 }
 
 static unsigned read_locked(const unsigned *number) {
-    (void)pthread_mutex_lock(&mutex);
+    pthread_mutex_lock(&mutex);
     unsigned copy = *number;
-    (void)pthread_mutex_unlock(&mutex);
+    pthread_mutex_unlock(&mutex);
     return copy;
 }
 
@@ -59,7 +59,7 @@ unsigned names_kit_running(void) {
 
 bool names_kit_wait_running(unsigned count) {
     for (int ms = 0; ms < 5000 && names_kit_running() != count; ms++) {
-        (void)usleep(1000);
+        usleep(1000);
     }
     return names_kit_running() == count;
 }
@@ -92,15 +92,15 @@ int __wrap_getaddrinfo(const char *host, const char *service, const struct addri
     if (__real_getaddrinfo(host, service, &numeric, found) == 0) {
         return 0;
     }
-    (void)pthread_mutex_lock(&mutex);
+    pthread_mutex_lock(&mutex);
     started++;
     running++;
     while (hanging != nullptr && strncmp(host, hanging, strlen(hanging)) == 0) {
-        (void)pthread_cond_wait(&changed, &mutex);
+        pthread_cond_wait(&changed, &mutex);
     }
     memcpy(addresses, resolved, sizeof addresses);
     running--;
-    (void)pthread_cond_broadcast(&changed);
-    (void)pthread_mutex_unlock(&mutex);
+    pthread_cond_broadcast(&changed);
+    pthread_mutex_unlock(&mutex);
     return make_list(addresses, hints, found);
 }

@@ -16,7 +16,7 @@ static char folder[32];
 
 const char *tls_kit_folder(void) {
     if (folder[0] == '\0') {
-        (void)strcpy(folder, "/tmp/gavel-tls-XXXXXX");
+        strcpy(folder, "/tmp/gavel-tls-XXXXXX");
         assert_non_null(mkdtemp(folder));
     }
     return folder;
@@ -28,15 +28,15 @@ static int remove_one(const char *path, const struct stat *, int, struct FTW *) 
 
 void tls_kit_finish(void) {
     if (folder[0] != '\0') {
-        (void)nftw(folder, remove_one, 16, FTW_DEPTH | FTW_PHYS);
+        nftw(folder, remove_one, 16, FTW_DEPTH | FTW_PHYS);
         folder[0] = '\0';
     }
 }
 
 const char *tls_kit_write(const char *file, const char *bytes, size_t size) {
     static char path[96];
-    (void)snprintf(path, sizeof path, "%s/%s", tls_kit_folder(), file);
-    (void)unlink(path);
+    snprintf(path, sizeof path, "%s/%s", tls_kit_folder(), file);
+    unlink(path);
     FILE *out = fopen(path, "w");
     assert_non_null(out);
     assert_int_equal(fwrite(bytes, 1, size, out), size);
@@ -55,10 +55,9 @@ static void add_extension(X509 *certificate, int id, const char *value) {
 }
 
 static void write_files(struct tls_identity *identity, const char *name) {
-    (void)snprintf(identity->certificate_path, sizeof identity->certificate_path, "%s/%s.crt",
-                   tls_kit_folder(), name);
-    (void)snprintf(identity->key_path, sizeof identity->key_path, "%s/%s.key", tls_kit_folder(),
-                   name);
+    snprintf(identity->certificate_path, sizeof identity->certificate_path, "%s/%s.crt",
+             tls_kit_folder(), name);
+    snprintf(identity->key_path, sizeof identity->key_path, "%s/%s.key", tls_kit_folder(), name);
     FILE *out = fopen(identity->certificate_path, "w");
     assert_non_null(out);
     assert_int_equal(PEM_write_X509(out, identity->certificate), 1);
@@ -76,7 +75,7 @@ struct tls_identity tls_kit_issue(const struct tls_identity *ca, const struct tl
     struct tls_identity identity = {.certificate = X509_new(), .key = EVP_EC_gen("P-256")};
     X509 *certificate = identity.certificate;
     assert_true(certificate != nullptr && identity.key != nullptr);
-    (void)X509_set_version(certificate, X509_VERSION_3);
+    X509_set_version(certificate, X509_VERSION_3);
     ASN1_INTEGER_set(X509_get_serialNumber(certificate), serial++);
     X509_gmtime_adj(X509_getm_notBefore(certificate), plan->from_s != 0 ? plan->from_s : -DAY_S);
     X509_gmtime_adj(X509_getm_notAfter(certificate), plan->till_s != 0 ? plan->till_s : DAY_S);
@@ -112,8 +111,8 @@ void tls_pair_begin(struct tls_pair *pair, const struct tls_identity *server, in
     assert_non_null(context);
     assert_int_equal(SSL_CTX_use_certificate(context, server->certificate), 1);
     assert_int_equal(SSL_CTX_use_PrivateKey(context, server->key), 1);
-    (void)SSL_CTX_set_min_proto_version(context, version);
-    (void)SSL_CTX_set_max_proto_version(context, version);
+    SSL_CTX_set_min_proto_version(context, version);
+    SSL_CTX_set_max_proto_version(context, version);
     if (client_ca != nullptr) {
         X509_STORE_add_cert(SSL_CTX_get_cert_store(context), client_ca->certificate);
         SSL_CTX_set_verify(context, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, nullptr);
@@ -134,7 +133,7 @@ static void process_input(struct tls_pair *pair) {
         pair->last = tls_next(pair->session, pair->got + pair->got_size,
                               sizeof pair->got - pair->got_size, &size);
         if (pair->last == TLS_BROKEN && ERR_GET_LIB(ERR_peek_error()) == ERR_LIB_USER) {
-            (void)ERR_get_error(); /* a session that was already broken doesn't call OpenSSL */
+            ERR_get_error(); /* a session that was already broken doesn't call OpenSSL */
         }
         assert_int_equal(ERR_peek_error(), 0); /* no errors are left for other code */
         if (pair->last == TLS_OPEN) {
@@ -194,10 +193,10 @@ void tls_pair_run(struct tls_pair *pair) {
     while (moved) {
         moved = to_server(pair);
         if (!SSL_is_init_finished(pair->server)) {
-            (void)SSL_do_handshake(pair->server);
+            SSL_do_handshake(pair->server);
         } else if (moved) {
             char byte;
-            (void)SSL_peek(pair->server, &byte, 1); /* processes messages without data */
+            SSL_peek(pair->server, &byte, 1); /* processes messages without data */
         }
         ERR_clear_error();
         moved = to_session(pair) || moved;

@@ -62,7 +62,7 @@ typeof(MHD_queue_response) __wrap_MHD_queue_response, __real_MHD_queue_response;
 int __wrap_uv_try_write(uv_stream_t *stream, const uv_buf_t buffers[], unsigned count) {
     char line[LINE_MAX_BYTES];
     uv_os_fd_t fd = -1;
-    (void)uv_fileno((uv_handle_t *)stream, &fd);
+    uv_fileno((uv_handle_t *)stream, &fd);
     text_copy_printable(line, sizeof line, buffers[0].base, buffers[0].len - 1);
     announce(caller_at(fd), line);
     return __real_uv_try_write(stream, buffers, count);
@@ -86,7 +86,7 @@ enum MHD_Result __wrap_MHD_queue_response(struct MHD_Connection *connection, uns
         last_token = strtoull(token, nullptr, 10);
     }
     if (caller != nullptr) {
-        (void)snprintf(caller->reply, sizeof caller->reply, "HTTP %u", status);
+        snprintf(caller->reply, sizeof caller->reply, "HTTP %u", status);
         announce(caller, caller->reply);
     }
     return __real_MHD_queue_response(connection, status, response);
@@ -112,7 +112,7 @@ static void await_delivery(int fd) {
         if (ioctl(fd, SIOCOUTQ, &unacknowledged) != 0 || unacknowledged == 0) {
             return;
         }
-        (void)poll(nullptr, 0, 1);
+        poll(nullptr, 0, 1);
     }
 }
 
@@ -130,7 +130,7 @@ void caller_send(struct caller *caller, const char *request) {
     }
     trace("%d to %s: %s", caller->number, caller->node->identity, text);
     text_append(text, sizeof text, caller->http ? " HTTP/1.1\r\nHost: localhost\r\n\r\n" : "\n");
-    (void)send(caller->fd, text, strlen(text), MSG_NOSIGNAL); /* the sidecar may have ended */
+    send(caller->fd, text, strlen(text), MSG_NOSIGNAL); /* the sidecar may have ended */
     if (caller->http) {
         await_delivery(caller->fd);
     }
@@ -183,7 +183,7 @@ static void note_token(const char *line) {
 bool caller_read(struct caller *caller) {
     static char text[65536];
     if (caller->present && caller->http && caller->reply[0] != '\0' && !caller->has_read) {
-        (void)poll(&(struct pollfd){.fd = caller->fd, .events = POLLIN}, 1, DELIVERY_MS);
+        poll(&(struct pollfd){.fd = caller->fd, .events = POLLIN}, 1, DELIVERY_MS);
     }
     ssize_t count =
         caller->present ? recv(caller->fd, text, sizeof text, MSG_DONTWAIT | MSG_PEEK) : 0;
@@ -231,12 +231,12 @@ void caller_vanish(struct caller *caller, enum farewell farewell) {
     trace("%d %s its connection", caller->number, verbs[farewell]);
     caller->present = false;
     if (farewell == FAREWELL_HALF_CLOSE || (farewell == FAREWELL_BREAK && !caller->http)) {
-        (void)shutdown(caller->fd, farewell == FAREWELL_BREAK ? SHUT_RD : SHUT_WR);
+        shutdown(caller->fd, farewell == FAREWELL_BREAK ? SHUT_RD : SHUT_WR);
         return;
     }
     struct linger linger = {.l_onoff = farewell == FAREWELL_BREAK};
-    (void)setsockopt(caller->fd, SOL_SOCKET, SO_LINGER, &linger, sizeof linger);
-    (void)close(caller->fd);
+    setsockopt(caller->fd, SOL_SOCKET, SO_LINGER, &linger, sizeof linger);
+    close(caller->fd);
     caller->fd = -1;
 }
 
@@ -245,7 +245,7 @@ void caller_finish(struct caller *caller) {
         return;
     }
     if (caller->fd >= 0) {
-        (void)close(caller->fd);
+        close(caller->fd);
     }
     list_remove(&callers, &caller->link);
     *caller = (struct caller){.node = nullptr};

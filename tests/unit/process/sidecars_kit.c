@@ -41,17 +41,17 @@ void trace(const char *format, ...) {
         return;
     }
     va_start(arguments, format);
-    (void)vsnprintf(text, sizeof text, format, arguments);
+    vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    (void)fprintf(stderr, "%8.3f %s\n", (double)(world.now_ns - START_NS) / 1e9, text);
+    fprintf(stderr, "%8.3f %s\n", (double)(world.now_ns - START_NS) / 1e9, text);
 }
 
 void die(const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
-    (void)vfprintf(stderr, format, arguments);
+    vfprintf(stderr, format, arguments);
     va_end(arguments);
-    (void)fputc('\n', stderr);
+    fputc('\n', stderr);
     abort();
 }
 
@@ -99,8 +99,8 @@ bool sidecars_turn(int64_t until_ns) {
         int64_t node_ns = runs(node) ? idle_ns(node) : PATIENCE_NS;
         if (node_ns == 0) {
             /* The second run is for prepare handles, which come before a real loop sleeps. */
-            (void)__real_uv_run(node->loop, UV_RUN_NOWAIT);
-            (void)__real_uv_run(node->loop, UV_RUN_NOWAIT);
+            __real_uv_run(node->loop, UV_RUN_NOWAIT);
+            __real_uv_run(node->loop, UV_RUN_NOWAIT);
         }
         sleep_ns = min_i64(sleep_ns, node_ns);
     }
@@ -246,7 +246,7 @@ static void start_next(void) {
     struct node *node = &nodes[world.started];
     char *identity = identities[world.started++];
     node->identity = identity;
-    (void)snprintf(node->path, sizeof node->path, "%s/%s", world.setup.directory, identity);
+    snprintf(node->path, sizeof node->path, "%s/%s", world.setup.directory, identity);
     char *arguments[] = {"--store=example:", "--election=billing", "--identity",    identity,
                          "--socket",         node->path,           "--http-jobs",   "--http-locks",
                          "--health=off",     "--http=127.0.0.1:0", "--page-dir=off"};
@@ -267,8 +267,8 @@ static void start_next(void) {
     if (status != 0) {
         die("%s has ended with status %d", identity, status);
     }
-    (void)close(link[0]);
-    (void)close(link[1]);
+    close(link[0]);
+    close(link[1]);
     config_report_finish(&report);
     config_finish(&config);
 }
@@ -282,7 +282,7 @@ size_t sidecars_open_sockets(void) {
     while ((entry = readdir(directory)) != nullptr) {
         count += fstatat(dirfd(directory), entry->d_name, &file, 0) == 0 && S_ISSOCK(file.st_mode);
     }
-    (void)closedir(directory);
+    closedir(directory);
     return count;
 }
 

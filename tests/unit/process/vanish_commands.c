@@ -208,7 +208,7 @@ static const char *path_of(enum http_route route, bool *exists) {
 static enum http_route route_of(const char *request) {
     char target[HTTPD_TARGET_MAX];
     struct http_path path;
-    (void)snprintf(target, sizeof target, "%s", strchr(request, ' ') + 1);
+    snprintf(target, sizeof target, "%s", strchr(request, ' ') + 1);
     target[strcspn(target, "?")] = '\0';
     http_path_parse(&path, target);
     return path.route;
@@ -232,7 +232,7 @@ static void check_methods(const char *path) {
     for (size_t i = 0; i < sizeof methods / sizeof methods[0]; i++) {
         struct caller caller = {.node = nullptr};
         char request[64];
-        (void)snprintf(request, sizeof request, "%s %s", methods[i], path);
+        snprintf(request, sizeof request, "%s %s", methods[i], path);
         caller_start(&caller, &nodes[NODE_A], request);
         sidecars_settle();
         if (strcmp(caller.reply, "HTTP 405") != 0) {

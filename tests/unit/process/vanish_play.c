@@ -65,8 +65,8 @@ static void before_reply(struct caller *caller, const char *reply) {
         die("there are too many replies");
     }
     transcript->replies[transcript->count].after_ns = sidecars_now_ns() - play->sent_ns;
-    (void)snprintf(transcript->replies[transcript->count].text, sizeof transcript->replies[0].text,
-                   "%s", reply);
+    snprintf(transcript->replies[transcript->count].text, sizeof transcript->replies[0].text, "%s",
+             reply);
     transcript->count++;
 }
 
@@ -127,7 +127,7 @@ static void run_command(struct play *play) {
     int64_t end_ns = play->sent_ns + (command->endless ? ENDLESS_NS : DEADLINE_NS);
     int64_t vanish_ns =
         play->departure != nullptr ? play->sent_ns + play->departure->moment.after_ns : NEVER_NS;
-    (void)cause_troubles(play);
+    cause_troubles(play);
     play->caller = (struct caller){.before_reply = before_reply, .context = play};
     caller_start(&play->caller, node_for(play, command->request.to), command->request.text);
     while (sidecars_now_ns() < end_ns) {
@@ -144,7 +144,7 @@ static void run_command(struct play *play) {
             return;
         }
         play->transcript->held = true;
-        (void)sidecars_turn(until_ns);
+        sidecars_turn(until_ns);
     }
 }
 
@@ -186,7 +186,7 @@ static void await_no_leftovers(size_t sockets) {
             die("a sidecar keeps an HTTP connection");
         }
         if (sidecars_now_ns() >= until_ns - RECOVERY_NS / 2) {
-            (void)poll(nullptr, 0, 50); /* a busy kernel may not have delivered the FIN yet */
+            poll(nullptr, 0, 50); /* a busy kernel may not have delivered the FIN yet */
         }
         run_for(NS_PER_S);
     }

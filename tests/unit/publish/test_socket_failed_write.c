@@ -7,7 +7,7 @@ static struct client *kept;
 static unsigned gone_calls;
 
 static void keep(struct client *client, struct board_entry *entry) {
-    (void)client_begin(client, entry);
+    client_begin(client, entry);
     kept = client;
 }
 

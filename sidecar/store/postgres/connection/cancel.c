@@ -38,7 +38,7 @@ static void close_descriptors(long count) {
     }
 #endif
     for (int fd = 0; fd < count && fd < DESCRIPTORS_MAX; fd++) {
-        (void)close(fd);
+        close(fd);
     }
 }
 
@@ -48,19 +48,19 @@ static pid_t start_child(PGcancel *request) {
     pid_t parent = getpid();
     sigset_t all;
     sigset_t before;
-    (void)sigfillset(&all); /* the child must not run the loop's signal handlers */
-    (void)pthread_sigmask(SIG_SETMASK, &all, &before);
+    sigfillset(&all); /* the child must not run the loop's signal handlers */
+    pthread_sigmask(SIG_SETMASK, &all, &before);
     pid_t child = fork();
     if (child == 0) {
         char text[PG_TEXT_MAX];
-        (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
+        prctl(PR_SET_PDEATHSIG, SIGKILL);
         if (getppid() == parent) {
             close_descriptors(descriptors);
-            (void)PQcancel(request, text, sizeof text);
+            PQcancel(request, text, sizeof text);
         }
         _exit(0);
     }
-    (void)pthread_sigmask(SIG_SETMASK, &before, nullptr);
+    pthread_sigmask(SIG_SETMASK, &before, nullptr);
     return child;
 }
 
@@ -84,7 +84,7 @@ static void on_poll(uv_timer_t *timer) {
         timeout_ns = EXIT_TIMEOUT_NS;
     }
     if (clock_now().boot_ns - cancel->started_ns >= timeout_ns) {
-        (void)kill(cancel->child, SIGKILL);
+        kill(cancel->child, SIGKILL);
     }
 }
 
@@ -110,7 +110,7 @@ void pg_link_cancel(struct pg_link *link) {
     link->conn = nullptr;
     link->cancel = cancel;
     handles_add(link->handles);
-    (void)uv_timer_init(link->loop, &cancel->timer);
+    uv_timer_init(link->loop, &cancel->timer);
     cancel->timer.data = cancel;
-    (void)uv_timer_start(&cancel->timer, on_poll, POLL_MS, POLL_MS);
+    uv_timer_start(&cancel->timer, on_poll, POLL_MS, POLL_MS);
 }

@@ -79,9 +79,9 @@ bool pg_table_try(const struct pg_table *table, const struct pg_params *params, 
                   const struct pg_reply *reply, char text[PG_TEXT_MAX]) {
     enum pg_table_state state = pg_table_check(table, params, role, reply, text);
     if (state == PG_TABLE_MISSING) {
-        (void)snprintf(text, PG_TEXT_MAX, "it would create the %s %s.%s",
-                       pg_table_creation(reply).schema ? "schema and table" : "table",
-                       pg_schema(params), table->name);
+        snprintf(text, PG_TEXT_MAX, "it would create the %s %s.%s",
+                 pg_table_creation(reply).schema ? "schema and table" : "table", pg_schema(params),
+                 table->name);
     } else if (state == PG_TABLE_GOOD) {
         text[0] = '\0';
     }
@@ -158,7 +158,7 @@ bool pg_table_report_exposed(const struct pg_reply *reply, struct log_limit *lim
     if (log_allow(limit, EXPOSED_EVERY_MS, &suppressed)) {
         pg_copy_line(tables, sizeof tables, pg_value(found, 0, "exposed"));
         pg_copy_line(roles, sizeof roles, pg_value(found, 0, "roles"));
-        (void)snprintf(fix, sizeof fix, "REVOKE ALL ON %s FROM %s", tables, roles);
+        snprintf(fix, sizeof fix, "REVOKE ALL ON %s FROM %s", tables, roles);
         log_event(LOG_WARN, "table-exposed", LOG_TEXT("tables", tables), LOG_TEXT("roles", roles),
                   LOG_TEXT("effect", "visitors of a web API such as Supabase's can change them"),
                   LOG_TEXT("fix", fix));

@@ -41,12 +41,12 @@ struct pg_decision pg_decide_released(const struct pg_op *op) {
 struct pg_decision pg_decide_no(const struct pg_election *election, const char *text) {
     struct pg_decision decision = pg_decide(&election->op, OUTCOME_NO);
     decision.event.reply.reason = REASON_RENEWAL_REFUSED;
-    (void)snprintf(decision.event.text, sizeof decision.event.text, "%s", text);
+    snprintf(decision.event.text, sizeof decision.event.text, "%s", text);
     return decision;
 }
 
 struct pg_decision pg_decide_unsure(enum election_reason reason, const char *text) {
     struct pg_decision decision = {.next = PG_NEXT_UNSURE, .reason = reason};
-    (void)snprintf(decision.text, sizeof decision.text, "%s", text);
+    snprintf(decision.text, sizeof decision.text, "%s", text);
     return decision;
 }

@@ -21,7 +21,7 @@ constexpr int64_t MINT_TIME_MAX_NS = 2 * NS_PER_S;
 constexpr int SLOW_MINT_TTLS = 3;
 
 static void name_session(struct store_reply *reply, int pid) {
-    (void)snprintf(reply->holder, sizeof reply->holder, "session-%d", pid);
+    snprintf(reply->holder, sizeof reply->holder, "session-%d", pid);
 }
 
 /* The lock's holder does not match the row. With --pg-key that is expected: the option exists to

@@ -18,7 +18,7 @@
 
 static struct pg_decision disconnect(const char *text) {
     struct pg_decision decision = {.next = PG_NEXT_DISCONNECT};
-    (void)snprintf(decision.text, sizeof decision.text, "%s", text);
+    snprintf(decision.text, sizeof decision.text, "%s", text);
     return decision;
 }
 

@@ -96,11 +96,11 @@ static bool queue_row_if_needed(struct pg_election *election) {
     struct pg_op *op = &election->op;
     const struct pg_options *options = election->params->options;
     if (op->request.op == OP_RENEW && op->request.raise_token) {
-        (void)pg_queue_row(op, PG_ROW_RAISE);
+        pg_queue_row(op, PG_ROW_RAISE);
     } else if (op->request.op == OP_ACQUIRE || op->request.touch) {
-        (void)pg_queue_row(op, PG_ROW_TOUCH);
+        pg_queue_row(op, PG_ROW_TOUCH);
     } else if (options->transaction) {
-        (void)pg_queue_row(op, PG_ROW_READ);
+        pg_queue_row(op, PG_ROW_READ);
     }
     return op->stage == PG_STAGE_ROW_QUEUED;
 }
@@ -116,20 +116,20 @@ void pg_request_begin(struct pg_election *election) {
     }
     switch (op->request.op) {
     case OP_ACQUIRE:
-        (void)pg_queue_lock(op, ours                                        ? PG_PROBE
-                                : !election->grant.held && op->request.take ? PG_TRY
-                                                                            : PG_INSPECT);
+        pg_queue_lock(op, ours                                        ? PG_PROBE
+                          : !election->grant.held && op->request.take ? PG_TRY
+                                                                      : PG_INSPECT);
         break;
     case OP_RENEW:
-        (void)pg_queue_lock(op, ours ? PG_PROBE : PG_INSPECT);
+        pg_queue_lock(op, ours ? PG_PROBE : PG_INSPECT);
         break;
     case OP_RELEASE:
         if (ours && !election->mark_failed && op->request.clean && op->request.token != 0 &&
             op->request.server[0] != '\0') {
             /* After the lease, the link may be too slow for one more round trip. */
-            (void)pg_queue_row(op, op->request.late ? PG_ROW_MARK : PG_ROW_ANNOUNCE);
+            pg_queue_row(op, op->request.late ? PG_ROW_MARK : PG_ROW_ANNOUNCE);
         } else {
-            (void)pg_queue_lock(op, ours ? PG_UNLOCK : PG_INSPECT);
+            pg_queue_lock(op, ours ? PG_UNLOCK : PG_INSPECT);
         }
         break;
     case OP_NONE:

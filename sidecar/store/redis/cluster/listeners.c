@@ -33,7 +33,7 @@ void redis_listeners_init(struct redis_listeners *listeners, const struct redis_
 }
 
 void redis_listeners_review(struct redis_listeners *listeners) {
-    (void)place(listeners, listeners->first, listeners->first_resolver, nullptr);
+    place(listeners, listeners->first, listeners->first_resolver, nullptr);
     struct redis_endpoint taken = node_of(listeners->first_resolver);
     if (listeners->first->state == REDIS_SUBSCRIBER_IDLE ||
         !place(listeners, &listeners->second, &listeners->second_resolver, &taken)) {

@@ -64,7 +64,7 @@ struct redis_stream *redis_stream_create(struct stream *stream,
 }
 
 void redis_stream_set_name(struct redis_stream *stream, const char *name) {
-    (void)snprintf(stream->name, sizeof stream->name, "%s", name);
+    snprintf(stream->name, sizeof stream->name, "%s", name);
 }
 
 const char *redis_stream_name(const struct redis_stream *stream) {

@@ -19,8 +19,8 @@ static_assert(RECORD_FOUND == 1 && RECORD_DAMAGED == 3, "the numbers in cells.lu
 
 const char *redis_cells_key(const struct store_setup *setup, size_t election,
                             char key[REDIS_NAME_SIZE]) {
-    (void)snprintf(key, REDIS_NAME_SIZE, "gavel:{%s/%s}:cells", setup->namespace_,
-                   setup->elections[election]);
+    snprintf(key, REDIS_NAME_SIZE, "gavel:{%s/%s}:cells", setup->namespace_,
+             setup->elections[election]);
     return key;
 }
 

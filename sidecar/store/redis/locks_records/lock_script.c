@@ -28,12 +28,12 @@ enum {
 };
 
 const char *redis_locks_key(const char *namespace_, char key[REDIS_NAME_SIZE]) {
-    (void)snprintf(key, REDIS_NAME_SIZE, "gavel:{%s}:locks", namespace_);
+    snprintf(key, REDIS_NAME_SIZE, "gavel:{%s}:locks", namespace_);
     return key;
 }
 
 const char *redis_votes_key(const char *namespace_, char key[REDIS_NAME_SIZE]) {
-    (void)snprintf(key, REDIS_NAME_SIZE, "gavel:{%s}:votes", namespace_);
+    snprintf(key, REDIS_NAME_SIZE, "gavel:{%s}:votes", namespace_);
     return key;
 }
 
@@ -65,13 +65,13 @@ static void format_head(struct head *head, const struct lock_step *step) {
     if (!step->listing) {
         lock_id_format(step->epoch, head->epoch);
     } else if (step->only != nullptr) {
-        (void)snprintf(head->epoch, sizeof head->epoch, "l:%s", step->only);
+        snprintf(head->epoch, sizeof head->epoch, "l:%s", step->only);
     }
     if (step->session != 0) {
         lock_id_format(step->session, head->session);
     }
     for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-        (void)snprintf(head->numbers[i], NUMBER_SIZE, "%" PRIu64, numbers[i]);
+        snprintf(head->numbers[i], NUMBER_SIZE, "%" PRIu64, numbers[i]);
     }
 }
 
@@ -117,7 +117,7 @@ static void format_wish(struct wish *wish, const struct lock_change *change) {
     }
     *at = '\0';
     if (change->ticket != 0) {
-        (void)snprintf(at, NUMBER_SIZE, "@%" PRIu64, change->ticket);
+        snprintf(at, NUMBER_SIZE, "@%" PRIu64, change->ticket);
     }
 }
 
@@ -174,7 +174,7 @@ static void format_caller(char *text, size_t size, unsigned first_slot, const ch
         format_hex((const unsigned char *)&digest, sizeof digest, text + used);
         used += 2 * sizeof digest;
     }
-    (void)snprintf(text + used, size - used, " %s", identity);
+    snprintf(text + used, size - used, " %s", identity);
 }
 
 static struct redis_command format_votes(const struct redis_shared *shared,
