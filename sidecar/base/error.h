@@ -11,6 +11,6 @@ struct error {
     char text[ERROR_TEXT_SIZE];
 };
 
-void error_set(struct error *error, const char *format, ...) __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void error_set(struct error *error, const char *format, ...);
 
 #endif

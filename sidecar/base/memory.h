@@ -11,8 +11,8 @@ void *memory_zeroed(size_t count, size_t size);
 void *memory_grow(void *block, size_t count, size_t size);
 char *memory_text(const char *text);
 char *memory_text_part(const char *text, size_t length);
-char *memory_format(const char *format, ...) __attribute__((format(printf, 1, 2)));
-char *memory_vformat(const char *format, va_list arguments) __attribute__((format(printf, 1, 0)));
+[[gnu::format(printf, 1, 2)]] char *memory_format(const char *format, ...);
+[[gnu::format(printf, 1, 0)]] char *memory_vformat(const char *format, va_list arguments);
 /* Aborts if another allocator, such as tsearch(), has returned NULL. */
 void memory_check(const void *block);
 

@@ -11,6 +11,6 @@ int stderr_reopen(void);
 ssize_t stderr_write(int reopened, const char *bytes, size_t count);
 /* As fprintf(stderr), for a process that holds or may get a lease. Drops the text if there is no
  * room for it within 100 ms. */
-void stderr_print(const char *format, ...) __attribute__((format(printf, 1, 2)));
+[[gnu::format(printf, 1, 2)]] void stderr_print(const char *format, ...);
 
 #endif

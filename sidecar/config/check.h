@@ -8,16 +8,16 @@
 void config_check(struct config *config, char *const *environment, struct config_report *report);
 
 /* Adds the error "KEY SHOWN: text"; `shown` may be NULL. */
-void report_error(struct config_report *report, const char *key, const char *shown,
-                  const char *format, ...) __attribute__((format(printf, 4, 5)));
+[[gnu::format(printf, 4, 5)]] void report_error(struct config_report *report, const char *key,
+                                                const char *shown, const char *format, ...);
 
 /* Adds an error in the command line itself. */
-void report_usage(struct config_report *report, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void report_usage(struct config_report *report, const char *format,
+                                                ...);
 
 /* Later warnings are dropped. */
 constexpr int WARNINGS_MAX = 50;
-void report_warning(struct config_report *report, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void report_warning(struct config_report *report, const char *format,
+                                                  ...);
 
 #endif

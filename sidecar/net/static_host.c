@@ -63,7 +63,7 @@ const char *find_ca_folder(void) {
 /* Runs before main(). Only `files` and `dns` are built into glibc; it would load any other module
  * that nsswitch.conf names. The host's openssl.cnf may name providers, and settings that only its
  * own OpenSSL knows. Freeing OpenSSL's memory at exit would only take time. */
-__attribute__((constructor)) static void ignore_host_modules(void) {
+[[gnu::constructor]] static void ignore_host_modules(void) {
     if (set_modules("hosts", "files dns") != 0 || set_modules("passwd", "files") != 0 ||
         OPENSSL_init_crypto(OPENSSL_INIT_NO_LOAD_CONFIG | OPENSSL_INIT_NO_ATEXIT, nullptr) != 1) {
         abort(); /* out of memory */
@@ -72,7 +72,7 @@ __attribute__((constructor)) static void ignore_host_modules(void) {
 
 /* In a static program, the heap starts in the middle of a page. If brk() fails at first and works
  * later, as under qemu, malloc() never corrects that, and aborts when the heap grows again. */
-__attribute__((constructor)) static void align_heap(void) {
+[[gnu::constructor]] static void align_heap(void) {
     intptr_t page = sysconf(_SC_PAGESIZE);
     intptr_t used = (intptr_t)sbrk(0) % page;
     if (used > 0) {

@@ -21,24 +21,22 @@ static void never_called(void) {
     abort();
 }
 
-#define SAME_AS(function) __attribute__((alias(#function)))
-
 /* Compressed certificates, which would need zlib and zstd. OpenSSL then doesn't offer them. */
-void *BIO_f_zlib(void) SAME_AS(no_method);
-void *BIO_f_zstd(void) SAME_AS(no_method);
-void *COMP_zlib(void) SAME_AS(no_method);
-void *COMP_zlib_oneshot(void) SAME_AS(no_method);
-void *COMP_zstd(void) SAME_AS(no_method);
-void *COMP_zstd_oneshot(void) SAME_AS(no_method);
-void ossl_comp_zlib_cleanup(void) SAME_AS(do_nothing);
-void ossl_comp_zstd_cleanup(void) SAME_AS(do_nothing);
+[[gnu::alias("no_method")]] void *BIO_f_zlib(void);
+[[gnu::alias("no_method")]] void *BIO_f_zstd(void);
+[[gnu::alias("no_method")]] void *COMP_zlib(void);
+[[gnu::alias("no_method")]] void *COMP_zlib_oneshot(void);
+[[gnu::alias("no_method")]] void *COMP_zstd(void);
+[[gnu::alias("no_method")]] void *COMP_zstd_oneshot(void);
+[[gnu::alias("do_nothing")]] void ossl_comp_zlib_cleanup(void);
+[[gnu::alias("do_nothing")]] void ossl_comp_zstd_cleanup(void);
 
 /* AES-GCM with AVX-512, which only pays for bulk data. OpenSSL then uses AES-NI. */
-int ossl_vaes_vpclmulqdq_capable(void) SAME_AS(not_capable);
-void ossl_aes_gcm_decrypt_avx512(void) SAME_AS(never_called);
-void ossl_aes_gcm_encrypt_avx512(void) SAME_AS(never_called);
-void ossl_aes_gcm_finalize_avx512(void) SAME_AS(never_called);
-void ossl_aes_gcm_init_avx512(void) SAME_AS(never_called);
-void ossl_aes_gcm_setiv_avx512(void) SAME_AS(never_called);
-void ossl_aes_gcm_update_aad_avx512(void) SAME_AS(never_called);
-void ossl_gcm_gmult_avx512(void) SAME_AS(never_called);
+[[gnu::alias("not_capable")]] int ossl_vaes_vpclmulqdq_capable(void);
+[[gnu::alias("never_called")]] void ossl_aes_gcm_decrypt_avx512(void);
+[[gnu::alias("never_called")]] void ossl_aes_gcm_encrypt_avx512(void);
+[[gnu::alias("never_called")]] void ossl_aes_gcm_finalize_avx512(void);
+[[gnu::alias("never_called")]] void ossl_aes_gcm_init_avx512(void);
+[[gnu::alias("never_called")]] void ossl_aes_gcm_setiv_avx512(void);
+[[gnu::alias("never_called")]] void ossl_aes_gcm_update_aad_avx512(void);
+[[gnu::alias("never_called")]] void ossl_gcm_gmult_avx512(void);

@@ -11,8 +11,7 @@ struct url_text {
     size_t length;
 };
 
-void url_text_add(struct url_text *text, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void url_text_add(struct url_text *text, const char *format, ...);
 /* Adds characters that have a meaning in URLs as %XX. */
 void url_text_add_encoded(struct url_text *text, const char *part);
 /* Adds "USER:***@", as far as there is a user and a password. */

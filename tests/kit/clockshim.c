@@ -29,7 +29,7 @@ struct page {
 
 static const struct page *page;
 
-__attribute__((constructor)) static void open_page(void) {
+[[gnu::constructor]] static void open_page(void) {
     const char *path = getenv("CLOCKSHIM_FILE");
     int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
     if (fd < 0)

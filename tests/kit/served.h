@@ -21,7 +21,7 @@ bool served_start(struct served *server, const char *name, const char *const *op
 void served_stop(struct served *server);
 
 /* Runs one of the commands of serve.py. Returns whether it succeeded. */
-__attribute__((format(printf, 2, 3))) bool served_command(const struct served *server,
-                                                          const char *format, ...);
+[[gnu::format(printf, 2, 3)]] bool served_command(const struct served *server, const char *format,
+                                                  ...);
 
 #endif

@@ -11,7 +11,7 @@ extern bool story_is_told;
 /* The next sentence starts this move. */
 void story_move(int number);
 
-__attribute__((format(printf, 1, 2))) void story_sentence(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void story_sentence(const char *format, ...);
 
 static inline char replica_name(int who) {
     return (char)('A' + who);

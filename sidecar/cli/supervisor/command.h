@@ -70,8 +70,8 @@ struct command {
 };
 
 /* Prints one line to stderr, after the name. */
-void command_print(const struct command *command, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void command_print(const struct command *command, const char *format,
+                                                 ...);
 
 /* Starts the guard, and returns in the supervisor. Set `rules` and `guard.on_end` first, and zero
  * the rest. This and command_start() print an error on false. */

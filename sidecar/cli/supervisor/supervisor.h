@@ -84,16 +84,16 @@ int supervisor_run(struct supervisor *supervisor);
 /* Ends the loop. The command must not be running. */
 void supervisor_exit(struct supervisor *supervisor, int status);
 /* The same with 125, after printing a line. */
-void supervisor_fail(struct supervisor *supervisor, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+[[gnu::format(printf, 2, 3)]] void supervisor_fail(struct supervisor *supervisor,
+                                                   const char *format, ...);
 
 /* Stops a command that runs under a lease, and connects again when it has ended. */
 void supervisor_disconnect(struct supervisor *supervisor, const char *why);
 
 /* Sets what the command is waiting for. --timeout runs only while that is the sidecar, the store or
  * the attachment. */
-void supervisor_wait(struct supervisor *supervisor, enum wait_cause cause, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+[[gnu::format(printf, 3, 4)]] void supervisor_wait(struct supervisor *supervisor,
+                                                   enum wait_cause cause, const char *format, ...);
 /* The same for a failing store. `problem` is the sidecar's description. */
 void supervisor_wait_for_store(struct supervisor *supervisor, const char *problem);
 /* Probes the sidecar until the command starts or the connection ends. */

@@ -126,8 +126,8 @@ struct event {
 
 /* nodes_events.c */
 #define TRACE(...) (world.trace ? trace_line(__VA_ARGS__) : (void)0)
-__attribute__((format(printf, 1, 2))) void trace_line(const char *format, ...);
-__attribute__((format(printf, 1, 2))) void violate(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void trace_line(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void violate(const char *format, ...);
 void post(struct event event);
 /* A world in which all is well, and no sidecar has started yet. */
 void world_reset(const struct workload *workload, uint64_t seed, bool trace);

@@ -60,8 +60,8 @@ bool node_is_up(const struct node *node);
 /* As SIGTERM does. Does nothing the second time. */
 void node_drain(struct node *node);
 
-__attribute__((format(printf, 1, 2))) void trace(const char *format, ...);
+[[gnu::format(printf, 1, 2)]] void trace(const char *format, ...);
 /* Prints the text and aborts. */
-__attribute__((format(printf, 1, 2), noreturn)) void die(const char *format, ...);
+[[noreturn]] [[gnu::format(printf, 1, 2)]] void die(const char *format, ...);
 
 #endif
