@@ -207,7 +207,7 @@ static bool find_server(struct kube_api *api, struct error *error) {
 struct kube_api *kube_api_create(const struct kube_api_setup *setup, struct error *error) {
     struct kube_api *api = memory_zeroed(1, sizeof *api);
     api->setup = *setup;
-    if (!find_server(api, error) || (api->server.tls && !http_check_https(error))) {
+    if (!find_server(api, error) || (api->server.tls && !http_client_check_https(error))) {
         kube_api_free(api);
         return nullptr;
     }

@@ -70,7 +70,7 @@ static bool decode_value(struct span value, char text[LOCK_NAME_MAX + 1]) {
     for (size_t i = 0; i < value.length; i++) {
         spaced[i] = (char)(value.text[i] == '+' ? ' ' : value.text[i]);
     }
-    return httpd_decode(spaced, value.length, text, LOCK_NAME_MAX + 1);
+    return http_server_decode(spaced, value.length, text, LOCK_NAME_MAX + 1);
 }
 
 const char *lock_query_parse(struct lock_query *parsed, const char *name, const char *query) {
@@ -79,8 +79,8 @@ const char *lock_query_parse(struct lock_query *parsed, const char *name, const 
     if (strchr(name, '/') != nullptr) {
         return "write a slash in the lock's name as %2F";
     }
-    if (name[0] != '\0' &&
-        (!httpd_decode(name, strlen(name), text, sizeof text) || !set_value(parsed, NAME, text))) {
+    if (name[0] != '\0' && (!http_server_decode(name, strlen(name), text, sizeof text) ||
+                            !set_value(parsed, NAME, text))) {
         return BAD_NAME;
     }
     for (enum parameter i = 0; i < PARAMETER_COUNT; i++) {

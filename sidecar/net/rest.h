@@ -3,7 +3,7 @@
 
 #include "base/error.h"
 #include "base/handles.h"
-#include "net/http.h"
+#include "net/http_client.h"
 
 #include <jansson.h>
 

@@ -12,7 +12,7 @@
 constexpr int RESUME_BATCH = 32;
 
 struct waiter {
-    struct httpd_hold hold; /* must be first: on_wait_ended() casts it back */
+    struct http_server_hold hold; /* must be first: on_wait_ended() casts it back */
     struct waiters *all;
     struct list_link link;
     bool listed; /* still waiting */
@@ -29,7 +29,7 @@ static void remove_waiter(struct waiter *waiter) {
     waiter->listed = false;
 }
 
-static void on_wait_ended(struct httpd_hold *hold) {
+static void on_wait_ended(struct http_server_hold *hold) {
     struct waiter *waiter = (struct waiter *)hold;
     struct waiters *waiters = waiter->all;
     remove_waiter(waiter);
@@ -63,7 +63,7 @@ static void on_timer(struct timer *timer) {
             next_ns = min_i64(next_ns, one->until_ns);
         } else if (resumed++ < RESUME_BATCH) {
             remove_waiter(one);
-            httpd_resume(waiters->httpd, &one->hold);
+            http_server_resume(waiters->http_server, &one->hold);
         } else {
             /* Not at once: libuv would run the timer again in this loop iteration. */
             next_ns = clock_now().boot_ns + NS_PER_MS;
@@ -82,18 +82,18 @@ static void on_board_changed(struct board_observer *observer, struct board_entry
 }
 
 void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles *handles,
-                  struct httpd *httpd, struct board *board, struct counters *counters) {
+                  struct http_server *http_server, struct board *board, struct counters *counters) {
     *waiters = (struct waiters){.board = board,
                                 .counters = counters,
-                                .httpd = httpd,
+                                .http_server = http_server,
                                 .observer = {.changed = on_board_changed}};
     timer_init(&waiters->timer, loop, handles, on_timer, waiters);
     board_observe(board, &waiters->observer);
 }
 
-bool waiters_hold(struct waiters *waiters, struct wait wait, struct httpd_reply *reply) {
+bool waiters_hold(struct waiters *waiters, struct wait wait, struct http_server_reply *reply) {
     assert(wait.length_ns > 0);
-    if (!httpd_can_hold(waiters->httpd)) {
+    if (!http_server_can_hold(waiters->http_server)) {
         return false;
     }
     struct waiter *waiter = memory_zeroed(1, sizeof *waiter);

@@ -2,7 +2,7 @@
 #define GAVEL_PUBLISH_WAITERS_H
 
 #include "base/timer.h"
-#include "net/httpd.h"
+#include "net/http_server.h"
 #include "publish/board.h"
 
 /* The HTTP requests that are held until an election changes, or their time is over: long polls and
@@ -10,7 +10,7 @@
 struct waiters {
     struct board *board;
     struct counters *counters;
-    struct httpd *httpd;
+    struct http_server *http_server;
     struct board_observer observer;
     struct list list;   /* oldest first */
     struct timer timer; /* wakes them up */
@@ -25,10 +25,10 @@ struct wait {
 
 /* `waiters` must stay valid until `handles` are closed. */
 void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles *handles,
-                  struct httpd *httpd, struct board *board, struct counters *counters);
+                  struct http_server *http_server, struct board *board, struct counters *counters);
 /* Holds the request that `reply` is for. Returns false if too many requests are waiting. */
 [[nodiscard]] bool waiters_hold(struct waiters *waiters, struct wait wait,
-                                struct httpd_reply *reply);
+                                struct http_server_reply *reply);
 /* Call it once the server has closed. */
 void waiters_close(struct waiters *waiters);
 

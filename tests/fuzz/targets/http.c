@@ -1,7 +1,7 @@
 /* Input: a request path, a query and a Host header, one per line. Names and waits must stay within
  * their bounds, and only names of this machine may count as local. */
 #include "publish/http.h"
-#include "net/httpd.h"
+#include "net/http_server.h"
 
 #include <stdint.h>
 #include <stdlib.h>
@@ -67,7 +67,7 @@ static bool is_loopback_v6(const char *name, size_t length) {
 
 /* Compares the parser with a simple reference for all forms of local names. */
 static void check_host(const char *host) {
-    if (!httpd_host_is_local(host)) {
+    if (!http_server_host_is_local(host)) {
         require(strcasecmp(host, "localhost") != 0 && strcmp(host, "127.0.0.1") != 0);
         require(strcmp(host, "[::1]") != 0);
         return;

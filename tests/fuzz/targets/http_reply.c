@@ -1,7 +1,7 @@
 /* The input is a server's reply to the HTTP client, which then closes the connection. Each request
  * must end once, with a reply within its limits or an error. */
-#include "kit/http_server.h"
-#include "net/http.h"
+#include "kit/fake_http_server.h"
+#include "net/http_client.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -38,11 +38,12 @@ static void on_done(void *context, const struct http_reply *reply) {
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     uv_loop_t loop;
-    struct http_server server = {.reply = (const char *)data, .reply_size = size, .close = true};
+    struct fake_http_server server = {
+        .reply = (const char *)data, .reply_size = size, .close = true};
     char url[64];
     unsigned left = 3;
     require(uv_loop_init(&loop) == 0);
-    http_server_start(&server, &loop, "127.0.0.1");
+    fake_http_server_start(&server, &loop, "127.0.0.1");
     struct http_client *client = http_client_create(&loop, nullptr);
     snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)server.port);
     struct http_request request = {.method = "GET",
@@ -61,7 +62,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         uv_run(&loop, UV_RUN_ONCE);
     }
     http_client_close(client);
-    http_server_stop(&server);
+    fake_http_server_stop(&server);
     uv_run(&loop, UV_RUN_DEFAULT);
     require(uv_loop_close(&loop) == 0);
     return 0;

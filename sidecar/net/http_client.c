@@ -1,4 +1,4 @@
-#include "net/http.h"
+#include "net/http_client.h"
 
 #include "base/clock.h"
 #include "base/error.h"
@@ -529,7 +529,7 @@ static bool has_openssl(void) {
     return found != nullptr && (found == name || found[-1] == ' ');
 }
 
-bool http_check_https(struct error *error) {
+bool http_client_check_https(struct error *error) {
     if (!has_openssl()) {
         error_set(error,
                   "https needs a libcurl with OpenSSL, but this one has %s; build gavel with "

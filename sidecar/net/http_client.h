@@ -1,5 +1,5 @@
-#ifndef GAVEL_NET_HTTP_H
-#define GAVEL_NET_HTTP_H
+#ifndef GAVEL_NET_HTTP_CLIENT_H
+#define GAVEL_NET_HTTP_CLIENT_H
 
 #include "base/error.h"
 
@@ -49,7 +49,7 @@ struct http_request {
 };
 
 /* Whether https works with this libcurl. If not, such requests fail. */
-[[nodiscard]] bool http_check_https(struct error *error);
+[[nodiscard]] bool http_client_check_https(struct error *error);
 
 /* Call it at the start of the process. libcurl is initialised at the first request, since that
  * takes memory. `tls` has the trusted CAs and the client certificate, and must stay valid; NULL: no

@@ -1,5 +1,5 @@
-#ifndef GAVEL_NET_HTTPD_H
-#define GAVEL_NET_HTTPD_H
+#ifndef GAVEL_NET_HTTP_SERVER_H
+#define GAVEL_NET_HTTP_SERVER_H
 
 #include "base/error.h"
 
@@ -20,26 +20,32 @@
  * a held request disconnects, the request ends within about a second; if it half-closes, it gets
  * its reply.
  */
-struct httpd;
-struct httpd_exchange;
+struct http_server;
+struct http_server_exchange;
 
-constexpr int HTTPD_TARGET_MAX = 1024;               /* bytes of path and query */
-constexpr size_t HTTPD_BODY_MAX = (size_t)64 * 1024; /* bytes of a request body; it is discarded */
-#define HTTPD_TOO_LARGE_TEXT "the body is longer than 65536 bytes"
-constexpr int HTTPD_HEADERS_MAX = 5;
+constexpr int HTTP_SERVER_TARGET_MAX = 1024; /* bytes of path and query */
+constexpr size_t HTTP_SERVER_BODY_MAX =
+    (size_t)64 * 1024; /* bytes of a request body; it is discarded */
+#define HTTP_SERVER_TOO_LARGE_TEXT "the body is longer than 65536 bytes"
+constexpr int HTTP_SERVER_HEADERS_MAX = 5;
 
-enum httpd_method { HTTPD_GET, HTTPD_HEAD, HTTPD_OPTIONS, HTTPD_OTHER };
+enum http_server_method {
+    HTTP_SERVER_GET,
+    HTTP_SERVER_HEAD,
+    HTTP_SERVER_OPTIONS,
+    HTTP_SERVER_OTHER
+};
 
 /* A held request. Embed this; it must stay valid until `ended`. */
-struct httpd_hold {
+struct http_server_hold {
     /* Called once, after the reply or when the client has disconnected. */
-    void (*ended)(struct httpd_hold *hold);
-    struct httpd_exchange *exchange; /* private */
+    void (*ended)(struct http_server_hold *hold);
+    struct http_server_exchange *exchange; /* private */
 };
 
 /* Valid only during the call. */
-struct httpd_request {
-    enum httpd_method method;
+struct http_server_request {
+    enum http_server_method method;
     const char *method_name; /* "POST" */
     const char *path;        /* percent-encoded, without the query */
     const char *query;       /* after the "?"; NULL: none */
@@ -48,50 +54,53 @@ struct httpd_request {
     bool needs_host;   /* HTTP/1.1 or later */
     bool from_browser; /* it has Origin or Sec-Fetch-Site, which a web page can't suppress */
     bool hung_up;      /* was held, and the client has closed or half-closed the connection */
-    unsigned age_ms;   /* HTTPD_OTHER: how long ago it reached this host; we may have been frozen */
+    unsigned
+        age_ms; /* HTTP_SERVER_OTHER: how long ago it reached this host; we may have been frozen */
     bool has_body;
-    bool too_large;          /* its Content-Length is over HTTPD_BODY_MAX, so the body isn't read */
-    bool too_long;           /* over HTTPD_TARGET_MAX: path and query are truncated */
-    struct httpd_hold *hold; /* not NULL: was held, must be answered now */
+    bool too_large; /* its Content-Length is over HTTP_SERVER_BODY_MAX, so the body isn't read */
+    bool too_long;  /* over HTTP_SERVER_TARGET_MAX: path and query are truncated */
+    struct http_server_hold *hold; /* not NULL: was held, must be answered now */
     /* The handler's previous reply is still at hand, and nothing else has run on the loop since. */
     bool may_repeat;
 };
 
 /* Zeroed before the call. Answer HEAD like GET: the library omits the body. */
-struct httpd_reply {
-    struct httpd_hold *hold; /* not NULL: hold the request, see httpd_can_hold() */
-    bool repeat;             /* send the previous headers and body again; requires `may_repeat` */
+struct http_server_reply {
+    struct http_server_hold *hold; /* not NULL: hold the request, see http_server_can_hold() */
+    bool repeat; /* send the previous headers and body again; requires `may_repeat` */
     unsigned status;
     const char *content_type; /* static; NULL: none */
     const char *policy;       /* Content-Security-Policy; static; NULL: none */
     char *body;               /* heap, freed by the server; NULL: empty */
     size_t length;
     size_t header_count;
-    struct httpd_header {
+    struct http_server_header {
         const char *name; /* static */
         char value[64];
-    } headers[HTTPD_HEADERS_MAX];
+    } headers[HTTP_SERVER_HEADERS_MAX];
     /* What is wrong with the request, for the event "request-refused"; empty: nothing. It must not
      * quote the request, which may hold a secret. */
     struct error refusal;
 };
 
 /* Adds a header. Its value must fit. */
-[[gnu::format(printf, 3, 4)]] void httpd_reply_header(struct httpd_reply *reply, const char *name,
-                                                      const char *format, ...);
+[[gnu::format(printf, 3, 4)]] void http_server_reply_header(struct http_server_reply *reply,
+                                                            const char *name, const char *format,
+                                                            ...);
 
 /* Sets the body to a copy of `text`. */
-void httpd_reply_text(struct httpd_reply *reply, const char *content_type, const char *text);
+void http_server_reply_text(struct http_server_reply *reply, const char *content_type,
+                            const char *text);
 
 /* Decodes a percent-encoded path segment of `length` bytes. Returns false if an escape is invalid,
  * the result contains a control character, or `size` is too small. Re-entrant. */
-[[nodiscard]] bool httpd_decode(const char *segment, size_t length, char *text, size_t size);
+[[nodiscard]] bool http_server_decode(const char *segment, size_t length, char *text, size_t size);
 
 /* Copies a path without its empty segments: "//v1/leader/" becomes "/v1/leader". Returns false if
  * it has none, or if `size` is too small. Re-entrant. */
-[[nodiscard]] bool httpd_join_slashes(const char *path, char *joined, size_t size);
+[[nodiscard]] bool http_server_join_slashes(const char *path, char *joined, size_t size);
 
-struct httpd_setup {
+struct http_server_setup {
     uv_loop_t *loop;
     const char *listener; /* name in logs; static */
     const char *option;   /* name in errors; static */
@@ -101,35 +110,37 @@ struct httpd_setup {
     unsigned hold_limit;       /* the same, for held requests, which come on top */
     unsigned request_ms;
     unsigned idle_ms; /* between two requests; 0: one request per connection */
-    /* Read the body of HTTPD_OTHER too, for handlers that accept it. Otherwise it is answered
+    /* Read the body of HTTP_SERVER_OTHER too, for handlers that accept it. Otherwise it is answered
      * before its body arrives. */
     bool any_method;
     /* Fills in the reply, or sets reply->hold. A held request is passed again later, with
-     * request->hold set. May call no function of this server but httpd_can_hold(). */
-    void (*handle)(void *context, const struct httpd_request *request, struct httpd_reply *reply);
+     * request->hold set. May call no function of this server but http_server_can_hold(). */
+    void (*handle)(void *context, const struct http_server_request *request,
+                   struct http_server_reply *reply);
     void *context;
 };
 
 /* Starts listening, and logs the event "listening" for each socket. Returns NULL with `error` set
  * on failure. */
-struct httpd *httpd_create(const struct httpd_setup *setup, struct error *error);
+struct http_server *http_server_create(const struct http_server_setup *setup, struct error *error);
 
 /* Whether only this host can connect. */
-[[nodiscard]] bool httpd_is_loopback(const struct httpd *httpd);
-uint16_t httpd_port(const struct httpd *httpd);
+[[nodiscard]] bool http_server_is_loopback(const struct http_server *http_server);
+uint16_t http_server_port(const struct http_server *http_server);
 
 /* Whether one more request may be held. */
-[[nodiscard]] bool httpd_can_hold(const struct httpd *httpd);
+[[nodiscard]] bool http_server_can_hold(const struct http_server *http_server);
 
 /* Passes a held request to the handler again, soon. This also happens without a call if the client
  * half-closes the connection. Not to be called from the handler. */
-void httpd_resume(struct httpd *httpd, struct httpd_hold *hold);
+void http_server_resume(struct http_server *http_server, struct http_server_hold *hold);
 
 /* Stops accepting, resumes held requests, closes idle connections, and gives replies in progress a
  * moment to finish. Then frees the server and calls `closed`, never from within this call. */
-void httpd_close(struct httpd *httpd, void (*closed)(void *context), void *context);
+void http_server_close(struct http_server *http_server, void (*closed)(void *context),
+                       void *context);
 
 /* Whether a Host header names this host: localhost, 127.x.x.x or [::1], with or without a port. */
-[[nodiscard]] bool httpd_host_is_local(const char *host);
+[[nodiscard]] bool http_server_host_is_local(const char *host);
 
 #endif

@@ -1,5 +1,5 @@
 #include "base/log.h"
-#include "httpd_kit.h"
+#include "http_server_kit.h"
 
 #include <netinet/in.h>
 #include <setjmp.h>
@@ -11,21 +11,21 @@
 #include <cmocka.h>
 
 static void test_close_after_reply(void **state) {
-    struct httpd_fixture *fixture = *state;
-    httpd_start(fixture);
-    int idle = httpd_connect(fixture);
-    int fd = httpd_connect(fixture);
+    struct http_server_fixture *fixture = *state;
+    http_server_start(fixture);
+    int idle = http_server_connect(fixture);
+    int fd = http_server_connect(fixture);
     assert_true(client_send(&fixture->loop, fd, REQUEST_BIG, strlen(REQUEST_BIG)));
-    assert_true(client_run_until(&fixture->loop, httpd_has_request, fixture));
-    uint16_t port = httpd_port(fixture->httpd);
-    httpd_stop(fixture);
+    assert_true(client_run_until(&fixture->loop, http_server_has_request, fixture));
+    uint16_t port = http_server_port(fixture->http_server);
+    http_server_stop(fixture);
     assert_false(fixture->closed);
     struct reply reply;
     client_receive(&fixture->loop, fd, false, &reply);
     assert_int_equal(reply.status, 200);
     assert_int_equal(reply.length, BIG_BYTES);
     reply_free(&reply);
-    assert_true(client_run_until(&fixture->loop, httpd_is_closed, fixture));
+    assert_true(client_run_until(&fixture->loop, http_server_is_closed, fixture));
     /* No new connection was accepted. */
     struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
@@ -38,15 +38,15 @@ static void test_close_after_reply(void **state) {
 
 /* Connections without a reply in progress do not delay closing. */
 static void test_close_with_waiting_connections(void **state) {
-    struct httpd_fixture *fixture = *state;
-    httpd_start(fixture);
+    struct http_server_fixture *fixture = *state;
+    http_server_start(fixture);
     int fds[3];
     for (int i = 0; i < 3; i++) {
-        fds[i] = httpd_connect(fixture);
+        fds[i] = http_server_connect(fixture);
     }
     assert_true(client_send(&fixture->loop, fds[1], REQUEST, 20));
-    httpd_expect_reply_on(fixture, fds[2]);
-    httpd_stop(fixture);
+    http_server_expect_reply_on(fixture, fds[2]);
+    http_server_stop(fixture);
     for (int i = 0; i < 10; i++) {
         uv_run(&fixture->loop, UV_RUN_NOWAIT);
     }
@@ -58,20 +58,20 @@ static void test_close_with_waiting_connections(void **state) {
 }
 
 static void test_close_with_stalled_reader(void **state) {
-    struct httpd_fixture *fixture = *state;
-    httpd_start(fixture);
-    int fd = httpd_connect(fixture);
+    struct http_server_fixture *fixture = *state;
+    http_server_start(fixture);
+    int fd = http_server_connect(fixture);
     assert_true(client_send(&fixture->loop, fd, REQUEST_BIG, strlen(REQUEST_BIG)));
-    assert_true(client_run_until(&fixture->loop, httpd_has_request, fixture));
-    httpd_stop(fixture);
-    assert_true(client_run_until(&fixture->loop, httpd_is_closed, fixture));
+    assert_true(client_run_until(&fixture->loop, http_server_has_request, fixture));
+    http_server_stop(fixture);
+    assert_true(client_run_until(&fixture->loop, http_server_is_closed, fixture));
     close(fd);
 }
 
 int main(void) {
     log_setup(true, LOG_ERROR);
 #define TEST(name)                                                                                 \
-    cmocka_unit_test_setup_teardown(name, httpd_setup_fixture, httpd_teardown_fixture)
+    cmocka_unit_test_setup_teardown(name, http_server_setup_fixture, http_server_teardown_fixture)
     const struct CMUnitTest tests[] = {
         TEST(test_close_after_reply),
         TEST(test_close_with_waiting_connections),

@@ -1,4 +1,4 @@
-#include "net/httpd.h"
+#include "net/http_server.h"
 
 #include "base/authority.h"
 #include "base/list.h"
@@ -23,35 +23,36 @@
 #include <unistd.h>
 
 /* A request and its reply. */
-struct httpd_exchange {
+struct http_server_exchange {
     struct MHD_Connection *handle;
-    struct httpd_request request;
-    struct httpd_hold *hold;           /* not NULL: was held, and `ended` not yet called */
-    size_t body_bytes;                 /* discarded so far */
-    bool seen;                         /* on_request() has seen the headers */
-    char target[HTTPD_TARGET_MAX + 1]; /* last, because all above is zeroed for each request */
+    struct http_server_request request;
+    struct http_server_hold *hold; /* not NULL: was held, and `ended` not yet called */
+    size_t body_bytes;             /* discarded so far */
+    bool seen;                     /* on_request() has seen the headers */
+    char
+        target[HTTP_SERVER_TARGET_MAX + 1]; /* last, because all above is zeroed for each request */
 };
 
 struct connection {
     struct list_link link;
-    struct list *list;               /* NULL: shut down, to be closed by the library */
-    uint64_t since_ms;               /* uv_now() when added to its list */
-    struct httpd_exchange *exchange; /* the current request, or NULL; points to `buffer` */
-    struct httpd_exchange buffer;
+    struct list *list;                     /* NULL: shut down, to be closed by the library */
+    uint64_t since_ms;                     /* uv_now() when added to its list */
+    struct http_server_exchange *exchange; /* the current request, or NULL; points to `buffer` */
+    struct http_server_exchange buffer;
     int fd;
     bool answering; /* between the headers of a request and the end of its reply */
 };
 
 /* The latest reply. Clients often repeat a request before anything has changed. */
 struct cached_reply {
-    struct MHD_Response *response; /* NULL: none; owns the body */
-    struct httpd_reply reply;      /* its source */
-    bool closes;                   /* with "Connection: close" */
-    bool fresh;                    /* from the handler's last call, in this run of the library */
+    struct MHD_Response *response;  /* NULL: none; owns the body */
+    struct http_server_reply reply; /* its source */
+    bool closes;                    /* with "Connection: close" */
+    bool fresh;                     /* from the handler's last call, in this run of the library */
 };
 
-struct httpd {
-    struct httpd_setup setup;
+struct http_server {
+    struct http_server_setup setup;
     struct MHD_Daemon *daemon;
     struct cached_reply cache;
     struct log_limit refused_limit;
@@ -86,75 +87,78 @@ struct httpd {
 
 constexpr int SWEEP_EVERY_MS = 1000;
 
-static unsigned *count_of(struct httpd *httpd, const struct list *list) {
-    return list == &httpd->held ? &httpd->held_count : &httpd->connection_count;
+static unsigned *count_of(struct http_server *http_server, const struct list *list) {
+    return list == &http_server->held ? &http_server->held_count : &http_server->connection_count;
 }
 
 static struct connection *oldest(const struct list *list) {
     return LIST_ITEM(list->first, connection, link);
 }
 
-static void connection_remove(struct httpd *httpd, struct connection *connection) {
+static void connection_remove(struct http_server *http_server, struct connection *connection) {
     struct list *list = connection->list;
     if (list == nullptr) {
         return;
     }
     list_remove(list, &connection->link);
     connection->list = nullptr;
-    --*count_of(httpd, list);
+    --*count_of(http_server, list);
 }
 
-static void connection_add(struct httpd *httpd, struct connection *connection, struct list *list) {
+static void connection_add(struct http_server *http_server, struct connection *connection,
+                           struct list *list) {
     assert(connection->list == nullptr);
     connection->list = list;
-    connection->since_ms = uv_now(httpd->setup.loop);
+    connection->since_ms = uv_now(http_server->setup.loop);
     list_append(list, &connection->link);
-    ++*count_of(httpd, list);
+    ++*count_of(http_server, list);
 }
 
 /* Does nothing if the connection has been shut down. */
-static void connection_move(struct httpd *httpd, struct connection *connection, struct list *list) {
+static void connection_move(struct http_server *http_server, struct connection *connection,
+                            struct list *list) {
     if (connection->list != nullptr) {
-        connection_remove(httpd, connection);
-        connection_add(httpd, connection, list);
+        connection_remove(http_server, connection);
+        connection_add(http_server, connection, list);
     }
 }
 
 /* The descriptor belongs to the library, which closes it on its next run. */
-static void shut_down(struct httpd *httpd, struct connection *connection) {
+static void shut_down(struct http_server *http_server, struct connection *connection) {
     assert(connection->list != nullptr);
-    connection_remove(httpd, connection);
+    connection_remove(http_server, connection);
     shutdown(connection->fd, SHUT_RDWR);
 }
 
-static void shut_down_waiting_in(struct httpd *httpd, struct list *list) {
+static void shut_down_waiting_in(struct http_server *http_server, struct list *list) {
     LIST_EACH (one, list, connection, link) {
         if (!one->answering) {
-            shut_down(httpd, one);
+            shut_down(http_server, one);
         }
     }
 }
 
 /* Closes all connections without a reply in progress. */
-static void shut_down_waiting(struct httpd *httpd) {
-    shut_down_waiting_in(httpd, &httpd->idle);
-    shut_down_waiting_in(httpd, &httpd->busy);
+static void shut_down_waiting(struct http_server *http_server) {
+    shut_down_waiting_in(http_server, &http_server->idle);
+    shut_down_waiting_in(http_server, &http_server->busy);
 }
 
-static void evict_one(struct httpd *httpd) {
-    struct connection *victim = oldest(list_is_empty(&httpd->idle) ? &httpd->busy : &httpd->idle);
+static void evict_one(struct http_server *http_server) {
+    struct connection *victim =
+        oldest(list_is_empty(&http_server->idle) ? &http_server->busy : &http_server->idle);
     if (victim != nullptr) {
-        shut_down(httpd, victim);
+        shut_down(http_server, victim);
     }
 }
 
 /* Closes connections that have been in the list for `limit_ms`. Returns the time of the next check,
  * or `next_ms` if that is earlier. */
-static uint64_t close_expired(struct httpd *httpd, struct list *list, unsigned limit_ms,
+static uint64_t close_expired(struct http_server *http_server, struct list *list, unsigned limit_ms,
                               uint64_t next_ms) {
-    uint64_t now_ms = uv_now(httpd->setup.loop);
+    uint64_t now_ms = uv_now(http_server->setup.loop);
     while (!list_is_empty(list) && oldest(list)->since_ms + limit_ms <= now_ms) {
-        shut_down(httpd, oldest(list));
+        shut_down(http_server, oldest(list));
     }
     if (!list_is_empty(list) && oldest(list)->since_ms + limit_ms < next_ms) {
         next_ms = oldest(list)->since_ms + limit_ms;
@@ -165,46 +169,46 @@ static uint64_t close_expired(struct httpd *httpd, struct list *list, unsigned l
 static void on_timer(uv_timer_t *timer);
 
 /* Runs the library in the next loop iteration. */
-static void run_soon(struct httpd *httpd) {
-    httpd->run_again = true; /* we may be inside run_library(), which sets the timer */
-    uv_timer_start(&httpd->timer, on_timer, 0, 0);
+static void run_soon(struct http_server *http_server) {
+    http_server->run_again = true; /* we may be inside run_library(), which sets the timer */
+    uv_timer_start(&http_server->timer, on_timer, 0, 0);
 }
 
-bool httpd_can_hold(const struct httpd *httpd) {
-    return !httpd->closing && httpd->held_count < httpd->hold_limit;
+bool http_server_can_hold(const struct http_server *http_server) {
+    return !http_server->closing && http_server->held_count < http_server->hold_limit;
 }
 
-static void hold_request(struct httpd *httpd, struct connection *connection,
-                         struct httpd_hold *hold) {
+static void hold_request(struct http_server *http_server, struct connection *connection,
+                         struct http_server_hold *hold) {
     assert(connection->exchange->hold == nullptr && hold->ended != nullptr);
     hold->exchange = connection->exchange;
     connection->exchange->hold = hold;
     connection->exchange->request.hold = hold;
-    connection_move(httpd, connection, &httpd->held);
+    connection_move(http_server, connection, &http_server->held);
     MHD_suspend_connection(connection->exchange->handle);
 }
 
-static void resume(struct httpd *httpd, struct connection *connection) {
-    assert(connection->list == &httpd->held);
-    connection_move(httpd, connection, &httpd->busy);
+static void resume(struct http_server *http_server, struct connection *connection) {
+    assert(connection->list == &http_server->held);
+    connection_move(http_server, connection, &http_server->busy);
     MHD_resume_connection(connection->exchange->handle);
 }
 
-void httpd_resume(struct httpd *httpd, struct httpd_hold *hold) {
-    assert(!httpd->running && hold->exchange != nullptr);
+void http_server_resume(struct http_server *http_server, struct http_server_hold *hold) {
+    assert(!http_server->running && hold->exchange != nullptr);
     struct connection *connection =
         MHD_get_connection_info(hold->exchange->handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT)
             ->socket_context;
-    if (connection->list != &httpd->held) {
+    if (connection->list != &http_server->held) {
         return; /* already resumed, or the client has disconnected */
     }
-    resume(httpd, connection);
-    run_soon(httpd);
+    resume(http_server, connection);
+    run_soon(http_server);
 }
 
-static void resume_all(struct httpd *httpd) {
-    while (!list_is_empty(&httpd->held)) {
-        resume(httpd, oldest(&httpd->held));
+static void resume_all(struct http_server *http_server) {
+    while (!list_is_empty(&http_server->held)) {
+        resume(http_server, oldest(&http_server->held));
     }
 }
 
@@ -215,19 +219,19 @@ static bool peer_has_closed(const struct connection *connection) {
 
 /* The library ignores suspended connections, and closes them only once they are resumed. A
  * half-closed peer may still be reading, so it gets its reply now. */
-static void check_held(struct httpd *httpd) {
-    LIST_EACH (one, &httpd->held, connection, link) {
+static void check_held(struct http_server *http_server) {
+    LIST_EACH (one, &http_server->held, connection, link) {
         struct pollfd peer = {.fd = one->fd, .events = POLLRDHUP};
         if (poll(&peer, 1, 0) <= 0) {
             continue;
         }
         if ((peer.revents & (POLLHUP | POLLERR)) != 0) {
-            shut_down(httpd, one);
+            shut_down(http_server, one);
             MHD_resume_connection(one->exchange->handle);
         } else {
-            resume(httpd, one);
+            resume(http_server, one);
         }
-        run_soon(httpd);
+        run_soon(http_server);
     }
 }
 
@@ -235,23 +239,23 @@ static void check_held(struct httpd *httpd) {
  * with the last bytes it reads: its epoll is edge-triggered, and no further event follows. It does
  * notice a later end, so silent connections need no further checks. Returns the time of the next
  * check, or `next_ms` if that is earlier. */
-static uint64_t close_disconnected(struct httpd *httpd, uint64_t next_ms) {
-    bool may_have_missed_end = httpd->input_since_sweep && !list_is_empty(&httpd->idle);
-    if (!may_have_missed_end && list_is_empty(&httpd->held)) {
+static uint64_t close_disconnected(struct http_server *http_server, uint64_t next_ms) {
+    bool may_have_missed_end = http_server->input_since_sweep && !list_is_empty(&http_server->idle);
+    if (!may_have_missed_end && list_is_empty(&http_server->held)) {
         return next_ms;
     }
-    uint64_t now_ms = uv_now(httpd->setup.loop);
-    if (now_ms >= httpd->sweep_ms) {
-        httpd->sweep_ms = now_ms + SWEEP_EVERY_MS;
-        httpd->input_since_sweep = false;
-        check_held(httpd);
-        LIST_EACH (one, &httpd->idle, connection, link) {
+    uint64_t now_ms = uv_now(http_server->setup.loop);
+    if (now_ms >= http_server->sweep_ms) {
+        http_server->sweep_ms = now_ms + SWEEP_EVERY_MS;
+        http_server->input_since_sweep = false;
+        check_held(http_server);
+        LIST_EACH (one, &http_server->idle, connection, link) {
             if (peer_has_closed(one)) {
-                shut_down(httpd, one);
+                shut_down(http_server, one);
             }
         }
     }
-    return httpd->sweep_ms < next_ms ? httpd->sweep_ms : next_ms;
+    return http_server->sweep_ms < next_ms ? http_server->sweep_ms : next_ms;
 }
 
 /* ---- Requests and replies ---- */
@@ -265,17 +269,17 @@ static struct connection *connection_of(struct MHD_Connection *handle) {
 
 /* Called after the request line. Returns the *con_cls for on_request() and on_request_end(). */
 static void *on_request_begin(void *cls, const char *uri, struct MHD_Connection *connection) {
-    struct httpd *httpd = cls;
-    connection_move(httpd, connection_of(connection), &httpd->busy);
+    struct http_server *http_server = cls;
+    connection_move(http_server, connection_of(connection), &http_server->busy);
 
-    struct httpd_exchange *exchange = &connection_of(connection)->buffer;
-    memset(exchange, 0, offsetof(struct httpd_exchange, target));
+    struct http_server_exchange *exchange = &connection_of(connection)->buffer;
+    memset(exchange, 0, offsetof(struct http_server_exchange, target));
     exchange->handle = connection;
     connection_of(connection)->exchange = exchange;
-    size_t length = uri != nullptr ? strnlen(uri, HTTPD_TARGET_MAX + 1) : 0;
-    if (length > HTTPD_TARGET_MAX) {
+    size_t length = uri != nullptr ? strnlen(uri, HTTP_SERVER_TARGET_MAX + 1) : 0;
+    if (length > HTTP_SERVER_TARGET_MAX) {
         exchange->request.too_long = true;
-        length = HTTPD_TARGET_MAX;
+        length = HTTP_SERVER_TARGET_MAX;
     }
     memcpy(exchange->target, uri != nullptr ? uri : "", length);
     exchange->target[length] = '\0';
@@ -290,7 +294,7 @@ static void *on_request_begin(void *cls, const char *uri, struct MHD_Connection 
 
 static enum MHD_Result on_header(void *cls, enum MHD_ValueKind, const char *name,
                                  const char *value) {
-    struct httpd_request *request = cls;
+    struct http_server_request *request = cls;
     if (strcasecmp(name, "Host") == 0) {
         request->host_count++;
         if (request->host == nullptr) {
@@ -302,18 +306,18 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind, const char *name
     return MHD_YES;
 }
 
-static enum httpd_method parse_method(const char *method) {
+static enum http_server_method parse_method(const char *method) {
     if (strcmp(method, "GET") == 0) {
-        return HTTPD_GET;
+        return HTTP_SERVER_GET;
     }
     if (strcmp(method, "HEAD") == 0) {
-        return HTTPD_HEAD;
+        return HTTP_SERVER_HEAD;
     }
-    return strcmp(method, "OPTIONS") == 0 ? HTTPD_OPTIONS : HTTPD_OTHER;
+    return strcmp(method, "OPTIONS") == 0 ? HTTP_SERVER_OPTIONS : HTTP_SERVER_OTHER;
 }
 
 /* Returns NULL if out of memory. Takes ownership of the body. */
-static struct MHD_Response *create_response(const struct httpd_reply *reply, bool closes) {
+static struct MHD_Response *create_response(const struct http_server_reply *reply, bool closes) {
     struct MHD_Response *response =
         reply->body != nullptr
             ? MHD_create_response_from_buffer(reply->length, reply->body, MHD_RESPMEM_MUST_FREE)
@@ -349,7 +353,7 @@ static bool same_text(const char *a, const char *b) {
 }
 
 /* Ignores the status, which is not part of an MHD_Response. */
-static bool same_reply(const struct httpd_reply *a, const struct httpd_reply *b) {
+static bool same_reply(const struct http_server_reply *a, const struct http_server_reply *b) {
     bool same = a->length == b->length && (a->body == nullptr) == (b->body == nullptr) &&
                 (a->body == nullptr || memcmp(a->body, b->body, a->length) == 0) &&
                 same_text(a->content_type, b->content_type) && a->policy == b->policy &&
@@ -361,18 +365,19 @@ static bool same_reply(const struct httpd_reply *a, const struct httpd_reply *b)
     return same;
 }
 
-static void clear_cache(struct httpd *httpd) {
-    if (httpd->cache.response != nullptr) {
-        MHD_destroy_response(httpd->cache.response);
-        httpd->cache.response = nullptr;
+static void clear_cache(struct http_server *http_server) {
+    if (http_server->cache.response != nullptr) {
+        MHD_destroy_response(http_server->cache.response);
+        http_server->cache.response = nullptr;
     }
 }
 
 /* Reuses the cached response if it is equal, because creating one takes longer than everything
  * else. Returns NULL if out of memory. */
-static struct MHD_Response *response_for(struct httpd *httpd, struct httpd_reply *reply) {
-    struct cached_reply *cache = &httpd->cache;
-    bool closes = httpd->setup.idle_ms == 0 || httpd->closing;
+static struct MHD_Response *response_for(struct http_server *http_server,
+                                         struct http_server_reply *reply) {
+    struct cached_reply *cache = &http_server->cache;
+    bool closes = http_server->setup.idle_ms == 0 || http_server->closing;
     if (reply->repeat) {
         assert(cache->response != nullptr && reply->body == nullptr);
         return cache->response;
@@ -381,7 +386,7 @@ static struct MHD_Response *response_for(struct httpd *httpd, struct httpd_reply
         free(reply->body);
         return cache->response;
     }
-    clear_cache(httpd);
+    clear_cache(http_server);
     *cache = (struct cached_reply){
         .response = create_response(reply, closes), .reply = *reply, .closes = closes};
     return cache->response;
@@ -389,14 +394,14 @@ static struct MHD_Response *response_for(struct httpd *httpd, struct httpd_reply
 
 /* Loops and load balancers take any error for a no, so only the log can show their mistake.
  * Browsers ask for paths such as /favicon.ico by themselves. */
-static void log_refusal(struct httpd *httpd, const struct httpd_request *request,
-                        const struct httpd_reply *reply) {
+static void log_refusal(struct http_server *http_server, const struct http_server_request *request,
+                        const struct http_server_reply *reply) {
     uint64_t suppressed = 0;
     if (reply->refusal.text[0] == '\0' || (request->from_browser && reply->status == 404)) {
         return;
     }
-    if (log_allow(&httpd->refused_limit, REFUSED_EVERY_MS, &suppressed)) {
-        log_event(LOG_WARN, "request-refused", LOG_TEXT("listener", httpd->setup.listener),
+    if (log_allow(&http_server->refused_limit, REFUSED_EVERY_MS, &suppressed)) {
+        log_event(LOG_WARN, "request-refused", LOG_TEXT("listener", http_server->setup.listener),
                   LOG_NUMBER("status", reply->status), LOG_TEXT("detail", reply->refusal.text),
                   LOG_NUMBER("suppressed", suppressed));
     }
@@ -411,9 +416,9 @@ static unsigned input_age_ms(int fd) {
     return info.tcpi_ato != 0 && info.tcpi_last_data_recv >= 100 ? info.tcpi_last_data_recv : 0;
 }
 
-static enum MHD_Result answer(struct httpd *httpd, struct MHD_Connection *connection,
-                              struct httpd_request *request) {
-    struct httpd_reply reply = {.status = 0};
+static enum MHD_Result answer(struct http_server *http_server, struct MHD_Connection *connection,
+                              struct http_server_request *request) {
+    struct http_server_reply reply = {.status = 0};
     if (connection_of(connection)->list == nullptr) {
         return MHD_NO; /* shut down */
     }
@@ -422,24 +427,25 @@ static enum MHD_Result answer(struct httpd *httpd, struct MHD_Connection *connec
     MHD_get_connection_values(connection, MHD_HEADER_KIND, on_header, request);
     struct pollfd peer = {.fd = connection_of(connection)->fd, .events = POLLRDHUP};
     request->hung_up = request->hold != nullptr && poll(&peer, 1, 0) > 0;
-    request->age_ms = request->method == HTTPD_OTHER ? input_age_ms(peer.fd) : 0;
-    request->may_repeat = httpd->cache.fresh && httpd->cache.response != nullptr && !httpd->closing;
-    httpd->cache.fresh = false;
-    httpd->setup.handle(httpd->setup.context, request, &reply);
+    request->age_ms = request->method == HTTP_SERVER_OTHER ? input_age_ms(peer.fd) : 0;
+    request->may_repeat =
+        http_server->cache.fresh && http_server->cache.response != nullptr && !http_server->closing;
+    http_server->cache.fresh = false;
+    http_server->setup.handle(http_server->setup.context, request, &reply);
     assert(request->may_repeat || !reply.repeat);
     if (reply.hold != nullptr) {
-        hold_request(httpd, connection_of(connection), reply.hold);
+        hold_request(http_server, connection_of(connection), reply.hold);
         return MHD_YES;
     }
-    log_refusal(httpd, request, &reply);
-    struct MHD_Response *response = response_for(httpd, &reply);
+    log_refusal(http_server, request, &reply);
+    struct MHD_Response *response = response_for(http_server, &reply);
     if (response == nullptr) {
         return MHD_NO;
     }
-    httpd->cache.fresh = true;
+    http_server->cache.fresh = true;
     enum MHD_Result result = MHD_queue_response(connection, reply.status, response);
     if (reply.length > CACHED_BODY_MAX) {
-        clear_cache(httpd);
+        clear_cache(http_server);
     }
     return result;
 }
@@ -447,7 +453,7 @@ static enum MHD_Result answer(struct httpd *httpd, struct MHD_Connection *connec
 /* The library has refused any value that is not a number. */
 static bool announces_large_body(struct MHD_Connection *connection) {
     const char *length = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Content-Length");
-    return length != nullptr && strtoull(length, nullptr, 10) > HTTPD_BODY_MAX;
+    return length != nullptr && strtoull(length, nullptr, 10) > HTTP_SERVER_BODY_MAX;
 }
 
 /* Called once after the headers, then for each part of the body, then once at the end. MHD_NO
@@ -456,16 +462,16 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
                                   const char *method, const char *version, const char *,
                                   size_t *upload_data_size, void **con_cls) {
     (void)url; /* on_request_begin() has a copy that includes the query */
-    struct httpd_exchange *exchange = *con_cls;
-    struct httpd_request *request = &exchange->request;
+    struct http_server_exchange *exchange = *con_cls;
+    struct http_server_request *request = &exchange->request;
     request->method_name = method;
     if (!exchange->seen) {
         exchange->seen = true;
         connection_of(connection)->answering = true;
         request->method = parse_method(method);
         request->needs_host = strcmp(version, "HTTP/1.0") != 0;
-        const struct httpd *httpd = cls;
-        bool read_body = request->method != HTTPD_OTHER || httpd->setup.any_method;
+        const struct http_server *http_server = cls;
+        bool read_body = request->method != HTTP_SERVER_OTHER || http_server->setup.any_method;
         request->too_large = read_body && announces_large_body(connection);
         return read_body && !request->too_large ? MHD_YES : answer(cls, connection, request);
     }
@@ -474,23 +480,23 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
         exchange->body_bytes += *upload_data_size;
         *upload_data_size = 0;
         /* Only chunks can get over the limit, and the library allows no reply among them. */
-        return exchange->body_bytes <= HTTPD_BODY_MAX ? MHD_YES : MHD_NO;
+        return exchange->body_bytes <= HTTP_SERVER_BODY_MAX ? MHD_YES : MHD_NO;
     }
     return answer(cls, connection, request);
 }
 
 static void on_request_end(void *cls, struct MHD_Connection *connection, void **con_cls,
                            enum MHD_RequestTerminationCode) {
-    struct httpd *httpd = cls;
-    struct httpd_exchange *exchange = *con_cls;
+    struct http_server *http_server = cls;
+    struct http_server_exchange *exchange = *con_cls;
     if (exchange != nullptr && exchange->hold != nullptr) {
         exchange->hold->ended(exchange->hold);
     }
     *con_cls = nullptr;
     connection_of(connection)->exchange = nullptr;
     connection_of(connection)->answering = false;
-    connection_move(httpd, connection_of(connection), &httpd->idle);
-    httpd->input_since_sweep = true;
+    connection_move(http_server, connection_of(connection), &http_server->idle);
+    http_server->input_since_sweep = true;
 }
 
 /* ---- Accepting ---- */
@@ -499,38 +505,38 @@ constexpr int ACCEPT_BATCH = 16; /* connections per loop iteration */
 constexpr int ACCEPT_PAUSE_MS = 100;
 constexpr int LOG_EVERY_MS = 10000;
 
-static void run_library(struct httpd *httpd);
+static void run_library(struct http_server *http_server);
 
-static void log_accept_failure(const struct httpd *httpd, int err) {
+static void log_accept_failure(const struct http_server *http_server, int err) {
     static struct log_limit limit;
     uint64_t suppressed = 0;
     if (log_allow(&limit, LOG_EVERY_MS, &suppressed)) {
-        log_event(LOG_WARN, "accept-failed", LOG_TEXT("listener", httpd->setup.listener),
+        log_event(LOG_WARN, "accept-failed", LOG_TEXT("listener", http_server->setup.listener),
                   LOG_TEXT("error", strerror(err)), LOG_NUMBER("suppressed", suppressed));
     }
 }
 
 static void on_accept(uv_poll_t *poll, int status, int events);
 
-static void accept_start(struct httpd *httpd) {
-    httpd->accept_again_ms = 0;
-    for (size_t i = 0; i < httpd->accept_poll_count; i++) {
-        uv_poll_start(&httpd->accept_polls[i], UV_READABLE, on_accept);
+static void accept_start(struct http_server *http_server) {
+    http_server->accept_again_ms = 0;
+    for (size_t i = 0; i < http_server->accept_poll_count; i++) {
+        uv_poll_start(&http_server->accept_polls[i], UV_READABLE, on_accept);
     }
 }
 
 /* While accept() fails, the listening socket stays readable, and the loop would spin. */
-static void accept_pause(struct httpd *httpd, int err) {
-    log_accept_failure(httpd, err);
-    evict_one(httpd);
-    for (size_t i = 0; i < httpd->accept_poll_count; i++) {
-        uv_poll_stop(&httpd->accept_polls[i]);
+static void accept_pause(struct http_server *http_server, int err) {
+    log_accept_failure(http_server, err);
+    evict_one(http_server);
+    for (size_t i = 0; i < http_server->accept_poll_count; i++) {
+        uv_poll_stop(&http_server->accept_polls[i]);
     }
-    httpd->accept_again_ms = uv_now(httpd->setup.loop) + ACCEPT_PAUSE_MS;
+    http_server->accept_again_ms = uv_now(http_server->setup.loop) + ACCEPT_PAUSE_MS;
 }
 
 /* Returns 0 to continue, or an errno value to stop. */
-static int accept_one(struct httpd *httpd, int listener) {
+static int accept_one(struct http_server *http_server, int listener) {
     struct sockaddr_storage address;
     socklen_t length = sizeof address;
     int fd = accept4(listener, (struct sockaddr *)&address, &length, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -538,86 +544,88 @@ static int accept_one(struct httpd *httpd, int listener) {
         bool exhausted = errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM;
         return exhausted || errno == EAGAIN ? errno : 0;
     }
-    if (httpd->connection_count + httpd->held_count >=
-        httpd->connection_limit + httpd->hold_limit) {
-        evict_one(httpd);
+    if (http_server->connection_count + http_server->held_count >=
+        http_server->connection_limit + http_server->hold_limit) {
+        evict_one(http_server);
     }
     /* On failure, the library closes the descriptor and logs the reason. */
-    MHD_add_connection(httpd->daemon, fd, (const struct sockaddr *)&address, length);
+    MHD_add_connection(http_server->daemon, fd, (const struct sockaddr *)&address, length);
     return 0;
 }
 
 static void on_accept(uv_poll_t *poll, int status, int) {
-    struct httpd *httpd = poll->data;
-    size_t index = (size_t)(poll - httpd->accept_polls);
+    struct http_server *http_server = poll->data;
+    size_t index = (size_t)(poll - http_server->accept_polls);
     int err = status < 0 ? -status : 0;
     for (int i = 0; i < ACCEPT_BATCH && err == 0; i++) {
-        err = accept_one(httpd, httpd->listeners.sockets[index].fd);
+        err = accept_one(http_server, http_server->listeners.sockets[index].fd);
     }
     if (err != 0 && err != EAGAIN) {
-        accept_pause(httpd, err);
+        accept_pause(http_server, err);
     }
-    run_library(httpd);
+    run_library(http_server);
 }
 
 /* ---- The library on the loop ---- */
 
 static void on_handle_closed(uv_handle_t *handle) {
-    struct httpd *httpd = handle->data;
-    if (--httpd->open_handles > 0) {
+    struct http_server *http_server = handle->data;
+    if (--http_server->open_handles > 0) {
         return;
     }
-    void (*closed)(void *context) = httpd->closed;
-    void *context = httpd->closed_context;
-    free(httpd);
+    void (*closed)(void *context) = http_server->closed;
+    void *context = http_server->closed_context;
+    free(http_server);
     if (closed != nullptr) {
         closed(context);
     }
 }
 
-static void destroy(struct httpd *httpd) {
-    if (uv_is_closing((uv_handle_t *)&httpd->timer)) {
+static void destroy(struct http_server *http_server) {
+    if (uv_is_closing((uv_handle_t *)&http_server->timer)) {
         return;
     }
-    uv_poll_stop(&httpd->poll); /* before the library closes the descriptor */
-    clear_cache(httpd);
-    MHD_stop_daemon(httpd->daemon);
-    httpd->daemon = nullptr;
-    uv_close((uv_handle_t *)&httpd->poll, on_handle_closed);
-    uv_close((uv_handle_t *)&httpd->timer, on_handle_closed);
+    uv_poll_stop(&http_server->poll); /* before the library closes the descriptor */
+    clear_cache(http_server);
+    MHD_stop_daemon(http_server->daemon);
+    http_server->daemon = nullptr;
+    uv_close((uv_handle_t *)&http_server->poll, on_handle_closed);
+    uv_close((uv_handle_t *)&http_server->timer, on_handle_closed);
 }
 
 /* Sets the timer to `next_ms`, or earlier if the library asks for it. */
-static void set_timer(struct httpd *httpd, uint64_t next_ms) {
-    uint64_t now_ms = uv_now(httpd->setup.loop);
+static void set_timer(struct http_server *http_server, uint64_t next_ms) {
+    uint64_t now_ms = uv_now(http_server->setup.loop);
     MHD_UNSIGNED_LONG_LONG library_ms = 0;
-    if (MHD_get_timeout(httpd->daemon, &library_ms) == MHD_YES && now_ms + library_ms < next_ms) {
+    if (MHD_get_timeout(http_server->daemon, &library_ms) == MHD_YES &&
+        now_ms + library_ms < next_ms) {
         next_ms = now_ms + library_ms;
     }
     if (next_ms == UINT64_MAX) {
-        uv_timer_stop(&httpd->timer);
+        uv_timer_stop(&http_server->timer);
         return;
     }
     uint64_t left_ms = next_ms > now_ms ? next_ms - now_ms : 0;
     /* libuv runs a timer that its own callback sets to 0 before polling for I/O. A client that
      * sends without pause could then starve all others. */
-    if (left_ms == 0 && httpd->in_timer) {
+    if (left_ms == 0 && http_server->in_timer) {
         left_ms = 1;
     }
-    httpd->in_timer = false;
-    uv_timer_start(&httpd->timer, on_timer, left_ms, 0);
+    http_server->in_timer = false;
+    uv_timer_start(&http_server->timer, on_timer, left_ms, 0);
 }
 
-static uint64_t enforce_limits(struct httpd *httpd) {
+static uint64_t enforce_limits(struct http_server *http_server) {
     uint64_t next_ms = UINT64_MAX;
-    next_ms = close_expired(httpd, &httpd->busy, httpd->setup.request_ms, next_ms);
-    next_ms = close_expired(httpd, &httpd->idle, httpd->setup.idle_ms, next_ms);
-    next_ms = close_disconnected(httpd, next_ms);
-    if (httpd->accept_again_ms != 0 && !httpd->closing) {
-        if (httpd->accept_again_ms <= uv_now(httpd->setup.loop)) {
-            accept_start(httpd);
-        } else if (httpd->accept_again_ms < next_ms) {
-            next_ms = httpd->accept_again_ms;
+    next_ms =
+        close_expired(http_server, &http_server->busy, http_server->setup.request_ms, next_ms);
+    next_ms = close_expired(http_server, &http_server->idle, http_server->setup.idle_ms, next_ms);
+    next_ms = close_disconnected(http_server, next_ms);
+    if (http_server->accept_again_ms != 0 && !http_server->closing) {
+        if (http_server->accept_again_ms <= uv_now(http_server->setup.loop)) {
+            accept_start(http_server);
+        } else if (http_server->accept_again_ms < next_ms) {
+            next_ms = http_server->accept_again_ms;
         }
     }
     return next_ms;
@@ -625,40 +633,42 @@ static uint64_t enforce_limits(struct httpd *httpd) {
 
 /* The only place that runs the library. Its epoll is edge-triggered, so its timeout must be checked
  * after each run: there may be unread data for which no event follows. */
-static void run_library(struct httpd *httpd) {
-    if (httpd->running || httpd->daemon == nullptr) {
+static void run_library(struct http_server *http_server) {
+    if (http_server->running || http_server->daemon == nullptr) {
         return;
     }
-    httpd->running = true;
-    if (httpd->closing) {
-        resume_all(httpd); /* the library aborts if a connection is still suspended at the end */
+    http_server->running = true;
+    if (http_server->closing) {
+        resume_all(
+            http_server); /* the library aborts if a connection is still suspended at the end */
     }
-    httpd->run_again = false;
-    MHD_run(httpd->daemon);
-    httpd->cache.fresh = false;
-    httpd->running = false;
-    uint64_t next_ms = enforce_limits(httpd);
-    if (httpd->closing) {
-        shut_down_waiting(httpd);
-        if (httpd->connection_count == 0 || uv_now(httpd->setup.loop) >= httpd->close_by_ms) {
-            destroy(httpd);
+    http_server->run_again = false;
+    MHD_run(http_server->daemon);
+    http_server->cache.fresh = false;
+    http_server->running = false;
+    uint64_t next_ms = enforce_limits(http_server);
+    if (http_server->closing) {
+        shut_down_waiting(http_server);
+        if (http_server->connection_count == 0 ||
+            uv_now(http_server->setup.loop) >= http_server->close_by_ms) {
+            destroy(http_server);
             return;
         }
-        next_ms = next_ms < httpd->close_by_ms ? next_ms : httpd->close_by_ms;
+        next_ms = next_ms < http_server->close_by_ms ? next_ms : http_server->close_by_ms;
     }
-    set_timer(httpd, httpd->run_again ? 0 : next_ms);
+    set_timer(http_server, http_server->run_again ? 0 : next_ms);
 }
 
 static void on_timer(uv_timer_t *timer) {
-    struct httpd *httpd = timer->data;
-    httpd->in_timer = true;
-    run_library(httpd);
+    struct http_server *http_server = timer->data;
+    http_server->in_timer = true;
+    run_library(http_server);
 }
 
 static void on_poll(uv_poll_t *poll, int, int) {
-    struct httpd *httpd = poll->data;
-    httpd->input_since_sweep = true;
-    run_library(httpd);
+    struct http_server *http_server = poll->data;
+    http_server->input_since_sweep = true;
+    run_library(http_server);
 }
 
 /* ---- Starting and closing ---- */
@@ -672,29 +682,29 @@ constexpr size_t POOL_BYTES = (size_t)16 * 1024;
 /* Called when a connection starts, and just before it is closed. */
 static void on_connection(void *cls, struct MHD_Connection *handle, void **context,
                           enum MHD_ConnectionNotificationCode code) {
-    struct httpd *httpd = cls;
+    struct http_server *http_server = cls;
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
         struct connection *connection = memory_zeroed(1, sizeof *connection);
         connection->fd =
             MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-        connection_add(httpd, connection, &httpd->busy);
+        connection_add(http_server, connection, &http_server->busy);
         *context = connection;
         return;
     }
     struct connection *connection = *context;
     *context = nullptr;
-    connection_remove(httpd, connection);
+    connection_remove(http_server, connection);
     free(connection);
 }
 
 [[gnu::format(printf, 2, 0)]] static void on_library_log(void *cls, const char *format,
                                                          va_list arguments) {
-    const struct httpd *httpd = cls;
+    const struct http_server *http_server = cls;
     char text[256];
     vsnprintf(text, sizeof text, format, arguments);
     text[strcspn(text, "\n")] = '\0';
     /* Debug level, because clients can trigger these messages. */
-    log_event(LOG_DEBUG, "http-library", LOG_TEXT("listener", httpd->setup.listener),
+    log_event(LOG_DEBUG, "http-library", LOG_TEXT("listener", http_server->setup.listener),
               LOG_TEXT("text", text));
 }
 
@@ -707,121 +717,125 @@ static unsigned limit_connections(unsigned wanted, unsigned share) {
     return wanted > LIMIT_MIN ? wanted : LIMIT_MIN;
 }
 
-static struct MHD_Daemon *start_library(struct httpd *httpd) {
+static struct MHD_Daemon *start_library(struct http_server *http_server) {
     /* These are passed as varargs, so their types must match exactly. */
-    const unsigned limit = httpd->connection_limit + httpd->hold_limit + LIMIT_SLACK;
+    const unsigned limit = http_server->connection_limit + http_server->hold_limit + LIMIT_SLACK;
     const size_t pool_bytes = POOL_BYTES;
     unsigned flags = MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_USE_ERROR_LOG;
-    if (httpd->hold_limit > 0) {
+    if (http_server->hold_limit > 0) {
         flags |= MHD_ALLOW_SUSPEND_RESUME;
     }
     return MHD_start_daemon(
-        flags, 0, nullptr, nullptr, on_request, httpd, MHD_OPTION_EXTERNAL_LOGGER, on_library_log,
-        httpd, MHD_OPTION_CONNECTION_LIMIT, limit, MHD_OPTION_CONNECTION_MEMORY_LIMIT, pool_bytes,
-        MHD_OPTION_URI_LOG_CALLBACK, on_request_begin, httpd, MHD_OPTION_NOTIFY_COMPLETED,
-        on_request_end, httpd, MHD_OPTION_NOTIFY_CONNECTION, on_connection, httpd, MHD_OPTION_END);
+        flags, 0, nullptr, nullptr, on_request, http_server, MHD_OPTION_EXTERNAL_LOGGER,
+        on_library_log, http_server, MHD_OPTION_CONNECTION_LIMIT, limit,
+        MHD_OPTION_CONNECTION_MEMORY_LIMIT, pool_bytes, MHD_OPTION_URI_LOG_CALLBACK,
+        on_request_begin, http_server, MHD_OPTION_NOTIFY_COMPLETED, on_request_end, http_server,
+        MHD_OPTION_NOTIFY_CONNECTION, on_connection, http_server, MHD_OPTION_END);
 }
 
-static int start_handles(struct httpd *httpd) {
-    uv_loop_t *loop = httpd->setup.loop;
-    uv_timer_init(loop, &httpd->timer);
-    httpd->timer.data = httpd;
-    httpd->poll.data = httpd;
-    int fd = MHD_get_daemon_info(httpd->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
-    int status = uv_poll_init(loop, &httpd->poll, fd);
+static int start_handles(struct http_server *http_server) {
+    uv_loop_t *loop = http_server->setup.loop;
+    uv_timer_init(loop, &http_server->timer);
+    http_server->timer.data = http_server;
+    http_server->poll.data = http_server;
+    int fd = MHD_get_daemon_info(http_server->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+    int status = uv_poll_init(loop, &http_server->poll, fd);
     if (status != 0) {
-        httpd->open_handles = 1;
+        http_server->open_handles = 1;
         return status;
     }
-    httpd->open_handles = 2;
-    uv_poll_start(&httpd->poll, UV_READABLE, on_poll);
-    for (size_t i = 0; i < httpd->listeners.count && status == 0; i++) {
-        uv_poll_t *poll = &httpd->accept_polls[i];
-        poll->data = httpd;
-        status = uv_poll_init(loop, poll, httpd->listeners.sockets[i].fd);
-        httpd->accept_poll_count += status == 0;
+    http_server->open_handles = 2;
+    uv_poll_start(&http_server->poll, UV_READABLE, on_poll);
+    for (size_t i = 0; i < http_server->listeners.count && status == 0; i++) {
+        uv_poll_t *poll = &http_server->accept_polls[i];
+        poll->data = http_server;
+        status = uv_poll_init(loop, poll, http_server->listeners.sockets[i].fd);
+        http_server->accept_poll_count += status == 0;
     }
-    httpd->open_handles += (unsigned)httpd->accept_poll_count;
+    http_server->open_handles += (unsigned)http_server->accept_poll_count;
     return status;
 }
 
-static void stop_listening(struct httpd *httpd) {
-    for (size_t i = 0; i < httpd->accept_poll_count; i++) {
-        uv_poll_stop(&httpd->accept_polls[i]);
-        uv_close((uv_handle_t *)&httpd->accept_polls[i], on_handle_closed);
+static void stop_listening(struct http_server *http_server) {
+    for (size_t i = 0; i < http_server->accept_poll_count; i++) {
+        uv_poll_stop(&http_server->accept_polls[i]);
+        uv_close((uv_handle_t *)&http_server->accept_polls[i], on_handle_closed);
     }
-    httpd->accept_poll_count = 0;
-    listen_close(&httpd->listeners);
+    http_server->accept_poll_count = 0;
+    listen_close(&http_server->listeners);
 }
 
-static struct httpd *fail(struct httpd *httpd, int err, struct error *error) {
-    error_set(error, "%s: cannot start the HTTP server: %s", httpd->setup.option, strerror(err));
-    if (httpd->open_handles == 0) {
-        listen_close(&httpd->listeners);
-        free(httpd);
+static struct http_server *fail(struct http_server *http_server, int err, struct error *error) {
+    error_set(error, "%s: cannot start the HTTP server: %s", http_server->setup.option,
+              strerror(err));
+    if (http_server->open_handles == 0) {
+        listen_close(&http_server->listeners);
+        free(http_server);
         return nullptr;
     }
-    stop_listening(httpd);
-    if (httpd->open_handles == 1) { /* only the timer: uv_poll_init() failed */
-        MHD_stop_daemon(httpd->daemon);
-        httpd->daemon = nullptr;
-        uv_close((uv_handle_t *)&httpd->timer, on_handle_closed);
+    stop_listening(http_server);
+    if (http_server->open_handles == 1) { /* only the timer: uv_poll_init() failed */
+        MHD_stop_daemon(http_server->daemon);
+        http_server->daemon = nullptr;
+        uv_close((uv_handle_t *)&http_server->timer, on_handle_closed);
     } else {
-        destroy(httpd);
+        destroy(http_server);
     }
     return nullptr;
 }
 
-struct httpd *httpd_create(const struct httpd_setup *setup, struct error *error) {
+struct http_server *http_server_create(const struct http_server_setup *setup, struct error *error) {
     struct listen_set listeners;
     if (!listen_open(&listeners, setup->option, setup->host, setup->port, error)) {
         return nullptr;
     }
-    struct httpd *httpd = memory_zeroed(1, sizeof *httpd);
-    httpd->setup = *setup;
-    httpd->listeners = listeners;
-    httpd->connection_limit = limit_connections(setup->connection_limit, 4);
-    httpd->hold_limit = setup->hold_limit > 0 ? limit_connections(setup->hold_limit, 8) : 0;
-    httpd->daemon = start_library(httpd);
-    if (httpd->daemon == nullptr) {
-        return fail(httpd, errno != 0 ? errno : ENOMEM, error);
+    struct http_server *http_server = memory_zeroed(1, sizeof *http_server);
+    http_server->setup = *setup;
+    http_server->listeners = listeners;
+    http_server->connection_limit = limit_connections(setup->connection_limit, 4);
+    http_server->hold_limit = setup->hold_limit > 0 ? limit_connections(setup->hold_limit, 8) : 0;
+    http_server->daemon = start_library(http_server);
+    if (http_server->daemon == nullptr) {
+        return fail(http_server, errno != 0 ? errno : ENOMEM, error);
     }
-    int status = start_handles(httpd);
+    int status = start_handles(http_server);
     if (status != 0) {
-        return fail(httpd, -status, error);
+        return fail(http_server, -status, error);
     }
-    accept_start(httpd);
+    accept_start(http_server);
     for (size_t i = 0; i < listeners.count; i++) {
         log_event(LOG_INFO, "listening", LOG_TEXT("listener", setup->listener),
                   LOG_TEXT("address", listeners.sockets[i].address),
                   LOG_NUMBER("port", listeners.sockets[i].port));
     }
-    return httpd;
+    return http_server;
 }
 
-bool httpd_is_loopback(const struct httpd *httpd) {
-    return httpd->listeners.loopback;
+bool http_server_is_loopback(const struct http_server *http_server) {
+    return http_server->listeners.loopback;
 }
 
-uint16_t httpd_port(const struct httpd *httpd) {
-    return httpd->listeners.sockets[0].port;
+uint16_t http_server_port(const struct http_server *http_server) {
+    return http_server->listeners.sockets[0].port;
 }
 
-void httpd_close(struct httpd *httpd, void (*closed)(void *context), void *context) {
-    assert(!httpd->closing && !httpd->running);
-    httpd->closed = closed;
-    httpd->closed_context = context;
-    httpd->closing = true;
-    httpd->close_by_ms = uv_now(httpd->setup.loop) + CLOSE_WITHIN_MS;
-    stop_listening(httpd);
-    uv_timer_start(&httpd->timer, on_timer, 0, 0);
+void http_server_close(struct http_server *http_server, void (*closed)(void *context),
+                       void *context) {
+    assert(!http_server->closing && !http_server->running);
+    http_server->closed = closed;
+    http_server->closed_context = context;
+    http_server->closing = true;
+    http_server->close_by_ms = uv_now(http_server->setup.loop) + CLOSE_WITHIN_MS;
+    stop_listening(http_server);
+    uv_timer_start(&http_server->timer, on_timer, 0, 0);
 }
 
 /* ---- For handlers ---- */
 
-void httpd_reply_header(struct httpd_reply *reply, const char *name, const char *format, ...) {
-    assert(reply->header_count < HTTPD_HEADERS_MAX);
-    struct httpd_header *header = &reply->headers[reply->header_count++];
+void http_server_reply_header(struct http_server_reply *reply, const char *name, const char *format,
+                              ...) {
+    assert(reply->header_count < HTTP_SERVER_HEADERS_MAX);
+    struct http_server_header *header = &reply->headers[reply->header_count++];
     header->name = name;
     va_list arguments;
     va_start(arguments, format);
@@ -829,14 +843,15 @@ void httpd_reply_header(struct httpd_reply *reply, const char *name, const char 
     va_end(arguments);
 }
 
-void httpd_reply_text(struct httpd_reply *reply, const char *content_type, const char *text) {
+void http_server_reply_text(struct http_server_reply *reply, const char *content_type,
+                            const char *text) {
     free(reply->body);
     reply->content_type = content_type;
     reply->body = memory_text(text);
     reply->length = strlen(text);
 }
 
-bool httpd_decode(const char *segment, size_t length, char *text, size_t size) {
+bool http_server_decode(const char *segment, size_t length, char *text, size_t size) {
     size_t used = 0;
     for (const char *end = segment + length; segment < end;) {
         int c = parse_percent(&segment, end);
@@ -849,7 +864,7 @@ bool httpd_decode(const char *segment, size_t length, char *text, size_t size) {
     return true;
 }
 
-bool httpd_join_slashes(const char *path, char *joined, size_t size) {
+bool http_server_join_slashes(const char *path, char *joined, size_t size) {
     size_t length = 0;
     bool changed = false;
     for (; *path != '\0'; path++) {
@@ -865,7 +880,7 @@ bool httpd_join_slashes(const char *path, char *joined, size_t size) {
     return changed;
 }
 
-bool httpd_host_is_local(const char *host) {
+bool http_server_host_is_local(const char *host) {
     static const char localhost[] = "localhost";
     struct authority_host parsed;
     enum authority_result result = authority_parse_host(span_of(host), 0, &parsed);

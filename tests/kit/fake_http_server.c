@@ -1,4 +1,4 @@
-#include "kit/http_server.h"
+#include "kit/fake_http_server.h"
 
 #include <openssl/err.h>
 #include <stdio.h>
@@ -8,11 +8,11 @@
 /* A connection. */
 struct peer {
     struct peer *next;
-    struct http_server *server;
+    struct fake_http_server *server;
     uv_tcp_t tcp;
     SSL *ssl;
     BIO *in, *out; /* ciphertext; owned by ssl */
-    char input[65536], request[sizeof((struct http_server *)0)->request];
+    char input[65536], request[sizeof((struct fake_http_server *)0)->request];
     size_t size;
 };
 
@@ -106,7 +106,7 @@ static void reply(struct peer *peer) {
 
 /* Replies once the request is complete. */
 static void take(struct peer *peer, const char *bytes, size_t size) {
-    struct http_server *server = peer->server;
+    struct fake_http_server *server = peer->server;
     require(size < sizeof peer->request - peer->size);
     memcpy(peer->request + peer->size, bytes, size);
     peer->size += size;
@@ -155,7 +155,7 @@ static void on_read(uv_stream_t *stream, ssize_t count, const uv_buf_t *) {
 }
 
 static void on_connection(uv_stream_t *listener, int status) {
-    struct http_server *server = listener->data;
+    struct fake_http_server *server = listener->data;
     struct peer *peer = calloc(1, sizeof *peer);
     require(status == 0 && peer != nullptr);
     peer->server = server;
@@ -176,7 +176,7 @@ static void on_connection(uv_stream_t *listener, int status) {
     require(uv_read_start((uv_stream_t *)&peer->tcp, on_alloc, on_read) == 0);
 }
 
-void http_server_start(struct http_server *server, uv_loop_t *loop, const char *address) {
+void fake_http_server_start(struct fake_http_server *server, uv_loop_t *loop, const char *address) {
     struct sockaddr_storage name;
     int size = sizeof name;
     if (strchr(address, ':') != nullptr) {
@@ -192,18 +192,18 @@ void http_server_start(struct http_server *server, uv_loop_t *loop, const char *
     server->port = ntohs(((struct sockaddr_in *)&name)->sin_port); /* IPv6 has it there too */
 }
 
-void http_server_reply(struct http_server *server, const char *text) {
+void fake_http_server_reply(struct fake_http_server *server, const char *text) {
     server->reply = text;
     server->reply_size = strlen(text);
 }
 
-void http_server_push(struct http_server *server, const char *text) {
+void fake_http_server_push(struct fake_http_server *server, const char *text) {
     for (struct peer *peer = server->peers; peer != nullptr; peer = peer->next) {
         write_plain(peer, text, strlen(text), false);
     }
 }
 
-void http_server_stop(struct http_server *server) {
+void fake_http_server_stop(struct fake_http_server *server) {
     while (server->peers != nullptr) {
         close_peer(server->peers, false);
     }

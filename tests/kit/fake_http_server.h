@@ -1,5 +1,5 @@
-#ifndef GAVEL_TESTS_HTTP_SERVER_H
-#define GAVEL_TESTS_HTTP_SERVER_H
+#ifndef GAVEL_TESTS_FAKE_HTTP_SERVER_H
+#define GAVEL_TESTS_FAKE_HTTP_SERVER_H
 
 #include <openssl/ssl.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 
 /* An HTTP server for tests of a client on the same loop. Sends the same bytes to each request,
  * whatever they are. */
-struct http_server {
+struct fake_http_server {
     /* May change at any time. */
     const char *reply; /* NULL: never replies */
     size_t reply_size;
@@ -28,12 +28,12 @@ struct http_server {
 };
 
 /* Listens on a free port of 127.0.0.1 or ::1. `server` has been filled in or zeroed. */
-void http_server_start(struct http_server *server, uv_loop_t *loop, const char *address);
+void fake_http_server_start(struct fake_http_server *server, uv_loop_t *loop, const char *address);
 /* Replies with `text` from now on. */
-void http_server_reply(struct http_server *server, const char *text);
+void fake_http_server_reply(struct fake_http_server *server, const char *text);
 /* Sends `text` on all connections. */
-void http_server_push(struct http_server *server, const char *text);
+void fake_http_server_push(struct fake_http_server *server, const char *text);
 /* Closes all handles. Then run the loop until they are closed. */
-void http_server_stop(struct http_server *server);
+void fake_http_server_stop(struct fake_http_server *server);
 
 #endif
