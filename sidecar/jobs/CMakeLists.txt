@@ -11,5 +11,5 @@ add_library(gavel_job_routes STATIC http.c http_query.c)
 target_link_libraries(gavel_job_routes PUBLIC gavel_jobs gavel_publish)
 
 # Its user adds gavel_jobs, or a stand-in.
-add_library(gavel_job_dialogue OBJECT dialogue.c)
-target_link_libraries(gavel_job_dialogue PUBLIC gavel_claim gavel_publish)
+add_library(gavel_job_socket OBJECT socket.c)
+target_link_libraries(gavel_job_socket PUBLIC gavel_claim gavel_publish)

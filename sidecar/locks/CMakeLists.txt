@@ -2,5 +2,5 @@
 add_library(gavel_session STATIC asking.c pace.c queues.c safety.c session.c watch.c)
 target_link_libraries(gavel_session PUBLIC gavel_flags gavel_election gavel_store_common gavel_base)
 
-add_library(gavel_locks STATIC dialogue.c http.c http_query.c listing.c listing_dialogue.c locks.c)
+add_library(gavel_locks STATIC socket.c http.c http_query.c listing.c listing_socket.c locks.c)
 target_link_libraries(gavel_locks PUBLIC gavel_session gavel_publish)

@@ -75,4 +75,5 @@ static void on_gone(struct client *client) {
     ((struct rights *)client->context)->client = nullptr;
 }
 
-const struct dialogue rights_dialogue = {.verb = "rights", .start_words = start, .gone = on_gone};
+const struct socket_handler rights_handler = {
+    .verb = "rights", .start_words = start, .gone = on_gone};

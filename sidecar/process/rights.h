@@ -1,7 +1,7 @@
 #ifndef GAVEL_PROCESS_RIGHTS_H
 #define GAVEL_PROCESS_RIGHTS_H
 
-#include "publish/dialogue.h"
+#include "publish/socket_handler.h"
 #include "store/store.h"
 
 /*
@@ -22,6 +22,6 @@ struct rights {
 };
 
 /* Its context is a struct rights. */
-extern const struct dialogue rights_dialogue;
+extern const struct socket_handler rights_handler;
 
 #endif

@@ -1,7 +1,7 @@
 #ifndef GAVEL_PUBLISH_SOCKET_ATTACH_H
 #define GAVEL_PUBLISH_SOCKET_ATTACH_H
 
-#include "publish/dialogue.h"
+#include "publish/socket_handler.h"
 
 /* The answer for any connection. Its validity is recorded as the attached application's if the
  * connection belongs to that. */

@@ -7,7 +7,7 @@ static void resign_start(struct client *client, struct board_entry *entry) {
     if (client_reject_in_drain(client)) {
         return;
     }
-    bool first = list_is_empty(socket_dialogue_clients(client->server, &resign_dialogue, election));
+    bool first = list_is_empty(socket_handler_clients(client->server, &resign_handler, election));
     client_begin(client, entry);
     if (first) {
         setup->resign(setup->context, election);
@@ -19,15 +19,15 @@ static void resign_drain(struct client *client) {
     (void)client_reject_in_drain(client);
 }
 
-const struct dialogue resign_dialogue = {
+const struct socket_handler resign_handler = {
     .verb = "resign",
     .start = resign_start,
     .drain = resign_drain,
 };
 
 void socket_resigned(struct socket_server *server, size_t election) {
-    LIST_EACH (client, socket_dialogue_clients(server, &resign_dialogue, election), client,
-               in_dialogue) {
+    LIST_EACH (client, socket_handler_clients(server, &resign_handler, election), client,
+               in_handler) {
         client_end(client);
         client_count_ok(client);
         client_send(client, "ok\n", 3);

@@ -217,7 +217,7 @@ bool caller_is_held(const struct caller *caller) {
     for (uint64_t id = socket_last_id(caller->node->socket); id > 0; id--) {
         const struct client *client = socket_find_client(caller->node->socket, id);
         if (is_client_of(client, caller)) {
-            return client->dialogue != nullptr;
+            return client->handler != nullptr;
         }
     }
     return false;

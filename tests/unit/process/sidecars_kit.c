@@ -149,9 +149,9 @@ int __wrap_uv_signal_start(uv_signal_t *handle, uv_signal_cb callback, int numbe
 
 struct socket_server *__wrap_socket_create(const struct socket_setup *setup, struct error *error) {
     struct node *node = newest();
-    assert(setup->dialogue_count <= VERBS_MAX);
-    for (size_t i = 0; i < setup->dialogue_count; i++) {
-        node->verbs[i] = setup->dialogues[i].dialogue->verb;
+    assert(setup->handler_count <= VERBS_MAX);
+    for (size_t i = 0; i < setup->handler_count; i++) {
+        node->verbs[i] = setup->handlers[i].handler->verb;
     }
     node->board = setup->board;
     node->counters = setup->counters;

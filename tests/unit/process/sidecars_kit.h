@@ -2,7 +2,7 @@
 #define GAVEL_TESTS_SIDECARS_KIT_H
 
 #include "members/state.h"
-#include "publish/dialogue.h"
+#include "publish/socket_handler.h"
 
 /*
  * Whole sidecars in this thread, with their real listeners, on the example store. They have the

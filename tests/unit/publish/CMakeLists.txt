@@ -10,7 +10,7 @@ foreach(part socket socket_attach socket_limits socket_file socket_job socket_re
     gavel_unit_test(test_${part} test_${part}.c publish_socket_kit)
 endforeach()
 target_link_options(test_socket_attach PRIVATE -Wl,--wrap=getsockopt)
-target_link_libraries(test_socket_job PRIVATE gavel_job_dialogue)
+target_link_libraries(test_socket_job PRIVATE gavel_job_socket)
 
 add_library(publish_http_kit STATIC http_kit.c ${CMAKE_SOURCE_DIR}/tests/kit/http_client.c)
 target_include_directories(publish_http_kit PUBLIC ${CMAKE_SOURCE_DIR}/tests)

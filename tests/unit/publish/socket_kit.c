@@ -65,9 +65,9 @@ struct rig *rig_create(void) {
 }
 
 void rig_listen(struct rig *rig) {
-    const struct socket_dialogue dialogues[] = {
-        {&check_dialogue, nullptr},  {&status_dialogue, nullptr}, {&watch_dialogue, nullptr},
-        {&attach_dialogue, nullptr}, {&resign_dialogue, nullptr}, rig->extra,
+    const struct socket_route handlers[] = {
+        {&check_handler, nullptr},  {&status_handler, nullptr}, {&watch_handler, nullptr},
+        {&attach_handler, nullptr}, {&resign_handler, nullptr}, rig->extra,
     };
     struct socket_setup setup = {.loop = &rig->loop,
                                  .board = &rig->board,
@@ -77,9 +77,9 @@ void rig_listen(struct rig *rig) {
                                  .limits = &rig->limits,
                                  .resign = on_resign,
                                  .application = on_application,
-                                 .dialogues = dialogues,
-                                 .dialogue_count = sizeof dialogues / sizeof dialogues[0] -
-                                                   (rig->extra.dialogue == nullptr),
+                                 .handlers = handlers,
+                                 .handler_count = sizeof handlers / sizeof handlers[0] -
+                                                  (rig->extra.handler == nullptr),
                                  .ttl_ns = 10 * NS_PER_S,
                                  .context = rig};
     struct error error = {""};

@@ -26,7 +26,7 @@ struct rig {
     unsigned doubts[2];
     unsigned events[2][APP_UNHEALTHY + 1]; /* of the application, per election and enum app_event */
     uint64_t done_token;
-    struct socket_dialogue extra; /* one more row for the table */
+    struct socket_route extra; /* one more row for the table */
 };
 
 struct peer {

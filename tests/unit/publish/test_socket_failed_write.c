@@ -1,4 +1,4 @@
-#include "publish/dialogue.h"
+#include "publish/socket_handler.h"
 #include "socket_kit.h"
 
 #include <string.h>
@@ -15,13 +15,13 @@ static void count_gone(struct client *) {
     gone_calls++;
 }
 
-static const struct dialogue keep_dialogue = {
+static const struct socket_handler keep_handler = {
     .verb = "keep", .start = keep, .send_buffer = 4096, .gone = count_gone};
 
 static struct peer *connect_kept(struct rig *rig) {
     kept = nullptr;
     gone_calls = 0;
-    rig->extra.dialogue = &keep_dialogue;
+    rig->extra.handler = &keep_handler;
     rig->limits.stuck_ms = 3600000;
     rig_listen_again(rig);
     struct peer *peer = peer_connect(rig);

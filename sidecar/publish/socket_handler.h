@@ -1,5 +1,5 @@
-#ifndef GAVEL_PUBLISH_DIALOGUE_H
-#define GAVEL_PUBLISH_DIALOGUE_H
+#ifndef GAVEL_PUBLISH_SOCKET_HANDLER_H
+#define GAVEL_PUBLISH_SOCKET_HANDLER_H
 
 #include "base/list.h"
 #include "base/parse.h"
@@ -7,26 +7,26 @@
 #include "publish/socket.h"
 
 /*
- * A dialogue is what follows one verb on the socket. socket.c accepts connections, frames lines and
- * finds the verb in socket_setup.dialogues. The dialogue either replies at once, or keeps the
+ * A handler serves one verb on the socket. socket.c accepts connections, frames lines and
+ * finds the verb in socket_setup.handlers. The handler either replies at once, or keeps the
  * connection from client_begin() until client_end().
  */
 constexpr int LINE_MAX_BYTES = 512; /* of a request, without the newline */
 constexpr int WORDS_MAX = 8;        /* after the verb */
 
-/* One connection. It is freed in a later turn of the loop than the one that closes it. Dialogues
+/* One connection. It is freed in a later turn of the loop than the one that closes it. Handlers
  * only read these members. */
 struct client {
     struct socket_server *server;
     const struct socket_setup *setup;
-    const struct dialogue *dialogue; /* that keeps the connection; NULL: none */
-    void *context;                   /* from the row of the last verb */
-    struct span request;             /* the whole line; valid only while a dialogue starts */
-    struct board_entry *entry;       /* as given to client_begin() */
-    void *state;                     /* the dialogue's own; valid until the next client_begin() */
-    struct list_link in_dialogue;    /* see socket_dialogue_clients() */
-    pid_t pid;                       /* of the peer; 0: in another PID namespace */
-    uint64_t id;                     /* increases with each connection */
+    const struct socket_handler *handler; /* that keeps the connection; NULL: none */
+    void *context;                        /* from the row of the last verb */
+    struct span request;                  /* the whole line; valid only while a handler starts */
+    struct board_entry *entry;            /* as given to client_begin() */
+    void *state;                 /* the handler's own; valid until the next client_begin() */
+    struct list_link in_handler; /* see socket_handler_clients() */
+    pid_t pid;                   /* of the peer; 0: in another PID namespace */
+    uint64_t id;                 /* increases with each connection */
     bool closed_by_peer;
 
     /* For socket.c alone. */
@@ -47,7 +47,7 @@ struct client {
     char input[2 * LINE_MAX_BYTES];
 };
 
-struct dialogue {
+struct socket_handler {
     const char *verb;
     /* Set one of these. `start` is for "VERB [ELECTION]". `start_words` gets the words after the
      * verb: `count` may exceed WORDS_MAX, and the words after the last one are empty. */
@@ -74,8 +74,8 @@ struct dialogue {
 /* Returns NULL after sending an error. */
 struct board_entry *client_find_election(struct client *client, struct span name);
 
-/* Gives the connection to the dialogue of its last verb. Returns its state, zeroed. `entry` is
- * NULL for a dialogue about no election. */
+/* Gives the connection to the handler of its last verb. Returns its state, zeroed. `entry` is
+ * NULL for a handler about no election. */
 void *client_begin(struct client *client, struct board_entry *entry);
 /* Call it before sending the last reply. The next request is never handled within this call. */
 void client_end(struct client *client);
@@ -87,11 +87,11 @@ size_t client_election(const struct client *client);
 /* Writes the name of the peer's program, or "" if that is unknown. */
 void client_program(const struct client *client, char *text, size_t size);
 
-/* False while earlier output is unsent, and after a failed write. Always true when a dialogue
+/* False while earlier output is unsent, and after a failed write. Always true when a handler
  * starts. */
 [[nodiscard]] bool client_can_send(const struct client *client);
 /* Sends whole lines. The write fails unless client_can_send(). A failed write never calls the
- * dialogue: further output is dropped, and the loop closes the connection later. */
+ * handler: further output is dropped, and the loop closes the connection later. */
 void client_send(struct client *client, const char *text, size_t length);
 /* Sends it as a line, and frees its text. */
 void client_send_json(struct client *client, struct json_writer *json);
@@ -110,9 +110,9 @@ void client_refuse(struct client *client, const char *code, const char *text);
 /* Calls `woken` at this BOOTTIME. Requires client_can_send(), and unsent output cancels it. */
 void client_wake_at(struct client *client, int64_t at_ns);
 
-/* The connections that a dialogue keeps for one election, linked by `in_dialogue`. */
-const struct list *socket_dialogue_clients(const struct socket_server *server,
-                                           const struct dialogue *dialogue, size_t election);
+/* The connections that a handler keeps for one election, linked by `in_handler`. */
+const struct list *socket_handler_clients(const struct socket_server *server,
+                                          const struct socket_handler *handler, size_t election);
 /* NULL: it is gone. */
 struct client *socket_find_client(const struct socket_server *server, uint64_t id);
 /* The id of the newest connection. */

@@ -1,9 +1,9 @@
-#include "members/dialogue.h"
+#include "members/socket.h"
 
 #include "base/parse.h"
 #include "config/names.h"
 #include "members/members.h"
-#include "publish/dialogue.h"
+#include "publish/socket_handler.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -136,40 +136,40 @@ static void start_leave(struct client *client, const struct span words[WORDS_MAX
     }
 }
 
-#define ORDER_DIALOGUE(verb_, start_)                                                              \
+#define ORDER_HANDLER(verb_, start_)                                                               \
     {.verb = (verb_),                                                                              \
      .start_words = (start_),                                                                      \
      .state_size = sizeof(struct board_entry *),                                                   \
      .drain = on_drain,                                                                            \
      .gone = on_gone}
 
-const struct dialogue members_dialogue = {.verb = "members", .start_words = start_members};
-const struct dialogue read_members_dialogue = ORDER_DIALOGUE("read-members", start_read);
-const struct dialogue history_dialogue = ORDER_DIALOGUE("history", start_read);
-const struct dialogue transfer_dialogue = ORDER_DIALOGUE("transfer", start_transfer);
-const struct dialogue pause_dialogue = ORDER_DIALOGUE("pause", start_pause);
-const struct dialogue resume_dialogue = ORDER_DIALOGUE("resume", start_resume);
-const struct dialogue leave_dialogue = {.verb = "leave",
-                                        .start_words = start_leave,
-                                        .needs_no_election = true,
-                                        .state_size = sizeof(struct board_entry *),
-                                        .drain = on_drain,
-                                        .gone = on_gone};
+const struct socket_handler members_handler = {.verb = "members", .start_words = start_members};
+const struct socket_handler read_members_handler = ORDER_HANDLER("read-members", start_read);
+const struct socket_handler history_handler = ORDER_HANDLER("history", start_read);
+const struct socket_handler transfer_handler = ORDER_HANDLER("transfer", start_transfer);
+const struct socket_handler pause_handler = ORDER_HANDLER("pause", start_pause);
+const struct socket_handler resume_handler = ORDER_HANDLER("resume", start_resume);
+const struct socket_handler leave_handler = {.verb = "leave",
+                                             .start_words = start_leave,
+                                             .needs_no_election = true,
+                                             .state_size = sizeof(struct board_entry *),
+                                             .drain = on_drain,
+                                             .gone = on_gone};
 
-void members_dialogue_reply(struct socket_server *server, uint64_t caller, const char *line,
-                            bool last) {
+void members_socket_reply(struct socket_server *server, uint64_t caller, const char *line,
+                          bool last) {
     struct client *client = socket_find_client(server, caller);
     char text[LINE_MAX_BYTES];
-    if (client == nullptr || client->dialogue == nullptr || (!last && !client_can_send(client))) {
+    if (client == nullptr || client->handler == nullptr || (!last && !client_can_send(client))) {
         return;
     }
-    const struct dialogue *dialogue = client->dialogue;
+    const struct socket_handler *handler = client->handler;
     bool ok = strcmp(line, "ok") == 0;
     if (last) {
         client_end(client);
     }
-    if (ok && (dialogue == &read_members_dialogue || dialogue == &history_dialogue)) {
-        send_listing(client, *(struct board_entry **)client->state, dialogue == &history_dialogue);
+    if (ok && (handler == &read_members_handler || handler == &history_handler)) {
+        send_listing(client, *(struct board_entry **)client->state, handler == &history_handler);
         return;
     }
     if (ok) {

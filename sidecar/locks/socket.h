@@ -1,10 +1,10 @@
-#ifndef GAVEL_LOCKS_DIALOGUE_H
-#define GAVEL_LOCKS_DIALOGUE_H
+#ifndef GAVEL_LOCKS_SOCKET_H
+#define GAVEL_LOCKS_SOCKET_H
 
 #include "locks/locks.h"
-#include "publish/dialogue.h"
+#include "publish/socket_handler.h"
 
-/* What all connections with locks share. It is the context of lock_dialogue's row, and zeroed apart
+/* What all connections with locks share. It is the context of lock_handler's row, and zeroed apart
  * from the first two members. */
 struct lock_server {
     struct locks *locks;
@@ -16,7 +16,7 @@ struct lock_server {
 };
 
 /* Both have the server as their context. */
-extern const struct dialogue lock_dialogue, break_dialogue;
+extern const struct socket_handler lock_handler, break_handler;
 
 /* For locks_setup.told_all: sends each connection what has gathered, in one write. */
 void lock_server_flush(struct lock_server *server);

@@ -1,4 +1,4 @@
-#include "jobs/dialogue.h"
+#include "jobs/socket.h"
 
 #include "base/clock.h"
 #include "base/parse.h"
@@ -179,7 +179,7 @@ static void handle_end(struct client *client, struct span line) {
     }
 }
 
-const struct dialogue job_dialogue = {
+const struct socket_handler job_handler = {
     .verb = "job",
     .start_words = start_call,
     .line = handle_end,
@@ -200,8 +200,8 @@ static void start_read(struct client *client, struct board_entry *entry) {
     jobs_read(client->context, client_election(client), client->id);
 }
 
-const struct dialogue jobs_dialogue = {.verb = "jobs", .start = send_list};
-const struct dialogue read_jobs_dialogue = {
+const struct socket_handler jobs_handler = {.verb = "jobs", .start = send_list};
+const struct socket_handler read_jobs_handler = {
     .verb = "read-jobs",
     .start = start_read,
     .gone = on_gone,
@@ -251,13 +251,13 @@ static void start_forget(struct client *client, const struct span words[WORDS_MA
     }
 }
 
-const struct dialogue runs_dialogue = {
+const struct socket_handler runs_handler = {
     .verb = "runs",
     .start_words = start_runs,
     .state_size = NAME_SIZE,
     .gone = on_gone,
 };
-const struct dialogue forget_dialogue = {
+const struct socket_handler forget_handler = {
     .verb = "forget",
     .start_words = start_forget,
     .state_size = NAME_SIZE,
@@ -266,20 +266,20 @@ const struct dialogue forget_dialogue = {
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-void job_dialogue_reply(void *socket, uint64_t caller, const char *line, bool last) {
+void job_socket_reply(void *socket, uint64_t caller, const char *line, bool last) {
     struct client *client = socket_find_client(*(struct socket_server **)socket, caller);
     char text[LINE_MAX_BYTES];
-    if (client == nullptr || client->dialogue == nullptr) {
+    if (client == nullptr || client->handler == nullptr) {
         return;
     }
-    const struct dialogue *dialogue = client->dialogue;
+    const struct socket_handler *handler = client->handler;
     bool ok = strcmp(line, "ok") == 0;
     if (last) {
         client_end(client);
     }
-    if (ok && dialogue == &read_jobs_dialogue) {
+    if (ok && handler == &read_jobs_handler) {
         send_list(client, client->entry);
-    } else if (ok && dialogue == &runs_dialogue) {
+    } else if (ok && handler == &runs_handler) {
         send_runs(client);
     } else {
         int length = snprintf(text, sizeof text, "%s\n", line);

@@ -1,5 +1,5 @@
 /* "lock" and "unlock": one connection owns any number of calls. "break" ends those of others. */
-#include "locks/dialogue.h"
+#include "locks/socket.h"
 
 #include "base/clock.h"
 #include "base/memory.h"
@@ -312,7 +312,7 @@ static void handle_line(struct client *client, struct span line) {
 static void start(struct client *client, const struct span words[WORDS_MAX], size_t) {
     (void)words; /* a name may contain spaces */
     /* Waiters pile up behind a holder that hangs, and must leave room for the elections. */
-    if (socket_clients_in(client->server, &lock_dialogue) + client->setup->counters->watchers >=
+    if (socket_clients_in(client->server, &lock_handler) + client->setup->counters->watchers >=
         client->setup->limits->watchers) {
         client_refuse(client, ERROR_TOO_MANY, "too many connections hold or wait for locks");
         return;
@@ -365,13 +365,13 @@ static void start_break(struct client *client, const struct span words[WORDS_MAX
     client_send(client, reply, (size_t)length);
 }
 
-const struct dialogue break_dialogue = {
+const struct socket_handler break_handler = {
     .verb = "break",
     .start_words = start_break,
     .needs_no_election = true,
 };
 
-const struct dialogue lock_dialogue = {
+const struct socket_handler lock_handler = {
     .verb = "lock",
     .start_words = start,
     .needs_no_election = true,

@@ -1,4 +1,4 @@
-#include "locks/listing_dialogue.h"
+#include "locks/listing_socket.h"
 
 #include <string.h>
 
@@ -39,7 +39,7 @@ static void on_gone(struct client *client) {
     lock_listing_cancel(client->state);
 }
 
-const struct dialogue locks_dialogue = {
+const struct socket_handler locks_handler = {
     .verb = "locks",
     .start_words = start,
     .needs_no_election = true,
