@@ -87,78 +87,78 @@ struct http_server {
 
 constexpr int SWEEP_EVERY_MS = 1000;
 
-static unsigned *count_of(struct http_server *http_server, const struct list *list) {
-    return list == &http_server->held ? &http_server->held_count : &http_server->connection_count;
+static unsigned *count_of(struct http_server *server, const struct list *list) {
+    return list == &server->held ? &server->held_count : &server->connection_count;
 }
 
 static struct connection *oldest(const struct list *list) {
     return LIST_ITEM(list->first, connection, link);
 }
 
-static void connection_remove(struct http_server *http_server, struct connection *connection) {
+static void connection_remove(struct http_server *server, struct connection *connection) {
     struct list *list = connection->list;
     if (list == nullptr) {
         return;
     }
     list_remove(list, &connection->link);
     connection->list = nullptr;
-    --*count_of(http_server, list);
+    --*count_of(server, list);
 }
 
-static void connection_add(struct http_server *http_server, struct connection *connection,
+static void connection_add(struct http_server *server, struct connection *connection,
                            struct list *list) {
     assert(connection->list == nullptr);
     connection->list = list;
-    connection->since_ms = uv_now(http_server->setup.loop);
+    connection->since_ms = uv_now(server->setup.loop);
     list_append(list, &connection->link);
-    ++*count_of(http_server, list);
+    ++*count_of(server, list);
 }
 
 /* Does nothing if the connection has been shut down. */
-static void connection_move(struct http_server *http_server, struct connection *connection,
+static void connection_move(struct http_server *server, struct connection *connection,
                             struct list *list) {
     if (connection->list != nullptr) {
-        connection_remove(http_server, connection);
-        connection_add(http_server, connection, list);
+        connection_remove(server, connection);
+        connection_add(server, connection, list);
     }
 }
 
 /* The descriptor belongs to the library, which closes it on its next run. */
-static void shut_down(struct http_server *http_server, struct connection *connection) {
+static void shut_down(struct http_server *server, struct connection *connection) {
     assert(connection->list != nullptr);
-    connection_remove(http_server, connection);
+    connection_remove(server, connection);
     shutdown(connection->fd, SHUT_RDWR);
 }
 
-static void shut_down_waiting_in(struct http_server *http_server, struct list *list) {
+static void shut_down_waiting_in(struct http_server *server, struct list *list) {
     LIST_EACH (one, list, connection, link) {
         if (!one->answering) {
-            shut_down(http_server, one);
+            shut_down(server, one);
         }
     }
 }
 
 /* Closes all connections without a reply in progress. */
-static void shut_down_waiting(struct http_server *http_server) {
-    shut_down_waiting_in(http_server, &http_server->idle);
-    shut_down_waiting_in(http_server, &http_server->busy);
+static void shut_down_waiting(struct http_server *server) {
+    shut_down_waiting_in(server, &server->idle);
+    shut_down_waiting_in(server, &server->busy);
 }
 
-static void evict_one(struct http_server *http_server) {
+static void evict_one(struct http_server *server) {
     struct connection *victim =
-        oldest(list_is_empty(&http_server->idle) ? &http_server->busy : &http_server->idle);
+        oldest(list_is_empty(&server->idle) ? &server->busy : &server->idle);
     if (victim != nullptr) {
-        shut_down(http_server, victim);
+        shut_down(server, victim);
     }
 }
 
 /* Closes connections that have been in the list for `limit_ms`. Returns the time of the next check,
  * or `next_ms` if that is earlier. */
-static uint64_t close_expired(struct http_server *http_server, struct list *list, unsigned limit_ms,
+static uint64_t close_expired(struct http_server *server, struct list *list, unsigned limit_ms,
                               uint64_t next_ms) {
-    uint64_t now_ms = uv_now(http_server->setup.loop);
+    uint64_t now_ms = uv_now(server->setup.loop);
     while (!list_is_empty(list) && oldest(list)->since_ms + limit_ms <= now_ms) {
-        shut_down(http_server, oldest(list));
+        shut_down(server, oldest(list));
     }
     if (!list_is_empty(list) && oldest(list)->since_ms + limit_ms < next_ms) {
         next_ms = oldest(list)->since_ms + limit_ms;
@@ -169,46 +169,46 @@ static uint64_t close_expired(struct http_server *http_server, struct list *list
 static void on_timer(uv_timer_t *timer);
 
 /* Runs the library in the next loop iteration. */
-static void run_soon(struct http_server *http_server) {
-    http_server->run_again = true; /* we may be inside run_library(), which sets the timer */
-    uv_timer_start(&http_server->timer, on_timer, 0, 0);
+static void run_soon(struct http_server *server) {
+    server->run_again = true; /* we may be inside run_library(), which sets the timer */
+    uv_timer_start(&server->timer, on_timer, 0, 0);
 }
 
-bool http_server_can_hold(const struct http_server *http_server) {
-    return !http_server->closing && http_server->held_count < http_server->hold_limit;
+bool http_server_can_hold(const struct http_server *server) {
+    return !server->closing && server->held_count < server->hold_limit;
 }
 
-static void hold_request(struct http_server *http_server, struct connection *connection,
+static void hold_request(struct http_server *server, struct connection *connection,
                          struct http_server_hold *hold) {
     assert(connection->exchange->hold == nullptr && hold->ended != nullptr);
     hold->exchange = connection->exchange;
     connection->exchange->hold = hold;
     connection->exchange->request.hold = hold;
-    connection_move(http_server, connection, &http_server->held);
+    connection_move(server, connection, &server->held);
     MHD_suspend_connection(connection->exchange->handle);
 }
 
-static void resume(struct http_server *http_server, struct connection *connection) {
-    assert(connection->list == &http_server->held);
-    connection_move(http_server, connection, &http_server->busy);
+static void resume(struct http_server *server, struct connection *connection) {
+    assert(connection->list == &server->held);
+    connection_move(server, connection, &server->busy);
     MHD_resume_connection(connection->exchange->handle);
 }
 
-void http_server_resume(struct http_server *http_server, struct http_server_hold *hold) {
-    assert(!http_server->running && hold->exchange != nullptr);
+void http_server_resume(struct http_server *server, struct http_server_hold *hold) {
+    assert(!server->running && hold->exchange != nullptr);
     struct connection *connection =
         MHD_get_connection_info(hold->exchange->handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT)
             ->socket_context;
-    if (connection->list != &http_server->held) {
+    if (connection->list != &server->held) {
         return; /* already resumed, or the client has disconnected */
     }
-    resume(http_server, connection);
-    run_soon(http_server);
+    resume(server, connection);
+    run_soon(server);
 }
 
-static void resume_all(struct http_server *http_server) {
-    while (!list_is_empty(&http_server->held)) {
-        resume(http_server, oldest(&http_server->held));
+static void resume_all(struct http_server *server) {
+    while (!list_is_empty(&server->held)) {
+        resume(server, oldest(&server->held));
     }
 }
 
@@ -219,19 +219,19 @@ static bool peer_has_closed(const struct connection *connection) {
 
 /* The library ignores suspended connections, and closes them only once they are resumed. A
  * half-closed peer may still be reading, so it gets its reply now. */
-static void check_held(struct http_server *http_server) {
-    LIST_EACH (one, &http_server->held, connection, link) {
+static void check_held(struct http_server *server) {
+    LIST_EACH (one, &server->held, connection, link) {
         struct pollfd peer = {.fd = one->fd, .events = POLLRDHUP};
         if (poll(&peer, 1, 0) <= 0) {
             continue;
         }
         if ((peer.revents & (POLLHUP | POLLERR)) != 0) {
-            shut_down(http_server, one);
+            shut_down(server, one);
             MHD_resume_connection(one->exchange->handle);
         } else {
-            resume(http_server, one);
+            resume(server, one);
         }
-        run_soon(http_server);
+        run_soon(server);
     }
 }
 
@@ -239,23 +239,23 @@ static void check_held(struct http_server *http_server) {
  * with the last bytes it reads: its epoll is edge-triggered, and no further event follows. It does
  * notice a later end, so silent connections need no further checks. Returns the time of the next
  * check, or `next_ms` if that is earlier. */
-static uint64_t close_disconnected(struct http_server *http_server, uint64_t next_ms) {
-    bool may_have_missed_end = http_server->input_since_sweep && !list_is_empty(&http_server->idle);
-    if (!may_have_missed_end && list_is_empty(&http_server->held)) {
+static uint64_t close_disconnected(struct http_server *server, uint64_t next_ms) {
+    bool may_have_missed_end = server->input_since_sweep && !list_is_empty(&server->idle);
+    if (!may_have_missed_end && list_is_empty(&server->held)) {
         return next_ms;
     }
-    uint64_t now_ms = uv_now(http_server->setup.loop);
-    if (now_ms >= http_server->sweep_ms) {
-        http_server->sweep_ms = now_ms + SWEEP_EVERY_MS;
-        http_server->input_since_sweep = false;
-        check_held(http_server);
-        LIST_EACH (one, &http_server->idle, connection, link) {
+    uint64_t now_ms = uv_now(server->setup.loop);
+    if (now_ms >= server->sweep_ms) {
+        server->sweep_ms = now_ms + SWEEP_EVERY_MS;
+        server->input_since_sweep = false;
+        check_held(server);
+        LIST_EACH (one, &server->idle, connection, link) {
             if (peer_has_closed(one)) {
-                shut_down(http_server, one);
+                shut_down(server, one);
             }
         }
     }
-    return http_server->sweep_ms < next_ms ? http_server->sweep_ms : next_ms;
+    return server->sweep_ms < next_ms ? server->sweep_ms : next_ms;
 }
 
 /* ---- Requests and replies ---- */
@@ -269,8 +269,8 @@ static struct connection *connection_of(struct MHD_Connection *handle) {
 
 /* Called after the request line. Returns the *con_cls for on_request() and on_request_end(). */
 static void *on_request_begin(void *cls, const char *uri, struct MHD_Connection *connection) {
-    struct http_server *http_server = cls;
-    connection_move(http_server, connection_of(connection), &http_server->busy);
+    struct http_server *server = cls;
+    connection_move(server, connection_of(connection), &server->busy);
 
     struct http_server_exchange *exchange = &connection_of(connection)->buffer;
     memset(exchange, 0, offsetof(struct http_server_exchange, target));
@@ -365,19 +365,19 @@ static bool same_reply(const struct http_server_reply *a, const struct http_serv
     return same;
 }
 
-static void clear_cache(struct http_server *http_server) {
-    if (http_server->cache.response != nullptr) {
-        MHD_destroy_response(http_server->cache.response);
-        http_server->cache.response = nullptr;
+static void clear_cache(struct http_server *server) {
+    if (server->cache.response != nullptr) {
+        MHD_destroy_response(server->cache.response);
+        server->cache.response = nullptr;
     }
 }
 
 /* Reuses the cached response if it is equal, because creating one takes longer than everything
  * else. Returns NULL if out of memory. */
-static struct MHD_Response *response_for(struct http_server *http_server,
+static struct MHD_Response *response_for(struct http_server *server,
                                          struct http_server_reply *reply) {
-    struct cached_reply *cache = &http_server->cache;
-    bool closes = http_server->setup.idle_ms == 0 || http_server->closing;
+    struct cached_reply *cache = &server->cache;
+    bool closes = server->setup.idle_ms == 0 || server->closing;
     if (reply->repeat) {
         assert(cache->response != nullptr && reply->body == nullptr);
         return cache->response;
@@ -386,7 +386,7 @@ static struct MHD_Response *response_for(struct http_server *http_server,
         free(reply->body);
         return cache->response;
     }
-    clear_cache(http_server);
+    clear_cache(server);
     *cache = (struct cached_reply){
         .response = create_response(reply, closes), .reply = *reply, .closes = closes};
     return cache->response;
@@ -394,14 +394,14 @@ static struct MHD_Response *response_for(struct http_server *http_server,
 
 /* Loops and load balancers take any error for a no, so only the log can show their mistake.
  * Browsers ask for paths such as /favicon.ico by themselves. */
-static void log_refusal(struct http_server *http_server, const struct http_server_request *request,
+static void log_refusal(struct http_server *server, const struct http_server_request *request,
                         const struct http_server_reply *reply) {
     uint64_t suppressed = 0;
     if (reply->refusal.text[0] == '\0' || (request->from_browser && reply->status == 404)) {
         return;
     }
-    if (log_allow(&http_server->refused_limit, REFUSED_EVERY_MS, &suppressed)) {
-        log_event(LOG_WARN, "request-refused", LOG_TEXT("listener", http_server->setup.listener),
+    if (log_allow(&server->refused_limit, REFUSED_EVERY_MS, &suppressed)) {
+        log_event(LOG_WARN, "request-refused", LOG_TEXT("listener", server->setup.listener),
                   LOG_NUMBER("status", reply->status), LOG_TEXT("detail", reply->refusal.text),
                   LOG_NUMBER("suppressed", suppressed));
     }
@@ -416,7 +416,7 @@ static unsigned input_age_ms(int fd) {
     return info.tcpi_ato != 0 && info.tcpi_last_data_recv >= 100 ? info.tcpi_last_data_recv : 0;
 }
 
-static enum MHD_Result answer(struct http_server *http_server, struct MHD_Connection *connection,
+static enum MHD_Result answer(struct http_server *server, struct MHD_Connection *connection,
                               struct http_server_request *request) {
     struct http_server_reply reply = {.status = 0};
     if (connection_of(connection)->list == nullptr) {
@@ -429,23 +429,23 @@ static enum MHD_Result answer(struct http_server *http_server, struct MHD_Connec
     request->hung_up = request->hold != nullptr && poll(&peer, 1, 0) > 0;
     request->age_ms = request->method == HTTP_SERVER_OTHER ? input_age_ms(peer.fd) : 0;
     request->may_repeat =
-        http_server->cache.fresh && http_server->cache.response != nullptr && !http_server->closing;
-    http_server->cache.fresh = false;
-    http_server->setup.handle(http_server->setup.context, request, &reply);
+        server->cache.fresh && server->cache.response != nullptr && !server->closing;
+    server->cache.fresh = false;
+    server->setup.handle(server->setup.context, request, &reply);
     assert(request->may_repeat || !reply.repeat);
     if (reply.hold != nullptr) {
-        hold_request(http_server, connection_of(connection), reply.hold);
+        hold_request(server, connection_of(connection), reply.hold);
         return MHD_YES;
     }
-    log_refusal(http_server, request, &reply);
-    struct MHD_Response *response = response_for(http_server, &reply);
+    log_refusal(server, request, &reply);
+    struct MHD_Response *response = response_for(server, &reply);
     if (response == nullptr) {
         return MHD_NO;
     }
-    http_server->cache.fresh = true;
+    server->cache.fresh = true;
     enum MHD_Result result = MHD_queue_response(connection, reply.status, response);
     if (reply.length > CACHED_BODY_MAX) {
-        clear_cache(http_server);
+        clear_cache(server);
     }
     return result;
 }
@@ -470,8 +470,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
         connection_of(connection)->answering = true;
         request->method = parse_method(method);
         request->needs_host = strcmp(version, "HTTP/1.0") != 0;
-        const struct http_server *http_server = cls;
-        bool read_body = request->method != HTTP_SERVER_OTHER || http_server->setup.any_method;
+        const struct http_server *server = cls;
+        bool read_body = request->method != HTTP_SERVER_OTHER || server->setup.any_method;
         request->too_large = read_body && announces_large_body(connection);
         return read_body && !request->too_large ? MHD_YES : answer(cls, connection, request);
     }
@@ -487,7 +487,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
 
 static void on_request_end(void *cls, struct MHD_Connection *connection, void **con_cls,
                            enum MHD_RequestTerminationCode) {
-    struct http_server *http_server = cls;
+    struct http_server *server = cls;
     struct http_server_exchange *exchange = *con_cls;
     if (exchange != nullptr && exchange->hold != nullptr) {
         exchange->hold->ended(exchange->hold);
@@ -495,8 +495,8 @@ static void on_request_end(void *cls, struct MHD_Connection *connection, void **
     *con_cls = nullptr;
     connection_of(connection)->exchange = nullptr;
     connection_of(connection)->answering = false;
-    connection_move(http_server, connection_of(connection), &http_server->idle);
-    http_server->input_since_sweep = true;
+    connection_move(server, connection_of(connection), &server->idle);
+    server->input_since_sweep = true;
 }
 
 /* ---- Accepting ---- */
@@ -505,38 +505,38 @@ constexpr int ACCEPT_BATCH = 16; /* connections per loop iteration */
 constexpr int ACCEPT_PAUSE_MS = 100;
 constexpr int LOG_EVERY_MS = 10000;
 
-static void run_library(struct http_server *http_server);
+static void run_library(struct http_server *server);
 
-static void log_accept_failure(const struct http_server *http_server, int err) {
+static void log_accept_failure(const struct http_server *server, int err) {
     static struct log_limit limit;
     uint64_t suppressed = 0;
     if (log_allow(&limit, LOG_EVERY_MS, &suppressed)) {
-        log_event(LOG_WARN, "accept-failed", LOG_TEXT("listener", http_server->setup.listener),
+        log_event(LOG_WARN, "accept-failed", LOG_TEXT("listener", server->setup.listener),
                   LOG_TEXT("error", strerror(err)), LOG_NUMBER("suppressed", suppressed));
     }
 }
 
 static void on_accept(uv_poll_t *poll, int status, int events);
 
-static void accept_start(struct http_server *http_server) {
-    http_server->accept_again_ms = 0;
-    for (size_t i = 0; i < http_server->accept_poll_count; i++) {
-        uv_poll_start(&http_server->accept_polls[i], UV_READABLE, on_accept);
+static void accept_start(struct http_server *server) {
+    server->accept_again_ms = 0;
+    for (size_t i = 0; i < server->accept_poll_count; i++) {
+        uv_poll_start(&server->accept_polls[i], UV_READABLE, on_accept);
     }
 }
 
 /* While accept() fails, the listening socket stays readable, and the loop would spin. */
-static void accept_pause(struct http_server *http_server, int err) {
-    log_accept_failure(http_server, err);
-    evict_one(http_server);
-    for (size_t i = 0; i < http_server->accept_poll_count; i++) {
-        uv_poll_stop(&http_server->accept_polls[i]);
+static void accept_pause(struct http_server *server, int err) {
+    log_accept_failure(server, err);
+    evict_one(server);
+    for (size_t i = 0; i < server->accept_poll_count; i++) {
+        uv_poll_stop(&server->accept_polls[i]);
     }
-    http_server->accept_again_ms = uv_now(http_server->setup.loop) + ACCEPT_PAUSE_MS;
+    server->accept_again_ms = uv_now(server->setup.loop) + ACCEPT_PAUSE_MS;
 }
 
 /* Returns 0 to continue, or an errno value to stop. */
-static int accept_one(struct http_server *http_server, int listener) {
+static int accept_one(struct http_server *server, int listener) {
     struct sockaddr_storage address;
     socklen_t length = sizeof address;
     int fd = accept4(listener, (struct sockaddr *)&address, &length, SOCK_NONBLOCK | SOCK_CLOEXEC);
@@ -544,88 +544,86 @@ static int accept_one(struct http_server *http_server, int listener) {
         bool exhausted = errno == EMFILE || errno == ENFILE || errno == ENOBUFS || errno == ENOMEM;
         return exhausted || errno == EAGAIN ? errno : 0;
     }
-    if (http_server->connection_count + http_server->held_count >=
-        http_server->connection_limit + http_server->hold_limit) {
-        evict_one(http_server);
+    if (server->connection_count + server->held_count >=
+        server->connection_limit + server->hold_limit) {
+        evict_one(server);
     }
     /* On failure, the library closes the descriptor and logs the reason. */
-    MHD_add_connection(http_server->daemon, fd, (const struct sockaddr *)&address, length);
+    MHD_add_connection(server->daemon, fd, (const struct sockaddr *)&address, length);
     return 0;
 }
 
 static void on_accept(uv_poll_t *poll, int status, int) {
-    struct http_server *http_server = poll->data;
-    size_t index = (size_t)(poll - http_server->accept_polls);
+    struct http_server *server = poll->data;
+    size_t index = (size_t)(poll - server->accept_polls);
     int err = status < 0 ? -status : 0;
     for (int i = 0; i < ACCEPT_BATCH && err == 0; i++) {
-        err = accept_one(http_server, http_server->listeners.sockets[index].fd);
+        err = accept_one(server, server->listeners.sockets[index].fd);
     }
     if (err != 0 && err != EAGAIN) {
-        accept_pause(http_server, err);
+        accept_pause(server, err);
     }
-    run_library(http_server);
+    run_library(server);
 }
 
 /* ---- The library on the loop ---- */
 
 static void on_handle_closed(uv_handle_t *handle) {
-    struct http_server *http_server = handle->data;
-    if (--http_server->open_handles > 0) {
+    struct http_server *server = handle->data;
+    if (--server->open_handles > 0) {
         return;
     }
-    void (*closed)(void *context) = http_server->closed;
-    void *context = http_server->closed_context;
-    free(http_server);
+    void (*closed)(void *context) = server->closed;
+    void *context = server->closed_context;
+    free(server);
     if (closed != nullptr) {
         closed(context);
     }
 }
 
-static void destroy(struct http_server *http_server) {
-    if (uv_is_closing((uv_handle_t *)&http_server->timer)) {
+static void destroy(struct http_server *server) {
+    if (uv_is_closing((uv_handle_t *)&server->timer)) {
         return;
     }
-    uv_poll_stop(&http_server->poll); /* before the library closes the descriptor */
-    clear_cache(http_server);
-    MHD_stop_daemon(http_server->daemon);
-    http_server->daemon = nullptr;
-    uv_close((uv_handle_t *)&http_server->poll, on_handle_closed);
-    uv_close((uv_handle_t *)&http_server->timer, on_handle_closed);
+    uv_poll_stop(&server->poll); /* before the library closes the descriptor */
+    clear_cache(server);
+    MHD_stop_daemon(server->daemon);
+    server->daemon = nullptr;
+    uv_close((uv_handle_t *)&server->poll, on_handle_closed);
+    uv_close((uv_handle_t *)&server->timer, on_handle_closed);
 }
 
 /* Sets the timer to `next_ms`, or earlier if the library asks for it. */
-static void set_timer(struct http_server *http_server, uint64_t next_ms) {
-    uint64_t now_ms = uv_now(http_server->setup.loop);
+static void set_timer(struct http_server *server, uint64_t next_ms) {
+    uint64_t now_ms = uv_now(server->setup.loop);
     MHD_UNSIGNED_LONG_LONG library_ms = 0;
-    if (MHD_get_timeout(http_server->daemon, &library_ms) == MHD_YES &&
-        now_ms + library_ms < next_ms) {
+    if (MHD_get_timeout(server->daemon, &library_ms) == MHD_YES && now_ms + library_ms < next_ms) {
         next_ms = now_ms + library_ms;
     }
     if (next_ms == UINT64_MAX) {
-        uv_timer_stop(&http_server->timer);
+        uv_timer_stop(&server->timer);
         return;
     }
     uint64_t left_ms = next_ms > now_ms ? next_ms - now_ms : 0;
     /* libuv runs a timer that its own callback sets to 0 before polling for I/O. A client that
      * sends without pause could then starve all others. */
-    if (left_ms == 0 && http_server->in_timer) {
+    if (left_ms == 0 && server->in_timer) {
         left_ms = 1;
     }
-    http_server->in_timer = false;
-    uv_timer_start(&http_server->timer, on_timer, left_ms, 0);
+    server->in_timer = false;
+    uv_timer_start(&server->timer, on_timer, left_ms, 0);
 }
 
-static uint64_t enforce_limits(struct http_server *http_server) {
+static uint64_t enforce_limits(struct http_server *server) {
     uint64_t next_ms = UINT64_MAX;
-    next_ms =
-        close_expired(http_server, &http_server->busy, http_server->setup.request_ms, next_ms);
-    next_ms = close_expired(http_server, &http_server->idle, http_server->setup.idle_ms, next_ms);
-    next_ms = close_disconnected(http_server, next_ms);
-    if (http_server->accept_again_ms != 0 && !http_server->closing) {
-        if (http_server->accept_again_ms <= uv_now(http_server->setup.loop)) {
-            accept_start(http_server);
-        } else if (http_server->accept_again_ms < next_ms) {
-            next_ms = http_server->accept_again_ms;
+    next_ms = close_expired(server, &server->busy, server->setup.request_ms, next_ms);
+    next_ms = close_expired(server, &server->idle, server->setup.idle_ms, next_ms);
+    next_ms = close_disconnected(server, next_ms);
+    if (server->accept_again_ms != 0 && !server->closing) {
+        if (server->accept_again_ms <= uv_now(server->setup.loop)) {
+            accept_start(server);
+        } else if (server->accept_again_ms < next_ms) {
+            next_ms = server->accept_again_ms;
         }
     }
     return next_ms;
@@ -633,42 +631,40 @@ static uint64_t enforce_limits(struct http_server *http_server) {
 
 /* The only place that runs the library. Its epoll is edge-triggered, so its timeout must be checked
  * after each run: there may be unread data for which no event follows. */
-static void run_library(struct http_server *http_server) {
-    if (http_server->running || http_server->daemon == nullptr) {
+static void run_library(struct http_server *server) {
+    if (server->running || server->daemon == nullptr) {
         return;
     }
-    http_server->running = true;
-    if (http_server->closing) {
-        resume_all(
-            http_server); /* the library aborts if a connection is still suspended at the end */
+    server->running = true;
+    if (server->closing) {
+        resume_all(server); /* the library aborts if a connection is still suspended at the end */
     }
-    http_server->run_again = false;
-    MHD_run(http_server->daemon);
-    http_server->cache.fresh = false;
-    http_server->running = false;
-    uint64_t next_ms = enforce_limits(http_server);
-    if (http_server->closing) {
-        shut_down_waiting(http_server);
-        if (http_server->connection_count == 0 ||
-            uv_now(http_server->setup.loop) >= http_server->close_by_ms) {
-            destroy(http_server);
+    server->run_again = false;
+    MHD_run(server->daemon);
+    server->cache.fresh = false;
+    server->running = false;
+    uint64_t next_ms = enforce_limits(server);
+    if (server->closing) {
+        shut_down_waiting(server);
+        if (server->connection_count == 0 || uv_now(server->setup.loop) >= server->close_by_ms) {
+            destroy(server);
             return;
         }
-        next_ms = next_ms < http_server->close_by_ms ? next_ms : http_server->close_by_ms;
+        next_ms = next_ms < server->close_by_ms ? next_ms : server->close_by_ms;
     }
-    set_timer(http_server, http_server->run_again ? 0 : next_ms);
+    set_timer(server, server->run_again ? 0 : next_ms);
 }
 
 static void on_timer(uv_timer_t *timer) {
-    struct http_server *http_server = timer->data;
-    http_server->in_timer = true;
-    run_library(http_server);
+    struct http_server *server = timer->data;
+    server->in_timer = true;
+    run_library(server);
 }
 
 static void on_poll(uv_poll_t *poll, int, int) {
-    struct http_server *http_server = poll->data;
-    http_server->input_since_sweep = true;
-    run_library(http_server);
+    struct http_server *server = poll->data;
+    server->input_since_sweep = true;
+    run_library(server);
 }
 
 /* ---- Starting and closing ---- */
@@ -682,29 +678,29 @@ constexpr size_t POOL_BYTES = (size_t)16 * 1024;
 /* Called when a connection starts, and just before it is closed. */
 static void on_connection(void *cls, struct MHD_Connection *handle, void **context,
                           enum MHD_ConnectionNotificationCode code) {
-    struct http_server *http_server = cls;
+    struct http_server *server = cls;
     if (code == MHD_CONNECTION_NOTIFY_STARTED) {
         struct connection *connection = memory_zeroed(1, sizeof *connection);
         connection->fd =
             MHD_get_connection_info(handle, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
-        connection_add(http_server, connection, &http_server->busy);
+        connection_add(server, connection, &server->busy);
         *context = connection;
         return;
     }
     struct connection *connection = *context;
     *context = nullptr;
-    connection_remove(http_server, connection);
+    connection_remove(server, connection);
     free(connection);
 }
 
 [[gnu::format(printf, 2, 0)]] static void on_library_log(void *cls, const char *format,
                                                          va_list arguments) {
-    const struct http_server *http_server = cls;
+    const struct http_server *server = cls;
     char text[256];
     vsnprintf(text, sizeof text, format, arguments);
     text[strcspn(text, "\n")] = '\0';
     /* Debug level, because clients can trigger these messages. */
-    log_event(LOG_DEBUG, "http-library", LOG_TEXT("listener", http_server->setup.listener),
+    log_event(LOG_DEBUG, "http-library", LOG_TEXT("listener", server->setup.listener),
               LOG_TEXT("text", text));
 }
 
@@ -717,69 +713,68 @@ static unsigned limit_connections(unsigned wanted, unsigned share) {
     return wanted > LIMIT_MIN ? wanted : LIMIT_MIN;
 }
 
-static struct MHD_Daemon *start_library(struct http_server *http_server) {
+static struct MHD_Daemon *start_library(struct http_server *server) {
     /* These are passed as varargs, so their types must match exactly. */
-    const unsigned limit = http_server->connection_limit + http_server->hold_limit + LIMIT_SLACK;
+    const unsigned limit = server->connection_limit + server->hold_limit + LIMIT_SLACK;
     const size_t pool_bytes = POOL_BYTES;
     unsigned flags = MHD_USE_EPOLL | MHD_USE_NO_LISTEN_SOCKET | MHD_USE_ERROR_LOG;
-    if (http_server->hold_limit > 0) {
+    if (server->hold_limit > 0) {
         flags |= MHD_ALLOW_SUSPEND_RESUME;
     }
-    return MHD_start_daemon(
-        flags, 0, nullptr, nullptr, on_request, http_server, MHD_OPTION_EXTERNAL_LOGGER,
-        on_library_log, http_server, MHD_OPTION_CONNECTION_LIMIT, limit,
-        MHD_OPTION_CONNECTION_MEMORY_LIMIT, pool_bytes, MHD_OPTION_URI_LOG_CALLBACK,
-        on_request_begin, http_server, MHD_OPTION_NOTIFY_COMPLETED, on_request_end, http_server,
-        MHD_OPTION_NOTIFY_CONNECTION, on_connection, http_server, MHD_OPTION_END);
+    return MHD_start_daemon(flags, 0, nullptr, nullptr, on_request, server,
+                            MHD_OPTION_EXTERNAL_LOGGER, on_library_log, server,
+                            MHD_OPTION_CONNECTION_LIMIT, limit, MHD_OPTION_CONNECTION_MEMORY_LIMIT,
+                            pool_bytes, MHD_OPTION_URI_LOG_CALLBACK, on_request_begin, server,
+                            MHD_OPTION_NOTIFY_COMPLETED, on_request_end, server,
+                            MHD_OPTION_NOTIFY_CONNECTION, on_connection, server, MHD_OPTION_END);
 }
 
-static int start_handles(struct http_server *http_server) {
-    uv_loop_t *loop = http_server->setup.loop;
-    uv_timer_init(loop, &http_server->timer);
-    http_server->timer.data = http_server;
-    http_server->poll.data = http_server;
-    int fd = MHD_get_daemon_info(http_server->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
-    int status = uv_poll_init(loop, &http_server->poll, fd);
+static int start_handles(struct http_server *server) {
+    uv_loop_t *loop = server->setup.loop;
+    uv_timer_init(loop, &server->timer);
+    server->timer.data = server;
+    server->poll.data = server;
+    int fd = MHD_get_daemon_info(server->daemon, MHD_DAEMON_INFO_EPOLL_FD)->epoll_fd;
+    int status = uv_poll_init(loop, &server->poll, fd);
     if (status != 0) {
-        http_server->open_handles = 1;
+        server->open_handles = 1;
         return status;
     }
-    http_server->open_handles = 2;
-    uv_poll_start(&http_server->poll, UV_READABLE, on_poll);
-    for (size_t i = 0; i < http_server->listeners.count && status == 0; i++) {
-        uv_poll_t *poll = &http_server->accept_polls[i];
-        poll->data = http_server;
-        status = uv_poll_init(loop, poll, http_server->listeners.sockets[i].fd);
-        http_server->accept_poll_count += status == 0;
+    server->open_handles = 2;
+    uv_poll_start(&server->poll, UV_READABLE, on_poll);
+    for (size_t i = 0; i < server->listeners.count && status == 0; i++) {
+        uv_poll_t *poll = &server->accept_polls[i];
+        poll->data = server;
+        status = uv_poll_init(loop, poll, server->listeners.sockets[i].fd);
+        server->accept_poll_count += status == 0;
     }
-    http_server->open_handles += (unsigned)http_server->accept_poll_count;
+    server->open_handles += (unsigned)server->accept_poll_count;
     return status;
 }
 
-static void stop_listening(struct http_server *http_server) {
-    for (size_t i = 0; i < http_server->accept_poll_count; i++) {
-        uv_poll_stop(&http_server->accept_polls[i]);
-        uv_close((uv_handle_t *)&http_server->accept_polls[i], on_handle_closed);
+static void stop_listening(struct http_server *server) {
+    for (size_t i = 0; i < server->accept_poll_count; i++) {
+        uv_poll_stop(&server->accept_polls[i]);
+        uv_close((uv_handle_t *)&server->accept_polls[i], on_handle_closed);
     }
-    http_server->accept_poll_count = 0;
-    listen_close(&http_server->listeners);
+    server->accept_poll_count = 0;
+    listen_close(&server->listeners);
 }
 
-static struct http_server *fail(struct http_server *http_server, int err, struct error *error) {
-    error_set(error, "%s: cannot start the HTTP server: %s", http_server->setup.option,
-              strerror(err));
-    if (http_server->open_handles == 0) {
-        listen_close(&http_server->listeners);
-        free(http_server);
+static struct http_server *fail(struct http_server *server, int err, struct error *error) {
+    error_set(error, "%s: cannot start the HTTP server: %s", server->setup.option, strerror(err));
+    if (server->open_handles == 0) {
+        listen_close(&server->listeners);
+        free(server);
         return nullptr;
     }
-    stop_listening(http_server);
-    if (http_server->open_handles == 1) { /* only the timer: uv_poll_init() failed */
-        MHD_stop_daemon(http_server->daemon);
-        http_server->daemon = nullptr;
-        uv_close((uv_handle_t *)&http_server->timer, on_handle_closed);
+    stop_listening(server);
+    if (server->open_handles == 1) { /* only the timer: uv_poll_init() failed */
+        MHD_stop_daemon(server->daemon);
+        server->daemon = nullptr;
+        uv_close((uv_handle_t *)&server->timer, on_handle_closed);
     } else {
-        destroy(http_server);
+        destroy(server);
     }
     return nullptr;
 }
@@ -789,45 +784,44 @@ struct http_server *http_server_create(const struct http_server_setup *setup, st
     if (!listen_open(&listeners, setup->option, setup->host, setup->port, error)) {
         return nullptr;
     }
-    struct http_server *http_server = memory_zeroed(1, sizeof *http_server);
-    http_server->setup = *setup;
-    http_server->listeners = listeners;
-    http_server->connection_limit = limit_connections(setup->connection_limit, 4);
-    http_server->hold_limit = setup->hold_limit > 0 ? limit_connections(setup->hold_limit, 8) : 0;
-    http_server->daemon = start_library(http_server);
-    if (http_server->daemon == nullptr) {
-        return fail(http_server, errno != 0 ? errno : ENOMEM, error);
+    struct http_server *server = memory_zeroed(1, sizeof *server);
+    server->setup = *setup;
+    server->listeners = listeners;
+    server->connection_limit = limit_connections(setup->connection_limit, 4);
+    server->hold_limit = setup->hold_limit > 0 ? limit_connections(setup->hold_limit, 8) : 0;
+    server->daemon = start_library(server);
+    if (server->daemon == nullptr) {
+        return fail(server, errno != 0 ? errno : ENOMEM, error);
     }
-    int status = start_handles(http_server);
+    int status = start_handles(server);
     if (status != 0) {
-        return fail(http_server, -status, error);
+        return fail(server, -status, error);
     }
-    accept_start(http_server);
+    accept_start(server);
     for (size_t i = 0; i < listeners.count; i++) {
         log_event(LOG_INFO, "listening", LOG_TEXT("listener", setup->listener),
                   LOG_TEXT("address", listeners.sockets[i].address),
                   LOG_NUMBER("port", listeners.sockets[i].port));
     }
-    return http_server;
+    return server;
 }
 
-bool http_server_is_loopback(const struct http_server *http_server) {
-    return http_server->listeners.loopback;
+bool http_server_is_loopback(const struct http_server *server) {
+    return server->listeners.loopback;
 }
 
-uint16_t http_server_port(const struct http_server *http_server) {
-    return http_server->listeners.sockets[0].port;
+uint16_t http_server_port(const struct http_server *server) {
+    return server->listeners.sockets[0].port;
 }
 
-void http_server_close(struct http_server *http_server, void (*closed)(void *context),
-                       void *context) {
-    assert(!http_server->closing && !http_server->running);
-    http_server->closed = closed;
-    http_server->closed_context = context;
-    http_server->closing = true;
-    http_server->close_by_ms = uv_now(http_server->setup.loop) + CLOSE_WITHIN_MS;
-    stop_listening(http_server);
-    uv_timer_start(&http_server->timer, on_timer, 0, 0);
+void http_server_close(struct http_server *server, void (*closed)(void *context), void *context) {
+    assert(!server->closing && !server->running);
+    server->closed = closed;
+    server->closed_context = context;
+    server->closing = true;
+    server->close_by_ms = uv_now(server->setup.loop) + CLOSE_WITHIN_MS;
+    stop_listening(server);
+    uv_timer_start(&server->timer, on_timer, 0, 0);
 }
 
 /* ---- For handlers ---- */

@@ -125,20 +125,19 @@ struct http_server_setup {
 struct http_server *http_server_create(const struct http_server_setup *setup, struct error *error);
 
 /* Whether only this host can connect. */
-[[nodiscard]] bool http_server_is_loopback(const struct http_server *http_server);
-uint16_t http_server_port(const struct http_server *http_server);
+[[nodiscard]] bool http_server_is_loopback(const struct http_server *server);
+uint16_t http_server_port(const struct http_server *server);
 
 /* Whether one more request may be held. */
-[[nodiscard]] bool http_server_can_hold(const struct http_server *http_server);
+[[nodiscard]] bool http_server_can_hold(const struct http_server *server);
 
 /* Passes a held request to the handler again, soon. This also happens without a call if the client
  * half-closes the connection. Not to be called from the handler. */
-void http_server_resume(struct http_server *http_server, struct http_server_hold *hold);
+void http_server_resume(struct http_server *server, struct http_server_hold *hold);
 
 /* Stops accepting, resumes held requests, closes idle connections, and gives replies in progress a
  * moment to finish. Then frees the server and calls `closed`, never from within this call. */
-void http_server_close(struct http_server *http_server, void (*closed)(void *context),
-                       void *context);
+void http_server_close(struct http_server *server, void (*closed)(void *context), void *context);
 
 /* Whether a Host header names this host: localhost, 127.x.x.x or [::1], with or without a port. */
 [[nodiscard]] bool http_server_host_is_local(const char *host);

@@ -2,8 +2,8 @@
  * When a call is sent again, and which reply counts.
  *
  * A "call" is one rest_send(), and an "attempt" is one HTTP request for it. An attempt ends with
- * its final reply or an error; http.c skips interim replies (1xx). The "adapter" is the code for
- * one service, such as etcd, and tells us what each reply means.
+ * its final reply or an error; http_client.c skips interim replies (1xx). The "adapter" is the code
+ * for one service, such as etcd, and tells us what each reply means.
  *
  * A leader renews its Lease on Kubernetes, and no reply comes. If the connection is dead, waiting
  * would cost it the lease, so we send a copy. But if the server is only slow, the copy conflicts

@@ -63,7 +63,7 @@ static void on_timer(struct timer *timer) {
             next_ns = min_i64(next_ns, one->until_ns);
         } else if (resumed++ < RESUME_BATCH) {
             remove_waiter(one);
-            http_server_resume(waiters->http_server, &one->hold);
+            http_server_resume(waiters->server, &one->hold);
         } else {
             /* Not at once: libuv would run the timer again in this loop iteration. */
             next_ns = clock_now().boot_ns + NS_PER_MS;
@@ -82,10 +82,10 @@ static void on_board_changed(struct board_observer *observer, struct board_entry
 }
 
 void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles *handles,
-                  struct http_server *http_server, struct board *board, struct counters *counters) {
+                  struct http_server *server, struct board *board, struct counters *counters) {
     *waiters = (struct waiters){.board = board,
                                 .counters = counters,
-                                .http_server = http_server,
+                                .server = server,
                                 .observer = {.changed = on_board_changed}};
     timer_init(&waiters->timer, loop, handles, on_timer, waiters);
     board_observe(board, &waiters->observer);
@@ -93,7 +93,7 @@ void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles 
 
 bool waiters_hold(struct waiters *waiters, struct wait wait, struct http_server_reply *reply) {
     assert(wait.length_ns > 0);
-    if (!http_server_can_hold(waiters->http_server)) {
+    if (!http_server_can_hold(waiters->server)) {
         return false;
     }
     struct waiter *waiter = memory_zeroed(1, sizeof *waiter);

@@ -10,7 +10,7 @@
 struct waiters {
     struct board *board;
     struct counters *counters;
-    struct http_server *http_server;
+    struct http_server *server;
     struct board_observer observer;
     struct list list;   /* oldest first */
     struct timer timer; /* wakes them up */
@@ -25,7 +25,7 @@ struct wait {
 
 /* `waiters` must stay valid until `handles` are closed. */
 void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles *handles,
-                  struct http_server *http_server, struct board *board, struct counters *counters);
+                  struct http_server *server, struct board *board, struct counters *counters);
 /* Holds the request that `reply` is for. Returns false if too many requests are waiting. */
 [[nodiscard]] bool waiters_hold(struct waiters *waiters, struct wait wait,
                                 struct http_server_reply *reply);

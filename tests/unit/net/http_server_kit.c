@@ -37,8 +37,8 @@ static void handle(void *context, const struct http_server_request *request,
 
 void http_server_start(struct http_server_fixture *fixture) {
     struct error error = {.text = ""};
-    fixture->http_server = http_server_create(&fixture->setup, &error);
-    if (fixture->http_server == nullptr) {
+    fixture->server = http_server_create(&fixture->setup, &error);
+    if (fixture->server == nullptr) {
         fail_msg("%s", error.text);
     }
 }
@@ -63,13 +63,13 @@ int http_server_setup_fixture(void **state) {
 }
 
 void http_server_stop(struct http_server_fixture *fixture) {
-    http_server_close(fixture->http_server, on_closed, fixture);
-    fixture->http_server = nullptr;
+    http_server_close(fixture->server, on_closed, fixture);
+    fixture->server = nullptr;
 }
 
 int http_server_teardown_fixture(void **state) {
     struct http_server_fixture *fixture = *state;
-    if (fixture->http_server != nullptr) {
+    if (fixture->server != nullptr) {
         http_server_stop(fixture);
         assert_true(client_run_until(&fixture->loop, http_server_is_closed, fixture));
     }
@@ -84,7 +84,7 @@ bool http_server_has_request(void *context) {
 }
 
 int http_server_connect(struct http_server_fixture *fixture) {
-    return client_connect("127.0.0.1", http_server_port(fixture->http_server));
+    return client_connect("127.0.0.1", http_server_port(fixture->server));
 }
 
 void http_server_expect_reply_on(struct http_server_fixture *fixture, int fd) {

@@ -13,7 +13,7 @@ constexpr size_t BIG_BYTES = (size_t)16 * 1024 * 1024;
 
 struct http_server_fixture {
     uv_loop_t loop;
-    struct http_server *http_server;
+    struct http_server *server;
     struct http_server_setup setup;
     unsigned requests;
     bool closed;

@@ -17,7 +17,7 @@ static void test_request_fields(void **state) {
     struct http_server_fixture *fixture = *state;
     http_server_start(fixture);
     struct reply reply;
-    client_ask(&fixture->loop, "127.0.0.1", http_server_port(fixture->http_server),
+    client_ask(&fixture->loop, "127.0.0.1", http_server_port(fixture->server),
                "OPTIONS /a%2Fb?c=%20d HTTP/1.1\r\nhost: one\r\n\r\n", &reply);
     assert_int_equal(reply.status, 200);
     assert_int_equal(fixture->last.method, HTTP_SERVER_OPTIONS);
@@ -27,7 +27,7 @@ static void test_request_fields(void **state) {
     assert_true(fixture->last.needs_host);
     reply_free(&reply);
     /* A recent libmicrohttpd refuses a second Host header itself. */
-    client_ask(&fixture->loop, "127.0.0.1", http_server_port(fixture->http_server),
+    client_ask(&fixture->loop, "127.0.0.1", http_server_port(fixture->server),
                "GET / HTTP/1.1\r\nHost: one\r\nhost: two\r\n\r\n", &reply);
     assert_true(reply.status == 400 || fixture->last.host_count == 2);
     reply_free(&reply);
@@ -300,7 +300,7 @@ static void test_out_of_descriptors(void **state) {
 static void test_create_error(void **state) {
     struct http_server_fixture *fixture = *state;
     http_server_start(fixture);
-    fixture->setup.port = http_server_port(fixture->http_server);
+    fixture->setup.port = http_server_port(fixture->server);
     struct error error = {.text = ""};
     assert_null(http_server_create(&fixture->setup, &error));
     assert_non_null(strstr(error.text, "--test: cannot listen on 127.0.0.1:"));

@@ -17,7 +17,7 @@ static void test_close_after_reply(void **state) {
     int fd = http_server_connect(fixture);
     assert_true(client_send(&fixture->loop, fd, REQUEST_BIG, strlen(REQUEST_BIG)));
     assert_true(client_run_until(&fixture->loop, http_server_has_request, fixture));
-    uint16_t port = http_server_port(fixture->http_server);
+    uint16_t port = http_server_port(fixture->server);
     http_server_stop(fixture);
     assert_false(fixture->closed);
     struct reply reply;
