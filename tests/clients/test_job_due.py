@@ -1,7 +1,6 @@
 """Jobs that name their due time, in every client."""
 
 import json
-import os
 import time
 from collections.abc import Callable, Sequence
 
@@ -10,7 +9,6 @@ import pytest
 from clients.languages import ATTACHES, LANGUAGES, Program
 from clients.test_clients import built  # noqa: F401
 from clients.test_jobs import RETRY_GAP_S, Caller, callers, replicas  # noqa: F401
-from kit.builds import OLD, require
 from kit.readme import text_of
 from kit.sidecar import Sidecar
 
@@ -101,11 +99,8 @@ def test_a_wrong_due_time_gets_the_sidecar_s_message(start: Callable[..., Sideca
         assert f"due={due}: is not valid; use a time" in error, (client.language, error)
 
 
-def test_an_old_sidecar_must_be_upgraded_first(start: Callable[..., Sidecar], call: Call, folder: str) -> None:
-    """PREVIOUS(0.16.0): its sidecar doesn't know `due`."""
-    require(OLD)
-    os.mkdir(folder + "/state")
-    pod = start("pod-a", elections=ATTACHES, store=f"local:{folder}/state", binary=OLD.gavel)
-    for client in call(pod, ATTACHES, JOB_OPTIONS="1", JOB_RETRIES="0", **NAMED):
-        error = " ".join(client.wait_for("job", "undecided", timeout=30))
-        assert error.endswith("doesn't know the option due; upgrade the sidecar"), (client.language, error)
+def test_a_sidecar_that_lacks_an_option_must_be_upgraded_first(callers: Callers) -> None:  # noqa: F811
+    usage = b"job NAME ID AT_MS PERIOD_MS 0|1[,overlap][,overdue=MS][,retries=N] [ELECTION]"
+    for caller in callers(b"error bad-request a job request must be " + usage + b"\n", ATTACHES, **NAMED):
+        error = " ".join(caller.program.wait_for("job", "undecided", timeout=30))
+        assert error.endswith("doesn't know the option due; upgrade the sidecar"), (caller.language, error)

@@ -9,7 +9,7 @@ from datetime import datetime
 
 from e2e.support.crew import PATIENCE_S
 from e2e.upgrades.mixed_members import POLL_S
-from kit.builds import NEW, OLD
+from kit.builds import NEW
 from kit.clock import wait_until
 from kit.many_jobs import HOUR_MS
 from kit.schedule import RawCall
@@ -17,10 +17,6 @@ from kit.sidecar import Sidecar
 
 JOB = "nightly"
 HOUR_S = 3600
-
-
-def knows_due(pod: Sidecar) -> bool:  # PREVIOUS(0.16.0)
-    return bool(pod.binary == NEW.gavel or OLD.version != "0.16.0")
 
 
 class MixedNights:
@@ -32,10 +28,10 @@ class MixedNights:
     def _run(self, pod: Sidecar, night: int, status: int = 0, now: bool = False) -> None:
         """Calls until it gets the run. With this `overdue`, a night without any call counts as lost too."""
         due_s = self.first_s + night * HOUR_S
-        options = f"{now:d},overdue={HOUR_MS * 3 // 2}," + (f"due={due_s}" if knows_due(pod) else "retries=3")
+        options = f"{now:d},overdue={HOUR_MS * 3 // 2},due={due_s}"
         with contextlib.closing(RawCall(pod)) as call:
             def claim() -> bool:
-                at_ms = time.time_ns() // 1_000_000 if knows_due(pod) else (due_s + 60) * 1000
+                at_ms = time.time_ns() // 1_000_000
                 call.send(f"job {JOB} {secrets.token_hex(16)} {at_ms} {HOUR_MS} {options}")
                 return bool(call.answer().startswith("run "))
             wait_until(claim, PATIENCE_S, f"{pod.identity} runs night {night}", 0.5)
@@ -44,7 +40,7 @@ class MixedNights:
             self.succeeded.add(night)
 
     def _lost(self, pod: Sidecar) -> set[int]:
-        """An older version has no such list."""
+        """PREVIOUS(0.17.0): it has no such list."""
         lost = json.loads(pod.ask(f"runs {JOB}", PATIENCE_S)).get("lost", [])
         return {(int(datetime.fromisoformat(due).timestamp()) - self.first_s) // HOUR_S for due in lost}
 
@@ -66,7 +62,7 @@ class MixedNights:
         self._run(new, 6, status=3)
         self._run(new, 8)
         assert self._lost(new) == {6, 7}
-        self._run(old if knows_due(old) else new, 6, now=True)
+        self._run(old, 6, now=True)
         wait_until(lambda: 6 not in self._lost(new), PATIENCE_S, "the night that was made up leaves the list", POLL_S)
         for pod, night in (old, 9), (new, 10):
             self._run(pod, night)
