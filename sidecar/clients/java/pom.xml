@@ -4,7 +4,7 @@
 
   <groupId>gavel</groupId>
   <artifactId>gavel-sidecar-client</artifactId>
-  <version>0.17.0</version>
+  <version>0.18.0</version>
   <description>Client of the gavel sidecar: leader election, locks, fencing tokens and scheduled jobs</description>
   <licenses>
     <license>

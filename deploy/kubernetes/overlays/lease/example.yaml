@@ -8,5 +8,5 @@ spec:
     spec:
       containers:
         - name: app
-          image: gavel:0.17.0
+          image: gavel:0.18.0
           command: ["/usr/bin/gavelctl", "watch", "app"]
