@@ -33,7 +33,7 @@ def test_the_connection_test_and_the_four_lines_of_the_readme(hosts: Hosts) -> N
     assert hosts.start("laptop", status.replace("URL", f"redis://127.0.0.1:{free_port()}")).status() != 0
 
     readme = text_of("README.md").replace("redis://host", STORE)
-    election, job, lock, sidecar = re.findall(r"^    (gavel .*)$", readme, re.MULTILINE)
+    sidecar, election, job, lock = re.findall(r"^    (gavel .*)$", readme, re.MULTILINE)
     os.symlink("migrate", hosts.folder / "nightly")
     for line, runs in ((job, 1), (lock, 2)):
         (hosts.folder / "events").write_text("")
