@@ -1,9 +1,9 @@
 # The rule for scheduled jobs is pure, like an election.
-add_library(gavel_claim STATIC claim.c due.c history.c memory.c name.c page.c record.c words.c)
+add_library(gavel_claim STATIC claim.c due.c fields.c history.c index.c name.c record.c recovery.c)
 target_link_libraries(gavel_claim PUBLIC gavel_flags gavel_plain gavel_election)
 
-add_library(gavel_jobs STATIC calls.c details.c exchange.c job.c jobs.c key.c listing.c lost.c runs.c step.c
-    table.c waiting.c)
+add_library(gavel_jobs STATIC callers.c exchange.c job.c jobs.c key.c listing.c lost.c runs.c skip.c step.c
+    summary.c table.c)
 target_link_libraries(gavel_jobs PUBLIC gavel_claim gavel_store_common gavel_base PkgConfig::LIBUV
     PRIVATE PkgConfig::OPENSSL)
 

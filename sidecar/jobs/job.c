@@ -61,19 +61,19 @@ void job_write(struct job *job, const struct job_record *record) {
 }
 
 bool job_has_run(const struct job *job) {
-    return job->memory.newest.started_ms != 0;
+    return job->recovery.newest.started_ms != 0;
 }
 
 bool job_is_running(const struct job *job) {
-    return job->memory.known && job->memory.newest.state == JOB_RUNNING && !job->vanished;
+    return job->recovery.known && job->recovery.newest.state == JOB_RUNNING && !job->vanished;
 }
 
 bool job_is_forgotten(const struct job *job) {
-    return !job_has_run(job) && job->memory.newest.token > JOB_EMPTY_TOKEN;
+    return !job_has_run(job) && job->recovery.newest.token > JOB_EMPTY_TOKEN;
 }
 
 bool job_is_new(const struct job *job) {
-    bool recent = job->memory.read_ns - job->used_ns < NEW_TTLS * job->setup->ttl_ns;
+    bool recent = job->recovery.read_ns - job->used_ns < NEW_TTLS * job->setup->ttl_ns;
     return !job->read || (job->flaw == nullptr && !job_has_run(job) && recent);
 }
 
@@ -84,7 +84,7 @@ static bool is_idle(const struct job *job) {
 
 /* Whether its last use was `min_ms` ago, and so long that an alert has had time to fire. */
 static bool is_older(const struct job *job, int64_t min_ms) {
-    const struct job_record *newest = &job->memory.newest;
+    const struct job_record *newest = &job->recovery.newest;
     int64_t kept_ms = max_i64(KEPT_PERIODS * newest->period_ms, 2 * job->history.overdue_ms);
     return job_now_ms() - max_i64(newest->started_ms, newest->ended_ms) > max_i64(kept_ms, min_ms);
 }
@@ -99,10 +99,10 @@ bool job_is_retired(const struct job *job) {
         return false;
     }
     if (missing && job->place == JOB_NO_ROOM &&
-        !job_can_prevent_a_run(&job->memory, job_now_ms())) {
+        !recovery_can_prevent_a_run(&job->recovery, job_now_ms())) {
         return true; /* another sidecar has evicted it */
     }
-    if (missing && job->memory.newest.token <= JOB_EMPTY_TOKEN) {
+    if (missing && job->recovery.newest.token <= JOB_EMPTY_TOKEN) {
         return job->place != JOB_LISTED || !job_is_new(job);
     }
     /* An empty record stays for its periods too: the next call then starts without a wait. */

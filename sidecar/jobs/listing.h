@@ -4,7 +4,7 @@
 #include "jobs/job.h"
 
 /*
- * The store's list of an election's jobs, see page.h. It also decides which jobs there is room
+ * The store's list of an election's jobs, see index.h. It also decides which jobs there is room
  * for. A key is added only to a page with fewer than 8, and pages fill up in order. So the
  * compare-and-swap of each page keeps the limit, however many replicas add keys at once.
  */

@@ -53,7 +53,7 @@ static bool has_had_success(const struct job *job, const struct job_record *reco
 
 void lost_add_replaced(struct job *job, const struct job_record *before,
                        const struct job_call *call) {
-    const struct job_record *record = &job->memory.newest;
+    const struct job_record *record = &job->recovery.newest;
     if (before->named && before->started_ms == 0 && before->retries == 0) {
         /* A forgotten job keeps its due time, but not its success. After an extra run, that would
          * look like a failure. */

@@ -1,6 +1,6 @@
 /* A job's history, the spelling of its name, and a page of the list, as found in the store. */
 #include "jobs/history.h"
-#include "jobs/page.h"
+#include "jobs/index.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -42,9 +42,9 @@ static void check_name(const char *text) {
 
 static void check_page(const char *text) {
     char key[JOB_KEY_MAX + 1], written[STORE_RECORD_TEXT_MAX + 1];
-    for (const char *at = text; job_page_next(&at, key);) {
+    for (const char *at = text; job_index_next(&at, key);) {
         require(!job_key_is_valid(key) ||
-                (job_page_remove(text, key, written) && strlen(written) < strlen(text)));
+                (job_index_remove(text, key, written) && strlen(written) < strlen(text)));
     }
 }
 

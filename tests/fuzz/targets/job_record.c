@@ -14,13 +14,13 @@ static void require(bool condition) {
 
 /* The rule must cope with it, and write only what can be read again. */
 static void apply_rule(const struct job_record *record) {
-    struct job_memory memory = {};
+    struct recovery recovery = {};
     struct job_call call = {.id = "1", .at_ms = 1800000000000, .period_ms = 60000};
     char text[STORE_RECORD_TEXT_MAX + 1];
     int64_t until_ns;
-    job_remember(&memory, record, 1, NS_PER_S);
-    job_decide(&memory, &call, NS_PER_S, NS_PER_S, call.at_ms, &until_ns);
-    struct job_record next[] = {job_start(&memory, &call, "a", 1, NS_PER_S, 0, call.at_ms),
+    recovery_remember(&recovery, record, 1, NS_PER_S);
+    job_decide(&recovery, &call, NS_PER_S, NS_PER_S, call.at_ms, &until_ns);
+    struct job_record next[] = {job_start(&recovery, &call, "a", 1, NS_PER_S, 0, call.at_ms),
                                 job_forgotten(record, call.at_ms)};
     for (size_t i = 0; i < 2; i++) {
         job_record_format(&next[i], text);

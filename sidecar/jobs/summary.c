@@ -1,4 +1,4 @@
-#include "jobs/details.h"
+#include "jobs/summary.h"
 
 #include "base/clock.h"
 #include "base/minmax.h"
@@ -20,7 +20,7 @@ constexpr int RETRIES_ROOM = 19; /* of that, for the record's three words for re
 static_assert(BOARD_RUNS_MAX == JOB_RUNS_MAX, "all runs are shown");
 static_assert(BOARD_LOST_MAX == JOB_LOST_MAX, "all lost due times are shown");
 
-void details_ask(struct job *job, struct exchange *exchange) {
+void summary_ask(struct job *job, struct exchange *exchange) {
     if (job->detail_reads > 0 || job->runs.replace) {
         exchange_add(exchange, &job->runs);
     }
@@ -29,7 +29,7 @@ void details_ask(struct job *job, struct exchange *exchange) {
     }
 }
 
-void details_answered(struct job *job) {
+void summary_answered(struct job *job) {
     struct job_history stored;
     job->detail_reads -= job->detail_reads > 0;
     if (job->record.changed && job->read) {
@@ -63,12 +63,12 @@ static bool save(struct cached_record *cached, const char *text) {
 
 static bool has_just_started(const struct job *job) {
     return job->record.written && !job->record.replace && job_is_running(job) &&
-           job->memory.newest.beats == 0;
+           job->recovery.newest.beats == 0;
 }
 
-void details_save(struct job *job) {
+void summary_save(struct job *job) {
     char text[STORE_RECORD_TEXT_MAX + 1] = "";
-    if (job->named && job->memory.known && job_key_is_hash(job->key)) {
+    if (job->named && job->recovery.known && job_key_is_hash(job->key)) {
         job_name_format(job->name, text);
         save(&job->spelling, text);
     }
@@ -77,15 +77,15 @@ void details_save(struct job *job) {
     } else if (job->unsaved && has_just_started(job)) {
         job->due_ns = min_i64(job->due_ns, clock_now().boot_ns + START_DELAY_MS * NS_PER_MS);
     } else if (job->unsaved) {
-        size_t room = SHARED_ROOM - strlen(text) - strlen(job->memory.newest.holder);
-        room -= job->memory.newest.retry_before_ms != 0 ? RETRIES_ROOM : 0;
+        size_t room = SHARED_ROOM - strlen(text) - strlen(job->recovery.newest.holder);
+        room -= job->recovery.newest.retry_before_ms != 0 ? RETRIES_ROOM : 0;
         job_history_format(&job->history,
                            room < STORE_RECORD_TEXT_MAX ? room : STORE_RECORD_TEXT_MAX, text);
         job->unsaved = job->history.count > 0 && save(&job->runs, text);
     }
 }
 
-void details_add_run(struct job *job, const struct job_run *run, const struct job_call *call) {
+void summary_add_run(struct job *job, const struct job_run *run, const struct job_call *call) {
     struct job_history news = {.count = 1, .runs = {*run}, .overdue_ms = call->overdue_ms};
     news.runs[0].due_ms = call->due_ms;
     news.has_dues = call->due_ms != 0;
@@ -100,11 +100,11 @@ void details_add_run(struct job *job, const struct job_run *run, const struct jo
 }
 
 static const char *state_name(const struct job *job, const struct job_run *run) {
-    const struct job_record *newest = &job->memory.newest;
+    const struct job_record *newest = &job->recovery.newest;
     if (run->outcome == RUN_OPEN) {
         bool watched = run->token == newest->token && newest->state == JOB_RUNNING;
         bool alive = watched ? !job->vanished : job_now_ms() - run->until_ms < newest->lease_ms;
-        if (watched && details_run_is_silent(job)) {
+        if (watched && summary_run_is_silent(job)) {
             return "unknown";
         }
         return alive ? "running" : "interrupted";
@@ -129,7 +129,7 @@ static struct board_run show_run(const struct job *job, const struct job_run *ru
 
 /* The run in the job's record, with what the history adds to it. */
 static struct job_run newest_run(const struct job *job) {
-    const struct job_record *record = &job->memory.newest;
+    const struct job_record *record = &job->recovery.newest;
     struct job_run run = job_run_of(record);
     for (size_t i = 0; i < job->history.count; i++) {
         const struct job_run *known = &job->history.runs[i];
@@ -147,9 +147,9 @@ static struct job_run newest_run(const struct job *job) {
     return run;
 }
 
-bool details_run_is_silent(const struct job *job) {
-    return job->setup->brief && job_is_running(job) && job->memory.alive_at_ns == 0 &&
-           job_now_ms() - newest_run(job).until_ms >= job->memory.newest.lease_ms;
+bool summary_run_is_silent(const struct job *job) {
+    return job->setup->brief && job_is_running(job) && job->recovery.alive_at_ns == 0 &&
+           job_now_ms() - newest_run(job).until_ms >= job->recovery.newest.lease_ms;
 }
 
 /* A record without repeats left may have the last of them, an only attempt, or an extra run. */
@@ -159,7 +159,7 @@ static bool is_repeat(const struct job_record *record) {
 
 /* The due time that a repeat may still heal; 0: none. */
 static int64_t unsettled_ms(const struct job *job, const struct job_run *newest) {
-    const struct job_record *record = &job->memory.newest;
+    const struct job_record *record = &job->recovery.newest;
     struct job_run run = job_run_of(record);
     run.outcome = newest->outcome; /* the end of our own run may not be in the record yet */
     run.status = newest->status;
@@ -175,12 +175,12 @@ static int64_t unsettled_ms(const struct job *job, const struct job_run *newest)
 /* People expect gavel to repeat a failed run by itself. */
 static void explain_repeats(const struct job *job, struct board_job *shown) {
     char before[CLOCK_TEXT_SIZE];
-    unsigned left = job->memory.newest.retries;
+    unsigned left = job->recovery.newest.retries;
     if (left == 0 || shown->unsettled_ms == 0) {
         text_format(shown->retry_hint, sizeof shown->retry_hint, "no repeats are left");
         return;
     }
-    if (job->memory.newest.named) {
+    if (job->recovery.newest.named) {
         text_format(shown->retry_hint, sizeof shown->retry_hint,
                     "a later call for the due time %s repeats it, after a pause of 5 s to 5 min",
                     clock_format(shown->unsettled_ms, before));
@@ -193,8 +193,8 @@ static void explain_repeats(const struct job *job, struct board_job *shown) {
                 clock_format(shown->retry_before_ms, before));
 }
 
-void details_show(const struct job *job, struct board_job *shown) {
-    const struct job_record *record = &job->memory.newest;
+void summary_show(const struct job *job, struct board_job *shown) {
+    const struct job_record *record = &job->recovery.newest;
     const struct job_history *history = &job->history;
     struct job_run newest = newest_run(job);
     *shown = (struct board_job){.name = job->name,
@@ -228,9 +228,9 @@ void details_show(const struct job *job, struct board_job *shown) {
     }
 }
 
-void details_log_repeats(const struct job *job) {
+void summary_log_repeats(const struct job *job) {
     struct board_job shown;
-    details_show(job, &shown);
+    summary_show(job, &shown);
     if (shown.retry_hint[0] != '\0') {
         log_event(LOG_WARN, "job-repeats-left", LOG_TEXT("election", job->election),
                   LOG_TEXT("job", job->name), LOG_TEXT("detail", shown.retry_hint));

@@ -1,6 +1,6 @@
 /*
  * Which record of a job a sidecar believes, above all after a failover. Only this file changes
- * struct job_memory. The times are seconds for a ttl of 10 s, and all of them scale with it.
+ * struct recovery. The times are seconds for a ttl of 10 s, and all of them scale with it.
  *
  * A store can lose its last writes, or everything. Suppose that A has run a daily job at 02:00, and
  * B has read that. The store fails over to a server that still has yesterday's record. Then C,
@@ -11,10 +11,10 @@
  *    3.3-6.7   C's poll finds that run, and its caller gets "done".
  *     10       If nobody had written the run back, C would start the job now.
  *
- *  1. A sidecar believes the newest record that it has seen on any server: job_remember(). That is
- *     the one with the greatest token, and of those the latest state: job_is_newer().
+ *  1. A sidecar believes the newest record that it has seen on any server: recovery_remember().
+ *     That is the one with the greatest token, and of those the latest state: job_is_newer().
  *  2. If the store has an older record or none, the sidecar writes back the one that it believes:
- *     job_must_restore(). Instead of a server's mark, that copy has a new "loss mark", so that
+ *     recovery_must_restore(). Instead of a server's mark, that copy has a new "loss mark", so that
  *     everybody notices the loss.
  *  3. A record that is missing, has a loss mark, or was written to another server may have had
  *     successors. This is a "doubt", and job_decide() starts nothing in its first 10 s, except with
@@ -27,18 +27,18 @@
  * record, which is a copy of the record before it that names the claim's token. Rule 1 has four
  * exceptions:
  *
- *        we believe               the store has                      we then believe
- *     a  a running record with    a record with a lower token that   the stored one, and forget all
- *        another mark than this   was written to this server, and    else: job_drop_stray_claim()
- *        server's                 our history has neither token
- *     b  a claim that has not     the void record that names it      the void, or what we believed
- *        started here                                                before, if that is newer:
- *                                                                    drop_voided_claim()
- *     c  our own claim, which     another record, newer than the     the stored one:
- *        has not started          one that our claim replaced        job_yield_to_other_run()
- *     d  our own run, whose end   another running record with the    the stored one:
- *        has yet to be written    same token, for no earlier due     job_yield_to_same_token()
- *                                 time
+ *      we believe               the store has                     we then believe
+ *   a  a running record with    a record with a lower token that  the stored one, and forget
+ *      another mark than this   was written to this server, and   all else:
+ *      server's                 our history has neither token     recovery_drop_stray_claim()
+ *   b  a claim that has not     the void record that names it     the void, or what we believed
+ *      started here                                               before, if that is newer:
+ *                                                                 drop_voided_claim()
+ *   c  our own claim, which     another record, newer than the    the stored one:
+ *      has not started          one that our claim replaced       recovery_yield_to_other_run()
+ *   d  our own run, whose end   another running record with the   the stored one:
+ *      has yet to be written    same token, for no earlier due    recovery_yield_to_same_token()
+ *                               time
  *
  * Each reply goes through (a), then (b) or rule 1, and last (c) or (d). A damaged record changes no
  * belief, and counts as a failed request. If a job is forgotten when its token can't rise any
@@ -54,15 +54,15 @@
  *  - A sidecar that returns late with a lost run, or with a claim that (a) doesn't catch, writes it
  *    over a new run that looks older.
  */
-#include "jobs/memory.h"
+#include "jobs/recovery.h"
 
 #include "base/minmax.h"
 
 #include <assert.h>
 #include <string.h>
 
-const struct job_record *job_believed(const struct job_memory *memory) {
-    return memory->known ? &memory->newest : nullptr;
+const struct job_record *recovery_believed(const struct recovery *recovery) {
+    return recovery->known ? &recovery->newest : nullptr;
 }
 
 /* --- Each reply ------------------------------------------------------------------------------- */
@@ -76,25 +76,25 @@ const struct job_record *job_believed(const struct job_memory *memory) {
  * nodes, one hides its identity, and another keeps dropping out. Each time it does, the replies
  * name no server, so the server's mark changes.
  */
-static void remember_doubt(struct job_memory *memory, const struct job_record *stored,
+static void remember_doubt(struct recovery *recovery, const struct job_record *stored,
                            uint32_t server_mark, int64_t sent_ns) {
     if (job_was_written_to(stored, server_mark)) {
-        memory->doubt_since_ns = 0;
+        recovery->doubt_since_ns = 0;
         return;
     }
     uint64_t key = (uint64_t)server_mark << 32 | (stored != nullptr ? stored->mark : UINT32_MAX);
-    if (memory->doubt_since_ns == 0 || key != memory->doubt_key || memory->unanswered) {
-        memory->doubt_since_ns = sent_ns;
-        memory->doubt_key = key;
-        memory->still_since_ns = sent_ns;
+    if (recovery->doubt_since_ns == 0 || key != recovery->doubt_key || recovery->unanswered) {
+        recovery->doubt_since_ns = sent_ns;
+        recovery->doubt_key = key;
+        recovery->still_since_ns = sent_ns;
     }
 }
 
 /* Whether `newest` is the last run that has started here. A void record has lost its run's id. */
-static bool is_our_run(const struct job_memory *memory) {
-    const struct job_record *newest = &memory->newest;
-    return newest->token == memory->started_token &&
-           (newest->state == JOB_VOID || strcmp(newest->id, memory->started_id) == 0);
+static bool is_our_run(const struct recovery *recovery) {
+    const struct job_record *newest = &recovery->newest;
+    return newest->token == recovery->started_token &&
+           (newest->state == JOB_VOID || strcmp(newest->id, recovery->started_id) == 0);
 }
 
 /*
@@ -106,58 +106,59 @@ static bool is_our_run(const struct job_memory *memory) {
  * before such a record replaced it in `newest`. A beat or an end leaves it alone. It holds one
  * record, so a second claim pushes out the run that the first has replaced.
  *
- *     job_remember()             sets it to `newest`, before it believes the next run
- *     job_yield_to_same_token()  sets it to our own run, with its end
- *     drop_voided_claim()        is its only reader, and empties it
+ *     recovery_remember()             sets it to `newest`, before it believes the next run
+ *     recovery_yield_to_same_token()  sets it to our own run, with its end
+ *     drop_voided_claim()             is its only reader, and empties it
  *
- * job_yield_to_other_run() leaves it alone, because the claim that it drops has never run.
+ * recovery_yield_to_other_run() leaves it alone, because the claim that it drops has never run.
  */
-static bool is_next_run(const struct job_memory *memory, const struct job_record *stored) {
-    bool replaces_ours = is_our_run(memory) && strcmp(stored->id, memory->started_id) != 0;
-    return stored->token > memory->newest.token || replaces_ours;
+static bool is_next_run(const struct recovery *recovery, const struct job_record *stored) {
+    bool replaces_ours = is_our_run(recovery) && strcmp(stored->id, recovery->started_id) != 0;
+    return stored->token > recovery->newest.token || replaces_ours;
 }
 
 /* An earlier run's late success ends the repeats, and raises the beats so that its record is newer.
  * If we took that for a sign of life after a restart, we would not take our own run back. */
-static bool is_late_success(const struct job_memory *memory, const struct job_record *stored) {
-    return stored->token == memory->newest.token && stored->state == JOB_RUNNING &&
-           (stored->retries < memory->newest.retries ||
-            stored->success_ms != memory->newest.success_ms);
+static bool is_late_success(const struct recovery *recovery, const struct job_record *stored) {
+    return stored->token == recovery->newest.token && stored->state == JOB_RUNNING &&
+           (stored->retries < recovery->newest.retries ||
+            stored->success_ms != recovery->newest.success_ms);
 }
 
-static void believe(struct job_memory *memory, const struct job_record *stored,
+static void believe(struct recovery *recovery, const struct job_record *stored,
                     uint32_t server_mark, int64_t sent_ns) {
     /* A change shows that the run is alive, unless it may be an old one: written back after a loss,
      * or unknown to the last server. */
     bool seen_alive =
-        memory->known && server_mark == memory->server_mark && !is_late_success(memory, stored) &&
-        (job_was_written_to(stored, server_mark) || stored->token == memory->newest.token);
-    memory->alive_at_ns = seen_alive ? memory->read_ns : 0;
-    memory->newest = *stored;
-    memory->known = true;
-    memory->still_since_ns = sent_ns;
+        recovery->known && server_mark == recovery->server_mark &&
+        !is_late_success(recovery, stored) &&
+        (job_was_written_to(stored, server_mark) || stored->token == recovery->newest.token);
+    recovery->alive_at_ns = seen_alive ? recovery->read_ns : 0;
+    recovery->newest = *stored;
+    recovery->known = true;
+    recovery->still_since_ns = sent_ns;
 }
 
 /* While tokens are ahead of the clock, as with --token-floor, a claim may get the token of a run
  * that the store has lost. Taking that claim back must not cancel our run. */
-static bool is_taken_back(const struct job_memory *memory, const struct job_record *stored) {
-    return memory->known && stored != nullptr && job_is_void_of(stored, memory->newest.token) &&
-           !is_our_run(memory);
+static bool is_taken_back(const struct recovery *recovery, const struct job_record *stored) {
+    return recovery->known && stored != nullptr && job_is_void_of(stored, recovery->newest.token) &&
+           !is_our_run(recovery);
 }
 
 /* Exception (b). Suppose that we know a run that the store has lost, and read C's claim before we
  * can write that run back. If C takes its claim back, the void record lacks the lost run too. So we
  * return to that run. */
-static void drop_voided_claim(struct job_memory *memory, const struct job_record *stored,
+static void drop_voided_claim(struct recovery *recovery, const struct job_record *stored,
                               uint32_t server_mark, int64_t sent_ns) {
-    if (job_is_newer(&memory->run_before, stored)) {
-        memory->newest = memory->run_before;
-        memory->alive_at_ns = 0;
-        memory->still_since_ns = sent_ns;
+    if (job_is_newer(&recovery->run_before, stored)) {
+        recovery->newest = recovery->run_before;
+        recovery->alive_at_ns = 0;
+        recovery->still_since_ns = sent_ns;
     } else {
-        believe(memory, stored, server_mark, sent_ns);
+        believe(recovery, stored, server_mark, sent_ns);
     }
-    memory->run_before.token = 0;
+    recovery->run_before.token = 0;
 }
 
 /*
@@ -173,65 +174,66 @@ static void drop_voided_claim(struct job_memory *memory, const struct job_record
  *
  * After a failed request, void_back_ns is 0 in each row.
  */
-static void remember_void(struct job_memory *memory, const struct job_record *stored,
+static void remember_void(struct recovery *recovery, const struct job_record *stored,
                           int64_t sent_ns) {
     uint64_t token = 0;
-    if (stored != nullptr && job_is_newer(&memory->newest, stored) &&
-        job_claimed_token(stored) > memory->newest.token) {
+    if (stored != nullptr && job_is_newer(&recovery->newest, stored) &&
+        job_claimed_token(stored) > recovery->newest.token) {
         token = job_claimed_token(stored);
     }
-    if (token == 0 || memory->unanswered) {
-        memory->void_back_ns = 0;
-    } else if (memory->has_met_void && token != memory->voided_token) {
-        memory->void_back_ns = sent_ns;
+    if (token == 0 || recovery->unanswered) {
+        recovery->void_back_ns = 0;
+    } else if (recovery->has_met_void && token != recovery->voided_token) {
+        recovery->void_back_ns = sent_ns;
     }
-    memory->voided_token = token;
+    recovery->voided_token = token;
     if (token != 0) {
-        memory->has_met_void = true;
-    } else if (memory->doubt_since_ns == 0) {
-        memory->has_met_void = false;
+        recovery->has_met_void = true;
+    } else if (recovery->doubt_since_ns == 0) {
+        recovery->has_met_void = false;
     }
 }
 
-void job_remember(struct job_memory *memory, const struct job_record *stored, uint32_t server_mark,
-                  int64_t sent_ns) {
-    assert(sent_ns >= memory->read_ns);
-    remember_doubt(memory, stored, server_mark, sent_ns);
-    if (is_taken_back(memory, stored)) {
-        drop_voided_claim(memory, stored, server_mark, sent_ns);
-    } else if (stored != nullptr && job_is_newer(stored, job_believed(memory))) {
-        if (is_next_run(memory, stored)) {
-            memory->run_before = memory->newest;
+void recovery_remember(struct recovery *recovery, const struct job_record *stored,
+                       uint32_t server_mark, int64_t sent_ns) {
+    assert(sent_ns >= recovery->read_ns);
+    remember_doubt(recovery, stored, server_mark, sent_ns);
+    if (is_taken_back(recovery, stored)) {
+        drop_voided_claim(recovery, stored, server_mark, sent_ns);
+    } else if (stored != nullptr && job_is_newer(stored, recovery_believed(recovery))) {
+        if (is_next_run(recovery, stored)) {
+            recovery->run_before = recovery->newest;
         }
-        believe(memory, stored, server_mark, sent_ns);
-    } else if (memory->unanswered || job_is_newer(job_believed(memory), stored)) {
-        memory->still_since_ns = sent_ns; /* the run had no chance to beat */
+        believe(recovery, stored, server_mark, sent_ns);
+    } else if (recovery->unanswered || job_is_newer(recovery_believed(recovery), stored)) {
+        recovery->still_since_ns = sent_ns; /* the run had no chance to beat */
     }
-    remember_void(memory, stored, sent_ns);
-    memory->read_ns = sent_ns;
-    memory->server_mark = server_mark;
-    memory->unanswered = false;
+    remember_void(recovery, stored, sent_ns);
+    recovery->read_ns = sent_ns;
+    recovery->server_mark = server_mark;
+    recovery->unanswered = false;
 }
 
-void job_no_answer(struct job_memory *memory) {
-    memory->unanswered = true;
+void recovery_no_answer(struct recovery *recovery) {
+    recovery->unanswered = true;
 }
 
-void job_held_up(struct job_memory *memory, int64_t lost_ns, int64_t now_ns) {
+void recovery_held_up(struct recovery *recovery, int64_t lost_ns, int64_t now_ns) {
     assert(lost_ns >= 0);
-    memory->still_since_ns = min_i64(memory->still_since_ns + lost_ns, now_ns);
-    if (memory->doubt_since_ns != 0) {
-        memory->doubt_since_ns = min_i64(memory->doubt_since_ns + lost_ns, now_ns);
+    recovery->still_since_ns = min_i64(recovery->still_since_ns + lost_ns, now_ns);
+    if (recovery->doubt_since_ns != 0) {
+        recovery->doubt_since_ns = min_i64(recovery->doubt_since_ns + lost_ns, now_ns);
     }
 }
 
-void job_started_here(struct job_memory *memory, uint64_t token, const char id[JOB_ID_DIGITS + 1]) {
-    memory->started_token = token;
-    memcpy(memory->started_id, id, sizeof memory->started_id);
+void recovery_started_here(struct recovery *recovery, uint64_t token,
+                           const char id[JOB_ID_DIGITS + 1]) {
+    recovery->started_token = token;
+    memcpy(recovery->started_id, id, sizeof recovery->started_id);
 }
 
-void job_clear_memory(struct job_memory *memory) {
-    *memory = (struct job_memory){};
+void recovery_clear(struct recovery *recovery) {
+    *recovery = (struct recovery){};
 }
 
 /* --- The other exceptions --------------------------------------------------------------------- */
@@ -249,25 +251,25 @@ void job_clear_memory(struct job_memory *memory) {
  * and each take the other's claim for a run. Both calls then get "done", and the job is
  * skipped. The simulator allows that: has_crossed_claims() in tests/sim/jobs/jobs_search.c.
  */
-void job_drop_stray_claim(struct job_memory *memory, const struct job_record *stored,
-                          uint32_t server_mark, const struct job_history *history) {
-    const struct job_record *newest = &memory->newest;
+void recovery_drop_stray_claim(struct recovery *recovery, const struct job_record *stored,
+                               uint32_t server_mark, const struct job_history *history) {
+    const struct job_record *newest = &recovery->newest;
     bool other_server = job_was_written_to(stored, server_mark) && newest->mark != server_mark;
     if (other_server && newest->state == JOB_RUNNING && newest->token > stored->token &&
         !job_history_has(history, newest->token) && !job_history_has(history, stored->token)) {
-        job_clear_memory(memory);
+        recovery_clear(recovery);
     }
 }
 
 /* Exception (c). In the example above, A knows that its claim has not started. So it lets C's run
  * count even where (a) doesn't apply, as after a second failover. B can't know that, and then
  * writes A's claim over C's run. */
-void job_yield_to_other_run(struct job_memory *memory, const struct job_record *stored,
-                            const struct job_record *replaced) {
-    assert(memory->newest.state == JOB_RUNNING);
-    if (job_is_newer(stored, replaced) && strcmp(stored->id, memory->newest.id) != 0) {
-        memory->newest = *stored;
-        memory->alive_at_ns = 0;
+void recovery_yield_to_other_run(struct recovery *recovery, const struct job_record *stored,
+                                 const struct job_record *replaced) {
+    assert(recovery->newest.state == JOB_RUNNING);
+    if (job_is_newer(stored, replaced) && strcmp(stored->id, recovery->newest.id) != 0) {
+        recovery->newest = *stored;
+        recovery->alive_at_ns = 0;
     }
 }
 
@@ -276,9 +278,9 @@ void job_yield_to_other_run(struct job_memory *memory, const struct job_record *
  * and let a third run start beside it. So C's record stays, even if its run has yet to start,
  * unless that would make our due time look unserved. Our beats, or a copy of our run that another
  * sidecar writes back, can still replace it. */
-void job_yield_to_same_token(struct job_memory *memory, const struct job_record *stored,
-                             const struct job_run *ended) {
-    const struct job_record *ours = &memory->newest;
+void recovery_yield_to_same_token(struct recovery *recovery, const struct job_record *stored,
+                                  const struct job_run *ended) {
+    const struct job_record *ours = &recovery->newest;
     assert(ours->state == JOB_RUNNING && ours->token == ended->token);
     bool shares_token = stored->token == ours->token && strcmp(stored->id, ours->id) != 0;
     bool is_earlier = job_is_due_after(stored, ours->due_ms, ours->period_ms);
@@ -286,27 +288,27 @@ void job_yield_to_same_token(struct job_memory *memory, const struct job_record 
         /* The other claim may yet be taken back, as when its caller has gone. Its void record would
          * bring back the state before our run, and a late call would repeat our due time. So
          * drop_voided_claim() must be able to return to our run. */
-        memory->run_before = *ours;
-        job_record_end(&memory->run_before, ended);
-        memory->newest = *stored;
-        memory->alive_at_ns = 0;
-        memory->still_since_ns = memory->read_ns;
+        recovery->run_before = *ours;
+        job_record_end(&recovery->run_before, ended);
+        recovery->newest = *stored;
+        recovery->alive_at_ns = 0;
+        recovery->still_since_ns = recovery->read_ns;
     }
 }
 
 /* --- What follows from it --------------------------------------------------------------------- */
 
-bool job_must_restore(const struct job_memory *memory, const struct job_record *stored,
-                      uint32_t loss_mark, struct job_record *record) {
-    *record = memory->known ? memory->newest : job_empty_record();
+bool recovery_must_restore(const struct recovery *recovery, const struct job_record *stored,
+                           uint32_t loss_mark, struct job_record *record) {
+    *record = recovery->known ? recovery->newest : job_empty_record();
     record->mark = loss_mark;
     return job_is_newer(record, stored);
 }
 
-bool job_can_prevent_a_run(const struct job_memory *memory, int64_t now_ms) {
-    const struct job_record *newest = &memory->newest;
+bool recovery_can_prevent_a_run(const struct recovery *recovery, int64_t now_ms) {
+    const struct job_record *newest = &recovery->newest;
     int64_t age_ms = now_ms - newest->started_ms - JOB_CLOCK_ERROR_MS; /* by the slowest clock */
     /* Calls that name a due time go on until the next one, and some are later still. */
     int64_t called_ms = newest->named ? 2 * newest->period_ms : newest->period_ms / 2;
-    return memory->known && (newest->state == JOB_RUNNING || age_ms < called_ms);
+    return recovery->known && (newest->state == JOB_RUNNING || age_ms < called_ms);
 }

@@ -1,12 +1,12 @@
-#ifndef GAVEL_JOBS_MEMORY_H
-#define GAVEL_JOBS_MEMORY_H
+#ifndef GAVEL_JOBS_RECOVERY_H
+#define GAVEL_JOBS_RECOVERY_H
 
 #include "jobs/history.h"
 #include "jobs/record.h"
 
-/* What this sidecar knows of a job. Anybody may read it, but only memory.c changes it, and explains
- * the rules. Zero at first. All times are BOOTTIME. */
-struct job_memory {
+/* What this sidecar knows of a job. Anybody may read it, but only recovery.c changes it, and
+ * explains the rules. Zero at first. All times are BOOTTIME. */
+struct recovery {
     bool known;
     struct job_record newest;     /* the record that we believe; the store may have lost it */
     struct job_record run_before; /* in case `newest` is made void: see is_next_run() */
@@ -29,38 +29,39 @@ struct job_memory {
 };
 
 /* `newest`, or NULL if no record is known. */
-const struct job_record *job_believed(const struct job_memory *memory);
+const struct job_record *recovery_believed(const struct recovery *recovery);
 
-/* Call it before job_remember(), and before adding the same reply's runs to `history`. */
-void job_drop_stray_claim(struct job_memory *memory, const struct job_record *stored,
-                          uint32_t server_mark, const struct job_history *history);
+/* Call it before recovery_remember(), and before adding the same reply's runs to `history`. */
+void recovery_drop_stray_claim(struct recovery *recovery, const struct job_record *stored,
+                               uint32_t server_mark, const struct job_history *history);
 /* The store has replied to a request sent at `sent_ns`. `stored` is the record as it is now; NULL:
  * there is none. `server_mark` is of the server that replied. */
-void job_remember(struct job_memory *memory, const struct job_record *stored, uint32_t server_mark,
-                  int64_t sent_ns);
-/* Call it after job_remember() if `newest` is our claim, which has not started. `replaced` is the
- * record that we wrote it over. */
-void job_yield_to_other_run(struct job_memory *memory, const struct job_record *stored,
-                            const struct job_record *replaced);
-/* Call it after job_remember() if `newest` is our run, and its end has yet to be written. */
-void job_yield_to_same_token(struct job_memory *memory, const struct job_record *stored,
-                             const struct job_run *ended);
+void recovery_remember(struct recovery *recovery, const struct job_record *stored,
+                       uint32_t server_mark, int64_t sent_ns);
+/* Call it after recovery_remember() if `newest` is our claim, which has not started. `replaced` is
+ * the record that we wrote it over. */
+void recovery_yield_to_other_run(struct recovery *recovery, const struct job_record *stored,
+                                 const struct job_record *replaced);
+/* Call it after recovery_remember() if `newest` is our run, and its end has yet to be written. */
+void recovery_yield_to_same_token(struct recovery *recovery, const struct job_record *stored,
+                                  const struct job_run *ended);
 
 /* The store hasn't replied, so the silence of others proves nothing. */
-void job_no_answer(struct job_memory *memory);
+void recovery_no_answer(struct recovery *recovery);
 /* A reply was late by `lost_ns`. Others may have been held up too, so that time doesn't count. */
-void job_held_up(struct job_memory *memory, int64_t lost_ns, int64_t now_ns);
+void recovery_held_up(struct recovery *recovery, int64_t lost_ns, int64_t now_ns);
 /* We let our caller start the run, so no void record may cancel it any more. */
-void job_started_here(struct job_memory *memory, uint64_t token, const char id[JOB_ID_DIGITS + 1]);
-void job_clear_memory(struct job_memory *memory);
+void recovery_started_here(struct recovery *recovery, uint64_t token,
+                           const char id[JOB_ID_DIGITS + 1]);
+void recovery_clear(struct recovery *recovery);
 
 /* Returns whether the store lacks *record, which is `newest` or else the empty record of a new job.
  * It gets `loss_mark`. */
-[[nodiscard]] bool job_must_restore(const struct job_memory *memory,
-                                    const struct job_record *stored, uint32_t loss_mark,
-                                    struct job_record *record);
+[[nodiscard]] bool recovery_must_restore(const struct recovery *recovery,
+                                         const struct job_record *stored, uint32_t loss_mark,
+                                         struct job_record *record);
 
 /* Whether the newest record may still prevent a double run, so that a loss must be noticed soon. */
-[[nodiscard]] bool job_can_prevent_a_run(const struct job_memory *memory, int64_t now_ms);
+[[nodiscard]] bool recovery_can_prevent_a_run(const struct recovery *recovery, int64_t now_ms);
 
 #endif

@@ -1,11 +1,11 @@
-#ifndef GAVEL_JOBS_CALLS_H
-#define GAVEL_JOBS_CALLS_H
+#ifndef GAVEL_JOBS_CALLERS_H
+#define GAVEL_JOBS_CALLERS_H
 
 #include "jobs/job.h"
 
 /* The callers of one job on this sidecar, and the lines that they get. */
 
-/* calls.c has the table of their changes. */
+/* callers.c has the table of their changes. */
 enum phase {
     CALL_WAITING,  /* for a decision */
     CALL_CLAIMING, /* the run is being written to the store */
@@ -37,23 +37,23 @@ struct caller {
 };
 
 /* `call` is NULL for a caller who wants the job to be forgotten. */
-void calls_add(struct job *job, uint64_t id, const struct job_call *call);
+void callers_add(struct job *job, uint64_t id, const struct job_call *call);
 /* NULL if there is none, or it has gone. */
-struct caller *calls_find(const struct job *job, uint64_t id);
-struct caller *calls_first(const struct job *job, enum phase phase);
-void calls_set_phase(struct caller *caller, enum phase phase);
+struct caller *callers_find(const struct job *job, uint64_t id);
+struct caller *callers_first(const struct job *job, enum phase phase);
+void callers_set_phase(struct caller *caller, enum phase phase);
 
-void calls_reply(const struct job *job, const struct caller *caller, const char *line);
+void callers_reply(const struct job *job, const struct caller *caller, const char *line);
 /* Sends the last line, and frees the caller. */
-void calls_dismiss(struct job *job, struct caller *caller, const char *line);
-void calls_dismiss_all(struct job *job, enum phase phase, const char *line);
+void callers_dismiss(struct job *job, struct caller *caller, const char *line);
+void callers_dismiss_all(struct job *job, enum phase phase, const char *line);
 /* Reports why nothing is decided yet, unless the caller knows. */
-void calls_tell(const struct job *job, struct caller *caller, const char *why);
-void calls_tell_waiting(const struct job *job, const char *why);
+void callers_tell(const struct job *job, struct caller *caller, const char *why);
+void callers_tell_waiting(const struct job *job, const char *why);
 
 /* Frees the callers that have gone, unless something must be written for them, or their claim may
  * still reach the store. */
-void calls_drop_gone(struct job *job);
-void calls_free(struct job *job);
+void callers_drop_gone(struct job *job);
+void callers_free(struct job *job);
 
 #endif

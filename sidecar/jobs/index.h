@@ -1,5 +1,5 @@
-#ifndef GAVEL_JOBS_PAGE_H
-#define GAVEL_JOBS_PAGE_H
+#ifndef GAVEL_JOBS_INDEX_H
+#define GAVEL_JOBS_INDEX_H
 
 #include "jobs/key.h"
 
@@ -7,14 +7,14 @@
  * so that a sidecar that has just started knows the jobs that others have run. */
 
 /* Copies the next key and moves *at past it. Returns false at the end. */
-[[nodiscard]] bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]);
+[[nodiscard]] bool job_index_next(const char **at, char key[JOB_KEY_MAX + 1]);
 
 /* Writes the page with one more key. Returns false if there is no room. NULL: an empty page. */
-[[nodiscard]] bool job_page_add(const char *page, const char *key,
-                                char text[STORE_RECORD_TEXT_MAX + 1]);
+[[nodiscard]] bool job_index_add(const char *page, const char *key,
+                                 char text[STORE_RECORD_TEXT_MAX + 1]);
 
 /* Writes the page without the key. Returns false if it isn't there. */
-[[nodiscard]] bool job_page_remove(const char *page, const char *key,
-                                   char text[STORE_RECORD_TEXT_MAX + 1]);
+[[nodiscard]] bool job_index_remove(const char *page, const char *key,
+                                    char text[STORE_RECORD_TEXT_MAX + 1]);
 
 #endif

@@ -1,9 +1,9 @@
-#include "jobs/page.h"
+#include "jobs/index.h"
 
 #include <stdio.h>
 #include <string.h>
 
-bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]) {
+bool job_index_next(const char **at, char key[JOB_KEY_MAX + 1]) {
     size_t length;
     do {
         *at += strspn(*at, " ");
@@ -14,13 +14,13 @@ bool job_page_next(const char **at, char key[JOB_KEY_MAX + 1]) {
     return length > 0;
 }
 
-bool job_page_add(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]) {
+bool job_index_add(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]) {
     int length = snprintf(text, STORE_RECORD_TEXT_MAX + 1, "%s%s%s", page != nullptr ? page : "",
                           page != nullptr && page[0] != '\0' ? " " : "", key);
     return length <= STORE_RECORD_TEXT_MAX;
 }
 
-bool job_page_remove(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]) {
+bool job_index_remove(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]) {
     size_t wanted = strlen(key);
     size_t length;
     for (const char *at = page; *at != '\0'; at += length + strspn(at + length, " ")) {

@@ -2,7 +2,7 @@
  * What we report to a caller that gets no run. This file also holds back some calls longer
  * than safety needs: awaits_beat() and turn_ns(). Nothing here can start a run.
  */
-#include "jobs/waiting.h"
+#include "jobs/skip.h"
 
 #include "base/clock.h"
 #include "base/hint.h"
@@ -21,7 +21,7 @@ constexpr int LATE_SKIP_WARNING_MS = 3600000;
 /* Replicas call within minutes of each other, so a much later call was probably meant to run. For
  * example, a daily job was started by hand at 15:00 without `now`, and is due again at 2:00. */
 static void warn_of_late_skip(struct job *job, const struct job_call *call) {
-    const struct job_record *record = &job->memory.newest;
+    const struct job_record *record = &job->recovery.newest;
     char served[CLOCK_TEXT_SIZE];
     uint64_t suppressed;
     if (call->now || call->retries > 0 || call->due_ms != 0 ||
@@ -41,7 +41,7 @@ static void warn_of_late_skip(struct job *job, const struct job_call *call) {
 /* We know only the last runs, so an older due time may have had its run too. */
 static void warn_of_dropped_due(struct job *job, int64_t due_ms) {
     char due[CLOCK_TEXT_SIZE];
-    if (job->memory.newest.named && due_ms != job->memory.newest.due_ms &&
+    if (job->recovery.newest.named && due_ms != job->recovery.newest.due_ms &&
         due_ms != job->dropped_due_ms && !job_history_has_success(&job->history, due_ms)) {
         job->dropped_due_ms = due_ms;
         log_event(LOG_WARN, "job-skipped-late", LOG_TEXT("election", job->election),
@@ -51,8 +51,8 @@ static void warn_of_dropped_due(struct job *job, int64_t due_ms) {
     }
 }
 
-void waiting_skip(struct job *job, struct caller *caller, bool busy) {
-    const struct job_record *record = &job->memory.newest;
+void skip_caller(struct job *job, struct caller *caller, bool busy) {
+    const struct job_record *record = &job->recovery.newest;
     char line[JOBS_LINE_SIZE];
     char since[CLOCK_TEXT_SIZE];
     bool named = caller->call.due_ms != 0;
@@ -73,7 +73,7 @@ void waiting_skip(struct job *job, struct caller *caller, bool busy) {
     int64_t age_ms = job_now_ms() - (job_has_run(job) ? record->started_ms : record->due_ms);
     snprintf(line, sizeof line, "%s %s %" PRId64, busy ? "busy" : "done", record->holder,
              max_i64(age_ms, 0));
-    calls_dismiss(job, caller, line);
+    callers_dismiss(job, caller, line);
 }
 
 /* --- Holding ---------------------------------------------------------------------------------- */
@@ -88,12 +88,12 @@ void waiting_skip(struct job *job, struct caller *caller, bool busy) {
  * after the start.
  */
 static bool awaits_beat(const struct job *job, const struct caller *caller) {
-    return job->setup->brief && !caller->call.now && job->memory.newest.beats == 0;
+    return job->setup->brief && !caller->call.now && job->recovery.newest.beats == 0;
 }
 
 static void explain_wait(const struct job *job, struct caller *caller, enum job_verdict verdict) {
     if (verdict != JOB_WAIT_NEWER) {
-        calls_tell(job, caller, JOB_WATCH_TEXT);
+        callers_tell(job, caller, JOB_WATCH_TEXT);
         return;
     }
     /* The clients send no command, and log the text as it is. */
@@ -101,9 +101,9 @@ static void explain_wait(const struct job *job, struct caller *caller, enum job_
     char text[JOBS_LINE_SIZE];
     snprintf(text, sizeof text, "%s%s" EFFICIENCY_HINT,
              is_gavelctl ? JOB_WAIT_NEWER_WORDS : JOB_WAIT_NEWER_TEXT,
-             job->memory.server_mark == 0 ? " each time, because the store hides its identity"
-                                          : "");
-    calls_tell(job, caller, text);
+             job->recovery.server_mark == 0 ? " each time, because the store hides its identity"
+                                            : "");
+    callers_tell(job, caller, text);
 }
 
 static bool is_leaving(const struct job *job) {
@@ -122,8 +122,8 @@ static int64_t turn_ns(const struct job *job, const struct caller *caller) {
     if (early_ms > 0 && early_ms <= JOB_EARLY_MS) {
         return clock_now().boot_ns + early_ms * NS_PER_MS;
     }
-    bool has_failed = job_may_retry(&job->memory.newest, &caller->call) &&
-                      strcmp(job->memory.newest.holder, job->setup->identity) == 0;
+    bool has_failed = job_may_retry(&job->recovery.newest, &caller->call) &&
+                      strcmp(job->recovery.newest.holder, job->setup->identity) == 0;
     if (!(is_leaving(job) || has_failed) || caller->call.now) {
         return 0;
     }
@@ -133,21 +133,21 @@ static int64_t turn_ns(const struct job *job, const struct caller *caller) {
     return caller->free_ns + min_i64(HEAD_START_NS, limit_ms * NS_PER_MS / 2);
 }
 
-bool waiting_hold_or_skip(struct job *job, struct caller *caller, enum job_verdict verdict,
-                          int64_t until_ns) {
+bool skip_or_hold(struct job *job, struct caller *caller, enum job_verdict verdict,
+                  int64_t until_ns) {
     if (verdict != JOB_START) {
         caller->free_ns = 0;
     } else if (caller->free_ns == 0) {
         caller->free_ns = clock_now().boot_ns;
     }
     if (verdict == JOB_DONE || (verdict == JOB_BUSY && !awaits_beat(job, caller))) {
-        waiting_skip(job, caller, verdict == JOB_BUSY);
+        skip_caller(job, caller, verdict == JOB_BUSY);
     } else if (verdict != JOB_START && verdict != JOB_RESUME) {
         explain_wait(job, caller, verdict);
         job->due_ns = min_i64(job->due_ns, until_ns);
     } else if (verdict == JOB_START && clock_now().boot_ns < turn_ns(job, caller)) {
         /* Callers know both texts as normal waits, so cron sends no mail. */
-        calls_tell(job, caller, is_leaving(job) ? JOB_LEAVING_TEXT : JOB_WATCH_TEXT);
+        callers_tell(job, caller, is_leaving(job) ? JOB_LEAVING_TEXT : JOB_WATCH_TEXT);
         job->due_ns = min_i64(job->due_ns, turn_ns(job, caller));
     } else {
         return false;

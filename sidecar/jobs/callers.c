@@ -1,4 +1,4 @@
-#include "jobs/calls.h"
+#include "jobs/callers.h"
 
 #include "base/clock.h"
 #include "base/memory.h"
@@ -30,7 +30,7 @@ static const bool may_change[CALL_PHASES][CALL_PHASES] = {
     [CALL_FORGETTING][CALL_SAVING] = true, /* the record shows the job as forgotten */
 };
 
-void calls_set_phase(struct caller *caller, enum phase phase) {
+void callers_set_phase(struct caller *caller, enum phase phase) {
     assert(may_change[caller->phase][phase]);
     caller->phase = phase;
 }
@@ -59,7 +59,7 @@ static void check_command(struct job *job, const struct job_call *call) {
     job->command = call->command;
 }
 
-void calls_add(struct job *job, uint64_t id, const struct job_call *call) {
+void callers_add(struct job *job, uint64_t id, const struct job_call *call) {
     struct caller *caller = memory_zeroed(1, sizeof *caller);
     caller->id = id;
     caller->called_ns = clock_now().boot_ns;
@@ -71,7 +71,7 @@ void calls_add(struct job *job, uint64_t id, const struct job_call *call) {
     list_append(&job->callers, &caller->link);
 }
 
-struct caller *calls_find(const struct job *job, uint64_t id) {
+struct caller *callers_find(const struct job *job, uint64_t id) {
     LIST_EACH (caller, &job->callers, caller, link) {
         if (caller->id == id && !caller->gone) {
             return caller;
@@ -80,7 +80,7 @@ struct caller *calls_find(const struct job *job, uint64_t id) {
     return nullptr;
 }
 
-struct caller *calls_first(const struct job *job, enum phase phase) {
+struct caller *callers_first(const struct job *job, enum phase phase) {
     LIST_EACH (caller, &job->callers, caller, link) {
         if (caller->phase == phase) {
             return caller;
@@ -94,13 +94,13 @@ static void remove_caller(struct job *job, struct caller *caller) {
     free(caller);
 }
 
-void calls_reply(const struct job *job, const struct caller *caller, const char *line) {
+void callers_reply(const struct job *job, const struct caller *caller, const char *line) {
     if (!caller->gone) {
         job->setup->reply(job->setup->context, caller->id, line, false);
     }
 }
 
-void calls_dismiss(struct job *job, struct caller *caller, const char *line) {
+void callers_dismiss(struct job *job, struct caller *caller, const char *line) {
     uint64_t id = caller->id;
     bool gone = caller->gone;
     remove_caller(job, caller);
@@ -109,27 +109,27 @@ void calls_dismiss(struct job *job, struct caller *caller, const char *line) {
     }
 }
 
-void calls_dismiss_all(struct job *job, enum phase phase, const char *line) {
+void callers_dismiss_all(struct job *job, enum phase phase, const char *line) {
     LIST_EACH (caller, &job->callers, caller, link) {
         if (caller->phase == phase) {
-            calls_dismiss(job, caller, line);
+            callers_dismiss(job, caller, line);
         }
     }
 }
 
-void calls_tell(const struct job *job, struct caller *caller, const char *why) {
+void callers_tell(const struct job *job, struct caller *caller, const char *why) {
     char line[JOBS_LINE_SIZE];
     snprintf(line, sizeof line, "wait %s", why);
     if (strcmp(line, caller->told) != 0) {
         memcpy(caller->told, line, sizeof line);
-        calls_reply(job, caller, line);
+        callers_reply(job, caller, line);
     }
 }
 
-void calls_tell_waiting(const struct job *job, const char *why) {
+void callers_tell_waiting(const struct job *job, const char *why) {
     LIST_EACH (caller, &job->callers, caller, link) {
         if (caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING) {
-            calls_tell(job, caller, why);
+            callers_tell(job, caller, why);
         }
     }
 }
@@ -151,7 +151,7 @@ static bool may_claim_late(const struct caller *caller) {
     return caller->lowest_token != 0 && clock_now().boot_ns - caller->claimed_ns < watch_ns;
 }
 
-void calls_drop_gone(struct job *job) {
+void callers_drop_gone(struct job *job) {
     size_t kept = 0;
     LIST_EACH (caller, &job->callers, caller, link) {
         if (!caller->gone || (caller->phase != CALL_WAITING && caller->phase != CALL_FORGETTING)) {
@@ -172,7 +172,7 @@ void calls_drop_gone(struct job *job) {
     }
 }
 
-void calls_free(struct job *job) {
+void callers_free(struct job *job) {
     LIST_EACH (caller, &job->callers, caller, link) {
         remove_caller(job, caller);
     }

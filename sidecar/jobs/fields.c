@@ -1,4 +1,4 @@
-#include "jobs/words.h"
+#include "jobs/fields.h"
 
 #include "base/parse.h"
 
@@ -13,22 +13,22 @@ static size_t next_word(const char **at, const char **word) {
     return length;
 }
 
-bool words_number(const char **at, uint64_t most, uint64_t *number) {
+bool fields_number(const char **at, uint64_t most, uint64_t *number) {
     const char *word;
     size_t length = next_word(at, &word);
     return parse_whole(word, length, most, number);
 }
 
-bool words_time(const char **at, int64_t *time_ms) {
+bool fields_time(const char **at, int64_t *time_ms) {
     uint64_t number;
-    if (!words_number(at, WORDS_TIME_MAX_MS, &number)) {
+    if (!fields_number(at, FIELDS_TIME_MAX_MS, &number)) {
         return false;
     }
     *time_ms = (int64_t)number;
     return true;
 }
 
-bool words_text(const char **at, char *text, size_t size) {
+bool fields_text(const char **at, char *text, size_t size) {
     const char *word;
     size_t length = next_word(at, &word);
     if (length == 0 || length >= size) {
