@@ -167,7 +167,7 @@ static const char *find_leftover(const struct node *node) {
     if (counters->locks.held > 0 || counters->locks.waiting > 0) {
         return "a call for a lock";
     }
-    return node->group->order_count > 0 ? "an order" : nullptr;
+    return node->group->command_count > 0 ? "an order" : nullptr;
 }
 
 static void await_no_leftovers(size_t sockets) {

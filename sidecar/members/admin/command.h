@@ -1,0 +1,66 @@
+#ifndef GAVEL_MEMBERS_ADMIN_COMMAND_H
+#define GAVEL_MEMBERS_ADMIN_COMMAND_H
+
+#include "members/state.h"
+
+/*
+ * An order is an operator's command in progress. It first reads the records, then checks whether it
+ * can be done, writes its record, and waits for the effect. Its caller gets any number of "wait"
+ * lines, and then "ok" or an error.
+ */
+constexpr int COMMANDS_MAX = 64;
+
+enum command_kind { COMMAND_READ, COMMAND_TRANSFER, COMMAND_PAUSE, COMMAND_RESUME, COMMAND_LEAVE };
+
+struct command_request {
+    enum command_kind kind;
+    uint64_t caller;
+    size_t election;                 /* or ALL_ELECTIONS, but not for a transfer */
+    char identity[IDENTITY_MAX + 1]; /* whom it is about */
+    int64_t for_ms;                  /* of a pause; 0: no end */
+    bool force;
+    bool no_wait; /* a leave is answered without waiting for announced work */
+};
+
+enum command_phase { COMMAND_READING, COMMAND_WRITING, COMMAND_WAITING, COMMAND_OVER };
+
+struct command {
+    struct list_link link;
+    struct command_request request;
+    enum command_phase phase;
+    int64_t started_ns, deadline_ns;
+    uint64_t said; /* a hash of the last "wait" line */
+    union {
+        struct transfer_record transfer;
+        struct pause_record pause;
+    };
+};
+
+/* What differs between the kinds. Both are called in every phase but the last; `step` only once the
+ * records have been read. */
+struct command_rules {
+    void (*step)(struct group *group, struct command *command);
+    void (*write)(struct group *group, struct command *command); /* adds to the exchange */
+};
+
+/* For the rules. */
+void command_succeed(struct group *group, struct command *command);
+[[gnu::format(printf, 4, 5)]] void command_fail(struct group *group, struct command *command,
+                                                const char *code, const char *format, ...);
+/* Sends a "wait" line, unless it is the same as the last one. */
+[[gnu::format(printf, 3, 4)]] void command_report(struct group *group, struct command *command,
+                                                  const char *format, ...);
+/* The record of the member that the order is about; NULL: there is none, or it is gone. */
+const struct member_record *command_member(const struct group *group,
+                                           const struct command *command);
+/* Fails because command_member() is NULL. `cure` may be empty. */
+void command_fail_absent(struct group *group, struct command *command, const char *cure);
+/* Fails the order, and returns false, if a guest has not found its target and the locks show that
+ * the replicas keep their records elsewhere, or none. */
+[[nodiscard]] bool command_check_home(struct group *group, struct command *command);
+/* How long it may take until every member has read the records, and we have seen its next beat. */
+int64_t command_round_ns(const struct group *group);
+/* How long a leader may need to release the lock. */
+int64_t command_drain_ns(const struct group *group);
+
+#endif

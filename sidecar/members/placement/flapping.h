@@ -1,0 +1,36 @@
+#ifndef GAVEL_MEMBERS_PLACEMENT_FLAPPING_H
+#define GAVEL_MEMBERS_PLACEMENT_FLAPPING_H
+
+#include "members/state.h"
+
+/*
+ * How long a member has worked without a fault, and how often it has failed as the leader. Each
+ * member measures this itself and puts it in its record, because readers would miss a short fault.
+ * A process can't count its own restarts, so the leader that steps down for it does that.
+ */
+
+/* Call it with each step of the election, before the candidacy is updated. */
+void flapping_observe(struct group *group, struct candidacy *candidacy);
+/* Call it for a new grant, before the candidacy is updated. True: our record has changed. */
+[[nodiscard]] bool flapping_new_holder(const struct group *group, struct candidacy *candidacy,
+                                       uint64_t holder);
+/* The application has ended under our last grant. */
+void flapping_app_ended(struct candidacy *candidacy, enum app_end end);
+/* Sets the steadiness in our own record. */
+void flapping_report(struct group *group);
+
+/* A member's steadiness in one election. All zero if its record has none. */
+struct steadiness flapping_reported(const struct candidacy *candidacy,
+                                    const struct member_record *record);
+/* How often the delay of --preempt and --spread is doubled for this member. */
+unsigned flapping_doublings(const struct candidacy *candidacy, const struct member *member);
+/* Whether the member has worked for the delay, with its doublings. */
+[[nodiscard]] bool flapping_has_lasted(const struct group *group, const struct candidacy *candidacy,
+                                       const struct member *member, int64_t delay_ns);
+/* We step down for this member by --preempt or --spread. */
+void flapping_hand_over(struct candidacy *candidacy, const struct member *member);
+/* The history has this change of leader, and `why` the previous holder has left. */
+void flapping_see_change(struct candidacy *candidacy, const struct leader_record *change,
+                         const char *why);
+
+#endif

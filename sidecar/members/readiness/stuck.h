@@ -1,0 +1,24 @@
+#ifndef GAVEL_MEMBERS_READINESS_STUCK_H
+#define GAVEL_MEMBERS_READINESS_STUCK_H
+
+#include "members/state.h"
+
+/*
+ * A client's `run` starts no new work until the revoked work has ended. So while its `done` is
+ * overdue, this replica can't work, even if it leads. It is then unready, with CAUSE_WORK_STUCK.
+ *
+ * This can't pass leadership round. Only a revoke makes a replica stuck, and the rule ends only
+ * the grants of a replica that is stuck already. Nor does it change the shares of --spread.
+ */
+
+/* Whether revoked work has yet to end, even if it isn't overdue. Announced work doesn't count. */
+[[nodiscard]] bool stuck_owes_done(const struct group *group, const struct candidacy *candidacy);
+
+/* Updates `stuck` in the candidacy, and wakes the group if that changes. */
+void stuck_step(struct group *group, struct candidacy *candidacy);
+
+/* Whether this record's stuck or failing work lowers its rank in this election. */
+[[nodiscard]] bool stuck_counts(const struct group *group, const struct candidacy *candidacy,
+                                const struct member_record *record);
+
+#endif

@@ -1,0 +1,43 @@
+#ifndef GAVEL_MEMBERS_READINESS_WORK_H
+#define GAVEL_MEMBERS_READINESS_WORK_H
+
+#include "members/state.h"
+
+/* The work that the application has announced, for which a step down waits. */
+
+/* The application announces a piece of work. The last one must have ended. */
+void work_begin(struct group *group, struct candidacy *candidacy, int64_t length_ns);
+/* The application has sent work=, with any time. If it had been silent for a whole window or its
+ * port had closed, it may have crashed and been restarted. Such pieces are counted in `unended`. */
+void work_end(const struct group *group, struct candidacy *candidacy);
+
+constexpr int WORK_UNENDED_REPORTED = 3;
+
+/* Whether the last WORK_UNENDED_REPORTED pieces may all have ended in a crash. A healthy loop with
+ * long pieces and no work=0s looks the same, so this is no reason to step down. */
+[[nodiscard]] bool work_is_not_ended(const struct candidacy *candidacy);
+
+/* Ends work whose time is over, and work that the election has overtaken. */
+void work_step(struct group *group, struct candidacy *candidacy);
+
+/* Call this before the port is noted as open. A step down for a closed port waits for the work, and
+ * a restarted application must not escape it by listening again. So the replica stays unready until
+ * the piece has ended. */
+void work_note_open_port(struct group *group);
+/* Call this after the advice, which has carried out that step down if there is a successor. */
+void work_settle(struct group *group, struct candidacy *candidacy);
+
+/* Until when a step down has to wait, which may be in the past; 0: no work is announced. */
+int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy);
+/* Whether we hold the lock, and have to keep it for now. If so, the group is stepped at the end. */
+[[nodiscard]] bool work_defers_step_down(struct group *group, const struct candidacy *candidacy);
+/* Whether the application is at work for any election. */
+[[nodiscard]] bool work_is_in_progress(struct group *group);
+
+constexpr int WORK_TEXT_SIZE = IDENTITY_MAX + RECORD_ELECTION_SIZE + 80;
+
+/* Describes the work that defers our step down in this election, or in any of ALL_ELECTIONS.
+ * Returns false if there is none. The text stays the same while that work lasts. */
+[[nodiscard]] bool work_describe(struct group *group, size_t election, char text[WORK_TEXT_SIZE]);
+
+#endif

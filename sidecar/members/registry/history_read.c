@@ -1,0 +1,142 @@
+#include "members/registry/history_read.h"
+
+#include "base/minmax.h"
+
+#include <string.h>
+
+size_t history_find_cell(const struct roster *roster, const char *election, uint64_t token) {
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(roster, i);
+        if (cell != nullptr && cell->leader.token == token &&
+            strcmp(cell->leader.election, election) == 0) {
+            return i;
+        }
+    }
+    return CELL_NONE;
+}
+
+bool history_has_forgotten(const struct roster *roster, const char *election) {
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(roster, i);
+        if (roster->cells[i] == nullptr ||
+            (cell != nullptr && strcmp(cell->leader.election, election) == 0)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+const struct leader_record *history_find_previous(const struct roster *roster,
+                                                  const struct leader_record *change) {
+    const struct leader_record *found = nullptr;
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(roster, i);
+        if (cell != nullptr && cell->leader.token < change->token &&
+            (found == nullptr || cell->leader.token > found->token) &&
+            strcmp(cell->leader.election, change->election) == 0) {
+            found = &cell->leader;
+        }
+    }
+    bool named = change->previous_holder[0] != '\0';
+    return found != nullptr && named && strcmp(found->holder, change->previous_holder) != 0
+               ? nullptr
+               : found;
+}
+
+bool history_was_released(const struct leader_record *change) {
+    return strcmp(change->previous_lease, "released") == 0;
+}
+
+const char *history_reported_why(const struct roster *roster, const struct leader_record *change) {
+    const struct leader_record *previous = history_find_previous(roster, change);
+    bool sure = change->previous_holder[0] != '\0' || history_was_released(change);
+    return previous != nullptr && sure ? previous->ended : "";
+}
+
+const char *history_previous_holder(const struct roster *roster,
+                                    const struct leader_record *change) {
+    if (history_reported_why(roster, change)[0] == '\0') {
+        return change->previous_holder;
+    }
+    return history_find_previous(roster, change)->holder;
+}
+
+const char *history_why(const struct group *group, const struct leader_record *change) {
+    const char *reported = history_reported_why(&group->roster, change);
+    return reported[0] != '\0' ? reported : change->why;
+}
+
+/* `why` is the name of a reason, an application's end, a cause or WHY_UNRELIABLE. */
+static bool is_fault(const char *why) {
+    for (enum election_reason reason = 0; reason < REASON_COUNT; reason++) {
+        if (strcmp(why, election_reason_name(reason)) == 0) {
+            return step_down_is_fault(reason);
+        }
+    }
+    for (enum app_end end = 0; end < APP_END_COUNT; end++) {
+        if (strcmp(why, app_end_name(end)) == 0) {
+            return app_end_is_failure(end);
+        }
+    }
+    for (enum member_cause cause = CAUSE_NONE + 1; cause < CAUSE_COUNT; cause++) {
+        if (strcmp(why, member_cause_name(cause)) == 0) {
+            return member_cause_condition(cause) == CONDITION_UNREADY;
+        }
+    }
+    return strcmp(why, WHY_UNRELIABLE) == 0;
+}
+
+static bool is_unplanned(const struct group *group, const struct leader_record *change) {
+    if (history_was_released(change)) {
+        return is_fault(history_why(group, change));
+    }
+    /* The very first leader has replaced nobody. */
+    return change->previous_holder[0] != '\0' ||
+           history_find_previous(&group->roster, change) != nullptr;
+}
+
+void history_survey(const struct group *group, const struct candidacy *candidacy,
+                    struct board_survey *survey) {
+    int64_t since_ms = group->now.real_ns / NS_PER_MS - BOARD_FLAPPING_MINUTES * INT64_C(60000);
+    survey->leaders = survey->faults = 0;
+    survey->unplanned_ms = 0;
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        if (cell == nullptr ||
+            strcmp(cell->leader.election, candidacy_name(group, candidacy)) != 0) {
+            continue;
+        }
+        bool recent = cell->leader.at_ms > since_ms;
+        survey->leaders += recent;
+        if (is_unplanned(group, &cell->leader)) {
+            survey->faults += recent;
+            survey->unplanned_ms = max_i64(survey->unplanned_ms, cell->leader.at_ms);
+        }
+    }
+}
+
+/* Hosts' clocks may differ, but the tokens of one election give the true order. */
+size_t history_list(const struct group *group, const struct leader_record *list[HISTORY_MAX]) {
+    size_t count = 0;
+    for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        if (cell == nullptr) {
+            continue;
+        }
+        size_t at = count++;
+        for (; at > 0 && list[at - 1]->at_ms < cell->leader.at_ms; at--) {
+            list[at] = list[at - 1];
+        }
+        list[at] = &cell->leader;
+    }
+    for (size_t i = 0; i < count; i++) {
+        for (size_t k = i + 1; k < count; k++) {
+            const struct leader_record *first = list[i];
+            if (list[k]->token > first->token && strcmp(list[k]->election, first->election) == 0) {
+                list[i] = list[k];
+                list[k] = first;
+            }
+        }
+    }
+    return count;
+}
