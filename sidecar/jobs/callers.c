@@ -2,8 +2,8 @@
 
 #include "base/clock.h"
 #include "base/memory.h"
+#include "base/text.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -11,7 +11,7 @@ constexpr int COMMAND_WARNING_MS = 3600000;
 constexpr int LATE_CLAIM_MS = 3600000; /* how long to watch for one beyond its period */
 constexpr int LATE_CLAIMS_MAX = 16;    /* of one job's callers that have gone */
 
-/* Every change of phase. A call begins in CALL_WAITING or CALL_FORGETTING. It gets its last line
+/* Every change of phase. A call begins in CALL_WAITING or CALL_FORGETTING. It gets its last reply
  * there, or in CALL_SAVING. */
 static const bool may_change[CALL_PHASES][CALL_PHASES] = {
     [CALL_WAITING][CALL_CLAIMING] = true,  /* the job is free, or an old claim has arrived */
@@ -94,35 +94,31 @@ static void remove_caller(struct job *job, struct caller *caller) {
     free(caller);
 }
 
-void callers_reply(const struct job *job, const struct caller *caller, const char *line) {
+void callers_reply(const struct job *job, const struct caller *caller, struct job_reply reply) {
     if (!caller->gone) {
-        job->setup->reply(job->setup->context, caller->id, line, false);
+        job->setup->reply(job->setup->context, caller->id, reply);
     }
 }
 
-void callers_dismiss(struct job *job, struct caller *caller, const char *line) {
-    uint64_t id = caller->id;
-    bool gone = caller->gone;
-    remove_caller(job, caller);
-    if (!gone) {
-        job->setup->reply(job->setup->context, id, line, true);
-    }
+void callers_dismiss(struct job *job, struct caller *caller, struct job_reply reply) {
+    list_remove(&job->callers, &caller->link);
+    callers_reply(job, caller, reply);
+    free(caller);
 }
 
-void callers_dismiss_all(struct job *job, enum phase phase, const char *line) {
+void callers_dismiss_all(struct job *job, enum phase phase, struct job_reply reply) {
     LIST_EACH (caller, &job->callers, caller, link) {
         if (caller->phase == phase) {
-            callers_dismiss(job, caller, line);
+            callers_dismiss(job, caller, reply);
         }
     }
 }
 
 void callers_tell(const struct job *job, struct caller *caller, const char *why) {
-    char line[JOBS_LINE_SIZE];
-    snprintf(line, sizeof line, "wait %s", why);
-    if (strcmp(line, caller->told) != 0) {
-        memcpy(caller->told, line, sizeof line);
-        callers_reply(job, caller, line);
+    if (strncmp(why, caller->told, sizeof caller->told - 1) != 0) {
+        text_format(caller->told, sizeof caller->told, "%s", why);
+        callers_reply(job, caller,
+                      (struct job_reply){.kind = JOB_REPLY_WAIT, .text = caller->told});
     }
 }
 

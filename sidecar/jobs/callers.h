@@ -29,11 +29,11 @@ struct caller {
     bool gone;
     struct job_run run; /* from CALL_CLAIMING on */
     int64_t claimed_ns;
-    uint64_t lowest_token;     /* of its claims; 0: it has made none */
-    int64_t retry_before_ms;   /* of its run's record, once the run has started */
-    int64_t beat_ns;           /* when to beat next */
-    struct job_record before;  /* the record that the claim replaces */
-    char told[JOBS_LINE_SIZE]; /* the last "wait" line */
+    uint64_t lowest_token;          /* of its claims; 0: it has made none */
+    int64_t retry_before_ms;        /* of its run's record, once the run has started */
+    int64_t beat_ns;                /* when to beat next */
+    struct job_record before;       /* the record that the claim replaces */
+    char told[JOB_REPLY_TEXT_SIZE]; /* the text of the last JOB_REPLY_WAIT */
 };
 
 /* `call` is NULL for a caller who wants the job to be forgotten. */
@@ -43,10 +43,10 @@ struct caller *callers_find(const struct job *job, uint64_t id);
 struct caller *callers_first(const struct job *job, enum phase phase);
 void callers_set_phase(struct caller *caller, enum phase phase);
 
-void callers_reply(const struct job *job, const struct caller *caller, const char *line);
-/* Sends the last line, and frees the caller. */
-void callers_dismiss(struct job *job, struct caller *caller, const char *line);
-void callers_dismiss_all(struct job *job, enum phase phase, const char *line);
+void callers_reply(const struct job *job, const struct caller *caller, struct job_reply reply);
+/* Sends the last reply, and frees the caller. */
+void callers_dismiss(struct job *job, struct caller *caller, struct job_reply reply);
+void callers_dismiss_all(struct job *job, enum phase phase, struct job_reply reply);
 /* Reports why nothing is decided yet, unless the caller knows. */
 void callers_tell(const struct job *job, struct caller *caller, const char *why);
 void callers_tell_waiting(const struct job *job, const char *why);

@@ -9,7 +9,6 @@
 #include "base/minmax.h"
 #include "jobs/due.h"
 
-#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -53,7 +52,6 @@ static void warn_of_dropped_due(struct job *job, int64_t due_ms) {
 
 void skip_caller(struct job *job, struct caller *caller, bool busy) {
     const struct job_record *record = &job->recovery.newest;
-    char line[JOBS_LINE_SIZE];
     char since[CLOCK_TEXT_SIZE];
     bool named = caller->call.due_ms != 0;
     if (named) { /* "done" means that it needn't call again */
@@ -71,9 +69,10 @@ void skip_caller(struct job *job, struct caller *caller, bool busy) {
         warn_of_late_skip(job, &caller->call);
     }
     int64_t age_ms = job_now_ms() - (job_has_run(job) ? record->started_ms : record->due_ms);
-    snprintf(line, sizeof line, "%s %s %" PRId64, busy ? "busy" : "done", record->holder,
-             max_i64(age_ms, 0));
-    callers_dismiss(job, caller, line);
+    struct job_reply reply = {.kind = busy ? JOB_REPLY_BUSY : JOB_REPLY_DONE,
+                              .holder = record->holder,
+                              .age_ms = max_i64(age_ms, 0)};
+    callers_dismiss(job, caller, reply);
 }
 
 /* --- Holding ---------------------------------------------------------------------------------- */
@@ -98,7 +97,7 @@ static void explain_wait(const struct job *job, struct caller *caller, enum job_
     }
     /* The clients send no command, and log the text as it is. */
     bool is_gavelctl = caller->call.command != 0;
-    char text[JOBS_LINE_SIZE];
+    char text[JOB_REPLY_TEXT_SIZE];
     snprintf(text, sizeof text, "%s%s" EFFICIENCY_HINT,
              is_gavelctl ? JOB_WAIT_NEWER_WORDS : JOB_WAIT_NEWER_TEXT,
              job->recovery.server_mark == 0 ? " each time, because the store hides its identity"

@@ -266,24 +266,49 @@ const struct socket_handler forget_handler = {
 
 /* --- Replies ---------------------------------------------------------------------------------- */
 
-void job_socket_reply(void *socket, uint64_t caller, const char *line, bool last) {
+static void format_reply(struct job_reply reply, char *line, size_t size) {
+    char due[CLOCK_TEXT_SIZE];
+    switch (reply.kind) {
+    case JOB_REPLY_WAIT:
+        text_format(line, size, "wait %s", reply.text);
+        break;
+    case JOB_REPLY_RUN:
+        text_format(line, size, "run %" PRIu64, reply.token);
+        if (reply.due_ms != 0) {
+            text_append(line, size, " %s", clock_format(reply.due_ms, due));
+        }
+        break;
+    case JOB_REPLY_DONE:
+    case JOB_REPLY_BUSY:
+        text_format(line, size, "%s %s %" PRId64, reply.kind == JOB_REPLY_BUSY ? "busy" : "done",
+                    reply.holder, reply.age_ms);
+        break;
+    case JOB_REPLY_OK:
+        text_format(line, size, "ok");
+        break;
+    case JOB_REPLY_ERROR:
+        text_format(line, size, "error %s %s", reply.code, reply.text);
+        break;
+    }
+}
+
+void job_socket_reply(void *socket, uint64_t caller, struct job_reply reply) {
     struct client *client = socket_find_client(*(struct socket_server **)socket, caller);
-    char text[LINE_MAX_BYTES];
     if (client == nullptr || client->handler == nullptr) {
         return;
     }
     const struct socket_handler *handler = client->handler;
-    bool ok = strcmp(line, "ok") == 0;
-    if (last) {
+    if (job_reply_is_last(reply)) {
         client_end(client);
     }
-    if (ok && handler == &read_jobs_handler) {
+    if (reply.kind == JOB_REPLY_OK && handler == &read_jobs_handler) {
         send_list(client, client->entry);
-    } else if (ok && handler == &runs_handler) {
+    } else if (reply.kind == JOB_REPLY_OK && handler == &runs_handler) {
         send_runs(client);
     } else {
-        int length = snprintf(text, sizeof text, "%s\n", line);
-        assert(length > 0 && length < (int)sizeof text);
-        client_send(client, text, (size_t)length);
+        char line[LINE_MAX_BYTES];
+        format_reply(reply, line, strlen("wait ") + JOB_REPLY_TEXT_SIZE);
+        text_append(line, sizeof line, "\n");
+        client_send(client, line, strlen(line));
     }
 }

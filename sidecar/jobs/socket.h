@@ -11,6 +11,6 @@ extern const struct socket_handler job_handler, jobs_handler, read_jobs_handler,
     forget_handler;
 
 /* For jobs_setup.reply. `socket` points to the variable that holds the `struct socket_server *`. */
-void job_socket_reply(void *socket, uint64_t caller, const char *line, bool last);
+void job_socket_reply(void *socket, uint64_t caller, struct job_reply reply);
 
 #endif

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <string.h>
 
 constexpr uint64_t CROWD_BIT = UINT64_C(1) << 62; /* in the number of a connection */
 
@@ -17,14 +16,14 @@ void crowd_call(const struct host *host, int64_t at_ms) {
     }
 }
 
-bool crowd_reply(uint64_t connection, const char *line) {
+bool crowd_reply(uint64_t connection, struct job_reply reply) {
     if ((connection & CROWD_BIT) == 0) {
         return false;
     }
-    if (strncmp(line, "run ", 4) == 0) {
+    if (reply.kind == JOB_REPLY_RUN) {
         (void)jobs_ended(world.hosts[world.current].jobs, connection, 0, false);
-    } else if (strncmp(line, "error ", 6) == 0) {
-        violate("one of %d jobs gets: %s", world.crowd + 1, line);
+    } else if (reply.kind == JOB_REPLY_ERROR) {
+        violate("one of %d jobs gets: %s", world.crowd + 1, reply.text);
     }
     return true;
 }

@@ -132,14 +132,15 @@ static void read_list(int index, const struct board_job *shown) {
     }
 }
 
-bool reader_reply(uint64_t connection, const char *line) {
+bool reader_reply(uint64_t connection, struct job_reply reply) {
     if (connection != READER) {
         return false;
     }
     struct board_job shown;
     size_t cursor = 0;
-    trace("%s answers the reader: %s", world.hosts[world.current].name, line);
-    while (strcmp(line, "ok") == 0 &&
+    trace("%s answers the reader: %s", world.hosts[world.current].name,
+          reply.kind == JOB_REPLY_OK ? "ok" : reply.text);
+    while (reply.kind == JOB_REPLY_OK &&
            jobs_next(world.hosts[world.current].jobs, 0, &cursor, &shown)) {
         if (strcmp(shown.name, "j") == 0) {
             read_list(world.current, &shown);

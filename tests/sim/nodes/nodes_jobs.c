@@ -105,16 +105,20 @@ static void on_run_ended(const struct event *event) {
     (void)jobs_ended(current->jobs, event->number, 0, false);
 }
 
-static void on_line(void *context, uint64_t number, const char *line, bool last) {
+static void on_reply(void *context, uint64_t number, struct job_reply reply) {
+    static const char *const kinds[] = {[JOB_REPLY_WAIT] = "wait", [JOB_REPLY_RUN] = "run",
+                                        [JOB_REPLY_DONE] = "done", [JOB_REPLY_BUSY] = "busy",
+                                        [JOB_REPLY_OK] = "ok",     [JOB_REPLY_ERROR] = "error"};
     struct host *host = context;
     struct call *call = &schedule.calls[number];
-    TRACE("%s, due time %d: %s", host->name, call->due, line);
-    bool runs = strncmp(line, "run ", 4) == 0;
+    TRACE("%s, due time %d: %s %s", host->name, call->due, kinds[reply.kind],
+          reply.text != nullptr ? reply.text : "");
+    bool runs = reply.kind == JOB_REPLY_RUN;
     if (runs && lasting_is_overdue(host, max_i64(call->called_ns, NEW_JOB_NS) + ANSWER_NS)) {
         violate("due time %d starts late during a lasting fault", call->due);
     }
     if (runs) {
-        uint64_t token = strtoull(line + 4, nullptr, 10);
+        uint64_t token = reply.token;
         if (schedule.started[call->due]) {
             violate("due time %d starts twice", call->due);
         } else if (token <= schedule.token && !schedule.overlap) {
@@ -131,9 +135,9 @@ static void on_line(void *context, uint64_t number, const char *line, bool last)
                                 .life = host->life,
                                 .number = number});
         }
-    } else if (last) {
-        host->outcome = strcmp(line, "ok") == 0 ? "ended" : "skipped";
-        schedule.was_busy |= strncmp(line, "busy", 4) == 0;
+    } else if (job_reply_is_last(reply)) {
+        host->outcome = reply.kind == JOB_REPLY_OK ? "ended" : "skipped";
+        schedule.was_busy |= reply.kind == JOB_REPLY_BUSY;
         call->host = nullptr;
     }
 }
@@ -214,7 +218,7 @@ static void start(struct host *host) {
                                                   .ttl_ns = host->config.ttl_ns,
                                                   .patience_ns = host->config.ttl_ns / 6,
                                                   .efficiency = host->config.efficiency,
-                                                  .reply = on_line,
+                                                  .reply = on_reply,
                                                   .context = host});
     jobs_start(host->jobs, &unused);
 }
