@@ -2,7 +2,6 @@
 
 #include "base/clock.h"
 #include "base/minmax.h"
-#include "base/text.h"
 #include "jobs/lost.h"
 
 #include <string.h>
@@ -99,25 +98,25 @@ void summary_add_run(struct job *job, const struct job_run *run, const struct jo
     job->unsaved = true;
 }
 
-static const char *state_name(const struct job *job, const struct job_run *run) {
+static enum run_state state_of(const struct job *job, const struct job_run *run) {
     const struct job_record *newest = &job->recovery.newest;
     if (run->outcome == RUN_OPEN) {
         bool watched = run->token == newest->token && newest->state == JOB_RUNNING;
         bool alive = watched ? !job->vanished : job_now_ms() - run->until_ms < newest->lease_ms;
         if (watched && summary_run_is_silent(job)) {
-            return "unknown";
+            return RUN_STATE_UNKNOWN;
         }
-        return alive ? "running" : "interrupted";
+        return alive ? RUN_STATE_RUNNING : RUN_STATE_INTERRUPTED;
     }
     if (run->outcome == RUN_EXITED) {
-        return run->status == 0 ? "succeeded" : "failed";
+        return run->status == 0 ? RUN_STATE_SUCCEEDED : RUN_STATE_FAILED;
     }
-    return run->outcome == RUN_TIMED_OUT ? "timed-out" : "interrupted";
+    return run->outcome == RUN_TIMED_OUT ? RUN_STATE_TIMED_OUT : RUN_STATE_INTERRUPTED;
 }
 
 static struct board_run show_run(const struct job *job, const struct job_run *run,
                                  const char *holder) {
-    return (struct board_run){.state = state_name(job, run),
+    return (struct board_run){.state = state_of(job, run),
                               .holder = holder,
                               .token = run->token,
                               .due_ms = run->due_ms,
@@ -172,27 +171,6 @@ static int64_t unsettled_ms(const struct job *job, const struct job_run *newest)
     return record->named ? record->due_ms : record->retry_before_ms - record->period_ms / 2;
 }
 
-/* People expect gavel to repeat a failed run by itself. */
-static void explain_repeats(const struct job *job, struct board_job *shown) {
-    char before[CLOCK_TEXT_SIZE];
-    unsigned left = job->recovery.newest.retries;
-    if (left == 0 || shown->unsettled_ms == 0) {
-        text_format(shown->retry_hint, sizeof shown->retry_hint, "no repeats are left");
-        return;
-    }
-    if (job->recovery.newest.named) {
-        text_format(shown->retry_hint, sizeof shown->retry_hint,
-                    "a later call for the due time %s repeats it, after a pause of 5 s to 5 min",
-                    clock_format(shown->unsettled_ms, before));
-        return;
-    }
-    text_format(shown->retry_hint, sizeof shown->retry_hint,
-                "%u %s needs a later call before %s (with retries, and at least 5 s after the "
-                "failed call), because gavel never calls a job itself",
-                left, left == 1 ? "repeat is left, and it" : "repeats are left, and each",
-                clock_format(shown->retry_before_ms, before));
-}
-
 void summary_show(const struct job *job, struct board_job *shown) {
     const struct job_record *record = &job->recovery.newest;
     const struct job_history *history = &job->history;
@@ -209,10 +187,10 @@ void summary_show(const struct job *job, struct board_job *shown) {
                                 .runs = {show_run(job, &newest, record->holder)},
                                 .run_count = 1};
     shown->repeats_left = shown->unsettled_ms != 0 ? record->retries : 0;
-    const char *state = state_name(job, &newest);
-    if (record->retry_before_ms != 0 && strcmp(state, "running") != 0 &&
-        strcmp(state, "succeeded") != 0) {
-        explain_repeats(job, shown);
+    enum run_state state = shown->runs[0].state;
+    if (record->retry_before_ms != 0 && state != RUN_STATE_RUNNING &&
+        state != RUN_STATE_SUCCEEDED) {
+        shown->repeat = shown->repeats_left > 0 ? REPEAT_POSSIBLE : REPEAT_NONE_LEFT;
     }
     for (size_t i = 0; i < JOB_LOST_MAX; i++) {
         struct job_lost lost = history->lost[i]; /* a wrong clock may have put it far ahead */
@@ -230,9 +208,11 @@ void summary_show(const struct job *job, struct board_job *shown) {
 
 void summary_log_repeats(const struct job *job) {
     struct board_job shown;
+    char text[BOARD_HINT_SIZE];
     summary_show(job, &shown);
-    if (shown.retry_hint[0] != '\0') {
+    if (shown.repeat != REPEAT_NOT_APPLICABLE) {
         log_event(LOG_WARN, "job-repeats-left", LOG_TEXT("election", job->election),
-                  LOG_TEXT("job", job->name), LOG_TEXT("detail", shown.retry_hint));
+                  LOG_TEXT("job", job->name),
+                  LOG_TEXT("detail", board_job_retry_hint(&shown, text)));
     }
 }
