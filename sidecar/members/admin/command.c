@@ -7,40 +7,39 @@
 #include <stdio.h>
 #include <string.h>
 
-constexpr int LINE_SIZE = 480;
+static void send_reply(const struct group *group, struct command *command,
+                       struct admin_reply reply) {
+    assert(command->phase != COMMAND_OVER);
+    command->phase = reply.kind == ADMIN_WAIT ? command->phase : COMMAND_OVER;
+    group->config.reply(group->config.context, command->request.caller, &reply);
+}
 
 void command_succeed(struct group *group, struct command *command) {
-    assert(command->phase != COMMAND_OVER);
-    command->phase = COMMAND_OVER;
-    group->config.reply(group->config.context, command->request.caller, "ok", true);
+    send_reply(group, command, (struct admin_reply){.kind = ADMIN_OK});
 }
 
 void command_fail(struct group *group, struct command *command, const char *code,
                   const char *format, ...) {
-    char line[LINE_SIZE];
+    char text[REPLY_TEXT_SIZE];
     va_list arguments;
-    assert(command->phase != COMMAND_OVER);
-    int length = snprintf(line, sizeof line, "error %s ", code);
     va_start(arguments, format);
-    vsnprintf(line + length, sizeof line - (size_t)length, format, arguments);
+    vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    command->phase = COMMAND_OVER;
-    group->config.reply(group->config.context, command->request.caller, line, true);
+    send_reply(group, command, (struct admin_reply){ADMIN_ERROR, code, text});
 }
 
 void command_report(struct group *group, struct command *command, const char *format, ...) {
-    char line[LINE_SIZE] = "wait ";
+    char text[REPLY_TEXT_SIZE];
     va_list arguments;
-    size_t length = strlen(line);
     va_start(arguments, format);
-    vsnprintf(line + length, sizeof line - length, format, arguments);
+    vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     if (group->sync.failures > 0) { /* what we know may be out of date */
-        snprintf(line, sizeof line, "wait waiting for the store: %.400s", group->sync.problem.text);
+        snprintf(text, sizeof text, "waiting for the store: %.400s", group->sync.problem.text);
     }
-    if (record_hash(line) != command->said) {
-        command->said = record_hash(line);
-        group->config.reply(group->config.context, command->request.caller, line, false);
+    if (record_hash(text) != command->said) {
+        command->said = record_hash(text);
+        send_reply(group, command, (struct admin_reply){.kind = ADMIN_WAIT, .text = text});
     }
 }
 

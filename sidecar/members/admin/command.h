@@ -9,6 +9,7 @@
  * lines, and then "ok" or an error.
  */
 constexpr int COMMANDS_MAX = 64;
+constexpr int REPLY_TEXT_SIZE = 480;
 
 enum command_kind { COMMAND_READ, COMMAND_TRANSFER, COMMAND_PAUSE, COMMAND_RESUME, COMMAND_LEAVE };
 
@@ -29,7 +30,7 @@ struct command {
     struct command_request request;
     enum command_phase phase;
     int64_t started_ns, deadline_ns;
-    uint64_t said; /* a hash of the last "wait" line */
+    uint64_t said; /* a hash of the text of the last ADMIN_WAIT */
     union {
         struct transfer_record transfer;
         struct pause_record pause;
@@ -47,7 +48,7 @@ struct command_rules {
 void command_succeed(struct group *group, struct command *command);
 [[gnu::format(printf, 4, 5)]] void command_fail(struct group *group, struct command *command,
                                                 const char *code, const char *format, ...);
-/* Sends a "wait" line, unless it is the same as the last one. */
+/* Sends an ADMIN_WAIT, unless it is the same as the last one. */
 [[gnu::format(printf, 3, 4)]] void command_report(struct group *group, struct command *command,
                                                   const char *format, ...);
 /* The record of the member that the order is about; NULL: there is none, or it is gone. */

@@ -159,26 +159,29 @@ const struct socket_handler leave_handler = {.verb = "leave",
                                              .drain = on_drain,
                                              .gone = on_gone};
 
-void members_socket_reply(struct socket_server *server, uint64_t caller, const char *line,
-                          bool last) {
+void members_socket_reply(struct socket_server *server, uint64_t caller,
+                          const struct admin_reply *reply) {
     struct client *client = socket_find_client(server, caller);
-    char text[LINE_MAX_BYTES];
+    bool last = reply->kind != ADMIN_WAIT;
     if (client == nullptr || client->handler == nullptr || (!last && !client_can_send(client))) {
         return;
     }
     const struct socket_handler *handler = client->handler;
-    bool ok = strcmp(line, "ok") == 0;
+    char line[REPLY_TEXT_SIZE + 1] = "ok"; /* with room for the newline */
     if (last) {
         client_end(client);
     }
-    if (ok && (handler == &read_members_handler || handler == &history_handler)) {
+    if (reply->kind == ADMIN_WAIT) {
+        snprintf(line, REPLY_TEXT_SIZE, "wait %s", reply->text);
+    } else if (reply->kind == ADMIN_ERROR) {
+        snprintf(line, REPLY_TEXT_SIZE, "error %s %s", reply->code, reply->text);
+    } else if (handler == &read_members_handler || handler == &history_handler) {
         send_listing(client, *(struct board_entry **)client->state, handler == &history_handler);
         return;
-    }
-    if (ok) {
+    } else {
         client_count_ok(client);
     }
-    int length = snprintf(text, sizeof text, "%s\n", line);
-    assert(length > 0 && length < (int)sizeof text);
-    client_send(client, text, (size_t)length);
+    size_t length = strlen(line);
+    line[length] = '\n';
+    client_send(client, line, length + 1);
 }

@@ -1,6 +1,7 @@
 #ifndef GAVEL_MEMBERS_ADMIN_SOCKET_H
 #define GAVEL_MEMBERS_ADMIN_SOCKET_H
 
+#include "members/state.h"
 #include "publish/socket.h"
 
 /* The members' verbs on the socket. The context of their rows is the struct members. */
@@ -8,7 +9,7 @@ extern const struct socket_handler members_handler, read_members_handler, histor
     transfer_handler, pause_handler, resume_handler, leave_handler;
 
 /* For members_setup.reply. */
-void members_socket_reply(struct socket_server *server, uint64_t caller, const char *line,
-                          bool last);
+void members_socket_reply(struct socket_server *server, uint64_t caller,
+                          const struct admin_reply *reply);
 
 #endif
