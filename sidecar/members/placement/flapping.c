@@ -28,6 +28,7 @@
 
 #include "base/memory.h"
 #include "base/minmax.h"
+#include "members/registry/history_read.h"
 
 #include <string.h>
 
@@ -160,26 +161,12 @@ static void remove_handover(struct candidacy *candidacy, struct handover *handov
     memmove(handover, handover + 1, behind * sizeof *handover);
 }
 
-static bool is_planned(const char *why) {
-    const char *const planned[] = {
-        app_end_name(APP_END_SHUTDOWN),          member_cause_name(CAUSE_POD_TERMINATING),
-        member_cause_name(CAUSE_RESIGN_LEAVING), sit_out_name(SIT_OUT_PAUSED),
-        election_reason_name(REASON_RESIGNED),   election_reason_name(REASON_TRANSFERRED),
-        election_reason_name(REASON_PREEMPTED),  election_reason_name(REASON_REBALANCED)};
-    for (size_t i = 0; i < sizeof planned / sizeof *planned; i++) {
-        if (strcmp(why, planned[i]) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 void flapping_see_change(struct candidacy *candidacy, const struct leader_record *change,
                          const char *why) {
     struct handover *handover = find_handover(candidacy, record_hash(change->previous_holder));
     if (handover != nullptr && change->token >= handover->token) {
         handover->token = change->token;
-        handover->left_on_purpose = is_planned(why);
+        handover->left_on_purpose = history_meaning(why).planned;
     }
 }
 

@@ -26,9 +26,9 @@
  * two. We keep a `struct own_entry` until its `why` is settled and the store has the same words, or
  * until we have sent it eight times.
  *
- * These words are not only for people. is_planned() in flapping.c goes by them to tell a planned
- * restart from a crash, which sets the waits of --preempt and --spread. And is_fault() in
- * history_read.c counts the faults among them for the status. Check both for a new word.
+ * These words are not only for people. flapping.c goes by them to tell a planned restart from a
+ * crash, which sets the waits of --preempt and --spread. And the status counts the faults among
+ * them. So add a new word to history_meaning() in history_read.c.
  */
 #include "members/registry/history.h"
 
@@ -46,10 +46,6 @@
 constexpr int ATTEMPTS_MAX = 8;
 constexpr int FEW_CHANGES = 4;
 constexpr int64_t WRITE_DELAY_MAX_NS = 100 * NS_PER_MS; /* the handover goes first */
-
-/* For set_ended(). A FAULT is stored even if newer entries have replaced ours. Without OVERRIDE,
- * the first word stays. */
-enum { PLANNED = 0, FAULT = 1, OVERRIDE = 2 };
 
 /*
  * The state of an entry, and what the history and the candidacy keep for it:
@@ -256,16 +252,18 @@ static bool led_last(const struct group *group, const struct candidacy *candidac
     return candidacy->led_token != 0 && (candidacy->led_token == candidacy->token || comes_back);
 }
 
+/* A fault is stored even if newer entries have replaced ours. The first word stays, unless this one
+ * `overrides` it. */
 static void set_ended(struct group *group, const struct candidacy *candidacy, const char *word,
-                      unsigned flags) {
+                      bool overrides) {
     if (!group_has_records(group) || !led_last(group, candidacy)) {
         return;
     }
     plan_write(group);
-    struct own_entry *entry = reopen(group, candidacy, (flags & FAULT) != 0);
-    if (entry != nullptr && ((flags & OVERRIDE) != 0 || entry->record.ended[0] == '\0')) {
+    struct own_entry *entry = reopen(group, candidacy, history_meaning(word).fault);
+    if (entry != nullptr && (overrides || entry->record.ended[0] == '\0')) {
         copy_word(entry->record.ended, sizeof entry->record.ended, word);
-        entry->restores = (flags & FAULT) != 0;
+        entry->restores = history_meaning(word).fault;
         entry->attempts = 0;
     }
 }
@@ -280,14 +278,14 @@ void history_steps_down(struct group *group, struct candidacy *candidacy,
     bool failure =
         reason == REASON_APP_GONE || reason == REASON_APP_HUNG || reason == REASON_APP_UNHEALTHY;
     if (reason == REASON_DRAINING) {
-        set_ended(group, candidacy, app_end_name(APP_END_SHUTDOWN), PLANNED);
+        set_ended(group, candidacy, app_end_name(APP_END_SHUTDOWN), false);
     } else if (failure || reason == REASON_RESIGNED) {
-        set_ended(group, candidacy, election_reason_name(reason), failure ? FAULT : PLANNED);
+        set_ended(group, candidacy, election_reason_name(reason), false);
     } else if (reason == REASON_UNREADY && candidacy->stuck) {
-        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), FAULT);
+        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
     } else if (reason == REASON_UNREADY && candidacy->left_for != CAUSE_NONE) {
         /* Our record shows the cause too, but we may recover before the successor reads it. */
-        set_ended(group, candidacy, member_cause_name(candidacy->left_for), FAULT);
+        set_ended(group, candidacy, member_cause_name(candidacy->left_for), false);
     }
 }
 
@@ -296,7 +294,7 @@ void history_see_successor(struct group *group, struct candidacy *candidacy) {
     bool stepped_down = advice->paused || advice->step_down_token == candidacy->led_token;
     if (candidacy->stuck && !stepped_down) {
         /* We have lost the lease, and stuck work has kept us from taking it back. */
-        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), FAULT);
+        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
     }
     candidacy->holder_id = 0;
     candidacy->holder_id_is_sure = false;
@@ -304,12 +302,11 @@ void history_see_successor(struct group *group, struct candidacy *candidacy) {
 
 void history_note_unreliable(struct group *group, struct candidacy *candidacy) {
     candidacy->offered = true;
-    set_ended(group, candidacy, WHY_UNRELIABLE, FAULT);
+    set_ended(group, candidacy, WHY_UNRELIABLE, false);
 }
 
 void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end) {
-    set_ended(group, candidacy, app_end_name(end),
-              OVERRIDE | (app_end_is_failure(end) ? FAULT : PLANNED));
+    set_ended(group, candidacy, app_end_name(end), true);
 }
 
 /* --- Exchanges -------------------------------------------------------------------------------- */

@@ -66,29 +66,31 @@ const char *history_why(const struct group *group, const struct leader_record *c
     return reported[0] != '\0' ? reported : change->why;
 }
 
-/* `why` is the name of a reason, an application's end, a cause or WHY_UNRELIABLE. */
-static bool is_fault(const char *why) {
-    for (enum election_reason reason = 0; reason < REASON_COUNT; reason++) {
-        if (strcmp(why, election_reason_name(reason)) == 0) {
-            return step_down_is_fault(reason);
+/* A word is the name of a reason, an application's end, a cause or a pause, or WHY_UNRELIABLE. */
+struct why_meaning history_meaning(const char *word) {
+    static const struct why_meaning meanings[] = {
+        {"shutdown", .planned = true},        {"resigned", .planned = true},
+        {"pod-terminating", .planned = true}, {"resign-leaving", .planned = true},
+        {"paused", .planned = true},          {"transferred", .planned = true},
+        {"preempted", .planned = true},       {"rebalanced", .planned = true},
+        {"app-gone", .fault = true},          {"app-hung", .fault = true},
+        {"app-unhealthy", .fault = true},     {"unready", .fault = true},
+        {"store-unreachable", .fault = true}, {"store-refused", .fault = true},
+        {"command-failed", .fault = true},    {"command-crashed", .fault = true},
+        {"pod-not-ready", .fault = true},     {"not-asked", .fault = true},
+        {"port-closed", .fault = true},       {"work-stuck", .fault = true},
+        {"work-failing", .fault = true},      {WHY_UNRELIABLE, .fault = true}};
+    for (size_t i = 0; i < sizeof meanings / sizeof *meanings; i++) {
+        if (strcmp(word, meanings[i].word) == 0) {
+            return meanings[i];
         }
     }
-    for (enum app_end end = 0; end < APP_END_COUNT; end++) {
-        if (strcmp(why, app_end_name(end)) == 0) {
-            return app_end_is_failure(end);
-        }
-    }
-    for (enum member_cause cause = CAUSE_NONE + 1; cause < CAUSE_COUNT; cause++) {
-        if (strcmp(why, member_cause_name(cause)) == 0) {
-            return member_cause_condition(cause) == CONDITION_UNREADY;
-        }
-    }
-    return strcmp(why, WHY_UNRELIABLE) == 0;
+    return (struct why_meaning){.word = word};
 }
 
 static bool is_unplanned(const struct group *group, const struct leader_record *change) {
     if (history_was_released(change)) {
-        return is_fault(history_why(group, change));
+        return history_meaning(history_why(group, change)).fault;
     }
     /* The very first leader has replaced nobody. */
     return change->previous_holder[0] != '\0' ||

@@ -8,6 +8,14 @@
 /* The leader kept losing its lease, so it let the others go first. */
 #define WHY_UNRELIABLE "unreliable"
 
+/* What a word in `why` or `ended` means. An unknown word is neither planned nor a fault. */
+struct why_meaning {
+    const char *word;
+    bool planned; /* the leader has left on purpose, so flapping.c counts no restart */
+    bool fault;   /* the status counts this change of leader as a fault */
+};
+struct why_meaning history_meaning(const char *word);
+
 /* CELL_NONE: the store doesn't have it. */
 size_t history_find_cell(const struct roster *roster, const char *election, uint64_t token);
 /* Whether the changes of other elections have filled the history, and replaced all of this one. */
