@@ -51,14 +51,14 @@ const char *predecessor_holder(const struct predecessor *predecessor, const char
     return !missed && predecessor->token != 0 ? identity : "";
 }
 
-const char *predecessor_lease(const struct store_reply *grant, const struct view *view) {
+enum lease_end predecessor_lease(const struct store_reply *grant, const struct view *view) {
     if (view->why_wait == DOUBT_COMEBACK) {
-        return "comeback";
+        return LEASE_COMEBACK;
     }
     if (grant->prior == PRIOR_NONE && !grant->prior_expired) {
-        return grant->doubt == DOUBT_UNCLEAN ? "abandoned" : "unknown";
+        return grant->doubt == DOUBT_UNCLEAN ? LEASE_ABANDONED : LEASE_UNKNOWN;
     }
-    return grant->prior == PRIOR_CLEAN ? "released" : "expired";
+    return grant->prior == PRIOR_CLEAN ? LEASE_RELEASED : LEASE_EXPIRED;
 }
 
 /* As far as anyone knows. */
@@ -78,5 +78,5 @@ void predecessor_log(const struct predecessor *predecessor, const char *election
     }
     log_event(LOG_INFO, "took-over", LOG_TEXT("election", election),
               LOG_TEXT("previous_holder", predecessor_holder(predecessor, identity, grant)),
-              LOG_TEXT("previous_lease", predecessor_lease(grant, view)));
+              LOG_TEXT("previous_lease", lease_end_name(predecessor_lease(grant, view))));
 }

@@ -2,6 +2,7 @@
 #define GAVEL_CANDIDATE_PREDECESSOR_H
 
 #include "election/view.h"
+#include "publish/board_members.h"
 #include "store/store.h"
 
 /* The last grant that a candidate has seen. Not every store records who held a lock that is free
@@ -16,8 +17,8 @@ void predecessor_watch(struct predecessor *predecessor, const struct store_event
 /* Who held the lock before this grant; empty: not known. */
 const char *predecessor_holder(const struct predecessor *predecessor, const char *identity,
                                const struct store_reply *grant);
-/* How that lease ended: "released", "expired", "abandoned", "comeback" or "unknown". */
-const char *predecessor_lease(const struct store_reply *grant, const struct view *view);
+/* How that lease ended. */
+enum lease_end predecessor_lease(const struct store_reply *grant, const struct view *view);
 /* Logs both. */
 void predecessor_log(const struct predecessor *predecessor, const char *election,
                      const char *identity, const struct store_reply *grant,

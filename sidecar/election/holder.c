@@ -34,13 +34,13 @@ int64_t holder_since_ms(const struct store_reply *reply) {
     return sane ? reply->held_since_ms : 0;
 }
 
-bool holder_show(struct view *view, const struct store_reply *reply, const char *identity) {
-    bool same = reply->held && identity != nullptr && text_equals(identity, reply->holder);
+void holder_show(struct view *view, const struct store_reply *reply, const char *identity) {
+    view->holder_has_our_identity =
+        reply->held && identity != nullptr && text_equals(identity, reply->holder);
     memset(view->holder, 0, sizeof view->holder); /* the election compares all bytes */
     size_t at = reply->held ? append_text(view->holder, 0, reply->holder) : 0;
-    if (same) {
+    if (view->holder_has_our_identity) {
         at = append_nonce(view->holder, at, reply->holder_nonce);
     }
     view->holder_since_ms = at > 0 ? holder_since_ms(reply) : 0;
-    return same;
 }

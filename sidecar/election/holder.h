@@ -9,9 +9,8 @@
 /* When the lock was acquired; 0 if the store does not know or the time is nonsense. */
 int64_t holder_since_ms(const struct store_reply *reply);
 
-/* Sets the view's holder from a NO. Returns whether it has our `identity`, which may be NULL. Such
- * a holder is shown as IDENTITY~NONCE. */
-[[nodiscard]] bool holder_show(struct view *view, const struct store_reply *reply,
-                               const char *identity);
+/* Sets the view's holder from a NO. Our `identity` may be NULL. A holder that has it is shown as
+ * IDENTITY~NONCE. */
+void holder_show(struct view *view, const struct store_reply *reply, const char *identity);
 
 #endif

@@ -23,6 +23,7 @@ void step_move(struct step *step, enum election_state to, enum election_reason r
     if (to != STATE_FOLLOWER) {
         memset(view->holder, 0, sizeof view->holder); /* step_finish_view() compares all bytes */
         view->holder_since_ms = 0;
+        view->holder_has_our_identity = false;
     }
 }
 

@@ -23,8 +23,8 @@ static void check_duplicate(struct step *step, bool duplicate) {
 
 void step_show_holder(struct step *step, const struct store_reply *reply) {
     struct election *election = step->election;
-    bool same_identity = holder_show(&election->view, reply, election->config->identity);
-    check_duplicate(step, same_identity && reply->holder_nonce_known &&
+    holder_show(&election->view, reply, election->config->identity);
+    check_duplicate(step, election->view.holder_has_our_identity && reply->holder_nonce_known &&
                               !grant_was_ours(&election->grant, reply->holder_nonce));
 }
 

@@ -25,7 +25,8 @@ struct view {
     uint64_t index;          /* grows with each change of state, holder or token */
     uint32_t warnings;       /* enum warning */
     enum failover_safety safety;
-    char holder[HOLDER_MAX]; /* another candidate; empty: unknown. Never ourselves */
+    bool holder_has_our_identity; /* `holder` is then shown as IDENTITY~NONCE */
+    char holder[HOLDER_MAX];      /* another candidate; empty: unknown. Never ourselves */
 };
 
 /*

@@ -437,7 +437,7 @@ static void advise_leader(struct group *group, struct candidacy *candidacy) {
     candidacy->gave_way = reason != REASON_TRANSFERRED;
     if (reason == REASON_UNREADY) {
         candidacy->left_unready_ns = group->now.boot_ns;
-        candidacy->left_for = (unsigned char)group->self.cause;
+        candidacy->left_for = group->self.cause;
     } else if (reason == REASON_PREEMPTED || reason == REASON_REBALANCED) {
         flapping_hand_over(candidacy, successor);
         forget_unready(candidacy);

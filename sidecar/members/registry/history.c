@@ -133,7 +133,7 @@ void history_see_holder(const struct group *group, struct candidacy *candidacy) 
 }
 
 void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
-                     const char *previous_lease) {
+                     enum lease_end previous_lease) {
     if (!group_has_records(group)) {
         return;
     }
@@ -146,7 +146,8 @@ void history_granted(struct group *group, struct candidacy *candidacy, const cha
     entry->from_member = roster_find(&group->roster, record_hash(previous_holder)) != nullptr;
     struct leader_record *record = &entry->record;
     copy_word(record->previous_holder, sizeof record->previous_holder, previous_holder);
-    copy_word(record->previous_lease, sizeof record->previous_lease, previous_lease);
+    copy_word(record->previous_lease, sizeof record->previous_lease,
+              lease_end_name(previous_lease));
 }
 
 static bool is_unsaved(const struct roster *roster, const struct own_entry *entry) {
@@ -236,7 +237,7 @@ void history_leads(struct group *group, struct candidacy *candidacy) {
         history->write_ns = group->now.boot_ns; /* with the report that ends the command */
         copy_word(entry->record.why, sizeof entry->record.why,
                   election_reason_name(REASON_TRANSFERRED));
-    } else if (history_was_released(&entry->record)) {
+    } else if (history_lease_end(&entry->record) == LEASE_RELEASED) {
         if (history->explain_ns <= group->now.boot_ns) { /* later grants share the wait */
             history->explain_ns =
                 max_i64(history->write_ns, group->now.boot_ns + group_ttl_ns(group) / 8);

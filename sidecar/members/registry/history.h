@@ -7,9 +7,9 @@
 
 /* Another sidecar holds the lock. Remembers which process that is. */
 void history_see_holder(const struct group *group, struct candidacy *candidacy);
-/* We have taken the lock. Empty texts: not known. */
+/* We have taken the lock. An empty holder is not known. */
 void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
-                     const char *previous_lease);
+                     enum lease_end previous_lease);
 /* That grant has begun to lead. */
 void history_leads(struct group *group, struct candidacy *candidacy);
 /* Call it in each step of a step down, before candidacy->we_lead is cleared. */

@@ -43,13 +43,18 @@ const struct leader_record *history_find_previous(const struct roster *roster,
                : found;
 }
 
-bool history_was_released(const struct leader_record *change) {
-    return strcmp(change->previous_lease, "released") == 0;
+enum lease_end history_lease_end(const struct leader_record *change) {
+    for (enum lease_end end = LEASE_UNKNOWN; end <= LEASE_COMEBACK; end++) {
+        if (strcmp(change->previous_lease, lease_end_name(end)) == 0) {
+            return end;
+        }
+    }
+    return LEASE_EXPIRED;
 }
 
 const char *history_reported_why(const struct roster *roster, const struct leader_record *change) {
     const struct leader_record *previous = history_find_previous(roster, change);
-    bool sure = change->previous_holder[0] != '\0' || history_was_released(change);
+    bool sure = change->previous_holder[0] != '\0' || history_lease_end(change) == LEASE_RELEASED;
     return previous != nullptr && sure ? previous->ended : "";
 }
 
@@ -89,7 +94,7 @@ struct why_meaning history_meaning(const char *word) {
 }
 
 static bool is_unplanned(const struct group *group, const struct leader_record *change) {
-    if (history_was_released(change)) {
+    if (history_lease_end(change) == LEASE_RELEASED) {
         return history_meaning(history_why(group, change)).fault;
     }
     /* The very first leader has replaced nobody. */

@@ -37,7 +37,7 @@ constexpr int64_t STEADY_MAX_MS = 9999999999;
 constexpr int LOSSES_MAX = 30;
 
 /* Why a whole sidecar is in its condition. */
-enum member_cause {
+enum member_cause : unsigned char {
     CAUSE_NONE,
     CAUSE_POD_NOT_READY,
     CAUSE_POD_TERMINATING,
@@ -56,7 +56,7 @@ enum condition member_cause_condition(enum member_cause cause);
 /* Whether it comes from that, from --ask-timeout or from --follow-port. */
 [[nodiscard]] bool member_cause_is_from_app(enum member_cause cause);
 
-enum member_app {
+enum member_app : unsigned char {
     MEMBER_APP_NEVER_SEEN, /* none has attached so far */
     MEMBER_APP_SEEN,
     MEMBER_APP_OPTIONAL, /* none has attached, but --require-app is never */
@@ -65,8 +65,8 @@ enum member_app {
 
 /* A member's state in one election. */
 struct member_state {
-    unsigned char out; /* enum sit_out */
-    unsigned char app; /* enum member_app */
+    enum sit_out out;
+    enum member_app app;
 };
 
 /* How well a member has worked in one election. */

@@ -43,7 +43,7 @@ static bool find_out(const struct group *group, size_t election, const struct me
         struct member_state state;
         if ((election == ALL_ELECTIONS || election == i) &&
             rank_state(group, &group->candidacies[i], record, &state)) {
-            *out = !found || state.out == SIT_OUT_NONE ? (enum sit_out)state.out : *out;
+            *out = !found || state.out == SIT_OUT_NONE ? state.out : *out;
             found = true;
             if (*out == SIT_OUT_NONE) {
                 break;
@@ -290,7 +290,7 @@ void listing_survey(const struct group *group, size_t election, struct board_sur
                 (struct board_member){.identity = member->record.identity,
                                       .condition = member_cause_condition(member->record.cause),
                                       .cause = cause_texts[member->record.cause],
-                                      .out = (enum sit_out)state.out,
+                                      .out = state.out,
                                       .silent = member->gone || group_doubts(group, member)};
         }
     }

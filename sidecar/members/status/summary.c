@@ -74,8 +74,9 @@ static const struct leader_record *find_change(const struct group *group,
 static bool has_dropped_out(const struct candidacy *candidacy, const struct leader_record *change,
                             const struct member *member) {
     return change != nullptr && strcmp(change->previous_holder, member->record.identity) == 0 &&
-           !history_was_released(change) && strcmp(change->previous_lease, "unknown") != 0 &&
-           member->record.beat_ms < change->at_ms && member->alive_ns < candidacy->seen_ns;
+           history_lease_end(change) != LEASE_RELEASED &&
+           history_lease_end(change) != LEASE_UNKNOWN && member->record.beat_ms < change->at_ms &&
+           member->alive_ns < candidacy->seen_ns;
 }
 
 bool summary_has_dropped_out(const struct group *group, const struct member *member) {
