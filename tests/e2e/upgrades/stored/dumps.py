@@ -33,6 +33,8 @@ DUE_MS = WRITTEN_S * 1000 - 2 * PERIOD_MS  # the last due time that the jobs hav
 PAUSED, HOLDER = "pod-a", "pod-b"
 REPEATED = "backup"  # a job whose run for DUE_MS has failed, and that has one repeat left
 NAMED = "invoices"  # a job that has named DUE_MS as its due time, and has failed twice
+LOST = "reports"  # a job that has failed for LOST_MS, and then succeeded for DUE_MS
+LOST_MS = DUE_MS - PERIOD_MS
 VOTERS = "gavel:{default}:sidecars"
 LOCK = "Zoë's order/42"
 # etcd derives the cluster's ID from this URL. A single node never connects to it.

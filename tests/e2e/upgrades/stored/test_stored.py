@@ -16,8 +16,8 @@ import pytest
 from e2e.support.crew import PATIENCE_S, read_listing
 from e2e.upgrades.mixed_locks import users
 from e2e.upgrades.mixed_members import steer
-from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, NAMED, PAUSED, PERIOD_MS, REPEATED, WRITTEN_S,
-                                       empty_store, listed, load, replicated, wait_outvoted, wall_clock)
+from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, LOST, LOST_MS, NAMED, PAUSED, PERIOD_MS, REPEATED,
+                                       WRITTEN_S, empty_store, listed, load, replicated, wait_outvoted, wall_clock)
 from kit.builds import OLD, require
 from kit.locker import Locker
 from kit.schedule import RawCall
@@ -76,6 +76,12 @@ def check_named_due(pod: Sidecar, runs: list[str]) -> None:
         assert verdict == "run" and int(token) > int(failed_token)
 
 
+def check_lost(pod: Sidecar, lost: list[str]) -> None:
+    """The job has succeeded since, so its record no longer shows the failure."""
+    assert [datetime.fromisoformat(due).timestamp() * 1000 for due in lost] == [LOST_MS]
+    assert read_listing(pod, f"runs {LOST}")["lost"] == lost
+
+
 def check_vote(dump: dict[str, Any], clock: dict[str, str]) -> None:
     """The stored tie holds until a third sidecar starts."""
     with contextlib.ExitStack() as case:
@@ -107,12 +113,15 @@ def check(store: str, dump: dict[str, Any], clock: dict[str, str]) -> None:
             locker = stack.enter_context(contextlib.closing(Locker(pod.socket_path)))
             lock_call = locker.ask(LOCK)
         jobs = facts.get("job_tokens", {})
-        repeated = [name for name, fact in ((REPEATED, "failed_token"), (NAMED, "named_runs")) if fact in facts]
-        assert {job["name"] for job in read_listing(pod, "read-jobs")["jobs"]} == {*jobs, *repeated}
-        if REPEATED in repeated:
+        others = [name for name, fact in ((REPEATED, "failed_token"), (NAMED, "named_runs"), (LOST, "lost"))
+                  if fact in facts]
+        assert {job["name"] for job in read_listing(pod, "read-jobs")["jobs"]} == {*jobs, *others}
+        if REPEATED in others:
             check_repeat(pod, facts["failed_token"])
-        if NAMED in repeated:
+        if NAMED in others:
             check_named_due(pod, facts["named_runs"])
+        if LOST in others:
+            check_lost(pod, facts["lost"])
         for name, token in jobs.items():
             check_job(pod, name, token, facts.get("runs", {}).get(name))
         assert pod.wait_leader(PATIENCE_S).token > facts["token"]

@@ -10,10 +10,11 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from e2e.support.crew import PATIENCE_S, wait_change
+from e2e.support.crew import PATIENCE_S, read_listing, wait_change
 from e2e.upgrades.mixed_members import steer, wait_member
-from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, NAMED, PAUSED, PERIOD_MS, REPEATED, VOTERS,
-                                       WRITTEN_S, empty_store, listed, replicated, save, wait_outvoted, wall_clock)
+from e2e.upgrades.stored.dumps import (DUE_MS, FOLDER, HOLDER, LOCK, LOST, LOST_MS, NAMED, PAUSED, PERIOD_MS, REPEATED,
+                                       VOTERS, WRITTEN_S, empty_store, listed, replicated, save, wait_outvoted,
+                                       wall_clock)
 from kit.builds import Build
 from kit.clock import wait_until
 from kit.locker import Locker
@@ -23,7 +24,7 @@ from kit.sidecar import Sidecar
 # The first release with each store or feature. Redlock got its jobs and named locks later.
 STORES = {"redis": (0, 1), "redlock": (0, 1), "postgres": (0, 1), "local": (0, 1), "etcd": (0, 2), "kubernetes": (0, 2)}
 FEATURES = {"jobs": (0, 2), "members": (0, 3), "runs": (0, 3), "locks": (0, 3), "retries": (0, 16),
-            "due": (0, 17), "vote": (0, 17)}
+            "due": (0, 17), "vote": (0, 17), "lost": (0, 18)}
 ON_REDLOCK = {**FEATURES, "jobs": (0, 5), "runs": (0, 5), "locks": (0, 5)}
 
 
@@ -66,6 +67,10 @@ def dump(build: Build, store: str, clock: dict[str, str], features: list[str]) -
             for _ in range(2):
                 run_job(holder, NAMED, DUE_MS, 3, due=str(DUE_MS // 1000))
             facts["named_runs"] = listed(holder, f"runs {NAMED}", "runs")
+        if "lost" in features:
+            for due_ms, status in (LOST_MS, 3), (DUE_MS, 0):
+                run_job(holder, LOST, due_ms, status, due=str(due_ms // 1000))
+            facts["lost"] = read_listing(holder, f"runs {LOST}")["lost"]
         if "locks" in features:  # a new table stays closed for 10 s, and the jobs' details are stored meanwhile
             facts["lock_token"] = stack.enter_context(contextlib.closing(Locker(holder.socket_path))).lock(LOCK).token
         assert holder.check().token == facts["token"], "the leader has changed; try again on a quieter machine"
