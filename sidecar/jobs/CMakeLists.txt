@@ -1,5 +1,5 @@
 # The rule for scheduled jobs is pure, like an election.
-add_library(gavel_claim STATIC claim.c due.c fields.c history.c index.c name.c record.c recovery.c)
+add_library(gavel_claim STATIC claim.c due.c fields.c history.c index.c name.c options.c record.c recovery.c)
 target_link_libraries(gavel_claim PUBLIC gavel_flags gavel_plain gavel_election)
 
 add_library(gavel_jobs STATIC callers.c exchange.c job.c jobs.c key.c listing.c lost.c runs.c skip.c step.c

@@ -1,9 +1,11 @@
 #include "jobs/socket.h"
 
 #include "base/clock.h"
+#include "base/error.h"
 #include "base/parse.h"
 #include "base/text.h"
 #include "jobs/due.h"
+#include "jobs/options.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -85,51 +87,52 @@ static bool parse_call(const struct span words[WORDS_MAX], struct job_call *call
            parse_flags(words[CALL_FLAGS], call, later);
 }
 
-/* Times in seconds would all seem to be for the same due time, so later runs would be skipped.
- * Returns false after sending an error. */
-static bool check_call_time(struct client *client, int64_t at_ms) {
-    char text[128];
-    if (at_ms >= clock_now().real_ns / NS_PER_MS - CALL_AGE_MAX_MS) {
+static bool check_times(const struct job_call *call, struct error *error) {
+    if (call->period_ms == 0 || call->period_ms > JOB_PERIOD_MAX_MS) {
+        error_set(error, "the period is out of range; use 1ms to 400d");
+    } else if (call->overdue_ms > JOB_OVERDUE_MAX_MS) {
+        error_set(error, "overdue is out of range; use 1ms to 1200d");
+    } else if (call->at_ms < clock_now().real_ns / NS_PER_MS - CALL_AGE_MAX_MS) {
+        /* Times in seconds would all seem to be for the same due time, so later runs would be
+         * skipped. */
+        error_set(error,
+                  "AT_MS %" PRId64 " is decades ago; send the time in milliseconds since 1970",
+                  call->at_ms);
+    } else {
         return true;
     }
-    snprintf(text, sizeof text,
-             "AT_MS %" PRId64 " is decades ago; send the time in milliseconds since 1970", at_ms);
-    client_send_error(client, ERROR_BAD_REQUEST, text);
     return false;
 }
 
-/* Returns false after sending an error. */
-static bool set_due(struct client *client, struct span value, struct job_call *call) {
+static bool set_due(struct job_call *call, struct span value, struct error *error) {
     char due[JOB_DUE_TEXT_SIZE], why[JOB_DUE_WHY_SIZE] = "is too long; use " JOB_DUE_FORMS;
-    char text[sizeof due + sizeof why + 8];
     text_copy_printable(due, sizeof due, value.text, value.length);
     if (value.length == 0 ||
         (value.length < sizeof due &&
          job_due_parse(due, call->at_ms, call->period_ms, &call->due_ms, why))) {
         return true;
     }
-    snprintf(text, sizeof text, "due=%s: %s", due, why);
-    client_send_error(client, ERROR_BAD_REQUEST, text);
+    error_set(error, "due=%s: %s", due, why);
     return false;
 }
 
-/* Returns false after sending an error. */
-static bool set_retries(struct client *client, struct span value, struct job_call *call) {
-    char shown[32], text[256];
-    if (value.length == 0) {
-        call->retries = job_default_retries(call->due_ms, call->overlap);
-        return true;
-    }
+/* Unlike HTTP and the command line, the socket accepts an `overdue` below the period. */
+static bool set_retries(struct job_call *call, struct span value, struct error *error) {
     uint64_t number = 0;
-    bool valid = parse_whole(value.text, value.length, JOB_RETRIES_MAX, &number);
-    call->retries = (unsigned)number;
-    const char *why = valid ? job_retries_conflict(call->retries, call->period_ms, call->overlap,
-                                                   call->due_ms != 0)
-                            : "is not valid; use a number from 0 to 99";
+    bool valid =
+        value.length == 0 || parse_whole(value.text, value.length, JOB_RETRIES_MAX, &number);
+    struct job_options_result result =
+        job_options_resolve((struct job_options){.period_ns = call->period_ms * NS_PER_MS,
+                                                 .overlap = call->overlap,
+                                                 .has_due = call->due_ms != 0,
+                                                 .has_retries = value.length > 0,
+                                                 .retries = (unsigned)number});
+    call->retries = result.retries;
+    const char *why = valid ? result.retries_conflict : "is not valid; use a number from 0 to 99";
     if (why != nullptr) {
+        char shown[32];
         text_copy_printable(shown, sizeof shown, value.text, value.length);
-        snprintf(text, sizeof text, "retries=%s: %s", shown, why);
-        client_send_error(client, ERROR_BAD_REQUEST, text);
+        error_set(error, "retries=%s: %s", shown, why);
     }
     return why == nullptr;
 }
@@ -149,16 +152,10 @@ static void start_call(struct client *client, const struct span words[WORDS_MAX]
     if (entry == nullptr || !parse_name(client, words[CALL_NAME], name)) {
         return;
     }
-    if (call.period_ms == 0 || call.period_ms > JOB_PERIOD_MAX_MS) {
-        client_send_error(client, ERROR_BAD_REQUEST, "the period is out of range; use 1ms to 400d");
-        return;
-    }
-    if (call.overdue_ms > JOB_OVERDUE_MAX_MS) {
-        client_send_error(client, ERROR_BAD_REQUEST, "overdue is out of range; use 1ms to 1200d");
-        return;
-    }
-    if (!check_call_time(client, call.at_ms) || !set_due(client, later.due, &call) ||
-        !set_retries(client, later.retries, &call)) {
+    struct error error;
+    if (!check_times(&call, &error) || !set_due(&call, later.due, &error) ||
+        !set_retries(&call, later.retries, &error)) {
+        client_send_error(client, ERROR_BAD_REQUEST, error.text);
         return;
     }
     client_begin(client, entry);
