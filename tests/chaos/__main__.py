@@ -143,7 +143,6 @@ class Chaos:
             testbed = ThreeZones
         self.testbed = self._add(testbed(self.folder, self.history, self.options.out))
         self.testbed.locks = self.options.locks
-        self.testbed.cuts &= not self.options.old  # the promise needs all sidecars to count the master's voters
         self.testbed.long_pauses = self.options.seconds >= LONG_PAUSES_FROM_S
         if self.options.pgbouncer:
             self.testbed.pool_mode = self.options.pgbouncer
@@ -163,7 +162,7 @@ class Chaos:
     def _draw(self):
         last = self.settings[-1] if self.settings else None
         setting = draw(self.options.seed, len(self.settings), self.options.store, self.options.mode, last,
-                       self.options.old, 2 if self.options.two_pods else PODS)
+                       2 if self.options.two_pods else PODS)
         if self.options.lasting:
             ttl_ms = TTL_S * 1000  # with the defaults' proportions, which leave time for a comeback
             setting = dataclasses.replace(setting, ttls_ms=(ttl_ms,) * PODS, wait_ms=ttl_ms, valid_for_ms=ttl_ms // 5,

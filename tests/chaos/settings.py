@@ -56,9 +56,8 @@ class Setting:
                 f"{sum(self.attached)} attached, {sum(self.requires)} with --require-app{replicas}{margins}")
 
 
-def draw(seed, number, store, mode, before=None, old=False, pods=PODS):
-    """The setting with this number. `before` is the previous one. An `old` sidecar trusts the server's clock, so it
-    can miss a step that exceeds the leader's smaller margin."""
+def draw(seed, number, store, mode, before=None, pods=PODS):
+    """The setting with this number. `before` is the previous one."""
     rng = random.Random(f"{seed}/setting {number}")
     ttl = rng.choice(TTLS_MS[store])
     ttls = [ttl] * pods
@@ -74,4 +73,4 @@ def draw(seed, number, store, mode, before=None, old=False, pods=PODS):
         valid_for_ms=valid_for, drain_ms=drain, attached=attached,
         requires=tuple(a and rng.random() < REQUIRES for a in attached),
         wait_replicas=rng.choice(WAIT_REPLICAS) if store in ("sentinel", "cluster") else 0, mode=mode,
-        margins_differ=store in ("redis", "redlock") and not old and rng.random() < MARGINS)
+        margins_differ=store in ("redis", "redlock") and rng.random() < MARGINS)

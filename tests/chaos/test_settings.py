@@ -27,7 +27,6 @@ def test_settings_depend_on_the_seed_and_vary(store):
     assert any(any(s.requires) for s in settings)
     assert any(s.wait_replicas for s in settings) == (store in ("sentinel", "cluster"))
     assert any(s.margins_differ for s in settings) == (store in ("redis", "redlock"))
-    assert not any(draw("7", number, store, "correctness", old=True).margins_differ for number in range(20))
     for s in settings:
         assert all(a or not r for a, r in zip(s.attached, s.requires)), "--require-app without an application"
         assert (len({s.options(i)[s.options(i).index("--margin") + 1] for i in range(3)}) > 1) == s.margins_differ

@@ -89,8 +89,7 @@ class MixedJobs:
                 for periods_ms in ((HOUR_MS, PERIOD_MS), (PERIOD_MS, HOUR_MS), (HOUR_MS, HOUR_MS)):
                     self.due_ms += 2 * PERIOD_MS
                     ran = [runs(first, periods_ms[0]), runs(second, periods_ms[1], PERIOD_MS // 2 - 1)]
-                    assert sum(ran) == 1, (pod.binary, periods_ms, ran)
-                    assert ran[0] or pod.binary != NEW.gavel, periods_ms
+                    assert ran == [True, False], (pod.binary, periods_ms)
                     self.due_ms += 2 * PERIOD_MS
                     assert runs(first, PERIOD_MS)
                     # This also shows that run to the second. Otherwise a read that is still in flight could answer its
