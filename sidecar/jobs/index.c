@@ -3,15 +3,13 @@
 #include <stdio.h>
 #include <string.h>
 
-bool job_index_next(const char **at, char key[JOB_KEY_MAX + 1]) {
-    size_t length;
-    do {
-        *at += strspn(*at, " ");
-        length = strcspn(*at, " ");
-        snprintf(key, JOB_KEY_MAX + 1, "%.*s", (int)length, *at);
-        *at += length;
-    } while (length > JOB_KEY_MAX); /* a later version may allow more */
-    return length > 0;
+bool job_index_next(struct span *rest, char key[JOB_KEY_MAX + 1]) {
+    while (rest->length > 0) {
+        if (fields_text(rest, key, JOB_KEY_MAX + 1)) { /* a later version may allow longer keys */
+            return true;
+        }
+    }
+    return false;
 }
 
 bool job_index_add(const char *page, const char *key, char text[STORE_RECORD_TEXT_MAX + 1]) {

@@ -1,13 +1,14 @@
 #ifndef GAVEL_JOBS_INDEX_H
 #define GAVEL_JOBS_INDEX_H
 
+#include "jobs/fields.h"
 #include "jobs/key.h"
 
 /* The keys of an election's jobs, separated by spaces. They fill several small records, the pages,
  * so that a sidecar that has just started knows the jobs that others have run. */
 
-/* Copies the next key and moves *at past it. Returns false at the end. */
-[[nodiscard]] bool job_index_next(const char **at, char key[JOB_KEY_MAX + 1]);
+/* Removes the next key from the rest of a page, and copies it. Returns false at the end. */
+[[nodiscard]] bool job_index_next(struct span *rest, char key[JOB_KEY_MAX + 1]);
 
 /* Writes the page with one more key. Returns false if there is no room. NULL: an empty page. */
 [[nodiscard]] bool job_index_add(const char *page, const char *key,

@@ -5,13 +5,13 @@
 #include "base/parse.h"
 #include "base/text.h"
 #include "jobs/due.h"
+#include "jobs/fields.h"
 #include "jobs/options.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-constexpr uint64_t TIME_MAX_MS = 100000000000000;
 constexpr int64_t CALL_AGE_MAX_MS = INT64_C(20) * 365 * 24 * 3600 * 1000;
 
 /* Returns false after sending an error. */
@@ -36,13 +36,6 @@ static void on_gone(struct client *client) {
     "[,retries=N][,due=TIME] [ELECTION], with no space in NAME"
 enum { CALL_NAME, CALL_ID, CALL_AT, CALL_PERIOD, CALL_FLAGS, CALL_ELECTION, CALL_WORDS };
 
-static bool parse_time(struct span word, int64_t *time_ms) {
-    uint64_t number = 0;
-    bool valid = parse_whole(word.text, word.length, TIME_MAX_MS, &number);
-    *time_ms = (int64_t)number;
-    return valid;
-}
-
 /* These have more exact errors than CALL_USAGE. */
 struct options {
     struct span retries, due;
@@ -59,7 +52,7 @@ static bool parse_option(struct span option, struct job_call *call, struct optio
         return option.length > 0;
     }
     if (span_is(key, "overdue")) {
-        return parse_time(option, &call->overdue_ms) && call->overdue_ms > 0;
+        return fields_time(&option, &call->overdue_ms) && call->overdue_ms > 0;
     }
     return span_is(key, "command") &&
            parse_whole(option.text, option.length, UINT64_MAX, &call->command);
@@ -82,8 +75,8 @@ static bool parse_call(const struct span words[WORDS_MAX], struct job_call *call
         return false;
     }
     format_hex(id, sizeof id, call->id);
-    return parse_time(words[CALL_AT], &call->at_ms) &&
-           parse_time(words[CALL_PERIOD], &call->period_ms) &&
+    struct span at = words[CALL_AT], period = words[CALL_PERIOD];
+    return fields_time(&at, &call->at_ms) && fields_time(&period, &call->period_ms) &&
            parse_flags(words[CALL_FLAGS], call, later);
 }
 

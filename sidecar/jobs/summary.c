@@ -130,14 +130,11 @@ static struct board_run show_run(const struct job *job, const struct job_run *ru
 static struct job_run newest_run(const struct job *job) {
     const struct job_record *record = &job->recovery.newest;
     struct job_run run = job_run_of(record);
-    for (size_t i = 0; i < job->history.count; i++) {
-        const struct job_run *known = &job->history.runs[i];
-        if (known->token == run.token &&
-            (run.outcome == RUN_OPEN || known->outcome > run.outcome)) {
-            return *known;
-        }
-        run.due_ms = known->token == run.token ? known->due_ms : run.due_ms;
+    const struct job_run *known = job_history_find(&job->history, run.token);
+    if (known != nullptr && (run.outcome == RUN_OPEN || known->outcome > run.outcome)) {
+        return *known;
     }
+    run.due_ms = known != nullptr ? known->due_ms : 0;
     if (run.outcome == RUN_OPEN && record->beats < UINT32_MAX) {
         /* STORED(0.2.0): a run without a history. Its beats have a known pace. */
         int64_t beaten_ms = (int64_t)record->beats * record->lease_ms / JOB_BEATS_PER_LEASE;

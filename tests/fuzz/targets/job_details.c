@@ -42,7 +42,7 @@ static void check_name(const char *text) {
 
 static void check_page(const char *text) {
     char key[JOB_KEY_MAX + 1], written[STORE_RECORD_TEXT_MAX + 1];
-    for (const char *at = text; job_index_next(&at, key);) {
+    for (struct span rest = span_of(text); job_index_next(&rest, key);) {
         require(!job_key_is_valid(key) ||
                 (job_index_remove(text, key, written) && strlen(written) < strlen(text)));
     }
