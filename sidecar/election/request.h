@@ -41,10 +41,10 @@ struct store_request {
     bool take;           /* acquire: false only reads the current state */
     bool retry;          /* acquire without `take`: if the lock is free, one with it follows */
     bool watch;          /* acquire: report the holder's activity */
-    bool touch;          /* renew: also write to the row, see notes_extend_lease() */
+    bool touch;          /* renew: also write to the row, see shortcuts_extend_lease() */
     bool raise_token;    /* renew: issue a new token */
     bool clean;          /* release: write the clean mark if the record still has `token` */
-    bool late;      /* release: the lease is over, so the mark also needs the lock, see notes.c */
+    bool late; /* release: the lease is over, so the mark also needs the lock, see shortcuts.c */
     uint64_t token; /* release: the grant's token. Redlock nodes also use it for acquire (the
                      * token of the lease being recreated) and renew (the minimum). 0: none */
     /* Release, renew: the server that last confirmed the grant (reply.server). Another server

@@ -2,8 +2,8 @@
 #include "election/step.h"
 
 #include "base/minmax.h"
-#include "election/pace.h"
-#include "election/turn.h"
+#include "election/acquire_delay.h"
+#include "election/intervals.h"
 
 #include <string.h>
 
@@ -72,14 +72,14 @@ void step_acquire_soon(struct step *step) {
         election->release_seen = true;
         election->release_clean = false;
     } else if (election->grant.phase == GRANT_NONE) {
-        step_send_by(step, pace_soon_ns(step->event));
+        step_send_by(step, intervals_soon_ns(step->event));
     }
 }
 
 void step_await_turn(struct step *step) {
     struct election *election = step->election;
-    if (election->turn.vacant_since_ns != NEVER_NS && step_may_compete(step)) {
+    if (election->delay.vacant_since_ns != NEVER_NS && step_may_compete(step)) {
         int64_t look_ns = step->now_ns + election_grace_ns(election->config) / 2;
-        step_send_by(step, min_i64(look_ns, turn_ns(election, step->now_ns)));
+        step_send_by(step, min_i64(look_ns, acquire_delay_end_ns(election, step->now_ns)));
     }
 }

@@ -1,8 +1,8 @@
 /* What the passing of time changes, whatever the event is. */
 #include "election/step.h"
 
-#include "election/overdue.h"
-#include "election/turn.h"
+#include "election/acquire_delay.h"
+#include "election/late_renewal.h"
 
 void step_check_lease(struct step *step) {
     struct election *election = step->election;
@@ -12,23 +12,23 @@ void step_check_lease(struct step *step) {
     }
     if (lease_is_over(&grant->lease, step->event->now) && !grant->overdue) {
         step->missed_deadline = true;
-        losses_count(election, step->now_ns);
+        unreliable_count_loss(election, step->now_ns);
         if (election->view.state != STATE_RESIGNING) {
             step_move(step, STATE_UNKNOWN, step->stalled ? REASON_PAUSED : REASON_DEADLINE);
         }
     }
     bool reader_doubts = step->event->handouts.doubted_ns > election->view.doubt_seen_ns;
     int64_t latched_ns = grant->lease.latched_ns;
-    int64_t overtime_ns = overdue_overtime_ns(election);
+    int64_t overtime_ns = late_renewal_overtime_ns(election);
     grant_check_clocks(grant, &election->app, step->event->now, reader_doubts,
-                       overdue_skips_overtime(election) ? 0 : overtime_ns);
+                       late_renewal_skips_overtime(election) ? 0 : overtime_ns);
     if (!grant_is_held(grant)) {
         step_send_now(step);
         /* A renewal from the overtime may still be on its way to Redis. A release behind it would
          * make our successor wait for a whole ttl, where it can lead as soon as the key expires. */
-        if (overdue_prefers_expiry(election) && overtime_ns > 0) {
+        if (late_renewal_prefers_expiry(election) && overtime_ns > 0) {
             grant_forget(grant);
-            turn_forget_expiry(election);
+            acquire_delay_forget_expiry(election);
         }
     } else if (grant->lease.latched_ns != latched_ns) {
         election->next_op_ns = step->now_ns; /* a renewal can clear the doubt */

@@ -54,7 +54,7 @@ void step_finish_view(struct step *step, const struct view *before) {
     view->granted_ms = grant->token != 0 ? view->granted_ms : 0;
     view->sit_out = shown_sit_out(step);
     view->wait_from_ns =
-        step->election->turn.last_look == LOOK_UNCLEAN ? grant->notes.seen.free_ns : 0;
+        step->election->delay.last_look == LOOK_UNCLEAN ? grant->notes.seen.free_ns : 0;
     view->wait_until_ns = view->state == STATE_PENDING ? grant_wait_end_ns(grant) : 0;
     if (step->event->handouts.doubted_ns > view->doubt_seen_ns) {
         view->doubt_seen_ns = step->event->handouts.doubted_ns;

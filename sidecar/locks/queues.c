@@ -27,7 +27,7 @@
  *
  * When a call's wait ends, one more step decides, unless our other calls hold all slots or come
  * first for them: end_wait(). If the store hangs then, the call fails with `store-unavailable` up
- * to 10 s later. asking.c has the rules for a step's answer.
+ * to 10 s later. requests.c has the rules for a step's answer.
  */
 #include "locks/queues_private.h"
 

@@ -26,7 +26,7 @@ struct lock_queues {
     struct list asked;   /* in the step under way, in the order of its changes */
     size_t count;
 
-    /* Only asking.c changes these. It explains what a stale session is. */
+    /* Only requests.c changes these. It explains what a stale session is. */
     uint64_t asked_number; /* the last call that the step in flight was sent for */
     bool has_unnamed;      /* the last step has not named all stale sessions as suspects */
     bool put_off;          /* a call still waits because a stale session may be in its way */
@@ -78,19 +78,20 @@ void queues_return(struct lock_queues *queues);
 /* All owners must have removed their calls. */
 void queues_finish(struct lock_queues *queues);
 
-/* --- The queues in a step: asking.c ----------------------------------------------------------- */
+/* --- The queues in a step: requests.c -----------------------------------------------------------
+ */
 
-/* Returns the number of changes. When the step has ended, call asking_end(). */
-size_t asking_begin(struct lock_queues *queues, struct lock_change *changes, size_t max);
+/* Returns the number of changes. When the step has ended, call requests_end(). */
+size_t requests_begin(struct lock_queues *queues, struct lock_change *changes, size_t max);
 /* Call this for each reply that has results, before the next two. `unnamed`: a session is stale
  * now, and was not among the step's suspects. */
-void asking_learn_stale(struct lock_queues *queues, bool any, bool unnamed);
+void requests_learn_stale(struct lock_queues *queues, bool any, bool unnamed);
 /* For a step that safety_accept() has accepted. Returns whether a change was held back for lack of
  * a token. */
-[[nodiscard]] bool asking_answered(struct lock_queues *queues, const struct lock_step *step);
+[[nodiscard]] bool requests_answered(struct lock_queues *queues, const struct lock_step *step);
 /* The table has no room for our session, but a stale one may be the reason. */
-void asking_put_off(struct lock_queues *queues);
+void requests_put_off(struct lock_queues *queues);
 /* The queues that got no answer ask again. */
-void asking_end(struct lock_queues *queues);
+void requests_end(struct lock_queues *queues);
 
 #endif

@@ -3,7 +3,7 @@
 
 #include "locks/queues.h"
 
-/* What queues.c shares with asking.c. */
+/* What queues.c shares with requests.c. */
 
 struct lock_queue {
     const char *name;

@@ -30,7 +30,7 @@ struct session {
     bool active; /* it sends steps, also without a session */
     bool in_flight;
     bool draining;
-    bool others_are_stale; /* at least one is: see asking.c */
+    bool others_are_stale; /* at least one is: see requests.c */
     unsigned failures;     /* in a row, like `repeats` */
     unsigned repeats;      /* replies that asked for another step at once */
     struct error problem;
@@ -39,7 +39,7 @@ struct session {
     int64_t stopped_ns; /* when the validity was last too short for holders to go on */
     int64_t give_up_ns; /* draining: when to stop waiting for the store */
 
-    /* From these, pace.c tells when the next step is due. Times are BOOTTIME. */
+    /* From these, intervals.c tells when the next step is due. Times are BOOTTIME. */
     bool wakes; /* as in the last reply */
     size_t polled_names;
     int64_t survey_ns;       /* of the next survey, which also renews the session */
@@ -91,16 +91,17 @@ void session_drain(struct session *session, struct instant now);
  * more calls. Returns false if there is nothing to do, or the drain has not succeeded. */
 [[nodiscard]] bool session_linger(struct session *session, struct instant now);
 
-/* --- When steps are due: pace.c --------------------------------------------------------------- */
+/* --- When steps are due: intervals.c
+ * --------------------------------------------------------------- */
 
 /* For session.c. These only read. Times are BOOTTIME; NEVER_NS: not at all. */
 
-int64_t pace_step_due_ns(const struct session *session);
+int64_t intervals_step_due_ns(const struct session *session);
 /* When the resting queues ask again. */
-int64_t pace_poll_due_ns(const struct session *session);
+int64_t intervals_poll_due_ns(const struct session *session);
 /* When it deletes its session, and stops sending steps. */
-int64_t pace_leave_due_ns(const struct session *session);
+int64_t intervals_leave_due_ns(const struct session *session);
 /* lock_step.can_wait */
-[[nodiscard]] bool pace_can_wait(const struct session *session);
+[[nodiscard]] bool intervals_can_wait(const struct session *session);
 
 #endif

@@ -1,4 +1,4 @@
-"""lint/owners.py finds each way to change a grant, the turn or the losses, and allows reading."""
+"""lint/owners.py finds each way to change a grant, the delay or the losses, and allows reading."""
 
 import pathlib
 
@@ -14,14 +14,14 @@ from lint import owners
     ("e->grant.config = e->config", False),
     ("struct grant *g = &e->grant; g->notes.own.token++", False),
     ("e->grant.ended[0][0] = 1", False),
-    ("notes_give_up(&e->grant.notes)", False),
-    ("notes_give_up((struct notes *)&e->grant.notes)", False),
+    ("shortcuts_give_up(&e->grant.notes)", False),
+    ("shortcuts_give_up((struct shortcut_notes *)&e->grant.notes)", False),
     ("e[0].grant = e[1].grant", False),
     ("memset(&e->grant, 0, sizeof e->grant)", False),
-    ("e->next_op_ns = e->turn.expiry_ns", True),
-    ("e->turn.goes_last = true", False),
+    ("e->next_op_ns = e->delay.expiry_ns", True),
+    ("e->delay.goes_last = true", False),
     ("e->losses.unreliable = true", False),
-    ("memset(&e->turn, 0, sizeof e->turn)", False),
+    ("memset(&e->delay, 0, sizeof e->delay)", False),
 ])
 def test_statement(statement: str, allowed: bool, tmp_path: pathlib.Path) -> None:
     source = tmp_path / "other.c"

@@ -1,4 +1,4 @@
-/* Schedules against election/notes.c. */
+/* Schedules against election/shortcuts.c. */
 #include "scenario.h"
 
 #include "faults.h"

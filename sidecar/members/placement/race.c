@@ -1,5 +1,6 @@
 /*
- * For how many graces we leave a free lock to other members. election/turn.c does the waiting.
+ * For how many graces we leave a free lock to other members. election/acquire_delay.c does the
+ * waiting.
  *
  * If all replicas tried at once, any of them could win. So each one counts the ranks above its own,
  * in its own copy of the records, and waits one grace for each, or two at most. Suppose that A has

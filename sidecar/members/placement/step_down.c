@@ -57,8 +57,8 @@
  * replace the reason, but nothing replaces that of SIGTERM.
  *
  * A sidecar that keeps losing its lease may release the lock instead of leading again
- * (election/losses.c). That shows under two names. The election's state has the reason `deadline`,
- * while the history and the log's `stepping-down` warning say `unreliable`.
+ * (election/unreliable.c). That shows under two names. The election's state has the reason
+ * `deadline`, while the history and the log's `stepping-down` warning say `unreliable`.
  *
  * The functions of rules 3 to 9 only decide. Each returns a plan, which act_on() carries out.
  */

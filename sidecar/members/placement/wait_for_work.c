@@ -55,7 +55,7 @@ static bool has_never_asked(const struct group *group) {
 
 /* When we first saw the lock free; NEVER_NS: it is held. */
 static int64_t vacant_since_ns(const struct candidacy *candidacy) {
-    return candidacy->lock_taken ? NEVER_NS : candidacy->election->turn.vacant_since_ns;
+    return candidacy->lock_taken ? NEVER_NS : candidacy->election->delay.vacant_since_ns;
 }
 
 /* --- For whom we wait ------------------------------------------------------------------------- */

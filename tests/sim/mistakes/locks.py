@@ -1,11 +1,11 @@
 """Mistakes that score.py plants in named locks."""
 
-ASKING = 'sidecar/locks/asking.c'
-PACE = 'sidecar/locks/pace.c'
+ASKING = 'sidecar/locks/requests.c'
+PACE = 'sidecar/locks/intervals.c'
 QUEUES = 'sidecar/locks/queues.c'
 SAFETY = 'sidecar/locks/safety.c'
 SESSION = 'sidecar/locks/session.c'
-WATCH = 'sidecar/locks/watch.c'
+WATCH = 'sidecar/locks/failure_detector.c'
 KV_ITEMS = 'sidecar/store/kv/items.c'
 KV_LOCKS = 'sidecar/store/kv/locks.c'
 KV_PACE = 'sidecar/store/kv/lock_pace.c'
@@ -91,7 +91,7 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-no-back-off', SESSION, 'back_off(session, session->failures, now.boot_ns);', ''),
     ('lock-old-failure-counts', SESSION, 'session->failures = session->repeats = 0;', ''),
     # dead sessions
-    ('lock-dead-stay', SAFETY, 'watch_add_removals(&safety->watch, safety->id, step, now_ns);',
+    ('lock-dead-stay', SAFETY, 'failure_detector_add_removals(&safety->detector, safety->id, step, now_ns);',
      '((struct safety *)safety)->removal_ns = NEVER_NS;'),
     ('lock-dead-too-early', WATCH, 'session->lease_ms * NS_PER_MS', 'session->lease_ms * NS_PER_MS * 3 / 4'),
     ('lock-dead-by-request', SAFETY, 'result->table, now);', 'result->table, sent);', SAFETY,
@@ -103,8 +103,8 @@ CHANGES: list[tuple[str, ...]] = [
     ('lock-any-beat-removed', LOCK_TABLE, '(session->lease_ms != 0 && session->beat != removal->beat)', 'false'),
     ('lock-dead-waits-stay', LOCK_TABLE, 'session->id, 0, false)', 'session->id, 0, true)'),
     ('lock-part-is-all', LOCK_TABLE, 'if (!table->partial) {', 'if (true) {'),
-    ('lock-own-session-watched', SAFETY, 'watch_expire(&safety->watch, safety->given_up.id, safety->given_up.dead_ns);',
-     '', SAFETY, 'watch_expire(&safety->watch, safety->ended.id, safety->ended.dead_ns);', ''),
+    ('lock-own-session-watched', SAFETY, 'failure_detector_expire(&safety->detector, safety->given_up.id, safety->given_up.dead_ns);',
+     '', SAFETY, 'failure_detector_expire(&safety->detector, safety->ended.id, safety->ended.dead_ns);', ''),
     ('lock-own-holders-ignored', SAFETY, 'safety->queues->held > 0 ? holders_done_ns(safety) : 0', '0'),
     # busy
     ('lock-beat-tells-no-time', SAFETY, 'now.real_ns / NS_PER_US);', '0);'),

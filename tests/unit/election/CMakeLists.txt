@@ -6,6 +6,6 @@ target_include_directories(election_driver PUBLIC ${CMAKE_CURRENT_SOURCE_DIR})
 foreach(name test_lease test_view test_states test_election_acquire
         test_election_delay test_election_wait test_election_renew test_election_clocks
         test_election_follow test_election_holder test_election_resign test_election_drain
-        test_election_app test_election_pace test_election_random)
+        test_election_app test_election_intervals test_election_random)
     gavel_unit_test(${name} ${name}.c election_driver gavel_election)
 endforeach()

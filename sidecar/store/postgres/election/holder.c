@@ -1,6 +1,6 @@
 /*
  * Makes the NO for a request that doesn't have the lock. It says whether the lock is free, who has
- * it, and what its row contains. poll.c remembers it, and election/notes.c takes notes from it.
+ * it, and what its row contains. poll.c remembers it, and election/shortcuts.c takes notes from it.
  *
  * The row names the holder only if its backend is the one that has the lock. Suppose that B has
  * just got the lock, and has not minted yet. The row still names A, so we report a holder without a

@@ -9,7 +9,7 @@
  * of all sessions. So its result is cached, and a poll only asks whether the key is free, and for
  * the version of its row. If neither has changed, the cached NO is repeated. Anything else leads to
  * a new full check, so a poll never takes the lock. On request, it also reads the holder's activity
- * for election/notes.h. This file does no I/O.
+ * for election/shortcuts.h. This file does no I/O.
  */
 struct pg_poll_cache {
     struct store_event answer; /* of the last full check */

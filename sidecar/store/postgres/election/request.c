@@ -91,7 +91,7 @@ struct pg_decision pg_unlock_and_fail(struct pg_op *op, const char *text) {
 }
 
 /* Queues what a renewal or a repeated acquire needs from the row. False if it needs nothing. Only a
- * write can start a lease, see notes_extend_lease(). */
+ * write can start a lease, see shortcuts_extend_lease(). */
 static bool queue_row_if_needed(struct pg_election *election) {
     struct pg_op *op = &election->op;
     const struct pg_options *options = election->params->options;

@@ -3,7 +3,7 @@
 
 #include "store/postgres/connection/link.h"
 
-/* Reads what election/notes.h needs from a result: the row, and the activity of its holder. */
+/* Reads what election/shortcuts.h needs from a result: the row, and the activity of its holder. */
 
 /* From the columns token, nonce, clean and stamp. Its token is 0 if one of them is unusable. */
 struct lock_row pg_sighting_row(const PGresult *result, int row);

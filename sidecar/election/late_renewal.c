@@ -15,15 +15,15 @@
  * instead, it can normally lead at once. So after the overtime we leave the key to expire, unless a
  * quick reply later shows that it is still there.
  */
-#include "election/overdue.h"
+#include "election/late_renewal.h"
 
 /* We use the overtime unless we want to leave anyway. With `--on-renew-failure step-down`, the
  * grant ends at its deadline. */
-int64_t overdue_overtime_ns(const struct election *election) {
+int64_t late_renewal_overtime_ns(const struct election *election) {
     if (election->config->step_down || election->leaving != LEAVING_NO) {
         return 0;
     }
-    if (election->config->session_lock && losses_require_handover(election)) {
+    if (election->config->session_lock && unreliable_must_hand_over(election)) {
         return 0; /* the late mark hands over one round trip sooner */
     }
     return grant_overtime_ns(&election->grant);
@@ -32,20 +32,20 @@ int64_t overdue_overtime_ns(const struct election *election) {
 /* Even our comeback was too slow. One more renewal would probably come back too late as well, but
  * still reach Redis, and keep the key from the others for another ttl. So we give up at once,
  * unless we have announced work, or the members show that nobody else could work. */
-bool overdue_skips_overtime(const struct election *election) {
+bool late_renewal_skips_overtime(const struct election *election) {
     const struct grant *grant = &election->grant;
     bool in_comeback = grant->phase == GRANT_WAITING && grant->awaits == AWAITS_OURSELVES;
     bool replaceable = !election->advice.alone && !election->advice.needed;
     bool slow = election->losses.renewal_took_ns > election->config->ttl_ns / 4;
-    return in_comeback && slow && replaceable && overdue_prefers_expiry(election);
+    return in_comeback && slow && replaceable && late_renewal_prefers_expiry(election);
 }
 
-bool overdue_prefers_expiry(const struct election *election) {
+bool late_renewal_prefers_expiry(const struct election *election) {
     return election->grant.standalone && !election->config->session_lock &&
            !election->config->efficiency;
 }
 
-bool overdue_lets_expire(const struct election *election, int64_t now_ns) {
+bool late_renewal_lets_expire(const struct election *election, int64_t now_ns) {
     int64_t took_ns = now_ns - election->op_started_ns;
-    return overdue_prefers_expiry(election) && took_ns > election_attempt_ns(election->config);
+    return late_renewal_prefers_expiry(election) && took_ns > election_attempt_ns(election->config);
 }

@@ -1,12 +1,12 @@
-#ifndef GAVEL_ELECTION_NOTES_H
-#define GAVEL_ELECTION_NOTES_H
+#ifndef GAVEL_ELECTION_SHORTCUTS_H
+#define GAVEL_ELECTION_SHORTCUTS_H
 
 #include "election/lease.h"
 #include "election/reply.h"
 
 /*
  * What a candidate has learned about the last grant. Notes shorten the wait of the next one, and
- * notes.c explains why that is safe. All but the own note are for a lock that belongs to a
+ * shortcuts.c explains why that is safe. All but the own note are for a lock that belongs to a
  * connection. Memory is the caller's; zeroed means that nothing is known. Times are BOOTTIME, and
  * `wait_ns` is W.
  */
@@ -34,7 +34,7 @@ struct row_notes {
     int64_t silent_until_ns; /* when we sent the last request that still found it */
 };
 
-struct notes {
+struct shortcut_notes {
     struct own_note own;
     struct row_notes seen;
 };
@@ -48,36 +48,37 @@ struct shortcut {
 /* --- The holder --- */
 
 /* Like lease_extend() for a YES that arrives `now`, but only a write to the row starts a lease. */
-void notes_extend_lease(struct lease *lease, const struct store_reply *reply, struct instant now,
-                        int64_t good_for_ns);
+void shortcuts_extend_lease(struct lease *lease, const struct store_reply *reply,
+                            struct instant now, int64_t good_for_ns);
 
 /* --- Taking notes --- */
 
 /* Call it before each event. Once the own note's lease has ended by either clock, that note only
  * counts on a standalone server. */
-void notes_check_clocks(struct notes *notes, struct instant now);
+void shortcuts_check_clocks(struct shortcut_notes *notes, struct instant now);
 /* We no longer want to lead. */
-void notes_give_up(struct notes *notes);
+void shortcuts_give_up(struct shortcut_notes *notes);
 /* The application has stopped working under `token`. True if the own note was waiting for that. */
-[[nodiscard]] bool notes_app_done(struct notes *notes, uint64_t token);
+[[nodiscard]] bool shortcuts_app_done(struct shortcut_notes *notes, uint64_t token);
 /* Learns from a NO to an acquire. */
-void notes_look(struct notes *notes, const struct store_reply *reply, int64_t arrived_ns);
+void shortcuts_look(struct shortcut_notes *notes, const struct store_reply *reply,
+                    int64_t arrived_ns);
 
 /* --- Using them --- */
 
 /* For each YES to an acquire. Erases all notes. Our own last yes expires at `answers_end_ns`. */
-struct shortcut notes_redeem(struct notes *notes, const struct store_reply *reply, int64_t wait_ns,
-                             int64_t answers_end_ns);
+struct shortcut shortcuts_redeem(struct shortcut_notes *notes, const struct store_reply *reply,
+                                 int64_t wait_ns, int64_t answers_end_ns);
 
 /* Whether our own note is about the grant in this row, and our application has stopped. */
-[[nodiscard]] bool notes_own_fits(const struct own_note *own, const struct lock_row *row);
+[[nodiscard]] bool shortcuts_own_fits(const struct own_note *own, const struct lock_row *row);
 /* Whether a standalone server still has the row as we wrote it. */
-[[nodiscard]] bool notes_is_our_last_write(const struct own_note *own, const struct lock_row *row,
-                                           const char *server);
+[[nodiscard]] bool shortcuts_is_our_last_write(const struct own_note *own,
+                                               const struct lock_row *row, const char *server);
 /* Whether the reply shows the row that `seen` is about, on the same server and connection. */
-[[nodiscard]] bool notes_row_is_unchanged(const struct row_notes *seen,
-                                          const struct store_reply *reply);
+[[nodiscard]] bool shortcuts_row_is_unchanged(const struct row_notes *seen,
+                                              const struct store_reply *reply);
 /* Whether the silent note is complete. */
-[[nodiscard]] bool notes_holder_was_silent(const struct row_notes *seen, int64_t wait_ns);
+[[nodiscard]] bool shortcuts_holder_was_silent(const struct row_notes *seen, int64_t wait_ns);
 
 #endif

@@ -18,10 +18,10 @@
  *     10    B has seen the beat stand still for A's lease. It removes A, and takes the lock.
  *
  * A session is "fresh" if its beat is within its lease of our wall clock, or if we have seen it
- * come or change within that lease (watch.c). Otherwise it is "stale", and our steps name it as a
- * "suspect". A call is busy, or fails for its number of slots, only if fresh sessions alone explain
- * that. It fails for lack of room only if all are fresh: may_be_due_to_stale(). So the wall clock
- * only chooses between answering now and looking longer, and never frees a lock.
+ * come or change within that lease (failure_detector.c). Otherwise it is "stale", and our steps
+ * name it as a "suspect". A call is busy, or fails for its number of slots, only if fresh sessions
+ * alone explain that. It fails for lack of room only if all are fresh: may_be_due_to_stale(). So
+ * the wall clock only chooses between answering now and looking longer, and never frees a lock.
  */
 #include "base/minmax.h"
 #include "locks/queues_private.h"
@@ -46,7 +46,7 @@ static size_t ask_from(struct lock_queues *queues, struct list *list, struct loc
     return count;
 }
 
-size_t asking_begin(struct lock_queues *queues, struct lock_change *changes, size_t max) {
+size_t requests_begin(struct lock_queues *queues, struct lock_change *changes, size_t max) {
     assert(list_is_empty(&queues->asked));
     queues->asked_number = queues->last_number;
     /* Polls get a share, so that new calls can't keep them out. */
@@ -113,7 +113,7 @@ static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
     }
 }
 
-bool asking_answered(struct lock_queues *queues, const struct lock_step *step) {
+bool requests_answered(struct lock_queues *queues, const struct lock_step *step) {
     bool open = step->result.open || step->even_if_closed;
     bool held_back = false;
     for (size_t i = 0; i < step->change_count; i++) {
@@ -141,7 +141,7 @@ bool asking_answered(struct lock_queues *queues, const struct lock_step *step) {
     return held_back;
 }
 
-void asking_end(struct lock_queues *queues) {
+void requests_end(struct lock_queues *queues) {
     LIST_EACH (queue, &queues->asked, lock_queue, link) {
         queue->must_ask = true;
         queue_move(queue, nullptr);
@@ -149,11 +149,11 @@ void asking_end(struct lock_queues *queues) {
     }
 }
 
-void asking_learn_stale(struct lock_queues *queues, bool any, bool unnamed) {
+void requests_learn_stale(struct lock_queues *queues, bool any, bool unnamed) {
     queues->has_unnamed = unnamed;
     queues->put_off &= any && queues->waiting > 0;
 }
 
-void asking_put_off(struct lock_queues *queues) {
+void requests_put_off(struct lock_queues *queues) {
     queues->put_off = queues->met_stale = true;
 }

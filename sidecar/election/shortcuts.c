@@ -52,7 +52,7 @@
  *
  * As for any grant, the exception is a replaced primary that still confirms renewals.
  */
-#include "election/notes.h"
+#include "election/shortcuts.h"
 
 #include "base/minmax.h"
 #include "election/proof.h"
@@ -61,8 +61,8 @@
 
 /* --- The holder ------------------------------------------------------------------------------- */
 
-void notes_extend_lease(struct lease *lease, const struct store_reply *reply, struct instant now,
-                        int64_t good_for_ns) {
+void shortcuts_extend_lease(struct lease *lease, const struct store_reply *reply,
+                            struct instant now, int64_t good_for_ns) {
     if (lease_remaining_ns(lease, now) == 0 && reply->wrote.boot_ns != 0) {
         /* A follower may have watched us in between, so the earlier message counts. */
         struct instant first = {.boot_ns = min_i64(reply->wrote.boot_ns, reply->sent.boot_ns),
@@ -80,28 +80,28 @@ static bool is_grant(const struct lock_row *row, uint64_t token, const unsigned 
     return token != 0 && row->token == token && memcmp(row->nonce, nonce, NONCE_BYTES) == 0;
 }
 
-bool notes_row_is_unchanged(const struct row_notes *seen, const struct store_reply *reply) {
+bool shortcuts_row_is_unchanged(const struct row_notes *seen, const struct store_reply *reply) {
     return is_grant(&reply->row, seen->row.token, seen->row.nonce) &&
            reply->row.revision == seen->row.revision &&
            reply->row.connection == seen->row.connection &&
            server_is_same(reply->server, seen->server);
 }
 
-void notes_give_up(struct notes *notes) {
+void shortcuts_give_up(struct shortcut_notes *notes) {
     notes->own = (struct own_note){.token = 0};
 }
 
-void notes_check_clocks(struct notes *notes, struct instant now) {
+void shortcuts_check_clocks(struct shortcut_notes *notes, struct instant now) {
     if (lease_remaining_ns(&notes->own.lease, now) > 0) {
         return;
     }
     notes->own.lease = (struct lease){.boot_deadline_ns = 0};
     if (!notes->own.standalone) {
-        notes_give_up(notes);
+        shortcuts_give_up(notes);
     }
 }
 
-bool notes_app_done(struct notes *notes, uint64_t token) {
+bool shortcuts_app_done(struct shortcut_notes *notes, uint64_t token) {
     if (!notes->own.app_works || token != notes->own.token) {
         return false;
     }
@@ -118,9 +118,10 @@ static void note_activity(struct row_notes *seen, const struct store_reply *repl
     seen->silent_until_ns = reply->sent.boot_ns;
 }
 
-void notes_look(struct notes *notes, const struct store_reply *reply, int64_t arrived_ns) {
+void shortcuts_look(struct shortcut_notes *notes, const struct store_reply *reply,
+                    int64_t arrived_ns) {
     struct row_notes *seen = &notes->seen;
-    if (!notes_row_is_unchanged(seen, reply)) {
+    if (!shortcuts_row_is_unchanged(seen, reply)) {
         *seen = (struct row_notes){.row = reply->row};
         memcpy(seen->server, reply->server, SERVER_ID_MAX);
     }
@@ -137,39 +138,39 @@ void notes_look(struct notes *notes, const struct store_reply *reply, int64_t ar
 
 /* --- Using them ------------------------------------------------------------------------------- */
 
-bool notes_holder_was_silent(const struct row_notes *seen, int64_t wait_ns) {
+bool shortcuts_holder_was_silent(const struct row_notes *seen, int64_t wait_ns) {
     return seen->silent_until_ns - seen->silent_from_ns >= wait_ns;
 }
 
-bool notes_own_fits(const struct own_note *own, const struct lock_row *row) {
+bool shortcuts_own_fits(const struct own_note *own, const struct lock_row *row) {
     return is_grant(row, own->token, own->nonce) && !own->app_works;
 }
 
-bool notes_is_our_last_write(const struct own_note *own, const struct lock_row *row,
-                             const char *server) {
+bool shortcuts_is_our_last_write(const struct own_note *own, const struct lock_row *row,
+                                 const char *server) {
     return own->standalone && row->revision == own->revision && server_is_same(server, own->server);
 }
 
 static bool is_comeback(const struct own_note *own, const struct store_reply *reply) {
-    if (!notes_own_fits(own, &reply->row)) {
+    if (!shortcuts_own_fits(own, &reply->row)) {
         return false;
     }
     if (own->lease.boot_deadline_ns != 0) {
         return true;
     }
     return reply->standalone && reply->prior_end_us >= own->end_us &&
-           notes_is_our_last_write(own, &reply->row, reply->server);
+           shortcuts_is_our_last_write(own, &reply->row, reply->server);
 }
 
 static int64_t seen_wait_end_ns(const struct row_notes *seen, int64_t wait_ns) {
-    if (notes_holder_was_silent(seen, wait_ns)) {
+    if (shortcuts_holder_was_silent(seen, wait_ns)) {
         return seen->silent_until_ns;
     }
     return seen->free_ns != 0 ? seen->free_ns + wait_ns : NEVER_NS;
 }
 
-struct shortcut notes_redeem(struct notes *notes, const struct store_reply *reply, int64_t wait_ns,
-                             int64_t answers_end_ns) {
+struct shortcut shortcuts_redeem(struct shortcut_notes *notes, const struct store_reply *reply,
+                                 int64_t wait_ns, int64_t answers_end_ns) {
     struct shortcut shortcut = {.wait_end_ns = NEVER_NS};
     /* Any other doubt means that the row is missing or stale, or that the server has no name. */
     bool row_counts = reply->prior == PRIOR_END || reply->doubt == DOUBT_UNCLEAN ||
@@ -177,7 +178,7 @@ struct shortcut notes_redeem(struct notes *notes, const struct store_reply *repl
     if (row_counts && is_comeback(&notes->own, reply)) {
         shortcut.wait_end_ns = answers_end_ns;
         shortcut.comeback = true;
-    } else if (row_counts && notes_row_is_unchanged(&notes->seen, reply)) {
+    } else if (row_counts && shortcuts_row_is_unchanged(&notes->seen, reply)) {
         shortcut.wait_end_ns = seen_wait_end_ns(&notes->seen, wait_ns);
     }
     memset(notes, 0, sizeof *notes);

@@ -1,9 +1,10 @@
 /*
  * When a leader with a bad connection leaves the lock to the others.
  *
- * Comebacks (turn.c) have a drawback. If A's connection is bad for good, A would lose the lock and
- * take it back for ever, beside a healthy B. So A counts its "losses": the deadlines that it has
- * missed, and the grants that it has lost with a connection. On PostgreSQL, with a ttl of 10 s:
+ * Comebacks (acquire_delay.c) have a drawback. If A's connection is bad for good, A would lose the
+ * lock and take it back for ever, beside a healthy B. So A counts its "losses": the deadlines that
+ * it has missed, and the grants that it has lost with a connection. On PostgreSQL, with a ttl of 10
+ * s:
  *
  *      0 s  A's connection is reset. A comes back, and leads again at 2 s.
  *     10 s  The same happens again.
@@ -18,10 +19,10 @@
  *  - on any other server, at a loss during a comeback.
  *
  * It then hands over. If it can still clear its doubt or come back, it does so only to write the
- * clean mark (step_reply.c). It leaves a free lock alone for two graces (turn.c). The sidecar logs
- * `stepping-down` with the reason `unreliable`, which the history shows too. All this ends when
- * another replica holds the lock, or A keeps a new grant. So with `--members off` and no other
- * replica, A takes the lock again after those two graces, 2.5 s on PostgreSQL.
+ * clean mark (step_reply.c). It leaves a free lock alone for two graces (acquire_delay.c). The
+ * sidecar logs `stepping-down` with the reason `unreliable`, which the history shows too. All this
+ * ends when another replica holds the lock, or A keeps a new grant. So with `--members off` and no
+ * other replica, A takes the lock again after those two graces, 2.5 s on PostgreSQL.
  *
  * A doesn't hand over while the members advise that it is `needed`: during announced work, or if no
  * other member can do the work. A member can't if its condition is worse than A's, or if its
@@ -30,7 +31,7 @@
  * records may be wrong, and further losses could keep everybody from leading until the work ends.
  * So both reasons end once A hasn't led for 2 ttl.
  */
-#include "election/losses.h"
+#include "election/unreliable.h"
 
 #include "base/minmax.h"
 #include "election/election.h"
@@ -41,7 +42,7 @@
 constexpr int64_t LOSS_MEMORY_NS = 300 * NS_PER_S;
 constexpr int LOSS_MEMORY_TTLS = 10;
 
-bool losses_require_handover(const struct election *election) {
+bool unreliable_must_hand_over(const struct election *election) {
     return election->losses.unreliable && !election->advice.needed;
 }
 
@@ -51,7 +52,7 @@ static bool renewals_are_too_slow(const struct election *election) {
     return election->losses.renewal_took_ns > (config->ttl_ns - config->margin_ns) / 2;
 }
 
-void losses_count(struct election *election, int64_t now_ns) {
+void unreliable_count_loss(struct election *election, int64_t now_ns) {
     int64_t *lost_ns = election->losses.lost_ns;
     int64_t memory_ns = max_i64(LOSS_MEMORY_NS, LOSS_MEMORY_TTLS * election->config->ttl_ns);
     bool too_often = lost_ns[0] != 0 && now_ns - lost_ns[0] < memory_ns;
@@ -64,7 +65,7 @@ void losses_count(struct election *election, int64_t now_ns) {
     lost_ns[LOSSES_ALLOWED - 1] = now_ns;
 }
 
-void losses_time_renewal(struct election *election, const struct election_event *event) {
+void unreliable_time_renewal(struct election *election, const struct election_event *event) {
     int64_t sent_ns = event->reply.sent.boot_ns;
     /* A renewal that was under way at the deadline is slow in any outage, however good the
      * connection is afterwards. */
@@ -77,6 +78,6 @@ void losses_time_renewal(struct election *election, const struct election_event 
     }
 }
 
-void losses_forgive(struct election *election) {
+void unreliable_forgive(struct election *election) {
     election->losses.unreliable = false;
 }

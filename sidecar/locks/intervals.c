@@ -25,7 +25,7 @@ constexpr int64_t POLL_MAX_NS = 250 * NS_PER_MS;
 constexpr int64_t POLL_PER_NAME_NS = NS_PER_MS;
 
 /* Without messages from the store, a busy lock is polled often, and a quiet one less and less. */
-int64_t pace_poll_due_ns(const struct session *session) {
+int64_t intervals_poll_due_ns(const struct session *session) {
     if (list_is_empty(&session->queues.resting) || !list_is_empty(&session->queues.polled)) {
         return NEVER_NS;
     }
@@ -41,33 +41,34 @@ int64_t pace_poll_due_ns(const struct session *session) {
     return min_i64(session->polled_ns + pause_ns, session->survey_ns);
 }
 
-int64_t pace_leave_due_ns(const struct session *session) {
+int64_t intervals_leave_due_ns(const struct session *session) {
     if (session->queues.count > 0 || session->safety.must_close) {
         return NEVER_NS;
     }
     return session->draining ? 0 : session->used_ns + SESSION_IDLE_NS;
 }
 
-bool pace_can_wait(const struct session *session) {
+bool intervals_can_wait(const struct session *session) {
     return session->queues.patient == session->queues.waiting && !session->draining &&
            !session->safety.must_close;
 }
 
 /* A congested store gets a pause, but not at the cost of the lease or of a call that can't wait. */
 static int64_t pause_due_ns(const struct session *session) {
-    if (session->paused_until_ns == 0 || !pace_can_wait(session)) {
+    if (session->paused_until_ns == 0 || !intervals_can_wait(session)) {
         return 0;
     }
     return session->safety.id != 0 ? min_i64(session->paused_until_ns, session->survey_ns)
                                    : session->paused_until_ns;
 }
 
-int64_t pace_step_due_ns(const struct session *session) {
+int64_t intervals_step_due_ns(const struct session *session) {
     if (!session->active || session->in_flight) {
         return NEVER_NS;
     }
     int64_t due_ns = min_i64(session->survey_ns, session->safety.removal_ns);
-    due_ns = min_i64(due_ns, min_i64(pace_poll_due_ns(session), pace_leave_due_ns(session)));
+    due_ns =
+        min_i64(due_ns, min_i64(intervals_poll_due_ns(session), intervals_leave_due_ns(session)));
     if (!list_is_empty(&session->queues.outside)) {
         due_ns = min_i64(due_ns, session->outside_ns);
     }

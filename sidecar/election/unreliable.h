@@ -1,5 +1,5 @@
-#ifndef GAVEL_ELECTION_LOSSES_H
-#define GAVEL_ELECTION_LOSSES_H
+#ifndef GAVEL_ELECTION_UNRELIABLE_H
+#define GAVEL_ELECTION_UNRELIABLE_H
 
 #include <stdint.h>
 
@@ -9,23 +9,23 @@ constexpr int LOSSES_ALLOWED = 2;
 struct election;
 struct election_event;
 
-/* Anybody may read this, but only losses.c changes it; tests/lint/owners.py checks that. */
-struct losses {
+/* Anybody may read this, but only unreliable.c changes it; tests/lint/owners.py checks that. */
+struct unreliable {
     bool unreliable;                 /* we keep losing our grants, so others go first */
-    int64_t renewal_took_ns;         /* the last one that counts, see losses_time_renewal() */
+    int64_t renewal_took_ns;         /* the last one that counts, see unreliable_time_renewal() */
     int64_t lost_ns[LOSSES_ALLOWED]; /* when we lost the last ones, oldest first; 0: never */
 };
 
 /* Whether we leave the lock to the others, because we keep losing it. */
-[[nodiscard]] bool losses_require_handover(const struct election *election);
+[[nodiscard]] bool unreliable_must_hand_over(const struct election *election);
 
 /* Our grant has expired, or was lost with its connection. */
-void losses_count(struct election *election, int64_t now_ns);
+void unreliable_count_loss(struct election *election, int64_t now_ns);
 
 /* Call it for each YES that confirms the grant, before that extends the lease. */
-void losses_time_renewal(struct election *election, const struct election_event *event);
+void unreliable_time_renewal(struct election *election, const struct election_event *event);
 
 /* The store has confirmed our grant, or another replica has taken over. */
-void losses_forgive(struct election *election);
+void unreliable_forgive(struct election *election);
 
 #endif

@@ -41,19 +41,19 @@
  *
  *  - The store reports a release; Redis publishes it. With the clean mark, we ask at once. Without
  *    it, we hold back on Redis as at an expiry, which lets the last leader take the lock back.
- *  - The lock is free, but it is not our turn (turn.c). We look every half grace, which is 0.5 s on
- *    Redis, and ask at our turn.
+ *  - The lock is free, but it is not our turn (acquire_delay.c). We look every half grace, which is
+ * 0.5 s on Redis, and ask at our turn.
  *  - We may compete again, or the members want a fresh look at the lock.
  *  - On PostgreSQL, a look would now show that the holder has been silent for 10 s.
  */
-#include "election/pace.h"
+#include "election/intervals.h"
 
 #include <assert.h>
 #include <string.h>
 
 #include "base/minmax.h"
-#include "election/overdue.h"
-#include "election/turn.h"
+#include "election/acquire_delay.h"
+#include "election/late_renewal.h"
 
 constexpr int64_t RETRY_MIN_NS = 20 * NS_PER_MS;
 constexpr int64_t RETRY_MAX_NS = 500 * NS_PER_MS;
@@ -95,7 +95,7 @@ static bool request_was_slow(const struct election *election, const struct elect
 
 /* --- The leader ------------------------------------------------------------------------------- */
 
-int64_t pace_renewal_ns(const struct election *election, const struct election_event *event) {
+int64_t intervals_renewal_ns(const struct election *election, const struct election_event *event) {
     int64_t ttl_ns = election->config->ttl_ns;
     /* In a quorum, some servers may only have confirmed an earlier renewal. */
     int64_t from_ns = election->op_started_ns;
@@ -109,12 +109,12 @@ int64_t pace_renewal_ns(const struct election *election, const struct election_e
     return slot_at_ns(election, event, from_ns);
 }
 
-int64_t pace_after_grant_ns(const struct election_event *event) {
+int64_t intervals_after_grant_ns(const struct election_event *event) {
     return event->now.boot_ns + jitter_ns(event, LOST_JITTER_NS);
 }
 
-int64_t pace_resigned_pause_ns(const struct election *election,
-                               const struct election_event *event) {
+int64_t intervals_resigned_pause_ns(const struct election *election,
+                                    const struct election_event *event) {
     int64_t ttl_ns = election->config->ttl_ns;
     bool busy = event->reply.outcome == OUTCOME_YES && request_was_slow(election, event);
     return busy ? ttl_ns * 2 / 3 : 0;
@@ -122,20 +122,21 @@ int64_t pace_resigned_pause_ns(const struct election *election,
 
 /* --- Timeouts and retries --------------------------------------------------------------------- */
 
-void pace_limit_request(const struct election *election, int64_t now_ns,
-                        struct store_request *request) {
+void intervals_limit_request(const struct election *election, int64_t now_ns,
+                             struct store_request *request) {
     const struct election_config *config = election->config;
     int64_t useful_ns = config->ttl_ns - config->margin_ns;
     if (request->op == OP_RENEW) {
         /* With step_down the user wants the first sign of trouble to end the grant. */
-        int64_t end_ns = election->grant.lease.boot_deadline_ns + overdue_overtime_ns(election);
+        int64_t end_ns =
+            election->grant.lease.boot_deadline_ns + late_renewal_overtime_ns(election);
         useful_ns = config->step_down ? 0 : end_ns - now_ns;
     }
     request->patience_ns = election_attempt_ns(config);
     request->timeout_ns = useful_ns > request->patience_ns ? useful_ns : request->patience_ns;
 }
 
-int64_t pace_retry_ns(const struct election *election, const struct election_event *event) {
+int64_t intervals_retry_ns(const struct election *election, const struct election_event *event) {
     assert(election->failures > 0);
     int64_t ttl_ns = election->config->ttl_ns;
     int64_t delay_ns = RETRY_MIN_NS;
@@ -159,7 +160,7 @@ int64_t pace_retry_ns(const struct election *election, const struct election_eve
 /* When the stamp will prove that the holder's lease is over. 0: there is no stamp. */
 static int64_t proof_at_ns(const struct election *election) {
     const struct grant *grant = &election->grant;
-    return max_i64(election->turn.proof_ns, proof_due_ns(&grant->proof, grant_wait_ns(grant)));
+    return max_i64(election->delay.proof_ns, proof_due_ns(&grant->proof, grant_wait_ns(grant)));
 }
 
 /* How long we leave a lock that is free from `free_ns` to those who may lead sooner: followers that
@@ -173,18 +174,19 @@ static int64_t hold_back_ns(const struct election *election, int64_t free_ns) {
     return at_ns == 0 ? max_ns : min_i64(max_i64(at_ns - free_ns, 0), max_ns);
 }
 
-int64_t pace_soon_ns(const struct election_event *event) {
+int64_t intervals_soon_ns(const struct election_event *event) {
     return event->now.boot_ns + jitter_ns(event, NS_PER_MS);
 }
 
-int64_t pace_after_release_ns(const struct election *election, const struct election_event *event,
-                              bool clean) {
+int64_t intervals_after_release_ns(const struct election *election,
+                                   const struct election_event *event, bool clean) {
     int64_t now_ns = event->now.boot_ns;
     if (clean) {
         return now_ns; /* everybody can lead at once: any delay is time without a leader */
     }
     /* On Redlock, every grant now waits the whole W. */
-    return pace_soon_ns(event) + (turn_looks_first(election) ? hold_back_ns(election, now_ns) : 0);
+    return intervals_soon_ns(event) +
+           (acquire_delay_looks_first(election) ? hold_back_ns(election, now_ns) : 0);
 }
 
 /* Each millisecond of this jitter is twice as likely as the one before. So a few followers ask
@@ -303,7 +305,7 @@ static int64_t poll_sleep_ns(const struct election *election, const struct elect
     return slot_at_ns(election, event, election->op_started_ns) - event->now.boot_ns;
 }
 
-int64_t pace_poll_at_ns(const struct election *election, const struct election_event *event) {
+int64_t intervals_poll_at_ns(const struct election *election, const struct election_event *event) {
     const struct store_reply *reply = &event->reply;
     int64_t sleep_ns = poll_sleep_ns(election, event);
     if (!has_expiry(reply) ||

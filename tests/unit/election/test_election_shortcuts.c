@@ -1,4 +1,4 @@
-/* The shorter waits of election/notes.c, one condition at a time. */
+/* The shorter waits of election/shortcuts.c, one condition at a time. */
 #include "driver.h"
 
 #include <string.h>

@@ -1,5 +1,5 @@
-#ifndef GAVEL_ELECTION_TURN_STATE_H
-#define GAVEL_ELECTION_TURN_STATE_H
+#ifndef GAVEL_ELECTION_ACQUIRE_DELAY_STATE_H
+#define GAVEL_ELECTION_ACQUIRE_DELAY_STATE_H
 
 #include "election/reply.h"
 
@@ -11,9 +11,9 @@ enum last_look {
     LOOK_LATE,    /* it is free, and its last holder has written a late mark */
 };
 
-/* What decides whose turn it is. Anybody may read it, but only turn.c changes it;
+/* What decides whose turn it is. Anybody may read it, but only acquire_delay.c changes it;
  * tests/lint/owners.py checks that. */
-struct turn_state {
+struct acquire_delay_state {
     int64_t vacant_since_ns; /* the lock may have been free since then; NEVER_NS: it is held */
     int64_t expiry_ns;       /* when the lock should be free; NEVER_NS: only a look can tell */
     int64_t redis_courtesy_end_ns; /* the last leader goes first until then */
