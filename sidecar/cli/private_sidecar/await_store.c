@@ -90,7 +90,7 @@ static const struct {
     [LOCKS] = {"locks", "locks"},
 };
 
-/* See process/rights.h. Returns NULL if there is no answer. */
+/* See process/permissions.h. Returns NULL if there is no answer. */
 static json_t *request_right(const struct arguments *arguments, size_t part) {
     char verb[32];
     snprintf(verb, sizeof verb, "rights %s", parts[part].name);

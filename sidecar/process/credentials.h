@@ -1,5 +1,5 @@
-#ifndef GAVEL_PROCESS_ACCESS_H
-#define GAVEL_PROCESS_ACCESS_H
+#ifndef GAVEL_PROCESS_CREDENTIALS_H
+#define GAVEL_PROCESS_CREDENTIALS_H
 
 #include "config/config.h"
 
@@ -11,28 +11,28 @@
  * refused a login, and TLS files when they change. A thread reads them, because a disk can be slow
  * and a system's CA bundle takes long to parse. Loop thread only.
  */
-struct access;
+struct credentials;
 
 /* Reads the TLS files if the URL needs them. On NULL, error is set. `config` must stay valid, and
  * its URL, user and password may change whenever the loop runs. */
-struct access *access_create(uv_loop_t *loop, struct config *config, struct error *error);
+struct credentials *credentials_create(uv_loop_t *loop, struct config *config, struct error *error);
 
 /* The current values, for store_setup. */
-struct store_access access_current(const struct access *access);
+struct store_access credentials_current(const struct credentials *credentials);
 /* The store that gets new values. */
-void access_set_store(struct access *access, struct store *store);
+void credentials_set_store(struct credentials *credentials, struct store *store);
 
 /* SIGHUP: reads everything again, and logs the result. */
-void access_reload(struct access *access);
+void credentials_reload(struct credentials *credentials);
 /* The store has refused user or password: reads them again, in case they have changed. If not, and
  * the password has blanks, line ends or quotes around it, the store gets it without them. Returns
  * false if there is nothing else to try. */
-[[nodiscard]] bool access_refused(struct access *access);
+[[nodiscard]] bool credentials_refused(struct credentials *credentials);
 /* Only reads them again. The password in use may be right, so it keeps its form. */
-void access_maybe_refused(struct access *access);
+void credentials_maybe_refused(struct credentials *credentials);
 
 /* The store gets no more values. Free the rest when the loop has ended and the store is closed. */
-void access_close(struct access *access);
-void access_free(struct access *access);
+void credentials_close(struct credentials *credentials);
+void credentials_free(struct credentials *credentials);
 
 #endif

@@ -1,5 +1,5 @@
-#ifndef GAVEL_PROCESS_RIGHTS_H
-#define GAVEL_PROCESS_RIGHTS_H
+#ifndef GAVEL_PROCESS_PERMISSIONS_H
+#define GAVEL_PROCESS_PERMISSIONS_H
 
 #include "publish/socket_handler.h"
 #include "store/store.h"
@@ -11,7 +11,7 @@
  *     rights elections|jobs|locks [ELECTION]
  *     <- {"usable":BOOL,"detail":TEXT}    why not, or what would have to be created, or ""
  */
-struct rights {
+struct permissions {
     struct store *store;
     bool efficiency;
 
@@ -22,6 +22,6 @@ struct rights {
 };
 
 /* Its context is a struct rights. */
-extern const struct socket_handler rights_handler;
+extern const struct socket_handler permissions_handler;
 
 #endif

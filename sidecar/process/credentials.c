@@ -1,4 +1,4 @@
-#include "process/access.h"
+#include "process/credentials.h"
 
 #include "base/clock.h"
 #include "base/log.h"
@@ -30,7 +30,7 @@ struct reading {
     struct tls_finding finding;
 };
 
-struct access {
+struct credentials {
     uv_loop_t *loop;
     struct config *config;
     const struct store_type *type;
@@ -79,14 +79,14 @@ static bool differ(const char *a, const char *b) {
 
 /* Call it before the files are read, so that a change during the read shows next time. uv_fs_poll
  * would miss such a change at the start, and libuv 1.45 to 1.48 spin after each of its polls. */
-static bool tls_files_have_changed(struct access *access) {
-    struct tls_files files = config_tls(access->config);
+static bool tls_files_have_changed(struct credentials *credentials) {
+    struct tls_files files = config_tls(credentials->config);
     bool changed = false;
     if (files.paths[TLS_CA] == nullptr) {
         files.paths[TLS_CA] = trust_system_file();
     }
     for (size_t i = 0; i < TLS_FILES; i++) {
-        struct stat now = {}, *seen = &access->seen[i];
+        struct stat now = {}, *seen = &credentials->seen[i];
         if (files.paths[i] != nullptr) {
             stat(files.paths[i], &now);
         }
@@ -100,9 +100,9 @@ static bool tls_files_have_changed(struct access *access) {
 
 /* The loop thread changes neither `config` nor `tls` until this has returned. */
 static void on_work(uv_work_t *work) {
-    struct access *access = work->data;
-    const struct config *config = access->config;
-    struct reading *reading = &access->reading;
+    struct credentials *credentials = work->data;
+    const struct config *config = credentials->config;
+    struct reading *reading = &credentials->reading;
     struct tls_files files = config_tls(config);
     const char *url = config->store_url;
     if (reading->wants_secrets) {
@@ -114,10 +114,10 @@ static void on_work(uv_work_t *work) {
                            differ(reading->secrets.sentinel_password, config->sentinel_password);
         url = reading->secrets.url;
     }
-    bool first = reading->changed && access->tls == nullptr;
-    if (uses_tls(url) && tls_files_have_changed(access) && access->tls != nullptr) {
+    bool first = reading->changed && credentials->tls == nullptr;
+    if (uses_tls(url) && tls_files_have_changed(credentials) && credentials->tls != nullptr) {
         uv_sleep(TLS_SETTLE_MS);
-        tls_files_have_changed(access);
+        tls_files_have_changed(credentials);
         reading->wants_tls = true;
     }
     if ((reading->wants_tls || first) && uses_tls(url)) {
@@ -128,78 +128,81 @@ static void on_work(uv_work_t *work) {
 
 /* --- Noticing new TLS files ------------------------------------------------------------------- */
 
-static void start(struct access *access);
+static void start(struct credentials *credentials);
 
 static void on_tls_timer(uv_timer_t *timer) {
-    struct access *access = timer->data;
-    if (!access->running) {
-        start(access);
+    struct credentials *credentials = timer->data;
+    if (!credentials->running) {
+        start(credentials);
     }
 }
 
 /* --- Using what was read ---------------------------------------------------------------------- */
 
-static void log_failed(struct access *access, const char *error, const char *comment) {
+static void log_failed(struct credentials *credentials, const char *error, const char *comment) {
     uint64_t suppressed = 0;
     /* The store may refuse a login every second. */
-    if (access->all || log_allow(&access->failed_limit, FAILED_LOG_EVERY_MS, &suppressed)) {
+    if (credentials->all ||
+        log_allow(&credentials->failed_limit, FAILED_LOG_EVERY_MS, &suppressed)) {
         log_event(LOG_ERROR, "reload-failed", LOG_TEXT("error", error),
                   LOG_TEXT("comment", comment), LOG_NUMBER("suppressed", suppressed));
     }
 }
 
-static void install_tls(struct access *access, struct tls *tls) {
-    access->tls_retry_ns = NEVER_NS;
-    if (access->tls != nullptr) {
-        tls_replace(access->tls, tls);
+static void install_tls(struct credentials *credentials, struct tls *tls) {
+    credentials->tls_retry_ns = NEVER_NS;
+    if (credentials->tls != nullptr) {
+        tls_replace(credentials->tls, tls);
     } else {
-        access->tls = tls;
-        uv_timer_init(access->loop, &access->tls_timer);
-        access->tls_timer.data = access;
-        uv_timer_start(&access->tls_timer, on_tls_timer, TLS_POLL_MS, TLS_POLL_MS);
+        credentials->tls = tls;
+        uv_timer_init(credentials->loop, &credentials->tls_timer);
+        credentials->tls_timer.data = credentials;
+        uv_timer_start(&credentials->tls_timer, on_tls_timer, TLS_POLL_MS, TLS_POLL_MS);
     }
 }
 
-static void use_tls(struct access *access, struct reading *reading) {
+static void use_tls(struct credentials *credentials, struct reading *reading) {
     struct error text;
     if (reading->tls_failed) {
-        config_tls_problem(access->config, &reading->finding, &text);
-        log_failed(access, text.text, "the old TLS files stay in use");
+        config_tls_problem(credentials->config, &reading->finding, &text);
+        log_failed(credentials, text.text, "the old TLS files stay in use");
         /* The cause may pass although the files don't change, as a lack of descriptors does. */
-        access->tls_retry_ns = clock_now().boot_ns + TLS_RETRY_NS;
+        credentials->tls_retry_ns = clock_now().boot_ns + TLS_RETRY_NS;
     }
     if (reading->tls == nullptr) {
         return;
     }
     if (reading->finding.key_exposed) {
-        config_tls_exposed(access->config, &text);
+        config_tls_exposed(credentials->config, &text);
         log_event(LOG_WARN, "configuration", LOG_TEXT("text", text.text));
     }
-    install_tls(access, reading->tls);
+    install_tls(credentials, reading->tls);
     reading->tls = nullptr;
 }
 
-static bool pass_on(struct access *access, struct config_secrets *secrets, struct error *error) {
-    assert(access->type != nullptr);
+static bool pass_on(struct credentials *credentials, struct config_secrets *secrets,
+                    struct error *error) {
+    assert(credentials->type != nullptr);
     struct store_access fresh = {.url = secrets->url,
                                  .user = secrets->user,
                                  .password = secrets->password,
-                                 .password_file = password_file(access->config, secrets->url),
+                                 .password_file = password_file(credentials->config, secrets->url),
                                  .sentinel_user = secrets->sentinel_user,
                                  .sentinel_password = secrets->sentinel_password,
-                                 .tls = access->tls};
+                                 .tls = credentials->tls};
     const struct store_type *type = store_for_url(fresh.url, error);
-    if (type != nullptr && type != access->type) {
+    if (type != nullptr && type != credentials->type) {
         error_set(error, "is for another kind of store; restart gavel to use it");
     }
-    if (type != access->type || !store_reload(access->store, &fresh, error)) {
+    if (type != credentials->type || !store_reload(credentials->store, &fresh, error)) {
         return false;
     }
-    config_swap_secrets(access->config, secrets); /* the old strings are freed with `secrets` */
-    memory_free_secret(access->other_password);
-    access->other_password = nullptr;
-    access->form = 0;
-    access->forms_next_ns = 0;
+    config_swap_secrets(credentials->config,
+                        secrets); /* the old strings are freed with `secrets` */
+    memory_free_secret(credentials->other_password);
+    credentials->other_password = nullptr;
+    credentials->form = 0;
+    credentials->forms_next_ns = 0;
     return true;
 }
 
@@ -212,201 +215,204 @@ static void password_forms(const char *written, struct span forms[PASSWORD_FORMS
     forms[2] = value_trim(written);
 }
 
-static bool has_other_password(const struct access *access) {
-    const char *written = access->config->store_password;
+static bool has_other_password(const struct credentials *credentials) {
+    const char *written = credentials->config->store_password;
     return written != nullptr && value_trim(written).length < strlen(written) &&
-           (access->form > 0 || clock_now().boot_ns >= access->forms_next_ns);
+           (credentials->form > 0 || clock_now().boot_ns >= credentials->forms_next_ns);
 }
 
-static void use_other_password(struct access *access) {
+static void use_other_password(struct credentials *credentials) {
     struct span forms[PASSWORD_FORMS];
     struct error text;
-    password_forms(access->config->store_password, forms);
-    size_t form = access->form + 1;
+    password_forms(credentials->config->store_password, forms);
+    size_t form = credentials->form + 1;
     while (form < PASSWORD_FORMS && forms[form].length == forms[form - 1].length) {
         form++;
     }
     if (form == PASSWORD_FORMS) {
         form = 0;
-        access->forms_next_ns = clock_now().boot_ns + FORMS_PAUSE_NS;
+        credentials->forms_next_ns = clock_now().boot_ns + FORMS_PAUSE_NS;
     }
     char *other = form > 0 && forms[form].length > 0
                       ? memory_text_part(forms[form].text, forms[form].length)
                       : nullptr;
-    struct store_access fresh = access_current(access);
+    struct store_access fresh = credentials_current(credentials);
     fresh.password = form > 0 ? other : fresh.password;
-    if (!store_reload(access->store, &fresh, &text)) {
+    if (!store_reload(credentials->store, &fresh, &text)) {
         memory_free_secret(other);
         return;
     }
-    memory_free_secret(access->other_password);
-    access->other_password = other;
-    access->form = form;
-    if (!access->padded_logged) {
-        access->padded_logged = true;
-        config_password_padded(access->config, &text);
+    memory_free_secret(credentials->other_password);
+    credentials->other_password = other;
+    credentials->form = form;
+    if (!credentials->padded_logged) {
+        credentials->padded_logged = true;
+        config_password_padded(credentials->config, &text);
         log_event(LOG_WARN, "configuration", LOG_TEXT("text", text.text));
     }
 }
 
 /* The store may have gone back from this URL to the one before. */
-static void use_again(struct access *access) {
+static void use_again(struct credentials *credentials) {
     struct error ignored;
-    struct store_access same = access_current(access);
-    same.password = access->form > 0 ? access->other_password : same.password;
-    (void)store_reload(access->store, &same, &ignored);
+    struct store_access same = credentials_current(credentials);
+    same.password = credentials->form > 0 ? credentials->other_password : same.password;
+    (void)store_reload(credentials->store, &same, &ignored);
 }
 
-static void use_secrets(struct access *access, struct reading *reading) {
+static void use_secrets(struct credentials *credentials, struct reading *reading) {
     struct error error;
     struct error text;
     struct store_url url;
     bool good = reading->problem.text[0] == '\0';
     if (!good) {
-        log_failed(access, reading->problem.text, "");
+        log_failed(credentials, reading->problem.text, "");
     }
-    if (reading->changed && uses_tls(reading->secrets.url) && access->tls == nullptr) {
+    if (reading->changed && uses_tls(reading->secrets.url) && credentials->tls == nullptr) {
         return; /* reported by use_tls() */
     }
-    if (!good && differ(reading->secrets.url, access->config->store_url)) {
+    if (!good && differ(reading->secrets.url, credentials->config->store_url)) {
         return; /* a server must not get the password for another one */
     }
-    if (reading->changed && !pass_on(access, &reading->secrets, &error)) {
+    if (reading->changed && !pass_on(credentials, &reading->secrets, &error)) {
         error_set(&text, "--store-file: the URL %.380s", error.text);
-        log_failed(access, text.text, "the old URL, user and password stay in use");
+        log_failed(credentials, text.text, "the old URL, user and password stay in use");
         return;
     }
-    if (good && !reading->changed && access->all) {
-        use_again(access);
+    if (good && !reading->changed && credentials->all) {
+        use_again(credentials);
     }
-    if (good && (access->all || reading->changed)) {
+    if (good && (credentials->all || reading->changed)) {
         log_event(LOG_INFO, "reloaded", LOG_TEXT("what", "secrets"),
-                  LOG_TEXT("why", access->all ? "" : "the store rejected the old ones"),
-                  LOG_TEXT("store", store_show_url(access->config->store_url, &url)));
+                  LOG_TEXT("why", credentials->all ? "" : "the store rejected the old ones"),
+                  LOG_TEXT("store", store_show_url(credentials->config->store_url, &url)));
     }
 }
 
 static void on_read(uv_work_t *work, int status) {
-    struct access *access = work->data;
-    struct reading reading = access->reading;
-    bool refused = access->refused && reading.wants_secrets && !reading.changed;
-    access->running = false;
-    access->refused = access->refused && !reading.wants_secrets;
-    memset(&access->reading, 0, sizeof access->reading);
-    if (status == 0 && access->store != nullptr) {
+    struct credentials *credentials = work->data;
+    struct reading reading = credentials->reading;
+    bool refused = credentials->refused && reading.wants_secrets && !reading.changed;
+    credentials->running = false;
+    credentials->refused = credentials->refused && !reading.wants_secrets;
+    memset(&credentials->reading, 0, sizeof credentials->reading);
+    if (status == 0 && credentials->store != nullptr) {
         bool loaded = reading.tls != nullptr;
-        use_tls(access, &reading);
+        use_tls(credentials, &reading);
         if (reading.wants_secrets) {
-            use_secrets(access, &reading);
+            use_secrets(credentials, &reading);
         }
-        if (refused && has_other_password(access)) {
-            use_other_password(access);
+        if (refused && has_other_password(credentials)) {
+            use_other_password(credentials);
         }
         if (loaded && reading.wants_tls) {
             log_event(LOG_INFO, "reloaded", LOG_TEXT("what", "TLS files"),
-                      LOG_TEXT("why", access->all ? "" : "they have changed"));
+                      LOG_TEXT("why", credentials->all ? "" : "they have changed"));
         }
     }
     tls_destroy(reading.tls);
     config_secrets_finish(&reading.secrets);
-    access->all = access->again;
-    access->again = false;
-    if (access->all || access->refused || access->maybe_refused) {
-        start(access);
+    credentials->all = credentials->again;
+    credentials->again = false;
+    if (credentials->all || credentials->refused || credentials->maybe_refused) {
+        start(credentials);
     }
 }
 
-static void start(struct access *access) {
-    assert(!access->running);
-    if (access->store == nullptr) {
+static void start(struct credentials *credentials) {
+    assert(!credentials->running);
+    if (credentials->store == nullptr) {
         return;
     }
-    access->running = true;
-    access->reading.wants_secrets = access->all || access->refused || access->maybe_refused;
-    access->reading.wants_tls = access->all || clock_now().boot_ns >= access->tls_retry_ns;
-    access->maybe_refused = false;
-    access->work.data = access;
-    int status = uv_queue_work(access->loop, &access->work, on_work, on_read);
+    credentials->running = true;
+    credentials->reading.wants_secrets =
+        credentials->all || credentials->refused || credentials->maybe_refused;
+    credentials->reading.wants_tls =
+        credentials->all || clock_now().boot_ns >= credentials->tls_retry_ns;
+    credentials->maybe_refused = false;
+    credentials->work.data = credentials;
+    int status = uv_queue_work(credentials->loop, &credentials->work, on_work, on_read);
     assert(status == 0);
 }
 
-void access_reload(struct access *access) {
-    if (access->running) {
-        access->again = true; /* the files may have changed since they were read */
+void credentials_reload(struct credentials *credentials) {
+    if (credentials->running) {
+        credentials->again = true; /* the files may have changed since they were read */
         return;
     }
-    access->all = true;
-    start(access);
+    credentials->all = true;
+    start(credentials);
 }
 
-bool access_refused(struct access *access) {
-    if (!config_has_secret_files(access->config) && !has_other_password(access)) {
+bool credentials_refused(struct credentials *credentials) {
+    if (!config_has_secret_files(credentials->config) && !has_other_password(credentials)) {
         return false;
     }
-    access->refused = true;
-    if (!access->running) {
-        start(access);
+    credentials->refused = true;
+    if (!credentials->running) {
+        start(credentials);
     }
     return true;
 }
 
-void access_maybe_refused(struct access *access) {
-    access->maybe_refused = config_has_secret_files(access->config);
-    if (access->maybe_refused && !access->running) {
-        start(access);
+void credentials_maybe_refused(struct credentials *credentials) {
+    credentials->maybe_refused = config_has_secret_files(credentials->config);
+    if (credentials->maybe_refused && !credentials->running) {
+        start(credentials);
     }
 }
 
 /* --- Create and free -------------------------------------------------------------------------- */
 
-struct access *access_create(uv_loop_t *loop, struct config *config, struct error *error) {
-    struct access *access = memory_zeroed(1, sizeof *access);
+struct credentials *credentials_create(uv_loop_t *loop, struct config *config,
+                                       struct error *error) {
+    struct credentials *credentials = memory_zeroed(1, sizeof *credentials);
     struct tls_files files = config_tls(config);
     struct tls_finding finding;
-    access->loop = loop;
-    access->config = config;
-    access->tls_retry_ns = NEVER_NS;
-    access->type = store_for_url(config->store_url, error);
-    assert(access->type != nullptr);
+    credentials->loop = loop;
+    credentials->config = config;
+    credentials->tls_retry_ns = NEVER_NS;
+    credentials->type = store_for_url(config->store_url, error);
+    assert(credentials->type != nullptr);
     if (uses_tls(config->store_url)) {
-        tls_files_have_changed(access);
+        tls_files_have_changed(credentials);
         struct tls *tls = tls_create(&files, &finding);
         if (tls == nullptr) {
             config_tls_problem(config, &finding, error);
-            free(access);
+            free(credentials);
             return nullptr;
         }
-        install_tls(access, tls);
+        install_tls(credentials, tls);
     }
-    return access;
+    return credentials;
 }
 
-struct store_access access_current(const struct access *access) {
-    return (struct store_access){.url = access->config->store_url,
-                                 .user = access->config->store_user,
-                                 .password = access->config->store_password,
-                                 .password_file =
-                                     password_file(access->config, access->config->store_url),
-                                 .sentinel_user = access->config->sentinel_user,
-                                 .sentinel_password = access->config->sentinel_password,
-                                 .tls = access->tls};
+struct store_access credentials_current(const struct credentials *credentials) {
+    return (struct store_access){
+        .url = credentials->config->store_url,
+        .user = credentials->config->store_user,
+        .password = credentials->config->store_password,
+        .password_file = password_file(credentials->config, credentials->config->store_url),
+        .sentinel_user = credentials->config->sentinel_user,
+        .sentinel_password = credentials->config->sentinel_password,
+        .tls = credentials->tls};
 }
 
-void access_set_store(struct access *access, struct store *store) {
-    assert(access->store == nullptr && store != nullptr);
-    access->store = store;
+void credentials_set_store(struct credentials *credentials, struct store *store) {
+    assert(credentials->store == nullptr && store != nullptr);
+    credentials->store = store;
 }
 
-void access_close(struct access *access) {
-    access->store = nullptr;
-    if (access->tls != nullptr) {
-        uv_close((uv_handle_t *)&access->tls_timer, nullptr);
+void credentials_close(struct credentials *credentials) {
+    credentials->store = nullptr;
+    if (credentials->tls != nullptr) {
+        uv_close((uv_handle_t *)&credentials->tls_timer, nullptr);
     }
 }
 
-void access_free(struct access *access) {
-    assert(access->store == nullptr && !access->running);
-    memory_free_secret(access->other_password);
-    tls_destroy(access->tls);
-    free(access);
+void credentials_free(struct credentials *credentials) {
+    assert(credentials->store == nullptr && !credentials->running);
+    memory_free_secret(credentials->other_password);
+    tls_destroy(credentials->tls);
+    free(credentials);
 }

@@ -1,4 +1,4 @@
-#include "process/rights.h"
+#include "process/permissions.h"
 
 #include "base/json.h"
 
@@ -15,11 +15,11 @@ static void reply(struct client *client, bool usable, const char *detail) {
 }
 
 static void on_tried(struct store_batch *trial, const struct store_event *event) {
-    struct rights *rights = trial->context;
-    const struct store_type *type = store_type_of(rights->store);
-    struct client *client = rights->client;
+    struct permissions *permissions = trial->context;
+    const struct store_type *type = store_type_of(permissions->store);
+    struct client *client = permissions->client;
     trial->done = nullptr;
-    rights->client = nullptr;
+    permissions->client = nullptr;
     if (client == nullptr) {
         return;
     }
@@ -27,29 +27,29 @@ static void on_tried(struct store_batch *trial, const struct store_event *event)
     bool hidden = event->reply.server[0] == '\0' && !type->one_server;
     if (event->reply.outcome != OUTCOME_YES) {
         reply(client, false, event->text);
-    } else if (trial->trial == TRIAL_LOCKS && hidden && !rights->efficiency) {
+    } else if (trial->trial == TRIAL_LOCKS && hidden && !permissions->efficiency) {
         reply(client, false, "the store hides its identity, so locks need --mode efficiency");
     } else {
         reply(client, true, event->text);
     }
 }
 
-static void submit(struct rights *rights, struct client *client, enum store_trial trial) {
-    rights->client = client;
-    rights->record = (struct store_record){.name = "trial"};
-    rights->trial = (struct store_batch){.election = client_election(client),
-                                         .use = BATCH_RARE,
-                                         .trial = trial,
-                                         .timeout_ns = TIMEOUT_NS,
-                                         .records = &rights->record,
-                                         .count = 1,
-                                         .done = on_tried,
-                                         .context = rights};
-    store_submit_batch(rights->store, &rights->trial);
+static void submit(struct permissions *permissions, struct client *client, enum store_trial trial) {
+    permissions->client = client;
+    permissions->record = (struct store_record){.name = "trial"};
+    permissions->trial = (struct store_batch){.election = client_election(client),
+                                              .use = BATCH_RARE,
+                                              .trial = trial,
+                                              .timeout_ns = TIMEOUT_NS,
+                                              .records = &permissions->record,
+                                              .count = 1,
+                                              .done = on_tried,
+                                              .context = permissions};
+    store_submit_batch(permissions->store, &permissions->trial);
 }
 
 static void start(struct client *client, const struct span words[WORDS_MAX], size_t count) {
-    struct rights *rights = client->context;
+    struct permissions *permissions = client->context;
     enum store_trial trial = span_is(words[0], "elections") ? TRIAL_ELECTION
                              : span_is(words[0], "jobs")    ? TRIAL_RECORDS
                              : span_is(words[0], "locks")   ? TRIAL_LOCKS
@@ -63,17 +63,17 @@ static void start(struct client *client, const struct span words[WORDS_MAX], siz
     if (entry == nullptr) {
         return;
     }
-    if (rights->trial.done != nullptr) {
+    if (permissions->trial.done != nullptr) {
         client_send_error(client, ERROR_TOO_MANY, "another test of the rights is in flight");
     } else {
         client_begin(client, entry);
-        submit(rights, client, trial);
+        submit(permissions, client, trial);
     }
 }
 
 static void on_gone(struct client *client) {
-    ((struct rights *)client->context)->client = nullptr;
+    ((struct permissions *)client->context)->client = nullptr;
 }
 
-const struct socket_handler rights_handler = {
+const struct socket_handler permissions_handler = {
     .verb = "rights", .start_words = start, .gone = on_gone};

@@ -1,9 +1,9 @@
-#include "cli/when.h"
+#include "cli/time_format.h"
 
 #include <stdio.h>
 #include <string.h>
 
-bool when_parse(const char *text, time_t *at) {
+bool time_format_parse(const char *text, time_t *at) {
     struct tm fields = {};
     if (text == nullptr || strptime(text, "%Y-%m-%dT%H:%M:%S", &fields) == nullptr) {
         return false;
@@ -12,17 +12,17 @@ bool when_parse(const char *text, time_t *at) {
     return true;
 }
 
-const char *when_format_span(long long seconds, char text[WHEN_TEXT_SIZE]) {
+const char *time_format_span(long long seconds, char text[TIME_FORMAT_SIZE]) {
     long long minutes = seconds / 60;
     long long hours = minutes / 60;
     if (seconds < 60) {
-        snprintf(text, WHEN_TEXT_SIZE, "%llds", seconds > 0 ? seconds : 0);
+        snprintf(text, TIME_FORMAT_SIZE, "%llds", seconds > 0 ? seconds : 0);
     } else if (minutes < 60) {
-        snprintf(text, WHEN_TEXT_SIZE, "%lldm%02llds", minutes, seconds % 60);
+        snprintf(text, TIME_FORMAT_SIZE, "%lldm%02llds", minutes, seconds % 60);
     } else if (hours < 24) {
-        snprintf(text, WHEN_TEXT_SIZE, "%lldh%02lldm", hours, minutes % 60);
+        snprintf(text, TIME_FORMAT_SIZE, "%lldh%02lldm", hours, minutes % 60);
     } else {
-        snprintf(text, WHEN_TEXT_SIZE, "%lldd%02lldh", hours / 24, hours % 24);
+        snprintf(text, TIME_FORMAT_SIZE, "%lldd%02lldh", hours / 24, hours % 24);
     }
     return text;
 }
@@ -33,14 +33,15 @@ static bool is_utc(const struct tm *fields) {
            strcmp(fields->tm_zone, "WET") != 0;
 }
 
-const char *when_format_local(time_t at, char text[WHEN_TEXT_SIZE]) {
+const char *time_format_local(time_t at, char text[TIME_FORMAT_SIZE]) {
     struct tm fields;
     tzset();
     if (localtime_r(&at, &fields) == nullptr) {
         text[0] = '\0';
         return text;
     }
-    if (strftime(text, WHEN_TEXT_SIZE, is_utc(&fields) ? "%F %T UTC" : "%F %T %Z", &fields) == 0) {
+    if (strftime(text, TIME_FORMAT_SIZE, is_utc(&fields) ? "%F %T UTC" : "%F %T %Z", &fields) ==
+        0) {
         text[0] = '\0';
     }
     return text;

@@ -8,7 +8,7 @@
 
 constexpr int WORDS_SIZE = ARGUMENT_NAME_BYTES + 48;
 
-#define STEER_EXIT_STATUS(done)                                                                    \
+#define ADMIN_EXIT_STATUS(done)                                                                    \
     "Exit status: 0 once it " done ", 1 if that is refused or fails, 2 if the sidecar or the\n"    \
     "store does not reply or it is still in progress after --timeout, 64 for a usage error."
 
@@ -29,7 +29,7 @@ static int print_undecided(const struct arguments *arguments, enum gavel_result 
 }
 
 /* Sends "WORDS NAME" and prints the progress. Returns the exit status: 0 after "ok". */
-static int steer(const struct arguments *arguments, const char *words) {
+static int send_request(const struct arguments *arguments, const char *words) {
     char bytes[GAVEL_LINE_BYTES];
     struct gavel_connection connection = {.wake = -1, .bytes = bytes, .size = sizeof bytes};
     int64_t deadline_ns = gavel_deadline_ns(arguments->timeout_ns);
@@ -74,7 +74,7 @@ int cli_transfer(int argc, char **argv) {
                 "that replica leads. Run it on any replica. Interrupting it cancels nothing.\n"
                 "\n"
                 "  --election NAME  required if the sidecar has several elections\n"
-                "\n" STEER_EXIT_STATUS("leads"),
+                "\n" ADMIN_EXIT_STATUS("leads"),
         .timeout_ns = NEVER_NS,
         .private_use = PRIVATE_OBSERVES,
         .takes_identity = true,
@@ -86,7 +86,7 @@ int cli_transfer(int argc, char **argv) {
     }
     char words[WORDS_SIZE];
     snprintf(words, sizeof words, "transfer %s", arguments.identity);
-    status = steer(&arguments, words);
+    status = send_request(&arguments, words);
     if (status == 0) {
         printf("%s leads%s%s.\n", arguments.identity, arguments.name[0] != '\0' ? " " : "",
                arguments.name);
@@ -105,7 +105,7 @@ int cli_pause(int argc, char **argv) {
             "  --for TIME       end the pause after this time (default: only on `resume`)\n"
             "  --force          pause it even if no other replica can lead, or it isn't running\n"
             "  --election NAME  only this election (default: all of the sidecar's)\n"
-            "\n" STEER_EXIT_STATUS("is paused"),
+            "\n" ADMIN_EXIT_STATUS("is paused"),
         .timeout_ns = NEVER_NS,
         .private_use = PRIVATE_OBSERVES,
         .takes_identity = true,
@@ -118,7 +118,7 @@ int cli_pause(int argc, char **argv) {
     char words[WORDS_SIZE];
     snprintf(words, sizeof words, "pause %s %" PRId64 " %d", identity_word(&arguments),
              arguments.pause_ns / NS_PER_MS, arguments.force);
-    status = steer(&arguments, words);
+    status = send_request(&arguments, words);
     if (status == 0) {
         char time[DURATION_TEXT_MAX];
         snprintf(words, sizeof words, " for %s",
@@ -137,7 +137,7 @@ int cli_resume(int argc, char **argv) {
                 "has noticed that. It is no error if the replica was not paused.\n"
                 "\n"
                 "  --election NAME  only this election (default: all of the sidecar's)\n"
-                "\n" STEER_EXIT_STATUS("is resumed"),
+                "\n" ADMIN_EXIT_STATUS("is resumed"),
         .timeout_ns = NEVER_NS,
         .private_use = PRIVATE_OBSERVES,
         .takes_identity = true,
@@ -148,7 +148,7 @@ int cli_resume(int argc, char **argv) {
     }
     char words[WORDS_SIZE];
     snprintf(words, sizeof words, "resume %s", identity_word(&arguments));
-    status = steer(&arguments, words);
+    status = send_request(&arguments, words);
     if (status == 0) {
         print_outcome(&arguments, "is not paused", "");
     }

@@ -1,4 +1,4 @@
-#include "cli/reach.h"
+#include "cli/connect.h"
 
 #include "config/runtime_dir.h"
 
@@ -19,7 +19,7 @@ static struct runtime_places own_places(void) {
     };
 }
 
-size_t reach_find(char path[GAVEL_PATH_BYTES], char *list, size_t size) {
+size_t connect_find(char path[GAVEL_PATH_BYTES], char *list, size_t size) {
     struct runtime_places own = own_places();
     struct gavel_places places = gavel_read_places();
     char found[GAVEL_PATH_BYTES];
@@ -34,12 +34,12 @@ size_t reach_find(char path[GAVEL_PATH_BYTES], char *list, size_t size) {
     return count;
 }
 
-enum gavel_result reach_connect(struct gavel_connection *connection, const char *path, bool named,
-                                int64_t deadline_ns) {
+enum gavel_result connect_open(struct gavel_connection *connection, const char *path, bool named,
+                               int64_t deadline_ns) {
     struct runtime_places own = own_places();
     char found[GAVEL_PATH_BYTES];
     char list[1];
-    bool exists = !named && reach_find(found, list, sizeof list) == 1;
+    bool exists = !named && connect_find(found, list, sizeof list) == 1;
     path = exists ? found : path;
     enum gavel_result result = GAVEL_ABSENT;
     int error = ENOENT;
@@ -60,13 +60,13 @@ enum gavel_result reach_connect(struct gavel_connection *connection, const char 
     return result;
 }
 
-const char *reach_failure(void) {
+const char *connect_failure(void) {
     static char text[sizeof remedy + 100];
     snprintf(text, sizeof text, "%s%s%s", strerror(errno), remedy[0] != '\0' ? ": " : "", remedy);
     return text;
 }
 
-void reach_suggest(const char *text) {
+void connect_suggest(const char *text) {
     if (remedy[0] == '\0') {
         *stpncpy(remedy, text, sizeof remedy - 1) = '\0';
     }

@@ -1,5 +1,5 @@
-#ifndef GAVEL_PROCESS_HEARTBEAT_H
-#define GAVEL_PROCESS_HEARTBEAT_H
+#ifndef GAVEL_PROCESS_STALL_MONITOR_H
+#define GAVEL_PROCESS_STALL_MONITOR_H
 
 #include "base/clock_watch.h"
 #include "base/counters.h"
@@ -9,7 +9,7 @@
 #include <uv.h>
 
 /* All pointers must stay valid. */
-struct heartbeat_setup {
+struct stall_monitor_setup {
     uv_loop_t *loop;
     struct counters *counters;
     struct notify *notify;
@@ -24,8 +24,8 @@ struct heartbeat_setup {
 
 /* The periodic check of the process itself. It reports stalls of the loop and steps of the wall
  * clock, and notifies systemd's watchdog. All fields are private. Loop thread only. */
-struct heartbeat {
-    struct heartbeat_setup setup;
+struct stall_monitor {
+    struct stall_monitor_setup setup;
     struct timer timer;
     struct clock_watch clock_watch;
     int64_t last_ns;          /* BOOTTIME of the last beat */
@@ -36,11 +36,11 @@ struct heartbeat {
 };
 
 /* `heartbeat` must outlive the loop. */
-void heartbeat_init(struct heartbeat *heartbeat, const struct heartbeat_setup *setup);
-void heartbeat_start(struct heartbeat *heartbeat);
+void stall_monitor_init(struct stall_monitor *monitor, const struct stall_monitor_setup *setup);
+void stall_monitor_start(struct stall_monitor *monitor);
 /* A candidate's timer has fired. The heartbeat uses these wakeups, to save its own. */
-void heartbeat_candidate_woke(struct heartbeat *heartbeat, int64_t due_ns, int64_t now_ns);
+void stall_monitor_candidate_woke(struct stall_monitor *monitor, int64_t due_ns, int64_t now_ns);
 /* Call it even if the heartbeat was never started. */
-void heartbeat_close(struct heartbeat *heartbeat);
+void stall_monitor_close(struct stall_monitor *monitor);
 
 #endif
