@@ -1,6 +1,6 @@
 # One folder a store, each a library of its own; store.c lists them.
 add_library(gavel_store_common STATIC cache.c call.c lock_table.c lock_text.c records.c status.c
-    url.c url_paste.c url_text.c)
+    url.c url_import.c url_text.c)
 target_link_libraries(gavel_store_common PUBLIC gavel_net)
 
 add_subdirectory(etcd)

@@ -7,7 +7,7 @@
 
 /*
  * The store's side of store.h. Each request, batch and step becomes a call. A store starts the call
- * in store_ops.start, and ends it with store_finish(). call.c keeps the rest of the contract: it
+ * in store_ops.start, and ends it with store_complete(). call.c keeps the rest of the contract: it
  * watches the deadline, updates the status, and delivers exactly one reply. That never happens
  * before the caller's store_submit() has returned, or after the store was closed.
  */
@@ -91,7 +91,7 @@ void store_init(struct store *store, const struct store_type *type,
  *
  * From within the call's own `start`, the reply is copied and delivered later. The texts of records
  * and the table of a step are not copied. */
-[[nodiscard]] bool store_finish(struct store_call *call, struct store_event *event);
+[[nodiscard]] bool store_complete(struct store_call *call, struct store_event *event);
 
 /* Moves the deadline of a call that has `expire`. */
 void store_call_set_deadline(struct store_call *call, int64_t deadline_ns);

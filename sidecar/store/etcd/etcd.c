@@ -4,8 +4,8 @@
 #include "base/parse.h"
 #include "store/etcd/base64.h"
 #include "store/etcd/lock_keys.h"
-#include "store/etcd/paste.h"
 #include "store/etcd/transaction.h"
+#include "store/etcd/url_import.h"
 #include "store/kv/cas_lease.h"
 
 #include <inttypes.h>
@@ -368,7 +368,7 @@ const struct store_type etcd_store_type = {
     .url_form = "etcd://HOST[:PORT],HOST...; etcd:URL,URL...",
     .watches_max = KV_WATCHES_MAX,
     .on_exit = STORE_EXIT_EXPIRES,
-    .from_paste = etcd_from_paste,
+    .import_url = etcd_url_import,
     .claims = etcd_url_claims,
     .parse = etcd_url_describe,
     .open = open_store,

@@ -4,8 +4,8 @@
 #include "base/memory.h"
 #include "kubernetes/pod.h"
 #include "store/kubernetes/named_locks.h"
+#include "store/kubernetes/permission_check.h"
 #include "store/kubernetes/small_record.h"
-#include "store/kubernetes/trial.h"
 #include "store/kv/elections.h"
 
 #include <ctype.h>
@@ -27,7 +27,7 @@ struct kube_store {
      * election's connection. */
     struct leases advice_leases;
     struct kube_records *advice;
-    struct kube_trial trial;
+    struct kube_permission_check trial;
 };
 
 static struct kube_store *kube_of(struct kv *kv) {
@@ -183,7 +183,7 @@ static void *start_watch(struct kv_watch *watch, const char *version) {
 static void start_batch(struct kv *kv, struct store_call *call) {
     struct kube_store *store = kube_of(kv);
     if (call->batch->trial != TRIAL_NONE) {
-        kube_trial_start(&store->trial, &store->advice_leases, call);
+        kube_permission_check_start(&store->trial, &store->advice_leases, call);
     } else {
         kube_records_start(call->lane == LANE_ADVICE ? store->advice : store->records, call);
     }

@@ -75,7 +75,7 @@ static bool serves(const struct round *round, const struct store_call *call) {
 /* Returns false if the caller has closed the store. */
 static bool finish_batch(struct store_call *call, const struct rest_reply *failure) {
     struct store_event event = kube_batch_reply(call, failure);
-    return store_finish(call, &event);
+    return store_complete(call, &event);
 }
 
 static void destroy(struct round *round) {

@@ -175,7 +175,7 @@ static bool finish(struct kv_election *election, struct store_event *event) {
     struct store_call *call = election->exchange->call;
     drop_exchange(election);
     memcpy(event->reply.server, election->watch.kv->server, SERVER_ID_MAX);
-    return store_finish(call, event);
+    return store_complete(call, event);
 }
 
 static bool reply(struct kv_election *election, const struct cas_action *action) {

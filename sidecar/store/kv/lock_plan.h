@@ -7,7 +7,7 @@
  * Turns a step on named locks into one conditional write. No I/O.
  *
  * A write compares HEAD_TABLE, and the sessions and locks that it changes. So the locks of others
- * can't make a renewal fail, unless that write gives way (lock_pace.h).
+ * can't make a renewal fail, unless that write gives way (lock_backoff.h).
  *
  * The server may get a second copy of a write. Most writes change a session, take a dead one out of
  * a lock, or change HEAD_TABLE. None of that can be undone, so their copy fails. The others only
@@ -27,7 +27,7 @@
  */
 
 /* If the layout is whole, a new session waits outside while so many others are busy writing. A
- * table with more sessions than this is crowded: see lock_pace.h. */
+ * table with more sessions than this is crowded: see lock_backoff.h. */
 constexpr int KV_WRITERS_MAX = 15;
 
 /* How a backend keeps the table. */

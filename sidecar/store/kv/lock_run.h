@@ -10,7 +10,7 @@ struct kv_run {
     struct kv_call call; /* the first member */
     struct kv_locks *locks;
     /* What we know of the table. That of steps is kept for the next one. Between steps,
-     * lock_turns.c adds a lock whose turn has come. */
+     * lock_wakeups.c adds a lock whose turn has come. */
     struct kv_view view;
     struct kv_txn txn;
     struct kv_txn read_and_renew; /* the second half of `txn`, where that is a request of its own */
@@ -31,11 +31,11 @@ struct kv_run {
     struct error refusal;         /* what the server said about the last write */
     char last[LOCK_NAME_MAX + 1]; /* of a listing so far */
 
-    /* lock_pace.c sets these. */
+    /* lock_backoff.c sets these. */
     int64_t round_trip_ns; /* of the last request */
     int64_t slowest_ns;    /* of all in this step */
 
-    /* lock_claims.c sets these. */
+    /* lock_reservations.c sets these. */
     char claim[32]; /* ours; empty: none yet */
     json_t *yields; /* for the claims of others: until when */
 };

@@ -17,9 +17,10 @@
  *     advance()      writes "A waits"               the same
  *     check_write()  calls succeed()                the same
  *
- * A step can last longer than a lease. So when lock_pace.c asks for it, a write carries a renewal
- * of the session, which is tried if the write fails. On etcd that is part of the same transaction.
- * On Kubernetes it is a second request, `read_and_renew`, which also takes the place of the read.
+ * A step can last longer than a lease. So when lock_backoff.c asks for it, a write carries a
+ * renewal of the session, which is tried if the write fails. On etcd that is part of the same
+ * transaction. On Kubernetes it is a second request, `read_and_renew`, which also takes the place
+ * of the read.
  *
  * The lease counts from `attempted`, and safety depends on that. Others watch a beat from the
  * moment that it is stored, so `attempted` must never be later. begin_attempt() sets it before the
@@ -27,8 +28,8 @@
  * changed a session. Either that request has itself stored our beat, or it has only removed
  * sessions, and then the step extends no lease.
  *
- * advance() may turn a write into a pause and a read, for another's claim (lock_claims.c) or after
- * a lost race (`backs_off`). A refused write with `same_version` pauses before its read
+ * advance() may turn a write into a pause and a read, for another's claim (lock_reservations.c) or
+ * after a lost race (`backs_off`). A refused write with `same_version` pauses before its read
  * (`gave_way`).
  *
  * A write that takes a slot has a bid for the token. If the reply shows that the bid was too low,
@@ -37,8 +38,8 @@
 #include "store/kv/locks.h"
 
 #include "base/clock.h"
-#include "store/kv/lock_claims.h"
-#include "store/kv/lock_pace.h"
+#include "store/kv/lock_backoff.h"
+#include "store/kv/lock_reservations.h"
 #include "store/lock_text.h"
 
 #include <stdio.h>
@@ -168,7 +169,7 @@ static void on_failed(struct kv_call *call, struct store_event *failure) {
     struct kv_run *run = (struct kv_run *)call;
     failure->reply.outcome = OUTCOME_UNSURE;
     if (!run->step->listing && !failure->reply.overloaded) {
-        kv_turns_stop(&run->locks->turns); /* its connection probably has the same trouble */
+        kv_wakeups_stop(&run->locks->wakeups); /* its connection probably has the same trouble */
     }
     end_run(run, failure);
 }
@@ -194,12 +195,12 @@ static void succeed(struct kv_run *run) {
     } else if (step->listing) {
         kv_view_load_locks(&run->view, LOCK_LIST_MAX, &table);
     } else if (lock_step_waits(step)) {
-        kv_turns_await(&run->locks->turns, step->session, run->view.version);
+        kv_wakeups_await(&run->locks->wakeups, step->session, run->view.version);
     }
     if (!step->listing) {
-        step->result.pause_ns = kv_pace_end_step(run);
+        step->result.pause_ns = kv_backoff_end_step(run);
     }
-    step->result.wakes = run->locks->turns.listening;
+    step->result.wakes = run->locks->wakeups.listening;
     end_run(run, &(struct store_event){.reply.outcome = OUTCOME_YES});
     lock_table_finish(&table);
 }
@@ -211,7 +212,7 @@ static void back_off(struct kv_run *run, int64_t max_ns, int64_t now_ns) {
     kv_items_finish(&run->txn.expected);
     kv_items_finish(&run->txn.changes);
     run->txn.bid = 0;
-    timer_start_after(&run->locks->pause, kv_pace_back_off_ns(run, max_ns, now_ns) + 1);
+    timer_start_after(&run->locks->pause, kv_backoff_delay_ns(run, max_ns, now_ns) + 1);
 }
 
 static void on_pause(struct timer *timer) {
@@ -232,9 +233,9 @@ static struct kv_plan plan_of(struct kv_run *run) {
                             .step = run->step,
                             .vacant = locks->vacant,
                             .has_sessions = run->has_sessions,
-                            .has_queued = kv_pace_has_queued(run),
-                            .reads_first = kv_pace_is_crowded(run),
-                            .others_are_late = kv_pace_others_are_late(run),
+                            .has_queued = kv_backoff_has_queued(run),
+                            .reads_first = kv_backoff_is_crowded(run),
+                            .others_are_late = kv_backoff_others_are_late(run),
                             .insists = locks->insists,
                             .copy_may_arrive = run->conflicts > 0,
                             .site = {.server = "", /* it is part of the epoch */
@@ -248,15 +249,15 @@ static struct kv_plan plan_of(struct kv_run *run) {
 static void advance(struct kv_run *run) {
     struct kv_plan plan = plan_of(run);
     int64_t now_ns = clock_now().boot_ns;
-    plan.renews = kv_can_renew(run->step) && kv_pace_must_renew(run, now_ns);
+    plan.renews = kv_can_renew(run->step) && kv_backoff_must_renew(run, now_ns);
     kv_txn_finish(&run->txn);
     run->raising = run->gave_way = false;
     enum kv_next next = kv_plan_step(&plan, &run->txn);
-    int64_t claimed_ns = kv_claims_wait_until_ns(run, now_ns);
+    int64_t claimed_ns = kv_reservations_wait_until_ns(run, now_ns);
     enum lock_verdict verdict = run->step->result.verdict;
     bool unwritten = verdict == LOCK_STEP_LOOKED || verdict == LOCK_STEP_CROWDED;
-    if (next == KV_NEXT_DONE && unwritten && kv_claims_has_own(run)) {
-        kv_claims_withdraw(run);
+    if (next == KV_NEXT_DONE && unwritten && kv_reservations_has_own(run)) {
+        kv_reservations_withdraw(run);
         send_txn(run);
     } else if (next == KV_NEXT_DONE) {
         succeed(run);
@@ -266,13 +267,13 @@ static void advance(struct kv_run *run) {
         fail_step(run, OUTRUN, false);
     } else if (claimed_ns != 0) {
         back_off(run, claimed_ns - now_ns, now_ns);
-    } else if (run->backs_off && !kv_claims_has_own(run)) {
+    } else if (run->backs_off && !kv_reservations_has_own(run)) {
         back_off(run, NEVER_NS, now_ns);
     } else {
         if (next == KV_NEXT_WRITE) {
             run->txn.same_version =
-                !plan.renews && !kv_claims_has_own(run) && kv_pace_gives_way(run, now_ns);
-            kv_claims_add(run, now_ns);
+                !plan.renews && !kv_reservations_has_own(run) && kv_backoff_gives_way(run, now_ns);
+            kv_reservations_add(run, now_ns);
         }
         send_txn(run);
     }
@@ -431,7 +432,7 @@ static void learn(struct kv_run *run, const struct kv_answer *answer) {
 
 static void on_answered(struct kv_call *call, struct kv_answer *answer) {
     struct kv_run *run = (struct kv_run *)call;
-    kv_pace_time_request(run);
+    kv_backoff_time_request(run);
     run->version_changed = run->gave_way && strcmp(run->view.version, answer->found.version) != 0;
     /* The step's write or `read_and_renew` has changed a session, perhaps only by removing another
      * one. If it has stored our beat, it has compared the old one, so no earlier request has stored
@@ -459,7 +460,7 @@ static void on_conflict(struct kv_call *call, const char *why) {
     struct kv_run *run = (struct kv_run *)call;
     struct kv_txn *txn = &run->txn;
     assert(is_whole(run) && !kv_items_are_empty(&call->txn->expected));
-    kv_pace_time_request(run);
+    kv_backoff_time_request(run);
     if (call->txn == txn) {
         error_set(&run->refusal, "%s", why);
     } else {
@@ -469,7 +470,7 @@ static void on_conflict(struct kv_call *call, const char *why) {
     if (call->txn->same_version) { /* a read before the pause would be wasted */
         run->gave_way = true;
         timer_start_after(&run->locks->pause,
-                          kv_pace_back_off_ns(run, NEVER_NS, clock_now().boot_ns) + 1);
+                          kv_backoff_delay_ns(run, NEVER_NS, clock_now().boot_ns) + 1);
     } else {
         send_read_and_renew(run);
     }
@@ -507,12 +508,12 @@ void kv_locks_init(struct kv_locks *locks, const struct kv_ops *ops,
     locks->shortest_ns = LOCK_LEASE_MAX_MS * NS_PER_MS;
     locks->stepping.locks = locks->listing.locks = locks;
     timer_init(&locks->pause, setup->loop, handles, on_pause, locks);
-    kv_turns_init(&locks->turns, locks, handles);
+    kv_wakeups_init(&locks->wakeups, locks, handles);
 }
 
 void kv_locks_close(struct kv_locks *locks) {
     timer_close(&locks->pause);
-    kv_turns_close(&locks->turns);
+    kv_wakeups_close(&locks->wakeups);
 }
 
 void kv_locks_finish(struct kv_locks *locks) {

@@ -2,7 +2,7 @@
 #define GAVEL_STORE_KV_LOCKS_H
 
 #include "store/kv/lock_run.h"
-#include "store/kv/lock_turns.h"
+#include "store/kv/lock_wakeups.h"
 
 /* Named locks on a key-value server with conditional writes. It needs no `struct kv`, so that the
  * simulator can run it without a loop. */
@@ -20,9 +20,9 @@ struct kv_locks {
     bool vacant;                     /* see kv_plan */
     unsigned refusals;               /* of writes in a row, although all was as expected */
     struct timer pause;              /* before the step's next request */
-    struct kv_turns turns;
+    struct kv_wakeups wakeups;
 
-    /* After the start, only lock_pace.c changes these. */
+    /* After the start, only lock_backoff.c changes these. */
     bool insists;         /* see kv_plan */
     unsigned pauses;      /* since the last step that has succeeded */
     int64_t shortest_ns;  /* of all round trips, which tells the distance rather than the load */

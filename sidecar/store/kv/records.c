@@ -72,7 +72,7 @@ static void destroy(struct exchange *exchange) {
 
 static void finish(struct exchange *exchange, const struct store_event *failure) {
     struct store_event event = kv_records_reply(exchange->call, failure);
-    (void)store_finish(exchange->call, &event);
+    (void)store_complete(exchange->call, &event);
     destroy(exchange);
 }
 

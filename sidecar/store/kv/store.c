@@ -23,7 +23,7 @@ static void start(struct store *store, struct store_call *call) {
 }
 
 static void finish_step(struct kv *kv, struct lock_step *step, struct store_event *event) {
-    (void)store_finish(kv->steps[step->listing], event);
+    (void)store_complete(kv->steps[step->listing], event);
 }
 
 void kv_set_server(struct kv *kv, const char *server) {

@@ -27,7 +27,7 @@ static void finish(struct local_worker *worker, struct store_call *call) {
     struct small_record_job *job = worker->job;
     if (call != nullptr) {
         store_batch_set_results(call->batch, job->records);
-        (void)store_finish(call, &job->event);
+        (void)store_complete(call, &job->event);
     }
     free(job->records);
     free(job);

@@ -82,7 +82,7 @@ static void finish_job(struct local_worker *worker, struct store_call *call) {
         slot->seen = slot->job.seen;
     }
     if (call != nullptr) {
-        (void)store_finish(call, &slot->job.event);
+        (void)store_complete(call, &slot->job.event);
     }
 }
 

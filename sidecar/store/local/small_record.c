@@ -2,8 +2,8 @@
 
 #include "base/clock.h"
 #include "store/local/as_root.h"
+#include "store/local/permission_check.h"
 #include "store/local/small_file.h"
-#include "store/local/trial.h"
 #include "store/records.h"
 
 #include <assert.h>
@@ -199,8 +199,9 @@ void small_record_run(const struct directory *directory, struct small_record_job
     struct folder folder = {.parent = -1, .fd = -1, .durable = job->durable};
     struct problem problem;
     reply->sent = clock_now(); /* before any file operation */
-    if (job->trial != TRIAL_NONE ? trial_run(directory, job->election, job->trial, &problem)
-                                 : execute(directory, &folder, job, &problem)) {
+    if (job->trial != TRIAL_NONE
+            ? permission_check_run(directory, job->election, job->trial, &problem)
+            : execute(directory, &folder, job, &problem)) {
         reply->outcome = OUTCOME_YES;
     } else {
         reply->reason = REASON_STORE_REFUSED;

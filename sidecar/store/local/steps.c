@@ -52,7 +52,7 @@ static void finish(struct local_worker *worker, struct store_call *call) {
         }
         step->result = job->step.result;
         step->result.wakes = watch->wd >= 0;
-        (void)store_finish(call, &job->event);
+        (void)store_complete(call, &job->event);
     }
     lock_table_finish(&job->table);
     free(job);

@@ -54,7 +54,7 @@ static void expire(struct store_call *call) {
     if (worker->running == call) {
         local_worker_abandon(worker);
     }
-    (void)store_finish(call, &event);
+    (void)store_complete(call, &event);
 }
 
 void local_worker_start(struct local_worker *worker, struct store_call *call) {

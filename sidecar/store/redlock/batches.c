@@ -103,7 +103,7 @@ static void answer(struct ballot *ballot, struct store_event *event) {
     ballot->call = nullptr;
     ballot->decide_ns = NEVER_NS;
     event->reply.sent = call->called;
-    (void)store_finish(call, event);
+    (void)store_complete(call, event);
 }
 
 static void succeed(struct ballot *ballot) {

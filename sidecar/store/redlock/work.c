@@ -51,7 +51,7 @@ static void send_request(void *context, struct fan_request *request) {
 }
 
 static void on_task_done(void *call, struct store_event *event) {
-    (void)store_finish(call, event);
+    (void)store_complete(call, event);
 }
 
 void redlock_work_start(struct redlock_work *work, struct store_call *call) {

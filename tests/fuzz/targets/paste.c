@@ -23,7 +23,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         require(error.text[0] != '\0');
     } else {
         struct store_url parsed;
-        require(!paste_has_blanks(url));
+        require(!url_import_has_blanks(url));
         require(strlen(url) + 1 < 4 * strlen(text) + STORE_FORMS_MAX);
         require(store_show_url(url, &parsed) != nullptr);
     }

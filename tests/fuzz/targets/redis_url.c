@@ -1,6 +1,6 @@
 /* Redis store URLs. An accepted URL must be complete and within its bounds; the error for a refused
  * one must not contain the password. */
-#include "store/redis/ignored.h"
+#include "store/redis/foreign_params.h"
 #include "store/redis/url.h"
 
 #include <stdint.h>
@@ -71,7 +71,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         require(redis_url_claims(text));
         check_accepted(&url);
         struct url_ignored ignored;
-        redis_url_find_ignored(text, &url, &ignored);
+        redis_foreign_params_find(text, &url, &ignored);
         require(terminated(ignored.text, sizeof ignored.text));
     } else {
         require(strstr(error.text, "store URL") != nullptr);

@@ -8,9 +8,9 @@ SESSION = 'sidecar/locks/session.c'
 WATCH = 'sidecar/locks/failure_detector.c'
 KV_ITEMS = 'sidecar/store/kv/items.c'
 KV_LOCKS = 'sidecar/store/kv/locks.c'
-KV_PACE = 'sidecar/store/kv/lock_pace.c'
+KV_PACE = 'sidecar/store/kv/lock_backoff.c'
 KV_PLAN = 'sidecar/store/kv/lock_plan.c'
-KV_TURNS = 'sidecar/store/kv/lock_turns.c'
+KV_TURNS = 'sidecar/store/kv/lock_wakeups.c'
 LOCK_TABLE = 'sidecar/store/lock_table.c'
 
 CHANGES: list[tuple[str, ...]] = [
@@ -183,14 +183,14 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-bid-not-folded', KV_PLAN, 'if (bid > token) {', 'if (false) {'),
     ('kv-uses-not-read', KV_PLAN, 'work->unread || ', ''),
     ('kv-copy-keeps-epoch', KV_ITEMS, 'fnv64(hash, view->server, strlen(view->server) + 1)', 'id'),
-    ('kv-turn-not-reported', KV_TURNS, 'report(turns, entry->name);', ''),
+    ('kv-turn-not-reported', KV_TURNS, 'report(wakeups, entry->name);', ''),
     # crowds
     ('kv-no-pause', KV_PACE, 'return backoff_spread(max_i64(max_ns, 0));', 'return 0;'),
     ('kv-pause-never-grows', KV_PACE, 'locks->pauses += locks->pauses < PAUSE_DOUBLINGS_MAX;', ''),
     ('kv-refusals-forgotten', KV_LOCKS, '    run->step = step;', '    run->step = step; locks->refusals = 0;'),
     ('kv-error-no-back-off', SESSION, 'back_off(session, session->failures, now.boot_ns);', ''),
     ('kv-waiter-hurries', KV_PACE, 'if (!run->step->holds) {', 'if (false) {'),
-    ('kv-race-no-pause', KV_LOCKS, 'run->backs_off && !kv_claims_has_own(run)', 'false'),
+    ('kv-race-no-pause', KV_LOCKS, 'run->backs_off && !kv_reservations_has_own(run)', 'false'),
     ('kv-list-unbounded', LOCK_TABLE, 'result == LOCK_SERVED && is_crowded(work, entry, change)', 'false'),
     ('kv-no-place-for-outsiders', LOCK_TABLE, ' + change->returns', ''),
     ('kv-outside-never-returns', SESSION, 'queues_return(&session->queues);', ''),
@@ -198,9 +198,9 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-look-writes', KV_PLAN, 'if (only_looks(work)) {', 'if (false) {'),
     ('kv-look-renews', SAFETY, 'if (step->result.verdict == LOCK_STEP_DONE) {\n        confirm',
      'if (true) {\n        confirm'),
-    ('kv-claim-left-behind', KV_LOCKS, 'unwritten && kv_claims_has_own(run)', 'unwritten && false'),
+    ('kv-claim-left-behind', KV_LOCKS, 'unwritten && kv_reservations_has_own(run)', 'unwritten && false'),
     ('kv-newcomer-starves', KV_PLAN, ' && !work->plan->copy_may_arrive) {', ') {'),
-    ('kv-never-gives-way', KV_LOCKS, '!plan.renews && !kv_claims_has_own(run) && kv_pace_gives_way(run, now_ns)',
+    ('kv-never-gives-way', KV_LOCKS, '!plan.renews && !kv_reservations_has_own(run) && kv_backoff_gives_way(run, now_ns)',
      'false'),
     ('kv-always-gives-way', KV_PACE, 'run->conflicts < TRIES_GIVING_WAY ||', 'true ||'),
     ('kv-newcomer-pushes', KV_PACE, 'whole && step->confirmed == 0 && run->conflicts == 0;', 'whole && false;'),
@@ -209,7 +209,7 @@ ON_KV: list[tuple[str, ...]] = [
     ('kv-loser-stays-inside', KV_PLAN, '(plan->copy_may_arrive && plan->has_queued)', 'false'),
     ('kv-congestion-no-pause', SESSION, 'result->pause_ns > 0 ? now.boot_ns + result->pause_ns : 0', '0'),
     ('kv-pause-costs-lease', PACE, 'min_i64(session->paused_until_ns, session->survey_ns)', 'session->paused_until_ns'),
-    ('kv-crowd-hurries', KV_PACE, '} else if (kv_pace_is_crowded(run)) {\n        below_ns',
+    ('kv-crowd-hurries', KV_PACE, '} else if (kv_backoff_is_crowded(run)) {\n        below_ns',
      '} else if (false) {\n        below_ns'),
     ('kv-no-room-for-renewals', KV_PACE, 'late >= LATE_SESSIONS;', 'false;'),
     ('kv-deferral-ends-session', SESSION, 'LOCK_STEP_CROWDED && session->safety.confirmed > 0',

@@ -17,7 +17,7 @@ target_link_options(test_local_watch PRIVATE
 set_tests_properties(unit.test_local_watch PROPERTIES LABELS store)
 
 include(redis.cmake)
-foreach(part connection crowd failure hang key requests route sql)
+foreach(part candidate_count commit_stall connection failure key requests route sql)
     gavel_unit_test(test_postgres_${part} test_postgres_${part}.c gavel_store_postgres)
 endforeach()
 target_link_options(test_postgres_requests PRIVATE -Wl,--wrap=PQcmdStatus)

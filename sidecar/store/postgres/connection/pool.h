@@ -2,7 +2,7 @@
 #define GAVEL_STORE_POSTGRES_CONNECTION_POOL_H
 
 #include "base/timer.h"
-#include "store/postgres/connection/hold.h"
+#include "store/postgres/connection/keep_open.h"
 #include "store/postgres/connection/route.h"
 #include "store/postgres/sql/sql.h"
 
@@ -84,7 +84,7 @@ struct pg_pool {
     int64_t no_spare_until_ns; /* the pause after the spare has failed to open */
     int64_t reserved_until_ns; /* see pg_pool_reserve() */
     int64_t advice_until_ns;   /* see pg_pool_keep_for_advice() */
-    struct pg_hold hold;
+    struct pg_keep_open hold;
     bool slow_to_open;     /* the last attempt to connect took long, or timed out */
     struct pg_sql warm_up; /* see pg_pool_warm_up() */
     /* Why the last attempt to connect failed, unless it was optional. A success clears it. */
@@ -109,7 +109,7 @@ void pg_pool_warm_up(struct pg_pool *pool, const struct pg_route *route, struct 
 /* If a connection is open, it stays open for at least this long. For as long, the rows use it
  * without an idle check, which saves them a round trip. If both are open, this affects only one. */
 void pg_pool_keep(struct pg_pool *pool, int64_t keep_ns);
-/* Holds a place on the server, if hold.h allows it and there is no pooler. One connection then
+/* Holds a place on the server, if keep_open.h allows it and there is no pooler. One connection then
  * stays open for as long as this is called at least twice per ttl. */
 void pg_pool_hold(struct pg_pool *pool, const struct pg_route *route);
 /* Keeps a connection that was last used for advice open for this long. */

@@ -10,7 +10,7 @@
 #include "base/minmax.h"
 #include "base/text.h"
 #include "store/postgres/election/request_parts.h"
-#include "store/postgres/election/sighting.h"
+#include "store/postgres/election/row_parse.h"
 
 #include <stdio.h>
 
@@ -85,8 +85,8 @@ struct pg_decision pg_decide_with_holder(struct pg_election *election, const PGr
         election->foreign_pid = 0;
     }
     if (reply->reason != REASON_FOREIGN_VALUE && strcmp(pg_value(keys, row, "own"), "0") == 0) {
-        reply->row = pg_sighting_row(keys, row);
-        reply->activity = pg_sighting_stamp(keys, row).activity;
+        reply->row = pg_row_parse(keys, row);
+        reply->activity = pg_row_parse_stamp(keys, row).activity;
     }
     if (election->op.request.op == OP_RENEW) {
         reply->reason = REASON_RENEWAL_REFUSED;

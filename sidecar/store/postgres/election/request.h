@@ -2,7 +2,7 @@
 #define GAVEL_STORE_POSTGRES_ELECTION_REQUEST_H
 
 #include "store/postgres/connection/link.h"
-#include "store/postgres/election/hang.h"
+#include "store/postgres/election/commit_stall.h"
 #include "store/postgres/election/poll.h"
 #include "store/postgres/sql/sql.h"
 
@@ -64,12 +64,12 @@ struct pg_election {
     struct pg_grant grant;
     struct pg_op op;
     struct pg_poll_cache cache;
-    struct pg_hang hang;
+    struct pg_commit_stall stall;
     int64_t checked_ns; /* BOOTTIME of its last message on the lease connection */
     bool mark_failed;   /* writing the clean mark failed: release without one */
     int foreign_pid;    /* backend that holds the lock without a row; 0: none */
     int64_t foreign_since_ns;
-    bool released; /* a notification has not been reported yet, see crowd.h */
+    bool released; /* a notification has not been reported yet, see candidate_count.h */
     bool released_clean;
     unsigned char ended_nonce[NONCE_BYTES]; /* of our last release that got a reply */
 };

@@ -17,7 +17,7 @@
 #include "base/text.h"
 #include "store/postgres/connection/commit.h"
 #include "store/postgres/election/request_parts.h"
-#include "store/postgres/election/sighting.h"
+#include "store/postgres/election/row_parse.h"
 
 static enum prior_doubt parse_prior(const char *prior) {
     static const struct {
@@ -101,10 +101,10 @@ static struct pg_decision after_mint(struct pg_election *election, const struct 
         return pg_unlock_and_fail(&election->op, pg_no_standby);
     }
     struct pg_grant *grant = &election->grant;
-    election->op.replaced = pg_sighting_row(pg_find_result(reply, "previous"), 0);
+    election->op.replaced = pg_row_parse(pg_find_result(reply, "previous"), 0);
     grant->minted = true;
     grant->token = pg_parse_number(pg_value(result, 0, "minted"));
-    grant->revision = pg_sighting_stamp(result, 0).revision;
+    grant->revision = pg_row_parse_stamp(result, 0).revision;
     grant->doubt = parse_prior(pg_value(result, 0, "prior"));
     grant->prior = grant->doubt == DOUBT_NONE ? PRIOR_CLEAN : PRIOR_NONE;
     grant->longest_ttl_ns = pg_parse_ttl(pg_value(result, 0, "longest_ttl_ms"));
@@ -123,7 +123,7 @@ static struct pg_decision after_raise(struct pg_election *election, const struct
         /* The row has this token even if no standby confirms it. We keep the lock, and a later
          * touch or read compares the row with `grant.token`. */
         election->grant.token = pg_parse_number(pg_value(result, 0, "raised"));
-        election->grant.revision = pg_sighting_stamp(result, 0).revision;
+        election->grant.revision = pg_row_parse_stamp(result, 0).revision;
         return lacks_standby(election, result)
                    ? pg_decide_unsure(REASON_STORE_REFUSED, pg_no_standby)
                    : pg_row_confirmed(election);
@@ -161,7 +161,7 @@ static struct pg_decision after_touch_or_read(struct pg_election *election,
         return pg_decide_unsure(REASON_STORE_REFUSED,
                                 "the server did not update the election's row");
     }
-    election->grant.revision = pg_sighting_stamp(touched, 0).revision;
+    election->grant.revision = pg_row_parse_stamp(touched, 0).revision;
     return lacks_standby(election, touched) ? pg_decide_unsure(REASON_STORE_REFUSED, pg_no_standby)
                                             : pg_row_confirmed(election);
 }

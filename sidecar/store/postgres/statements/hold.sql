@@ -2,7 +2,7 @@
 --   idle_ms  int  three ttls
 
 -- statement: ask_for_room(hold)
--- Asks whether the second connection may stay open, see connection/hold.h. `room`: the server has
+-- Asks whether the second connection may stay open, see connection/keep_open.h. `room`: the server has
 -- connections to spare now. `enough`: its limits allow two for each sidecar, and for one that starts.
 
 -- This replaces a shorter default, and frees the place if our host is lost.
