@@ -25,7 +25,7 @@ from typing import Any
 Lines = dict[str, dict[int, int]]                # source: {line: executions}
 Branches = dict[str, dict[tuple[int, int], int]]  # source: {(line, number): times taken}
 ROOT = pathlib.Path(__file__).resolve().parent.parent
-CORE = ('sidecar/election/', 'sidecar/store/redlock/quorum', 'sidecar/store/redlock/round')
+CORE = ('sidecar/election/', 'sidecar/store/redlock/election/')
 CORE_BRANCHES, OTHER_LINES = 95.0, 85.0
 LABELS = 'unit|store|sim|contract'
 LABELS_ALL = LABELS + '|e2e|clients'

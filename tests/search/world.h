@@ -4,7 +4,7 @@
 #include "model_cas.h"
 #include "model_seat.h"
 #include "scope.h"
-#include "store/redlock/round.h"
+#include "store/redlock/election/round.h"
 
 /*
  * One state of the search: replicas that run the shipped core, the models of their servers, and the

@@ -5,8 +5,8 @@
 #include "base/memory.h"
 #include "base/text.h"
 #include "store/redis/locks_records/records.h"
-#include "store/redlock/fan.h"
-#include "store/redlock/tally.h"
+#include "store/redlock/fanout.h"
+#include "store/redlock/record_quorum.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -74,7 +74,7 @@ static void destroy(struct ballot *ballot) {
     free(ballot);
 }
 
-static struct tally count_votes(const struct ballot *ballot, size_t record) {
+static struct record_quorum count_votes(const struct ballot *ballot, size_t record) {
     const struct store_record *replies[QUORUM_NODES_MAX];
     size_t count = 0;
     for (size_t i = 0; i < node_count(ballot); i++) {
@@ -82,7 +82,7 @@ static struct tally count_votes(const struct ballot *ballot, size_t record) {
             replies[count++] = &ballot->parts[i].batch.records[record];
         }
     }
-    return tally_count(replies, count);
+    return record_quorum_count(replies, count);
 }
 
 static bool is_clear(const struct ballot *ballot) {
@@ -109,12 +109,12 @@ static void answer(struct ballot *ballot, struct store_event *event) {
 static void succeed(struct ballot *ballot) {
     struct store_event event = {.reply.outcome = OUTCOME_YES};
     if (ballot->call->batch->trial == TRIAL_LOCKS && ballot->named >= majority(ballot)) {
-        memcpy(event.reply.server, FAN_SERVER, sizeof FAN_SERVER);
+        memcpy(event.reply.server, FANOUT_SERVER, sizeof FANOUT_SERVER);
     }
     bool all_replied = parts_in(ballot, PART_REPLIED) == node_count(ballot);
     for (size_t i = 0; i < ballot->count; i++) {
         struct store_record *record = &ballot->call->batch->records[i];
-        struct tally tally = count_votes(ballot, i);
+        struct record_quorum tally = count_votes(ballot, i);
         record->result = tally.winner->result;
         record->found = tally.winner->found;
         if (record->result == RECORD_DAMAGED) {
@@ -188,13 +188,13 @@ static void repair(struct part *part) {
         const struct store_record *has = &part->batch.records[i];
         const struct store_record *model = ballot->models[i];
         if (model != nullptr && has->result != RECORD_DAMAGED &&
-            !store_record_is_same(tally_text(has), tally_text(model)) &&
+            !store_record_is_same(record_quorum_text(has), record_quorum_text(model)) &&
             (has->replace || has->found == nullptr ||
-             differs_again(part, has, tally_text(model)))) {
+             differs_again(part, has, record_quorum_text(model)))) {
             records[count++] = (struct store_record){.name = has->name,
                                                      .replace = true,
-                                                     .expected = tally_text(has),
-                                                     .text = tally_text(model)};
+                                                     .expected = record_quorum_text(has),
+                                                     .text = record_quorum_text(model)};
         }
     }
     part->repair = part->batch;
@@ -300,7 +300,7 @@ void redlock_batches_start(struct redlock_batches *batches, struct store_call *c
 }
 
 void redlock_batches_init(struct redlock_batches *batches, uv_loop_t *loop,
-                          struct open_handles *handles, const struct redlock_list *list) {
+                          struct open_handles *handles, const struct redlock_node_list *list) {
     *batches = (struct redlock_batches){.list = list, .handles = handles};
     timer_init(&batches->timer, loop, handles, on_timer, batches);
 }

@@ -3,13 +3,13 @@
 
 #include "base/timer.h"
 #include "store/call.h"
-#include "store/redlock/list.h"
+#include "store/redlock/node_list.h"
 
 /*
  * The members' records on Redlock, which only give advice. A batch goes to every node, and is
  * answered as soon as a majority agrees on each record. Otherwise it waits a moment for the other
- * nodes, and tally.h decides. A node that differs gets a second batch that repairs it, even if it
- * replies late.
+ * nodes, and record_quorum.h decides. A node that differs gets a second batch that repairs it, even
+ * if it replies late.
  *
  * Records have no versions, so a reader can't tell a node that is behind from one that a change has
  * reached first. It therefore overwrites a text only if an earlier batch saw the same difference. A
@@ -24,7 +24,7 @@ struct redlock_difference {
 };
 
 struct redlock_batches {
-    const struct redlock_list *list;
+    const struct redlock_node_list *list;
     struct store *nodes[QUORUM_NODES_MAX]; /* set by the owner */
     struct open_handles *handles;
     struct list ballots;
@@ -34,7 +34,7 @@ struct redlock_batches {
 };
 
 void redlock_batches_init(struct redlock_batches *batches, uv_loop_t *loop,
-                          struct open_handles *handles, const struct redlock_list *list);
+                          struct open_handles *handles, const struct redlock_node_list *list);
 void redlock_batches_start(struct redlock_batches *batches, struct store_call *call);
 /* Close the nodes first. */
 void redlock_batches_close(struct redlock_batches *batches);

@@ -4,9 +4,9 @@
 #include "store/store.h"
 
 /*
- * A store of N independent Redis masters; list.h describes the URL. The lock belongs to whoever
- * holds it on a majority. Each node is a Redis store of its own. All are asked in parallel, and
- * round.h combines their replies.
+ * A store of N independent Redis masters; node_list.h describes the URL. The lock belongs to
+ * whoever holds it on a majority. Each node is a Redis store of its own. All are asked in parallel,
+ * and round.h combines their replies.
  *
  * All replicas must use the same names in the URL. The records contain the node list, and a
  * candidate does not lead if another list differs by more than one node.

@@ -3,7 +3,7 @@
  * message, and neither output may contain the password. This covers the store URLs too. */
 #include "config/config.h"
 
-#include "store/redlock/quorum.h"
+#include "store/redlock/election/quorum.h"
 
 #include <stdlib.h>
 #include <string.h>

@@ -7,7 +7,7 @@
 #include "store/redis/locks_records/lock_script.h"
 #include "store/redis/locks_records/records.h"
 #include "store/redis/requests.h"
-#include "store/redlock/cell.h"
+#include "store/redlock/jobs/acceptor.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -110,11 +110,11 @@ static void check_node_work(const redisReply *answer) {
     struct store_record record = {.name = "read"};
     struct node_cell texts = {.found = nullptr};
     struct node_batch batch = {.batch = {.records = &record, .count = 1}, .cells = &texts};
-    struct cell cell;
+    struct acceptor cell;
     if (redis_cells_codec.parse(&shared, &(struct store_call){.batch = &batch.batch}, answer,
                                 &event) &&
-        texts.found != nullptr && cell_parse(texts.found, &cell)) {
-        char *again = cell_format(&cell);
+        texts.found != nullptr && acceptor_parse(texts.found, &cell)) {
+        char *again = acceptor_format(&cell);
         require(strcmp(again, texts.found) == 0);
         free(again);
     }

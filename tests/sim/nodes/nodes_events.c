@@ -77,20 +77,21 @@ struct instant host_now(const struct host *host) {
 void host_start(struct host *host) {
     static char names[NODES_MAX][2] = {"0", "1", "2", "3", "4"};
     host->life++;
-    host->list = (struct redlock_list){.count = (size_t)host->node_count, .all = host->all_names};
+    host->list =
+        (struct redlock_node_list){.count = (size_t)host->node_count, .all = host->all_names};
     char *end = host->all_names;
     for (int i = 0; i < host->node_count; i++) {
         host->list.names[i] = names[host->first_node + i];
         end = stpcpy(stpcpy(end, i > 0 ? "," : ""), host->list.names[i]);
     }
-    host->fan = (struct fan){
+    host->fanout = (struct fanout){
         .list = &host->list, .send = network_send, .context = host, .random = rng_next(&world.rng)};
     world.workload->start(host);
     due_ns[host - world.hosts] = 0;
 }
 
 static void stop_host(struct host *host) {
-    fan_finish(&host->fan);
+    fanout_finish(&host->fanout);
     world.workload->stop(host);
 }
 
@@ -101,9 +102,9 @@ void host_restart(struct host *host) {
 }
 
 static void run_host(struct host *host) {
-    fan_tick(&host->fan, host_now(host).boot_ns);
+    fanout_tick(&host->fanout, host_now(host).boot_ns);
     int64_t next_ns = world.workload->run != nullptr ? world.workload->run(host) : NEVER_NS;
-    next_ns = min_i64(next_ns, fan_due_ns(&host->fan));
+    next_ns = min_i64(next_ns, fanout_due_ns(&host->fanout));
     due_ns[host - world.hosts] = sim_clock_reach(&host->boot, next_ns);
 }
 

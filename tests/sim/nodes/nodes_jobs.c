@@ -6,7 +6,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "store/call.h"
-#include "store/redlock/registers.h"
+#include "store/redlock/jobs/caspaxos.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -94,8 +94,8 @@ void store_submit_batch(struct store *, struct store_batch *batch) {
     assert(flight->batch == nullptr);
     *flight = (struct flight){current, batch};
     store_batch_start(batch, clock_now());
-    registers_start(&current->fan, batch, "",
-                    &(struct fan_caller){clock_now(), on_batch_done, flight});
+    caspaxos_start(&current->fanout, batch, "",
+                   &(struct fanout_caller){clock_now(), on_batch_done, flight});
 }
 
 /* --- Callers ---------------------------------------------------------------------------------- */

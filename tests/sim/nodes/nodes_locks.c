@@ -10,7 +10,7 @@
  */
 #include "nodes_world.h"
 
-#include "store/redlock/votes.h"
+#include "store/redlock/locks/lock_txn.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -187,8 +187,8 @@ static void on_turn(void *session, uint64_t id, const char *name) {
 }
 
 static void start(struct host *host) {
-    host->voters =
-        (struct voters){.fan = &host->fan, .on_turn = on_turn, .context = &host->session};
+    host->replication = (struct replication){
+        .fanout = &host->fanout, .on_turn = on_turn, .context = &host->session};
     host->step = (struct lock_step){.renewed = on_renewed, .context = host};
     session_init(&host->session, &host->config, rng_next(&world.rng));
 }
@@ -202,14 +202,15 @@ static void stop(struct host *host) {
         }
     }
     session_finish(&host->session);
-    voters_finish(&host->voters);
+    replication_finish(&host->replication);
 }
 
 static int64_t run(struct host *host) {
     struct session *session = &host->session;
     struct instant now = host_now(host);
     if (session_step(session, &host->step, now)) {
-        votes_start(&host->voters, &host->step, &(struct fan_caller){now, on_stepped, host});
+        lock_txn_start(&host->replication, &host->step,
+                       &(struct fanout_caller){now, on_stepped, host});
     }
     for (struct lock_call *call; (call = queues_next_news(&session->queues)) != nullptr;) {
         tell((struct caller *)call);

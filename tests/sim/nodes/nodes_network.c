@@ -10,7 +10,7 @@
 
 struct packet {
     struct host *host;
-    struct fan_request *request; /* NULL: no reply will arrive */
+    struct fanout_request *request; /* NULL: no reply will arrive */
     bool is_batch;
     int64_t replied_ns;
     struct store_event reply;
@@ -24,11 +24,11 @@ static int64_t one_way_ns(void) {
 
 static void on_reply(const struct event *event) {
     const struct packet *packet = event->data;
-    fan_reply(packet->request, &packet->reply, host_now(event->host).boot_ns);
+    fanout_reply(packet->request, &packet->reply, host_now(event->host).boot_ns);
 }
 
 /* The reply is a failure until the caller changes it. */
-static struct store_reply *post_reply(struct host *host, struct fan_request *request,
+static struct store_reply *post_reply(struct host *host, struct fanout_request *request,
                                       int64_t at_ns) {
     struct packet *packet = memory_zeroed(1, sizeof *packet);
     packet->request = request;
@@ -38,18 +38,18 @@ static struct store_reply *post_reply(struct host *host, struct fan_request *req
     return &packet->reply.reply;
 }
 
-static const struct redis_codec *codec_of(const struct fan_request *request) {
+static const struct redis_codec *codec_of(const struct fanout_request *request) {
     return request->is_batch ? &redis_cells_codec : &redis_votes_codec;
 }
 
-static struct store_call call_of(struct fan_request *request) {
+static struct store_call call_of(struct fanout_request *request) {
     return request->is_batch ? (struct store_call){.batch = &request->records.batch}
                              : (struct store_call){.step = &request->locks.step};
 }
 
 static void on_arrival(const struct event *event) {
     const struct packet *packet = event->data;
-    struct fan_request *request = packet->request;
+    struct fanout_request *request = packet->request;
     TRACE("%s reaches node %d%s", packet->host->name, event->index,
           request == nullptr ? ", without a reply" : "");
     const redisReply *raw = server_run(event->index, packet->is_batch, packet->command);
@@ -72,7 +72,8 @@ static void on_arrival(const struct event *event) {
     }
 }
 
-static struct packet *post_request(struct host *host, struct fan_request *request, int64_t at_ns) {
+static struct packet *post_request(struct host *host, struct fanout_request *request,
+                                   int64_t at_ns) {
     static const char *const elections[] = {"e"};
     struct store_setup setup = {.namespace_ = "n", .identity = host->name, .elections = elections};
     struct redis_shared shared = {.setup = &setup, .node_list = host->list.all};
@@ -91,7 +92,7 @@ static struct packet *post_request(struct host *host, struct fan_request *reques
     return packet;
 }
 
-void network_send(void *context, struct fan_request *request) {
+void network_send(void *context, struct fanout_request *request) {
     struct host *host = context;
     const struct node *node = &world.nodes[host->first_node + (int)request->node];
     struct link *link = &host->links[node - world.nodes];
@@ -124,7 +125,7 @@ void network_send(void *context, struct fan_request *request) {
 }
 
 static void on_turn(const struct event *event) {
-    voters_turn(&event->host->voters, (size_t)event->index, event->number, event->data);
+    replication_turn(&event->host->replication, (size_t)event->index, event->number, event->data);
 }
 
 void network_publish(int node, const char *text) {

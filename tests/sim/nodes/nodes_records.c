@@ -6,7 +6,7 @@
  */
 #include "nodes_world.h"
 
-#include "store/redlock/registers.h"
+#include "store/redlock/jobs/caspaxos.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -157,8 +157,8 @@ static bool act(struct host *host, const char *verb, const char *) {
                                        .count = 1,
                                        .is_extra = world.weather != WEATHER_STORY && chance(500),
                                        .rules = &rules};
-    registers_start(&host->fan, &user->batch, "",
-                    &(struct fan_caller){host_now(host), on_done, host});
+    caspaxos_start(&host->fanout, &user->batch, "",
+                   &(struct fanout_caller){host_now(host), on_done, host});
     return true;
 }
 

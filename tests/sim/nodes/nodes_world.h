@@ -7,7 +7,7 @@
 #include "locks/session.h"
 #include "rng.h"
 #include "store/redis/connection/protocol.h"
-#include "store/redlock/voters.h"
+#include "store/redlock/locks/replication.h"
 
 /* Sidecars on the nodes of Redlock, in virtual time. Times are true times unless they name a clock.
  */
@@ -42,12 +42,12 @@ struct host {
     bool impaired; /* by a lasting fault, so its own calls may wait or fail */
 
     unsigned life; /* counts its sidecars */
-    struct redlock_list list;
+    struct redlock_node_list list;
     char all_names[2 * NODES_MAX + 1];
-    struct fan fan;
+    struct fanout fanout;
 
     /* nodes_locks.c */
-    struct voters voters;
+    struct replication replication;
     struct session session;
     struct lock_step step;
 
@@ -157,7 +157,7 @@ int server_do(int node, const char *verb, const char *argument);
 const redisReply *server_run(int node, bool is_batch, const char *command);
 
 /* nodes_network.c */
-void network_send(void *host, struct fan_request *request);
+void network_send(void *host, struct fanout_request *request);
 void network_publish(int node, const char *text);
 
 /* nodes_faults.c */

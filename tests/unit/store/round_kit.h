@@ -1,7 +1,7 @@
 #ifndef GAVEL_TESTS_UNIT_STORE_ROUND_KIT_H
 #define GAVEL_TESTS_UNIT_STORE_ROUND_KIT_H
 
-#include "store/redlock/round.h"
+#include "store/redlock/election/round.h"
 
 #include "driver.h"
 

@@ -9,7 +9,7 @@
 
 /*
  * A call of lua/votes.lua. It differs from a step on a single table in these ways:
- * - Several may be in flight, up to BACKLOG_MAX in redlock/fan.c.
+ * - Several may be in flight, up to BACKLOG_MAX in redlock/fanout.c.
  * - It may have any number of changes. The slots in `keep` are stored even if the node has not
  *   granted them, and a change may wait without taking.
  * - A closed node grants slots too. The sidecar decides whether they count.
@@ -26,7 +26,8 @@ struct node_step {
     struct lock_table table; /* of a survey or a listing; the caller finishes it */
 };
 
-constexpr int NODE_CELL_MAX = 544; /* characters: a record and its head, see redlock/cell.h */
+constexpr int NODE_CELL_MAX =
+    544; /* characters: a record and its head, see redlock/jobs/acceptor.h */
 
 /* The texts of one record. They are on the heap, and the caller frees them. NULL: there is none. */
 struct node_cell {

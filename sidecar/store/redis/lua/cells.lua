@@ -1,4 +1,4 @@
--- Reads or replaces the cells of jobs on a node of Redlock, see store/redlock/registers.h. KEYS[1] is
+-- Reads or replaces the cells of jobs on a node of Redlock, see store/redlock/jobs/caspaxos.h. KEYS[1] is
 -- a hash with a field for each cell, and KEYS[2] that of records.lua, which is only read. ARGV has
 -- three members per cell: its name, the text it must have now or 'read', and its new text. An empty
 -- text stands for no cell. Returns a result, the cell and the plain record for each.
