@@ -41,17 +41,14 @@ static inline void *list_item_at(struct list_link *link, size_t offset) {
     return link != nullptr ? (char *)link - offset : nullptr;
 }
 
-/* The `struct tag` whose `member` is this link, or NULL for NULL. */
-#define LIST_ITEM(link, tag, member)                                                               \
-    ((struct tag *)list_item_at(link, offsetof(struct tag, member)))
+/* The item of this `type` whose `member` is this link, or NULL for NULL. */
+#define LIST_ITEM(link, type, member) ((typeof(type) *)list_item_at(link, offsetof(type, member)))
 
-/* Declares `struct tag *item` and loops over the list. The body may remove and free the current
- * item, but no other. */
-/* NOLINTBEGIN(bugprone-macro-parentheses): `item` is declared here */
-#define LIST_EACH(item, list, tag, member)                                                         \
-    for (struct tag *item = LIST_ITEM((list)->first, tag, member), *item##_next = nullptr;         \
-         item != nullptr && (item##_next = LIST_ITEM(item->member.next, tag, member), true);       \
-         item = item##_next)
-/* NOLINTEND(bugprone-macro-parentheses) */
+/* Declares `type *item` and loops over the list. The body may remove and free the current item, but
+ * no other. */
+#define LIST_EACH(item, list, type, member)                                                        \
+    for (typeof(type) *(item) = LIST_ITEM((list)->first, type, member), *item##_next = nullptr;    \
+         (item) != nullptr && (item##_next = LIST_ITEM((item)->member.next, type, member), true);  \
+         (item) = item##_next)
 
 #endif

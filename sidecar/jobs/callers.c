@@ -72,7 +72,7 @@ void callers_add(struct job *job, uint64_t id, const struct job_call *call) {
 }
 
 struct caller *callers_find(const struct job *job, uint64_t id) {
-    LIST_EACH (caller, &job->callers, caller, link) {
+    LIST_EACH (caller, &job->callers, struct caller, link) {
         if (caller->id == id && !caller->gone) {
             return caller;
         }
@@ -81,7 +81,7 @@ struct caller *callers_find(const struct job *job, uint64_t id) {
 }
 
 struct caller *callers_first(const struct job *job, enum phase phase) {
-    LIST_EACH (caller, &job->callers, caller, link) {
+    LIST_EACH (caller, &job->callers, struct caller, link) {
         if (caller->phase == phase) {
             return caller;
         }
@@ -107,7 +107,7 @@ void callers_dismiss(struct job *job, struct caller *caller, struct job_reply re
 }
 
 void callers_dismiss_all(struct job *job, enum phase phase, struct job_reply reply) {
-    LIST_EACH (caller, &job->callers, caller, link) {
+    LIST_EACH (caller, &job->callers, struct caller, link) {
         if (caller->phase == phase) {
             callers_dismiss(job, caller, reply);
         }
@@ -123,7 +123,7 @@ void callers_tell(const struct job *job, struct caller *caller, const char *why)
 }
 
 void callers_tell_waiting(const struct job *job, const char *why) {
-    LIST_EACH (caller, &job->callers, caller, link) {
+    LIST_EACH (caller, &job->callers, struct caller, link) {
         if (caller->phase == CALL_WAITING || caller->phase == CALL_CLAIMING) {
             callers_tell(job, caller, why);
         }
@@ -132,7 +132,7 @@ void callers_tell_waiting(const struct job *job, const char *why) {
 
 /* The same call on a new connection; NULL: there is none. */
 static struct caller *find_successor(const struct job *job, const struct caller *caller) {
-    LIST_EACH (other, &job->callers, caller, link) {
+    LIST_EACH (other, &job->callers, struct caller, link) {
         if (!other->gone && strcmp(other->call.id, caller->call.id) == 0) {
             return other;
         }
@@ -149,7 +149,7 @@ static bool may_claim_late(const struct caller *caller) {
 
 void callers_drop_gone(struct job *job) {
     size_t kept = 0;
-    LIST_EACH (caller, &job->callers, caller, link) {
+    LIST_EACH (caller, &job->callers, struct caller, link) {
         if (!caller->gone || (caller->phase != CALL_WAITING && caller->phase != CALL_FORGETTING)) {
             continue;
         }
@@ -169,7 +169,7 @@ void callers_drop_gone(struct job *job) {
 }
 
 void callers_free(struct job *job) {
-    LIST_EACH (caller, &job->callers, caller, link) {
+    LIST_EACH (caller, &job->callers, struct caller, link) {
         remove_caller(job, caller);
     }
 }

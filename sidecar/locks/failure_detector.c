@@ -34,7 +34,7 @@ void failure_detector_survey(struct failure_detector *detector, const struct loc
     /* After a gap, we can't tell when a beat has changed. */
     bool watched = detector->surveyed &&
                    arrived.boot_ns - detector->surveyed_ns < LOCK_LEASE_MAX_MS * NS_PER_MS;
-    LIST_EACH (session, &table->sessions, lock_session, link) {
+    LIST_EACH (session, &table->sessions, struct lock_session, link) {
         if (session->deleted) {
             continue;
         }

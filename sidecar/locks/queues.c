@@ -123,7 +123,7 @@ static void add_news(struct lock_queues *queues, struct lock_call *call, enum ca
 }
 
 void queue_confirm_releases(struct lock_queues *queues, struct lock_queue *queue, uint64_t number) {
-    LIST_EACH (call, &queue->releasing, lock_call, in_queue) {
+    LIST_EACH (call, &queue->releasing, struct lock_call, in_queue) {
         if (call->number <= number) {
             list_remove(&queue->releasing, &call->in_queue);
             call->queue = nullptr;
@@ -144,7 +144,7 @@ static void stop_waiting(struct lock_queues *queues, struct lock_call *call) {
 void queue_hand_out(struct lock_queues *queues, struct lock_queue *queue, uint64_t granted,
                     uint64_t token) {
     for (; granted != 0 && queue->waiting_count > 0; granted &= granted - 1) {
-        struct lock_call *call = LIST_ITEM(queue->waiting.first, lock_call, in_queue);
+        struct lock_call *call = LIST_ITEM(queue->waiting.first, struct lock_call, in_queue);
         stop_waiting(queues, call);
         call->slot = (unsigned)__builtin_ctzll(granted);
         call->token = token;
@@ -215,7 +215,7 @@ void queue_set_cause(struct lock_queues *queues, struct lock_call *call, enum ca
 static bool is_taken(const struct lock_call *call, const struct lock_queue *queue) {
     unsigned ahead = (unsigned)__builtin_popcountll(queue->held);
     if (queue->cause == CALL_CAUSE_TAKEN) { /* otherwise the table may be closed, or refuse them */
-        LIST_EACH (other, &queue->waiting, lock_call, in_queue) {
+        LIST_EACH (other, &queue->waiting, struct lock_call, in_queue) {
             if (other == call || ahead == queue->slots) {
                 break;
             }
@@ -315,7 +315,7 @@ size_t queues_break(struct lock_queues *queues, const char *name, int64_t until_
         return 0;
     }
     size_t count = 0;
-    LIST_EACH (call, &queues->holders, lock_call, in_queue) {
+    LIST_EACH (call, &queues->holders, struct lock_call, in_queue) {
         /* A grant that its owner has not heard of yet is not stuck. */
         if (call->queue == queue && !call->broken && !call->has_news) {
             call->broken = true;
@@ -333,7 +333,7 @@ const char *queues_name(const struct lock_call *call) {
 }
 
 struct lock_call *queues_next_news(struct lock_queues *queues) {
-    struct lock_call *call = LIST_ITEM(queues->news.first, lock_call, in_news);
+    struct lock_call *call = LIST_ITEM(queues->news.first, struct lock_call, in_news);
     if (call != nullptr) {
         call->has_news = false;
         list_remove(&queues->news, &call->in_news);
@@ -366,7 +366,7 @@ void queues_expire(struct lock_queues *queues, int64_t now_ns, enum call_cause t
         return;
     }
     queues->due_ns = NEVER_NS;
-    LIST_EACH (call, &queues->calls, lock_call, in_all) {
+    LIST_EACH (call, &queues->calls, struct lock_call, in_all) {
         if (now_ns < call->due_ns) {
             set_due(queues, call, call->due_ns);
         } else if (call->state == CALL_HELD) {
@@ -379,7 +379,7 @@ void queues_expire(struct lock_queues *queues, int64_t now_ns, enum call_cause t
 }
 
 void queues_fail(struct lock_queues *queues, enum call_cause cause) {
-    LIST_EACH (call, &queues->calls, lock_call, in_all) {
+    LIST_EACH (call, &queues->calls, struct lock_call, in_all) {
         if (call->state == CALL_WAITING) {
             end_and_refile(queues, call, CALL_FAILED, cause);
         }
@@ -387,7 +387,7 @@ void queues_fail(struct lock_queues *queues, enum call_cause cause) {
 }
 
 void queues_trouble(struct lock_queues *queues) {
-    LIST_EACH (call, &queues->calls, lock_call, in_all) {
+    LIST_EACH (call, &queues->calls, struct lock_call, in_all) {
         if (call->state == CALL_WAITING && call->patient) {
             queue_set_cause(queues, call, CALL_CAUSE_STORE);
         } else if (call->state == CALL_WAITING) {
@@ -397,7 +397,7 @@ void queues_trouble(struct lock_queues *queues) {
 }
 
 void queues_limit_holds(struct lock_queues *queues, int64_t until_ns) {
-    LIST_EACH (call, &queues->calls, lock_call, in_all) {
+    LIST_EACH (call, &queues->calls, struct lock_call, in_all) {
         if (call->state == CALL_HELD && until_ns < call->due_ns) {
             set_due(queues, call, until_ns);
         }
@@ -405,7 +405,7 @@ void queues_limit_holds(struct lock_queues *queues, int64_t until_ns) {
 }
 
 void queues_reset(struct lock_queues *queues, enum call_cause cause) {
-    LIST_EACH (call, &queues->calls, lock_call, in_all) {
+    LIST_EACH (call, &queues->calls, struct lock_call, in_all) {
         if (call->state == CALL_HELD) {
             end_and_refile(queues, call, CALL_LOST, cause);
         }
@@ -413,7 +413,7 @@ void queues_reset(struct lock_queues *queues, enum call_cause cause) {
     struct list *const lists[] = {&queues->urgent, &queues->polled, &queues->resting,
                                   &queues->outside, &queues->asked};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
-        LIST_EACH (queue, lists[i], lock_queue, link) {
+        LIST_EACH (queue, lists[i], struct lock_queue, link) {
             queue->stored = queue->listed = false;
             queue->cause = CALL_CAUSE_NONE;
             queue->must_ask = true;
@@ -434,7 +434,7 @@ void queues_wake(struct lock_queues *queues, const char *name) {
 
 size_t queues_poll(struct lock_queues *queues) {
     size_t count = 0;
-    LIST_EACH (queue, &queues->resting, lock_queue, link) {
+    LIST_EACH (queue, &queues->resting, struct lock_queue, link) {
         queue_move(queue, &queues->polled);
         count++;
     }
@@ -442,7 +442,7 @@ size_t queues_poll(struct lock_queues *queues) {
 }
 
 void queues_return(struct lock_queues *queues) {
-    LIST_EACH (queue, &queues->outside, lock_queue, link) {
+    LIST_EACH (queue, &queues->outside, struct lock_queue, link) {
         queue->returns = true;
         queue_move(queue, &queues->polled);
     }
@@ -450,7 +450,7 @@ void queues_return(struct lock_queues *queues) {
 
 void queues_finish(struct lock_queues *queues) {
     assert(list_is_empty(&queues->news));
-    LIST_EACH (call, &queues->calls, lock_call, in_all) {
+    LIST_EACH (call, &queues->calls, struct lock_call, in_all) {
         assert(call->orphan);
         free(call);
     }

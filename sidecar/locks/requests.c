@@ -31,7 +31,7 @@ constexpr int WANTED_MAX = LOCK_SLOTS_MAX + 1; /* one more than all slots keeps 
 static size_t ask_from(struct lock_queues *queues, struct list *list, struct lock_change *changes,
                        size_t count, size_t max) {
     for (; count < max && !list_is_empty(list); count++) {
-        struct lock_queue *queue = LIST_ITEM(list->first, lock_queue, link);
+        struct lock_queue *queue = LIST_ITEM(list->first, struct lock_queue, link);
         queue_move(queue, &queues->asked);
         queue->must_ask = false;
         queue->stored = true;
@@ -94,7 +94,7 @@ static void answer_rest(struct lock_queues *queues, struct lock_queue *queue,
     if (change->take > 0) {
         queues->met_stale = stale_may_explain && cause != CALL_CAUSE_NONE;
     }
-    LIST_EACH (call, &queue->waiting, lock_call, in_queue) {
+    LIST_EACH (call, &queue->waiting, struct lock_call, in_queue) {
         bool asked = call->number <= queues->asked_number;
         bool ends = asked && (refused || (cause == CALL_CAUSE_TAKEN && !call->patient));
         if (ends && stale_may_explain) {
@@ -118,7 +118,7 @@ bool requests_answered(struct lock_queues *queues, const struct lock_step *step)
     bool held_back = false;
     for (size_t i = 0; i < step->change_count; i++) {
         const struct lock_change *change = &step->changes[i];
-        struct lock_queue *queue = LIST_ITEM(queues->asked.first, lock_queue, link);
+        struct lock_queue *queue = LIST_ITEM(queues->asked.first, struct lock_queue, link);
         assert(queue != nullptr && queue->name == change->name);
         uint64_t granted = change->held & ~change->keep;
         unsigned count = (unsigned)__builtin_popcountll(granted);
@@ -142,7 +142,7 @@ bool requests_answered(struct lock_queues *queues, const struct lock_step *step)
 }
 
 void requests_end(struct lock_queues *queues) {
-    LIST_EACH (queue, &queues->asked, lock_queue, link) {
+    LIST_EACH (queue, &queues->asked, struct lock_queue, link) {
         queue->must_ask = true;
         queue_move(queue, nullptr);
         queue_refile_or_free(queues, queue);

@@ -61,8 +61,8 @@ static void drop_output(struct caller *caller) {
 
 /* All connections share one limit, and the one that has the most output waiting pays for it. */
 static void make_room(struct lock_server *server) {
-    struct caller *worst = LIST_ITEM(server->callers.first, caller, link);
-    LIST_EACH (caller, &server->callers, caller, link) {
+    struct caller *worst = LIST_ITEM(server->callers.first, struct caller, link);
+    LIST_EACH (caller, &server->callers, struct caller, link) {
         worst = caller->size > worst->size ? caller : worst;
     }
     drop_output(worst);
@@ -137,7 +137,7 @@ static void tell_lease(struct lock_server *server) {
     }
     server->told_deadline_ns = deadline_ns;
     struct validity validity = validity_now(server);
-    LIST_EACH (caller, &server->callers, caller, link) {
+    LIST_EACH (caller, &server->callers, struct caller, link) {
         if (caller->held > 0) {
             say(caller, "lease %" PRId64 " %" PRId64 "\n", validity.ms, validity.deadline_ns);
         }
@@ -147,7 +147,7 @@ static void tell_lease(struct lock_server *server) {
 void lock_server_flush(struct lock_server *server) {
     tell_lease(server);
     while (!list_is_empty(&server->unflushed)) {
-        struct caller *caller = LIST_ITEM(server->unflushed.first, caller, in_unflushed);
+        struct caller *caller = LIST_ITEM(server->unflushed.first, struct caller, in_unflushed);
         list_remove(&server->unflushed, &caller->in_unflushed);
         caller->unflushed = false;
         send_output(caller->client);

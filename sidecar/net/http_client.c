@@ -120,7 +120,7 @@ static void on_lookup(void *context, const struct addresses *addresses, const ch
     if (addresses != nullptr) {
         server->addresses = *addresses;
     }
-    LIST_EACH (transfer, &client->transfers, http_transfer, link) {
+    LIST_EACH (transfer, &client->transfers, struct http_transfer, link) {
         if (transfer->server != server || !transfer->waiting) {
             continue;
         }
@@ -160,7 +160,7 @@ const char *http_client_suspect(struct http_transfer *transfer) {
 /* Returns NULL if the host is an IP address. */
 static struct server *find_server(struct http_client *client, const char *host, uint16_t port) {
     struct addresses addresses;
-    LIST_EACH (known, &client->servers, server, link) {
+    LIST_EACH (known, &client->servers, struct server, link) {
         if (strcmp(known->resolver.host, host) == 0 && known->resolver.port == port) {
             return known;
         }
@@ -298,7 +298,7 @@ static void explain(struct http_transfer *transfer, CURLcode result) {
 /* Starts the timer for the next deadline. */
 static void schedule(struct http_client *client) {
     int64_t next_ns = NEVER_NS;
-    LIST_EACH (transfer, &client->transfers, http_transfer, link) {
+    LIST_EACH (transfer, &client->transfers, struct http_transfer, link) {
         next_ns = transfer->deadline_ns < next_ns ? transfer->deadline_ns : next_ns;
     }
     timer_start(&client->deadline, next_ns);
@@ -361,7 +361,7 @@ static void deliver_reply(struct http_client *client, struct http_transfer *tran
 static void deliver(struct http_client *client) {
     struct list_link *link = client->transfers.first;
     while (link != nullptr) {
-        struct http_transfer *transfer = LIST_ITEM(link, http_transfer, link);
+        struct http_transfer *transfer = LIST_ITEM(link, struct http_transfer, link);
         bool chunk = transfer->request.chunk != nullptr && transfer->size > 0;
         if (!chunk && !transfer->finished) {
             link = link->next;
@@ -380,7 +380,7 @@ static void deliver(struct http_client *client) {
 static void on_deadline(struct timer *timer) {
     struct http_client *client = timer->context;
     int64_t now_ns = clock_now().boot_ns;
-    LIST_EACH (transfer, &client->transfers, http_transfer, link) {
+    LIST_EACH (transfer, &client->transfers, struct http_transfer, link) {
         if (transfer->deadline_ns <= now_ns) {
             fail(transfer, http_client_suspect(transfer));
             transfer->finished = true;
@@ -748,7 +748,7 @@ void http_client_cancel(struct http_transfer *transfer) {
 
 static void on_all_closed(void *context) {
     struct http_client *client = context;
-    LIST_EACH (server, &client->servers, server, link) {
+    LIST_EACH (server, &client->servers, struct server, link) {
         free(server);
     }
     free(client);
@@ -778,16 +778,16 @@ static void on_wake_closed(uv_handle_t *handle) {
 
 void http_client_close(struct http_client *client) {
     assert(!client->handles.closing);
-    LIST_EACH (transfer, &client->transfers, http_transfer, link) {
+    LIST_EACH (transfer, &client->transfers, struct http_transfer, link) {
         cancel(client, transfer);
     }
-    LIST_EACH (server, &client->servers, server, link) {
+    LIST_EACH (server, &client->servers, struct server, link) {
         if (server->lookup != nullptr) {
             lookup_cancel(server->lookup);
         }
     }
     client->handles.closing = true; /* libcurl's callbacks do nothing from now on */
-    LIST_EACH (watch, &client->watches, watch, link) {
+    LIST_EACH (watch, &client->watches, struct watch, link) {
         close_watch(watch);
     }
     if (client->multi != nullptr) {

@@ -92,7 +92,7 @@ static unsigned *count_of(struct http_server *server, const struct list *list) {
 }
 
 static struct connection *oldest(const struct list *list) {
-    return LIST_ITEM(list->first, connection, link);
+    return LIST_ITEM(list->first, struct connection, link);
 }
 
 static void connection_remove(struct http_server *server, struct connection *connection) {
@@ -131,7 +131,7 @@ static void shut_down(struct http_server *server, struct connection *connection)
 }
 
 static void shut_down_waiting_in(struct http_server *server, struct list *list) {
-    LIST_EACH (one, list, connection, link) {
+    LIST_EACH (one, list, struct connection, link) {
         if (!one->answering) {
             shut_down(server, one);
         }
@@ -220,7 +220,7 @@ static bool peer_has_closed(const struct connection *connection) {
 /* The library ignores suspended connections, and closes them only once they are resumed. A
  * half-closed peer may still be reading, so it gets its reply now. */
 static void check_held(struct http_server *server) {
-    LIST_EACH (one, &server->held, connection, link) {
+    LIST_EACH (one, &server->held, struct connection, link) {
         struct pollfd peer = {.fd = one->fd, .events = POLLRDHUP};
         if (poll(&peer, 1, 0) <= 0) {
             continue;
@@ -249,7 +249,7 @@ static uint64_t close_disconnected(struct http_server *server, uint64_t next_ms)
         server->sweep_ms = now_ms + SWEEP_EVERY_MS;
         server->input_since_sweep = false;
         check_held(server);
-        LIST_EACH (one, &server->idle, connection, link) {
+        LIST_EACH (one, &server->idle, struct connection, link) {
             if (peer_has_closed(one)) {
                 shut_down(server, one);
             }

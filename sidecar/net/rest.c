@@ -191,7 +191,7 @@ static void forget_failure(struct rest_call *call) {
 }
 
 static void destroy(struct rest *rest, struct rest_call *call) {
-    LIST_EACH (attempt, &call->attempts, attempt, link) {
+    LIST_EACH (attempt, &call->attempts, struct attempt, link) {
         cancel(attempt);
     }
     if (rest->reading == call) {
@@ -308,7 +308,7 @@ static bool outlasts_failure(struct rest_call *call, int64_t sent_ns, int64_t no
 static void handle_reply(struct rest_call *call, const struct attempt *attempt,
                          struct http_reply http, int64_t now_ns) {
     struct rest *rest = call->rest;
-    const struct attempt *oldest = LIST_ITEM(call->attempts.first, attempt, link);
+    const struct attempt *oldest = LIST_ITEM(call->attempts.first, struct attempt, link);
     if (call->unread_size > 0) {
         http.body = call->unread;
         http.size = call->unread_size;
@@ -362,8 +362,8 @@ static void on_done(void *context, const struct http_reply *http) {
 
 static struct rest_reply time_out(struct rest *rest, struct rest_call *call, int64_t now_ns) {
     const struct rest_request *request = &call->request;
-    struct attempt *oldest = LIST_ITEM(call->attempts.first, attempt, link);
-    struct attempt *newest = LIST_ITEM(call->attempts.last, attempt, link);
+    struct attempt *oldest = LIST_ITEM(call->attempts.first, struct attempt, link);
+    struct attempt *newest = LIST_ITEM(call->attempts.last, struct attempt, link);
     struct http_reply http = {.error = http_client_suspect(newest->transfer), .body = ""};
     struct rest_reply reply = {.overloaded =
                                    request->patience_ns > 0 &&
@@ -406,7 +406,7 @@ static int64_t deadline_of(const struct rest_call *call) {
 static void on_timer(struct timer *timer) {
     struct rest *rest = timer->context;
     int64_t now_ns = clock_now().boot_ns;
-    LIST_EACH (call, &rest->calls, rest_call, link) {
+    LIST_EACH (call, &rest->calls, struct rest_call, link) {
         if (deadline_of(call) <= now_ns) {
             expire(rest, call, now_ns);
             break;
@@ -476,7 +476,7 @@ static void try_next_attempt(struct rest *rest, struct rest_call *call, int64_t 
         return;
     }
     if (call->running > 0 && call->failure == nullptr) {
-        const struct attempt *newest = LIST_ITEM(call->attempts.last, attempt, link);
+        const struct attempt *newest = LIST_ITEM(call->attempts.last, struct attempt, link);
         call->was_overdue = true;
         http_client_suspect(newest->transfer);
         if (rest->setup.overdue != nullptr) {
@@ -490,7 +490,7 @@ static void try_next_attempt(struct rest *rest, struct rest_call *call, int64_t 
         return;
     }
     if (call->running == ATTEMPTS_MAX) { /* a slow server answers the oldest first, so that stays */
-        cancel(LIST_ITEM(call->attempts.first->next, attempt, link));
+        cancel(LIST_ITEM(call->attempts.first->next, struct attempt, link));
     }
     start_attempt(rest, call, now_ns);
 }
@@ -510,7 +510,7 @@ static void send_waiting(struct rest *rest) {
     }
     int64_t now_ns = clock_now().boot_ns;
     int64_t next_ns = NEVER_NS;
-    LIST_EACH (call, &rest->calls, rest_call, link) {
+    LIST_EACH (call, &rest->calls, struct rest_call, link) {
         if (may_send(rest, call, now_ns)) {
             if (call->next_attempt_ns <= now_ns) {
                 try_next_attempt(rest, call, now_ns);
@@ -589,7 +589,7 @@ struct rest *rest_create(const struct rest_setup *setup) {
 
 void rest_close(struct rest *rest) {
     cancel(rest->lingering);
-    LIST_EACH (call, &rest->calls, rest_call, link) {
+    LIST_EACH (call, &rest->calls, struct rest_call, link) {
         destroy(rest, call);
     }
     http_client_close(rest->http);

@@ -26,7 +26,7 @@ const struct socket_handler resign_handler = {
 };
 
 void socket_resigned(struct socket_server *server, size_t election) {
-    LIST_EACH (client, socket_handler_clients(server, &resign_handler, election), client,
+    LIST_EACH (client, socket_handler_clients(server, &resign_handler, election), struct client,
                in_handler) {
         client_end(client);
         client_count_ok(client);

@@ -58,7 +58,7 @@ static void on_timer(struct timer *timer) {
     int64_t now_ns = clock_now().boot_ns;
     int64_t next_ns = NEVER_NS;
     int resumed = 0;
-    LIST_EACH (one, &waiters->list, waiter, link) {
+    LIST_EACH (one, &waiters->list, struct waiter, link) {
         if (!has_news(one) && now_ns < one->until_ns) {
             next_ns = min_i64(next_ns, one->until_ns);
         } else if (resumed++ < RESUME_BATCH) {

@@ -23,7 +23,7 @@ static struct {
 /* --- The server ------------------------------------------------------------------------------- */
 
 static void wake_clients(void) {
-    LIST_EACH (client, &server.clients, example_client, link) {
+    LIST_EACH (client, &server.clients, struct example_client, link) {
         timer_start(&client->timer, 0);
     }
 }
@@ -121,7 +121,7 @@ static void serve(struct pending *pending) {
 
 static void on_timer(struct timer *timer) {
     struct example_client *client = timer->context;
-    LIST_EACH (pending, &client->requests, pending, link) {
+    LIST_EACH (pending, &client->requests, struct pending, link) {
         if (!pending->ended) {
             serve(pending);
         }
@@ -153,7 +153,7 @@ void example_cancel(void *request) {
 }
 
 void example_client_close(struct example_client *client) {
-    LIST_EACH (pending, &client->requests, pending, link) {
+    LIST_EACH (pending, &client->requests, struct pending, link) {
         pending->ended = true;
     }
     list_remove(&server.clients, &client->link);
@@ -161,7 +161,7 @@ void example_client_close(struct example_client *client) {
 }
 
 void example_client_finish(struct example_client *client) {
-    LIST_EACH (pending, &client->requests, pending, link) {
+    LIST_EACH (pending, &client->requests, struct pending, link) {
         destroy(client, pending);
     }
 }

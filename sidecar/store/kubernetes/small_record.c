@@ -87,7 +87,7 @@ static void destroy(struct round *round) {
 /* Replies to the remaining batches. Without a failure, their changes have been made. */
 static void finish_round(struct round *round, const struct rest_reply *failure) {
     struct kube_records *records = round->records;
-    LIST_EACH (call, &records->queue, store_call, link) {
+    LIST_EACH (call, &records->queue, struct store_call, link) {
         if (serves(round, call) && !finish_batch(call, failure)) {
             break;
         }
@@ -122,7 +122,7 @@ static void apply(struct round *round, struct store_batch *batch, const json_t *
 
 /* Replies to the batches that change nothing, so that they don't depend on the write. */
 static void finish_readers(struct round *round, const json_t *annotations) {
-    LIST_EACH (call, &round->records->queue, store_call, link) {
+    LIST_EACH (call, &round->records->queue, struct store_call, link) {
         if (!serves(round, call)) {
             continue;
         }
@@ -189,7 +189,7 @@ static void on_read(void *context, const struct rest_reply *reply) {
     finish_readers(round, annotations);
     json_array_clear(round->found);
     json_t *changes = json_object();
-    LIST_EACH (call, &round->records->queue, store_call, link) {
+    LIST_EACH (call, &round->records->queue, struct store_call, link) {
         if (serves(round, call)) {
             apply(round, call->batch, annotations, changes);
         }
@@ -207,7 +207,7 @@ static void on_read(void *context, const struct rest_reply *reply) {
 static bool gather(struct round *round) {
     round->read_ns = clock_now().boot_ns;
     round->request.deadline_ns = 0;
-    LIST_EACH (call, &round->records->queue, store_call, link) {
+    LIST_EACH (call, &round->records->queue, struct store_call, link) {
         struct rest_request request = kube_batch_request(call, on_read, round);
         if (serves(round, call) && request.deadline_ns > round->request.deadline_ns) {
             round->request = request;
@@ -238,7 +238,7 @@ static void on_patched(void *context, const struct rest_reply *reply) {
         return;
     }
     const json_t *annotations = kube_lease_annotations(reply->json);
-    LIST_EACH (call, &round->records->queue, store_call, link) {
+    LIST_EACH (call, &round->records->queue, struct store_call, link) {
         for (size_t i = 0; serves(round, call) && i < call->batch->count; i++) {
             struct store_record *record = &call->batch->records[i];
             char key[KEY_SIZE];
@@ -258,7 +258,7 @@ static void on_patched(void *context, const struct rest_reply *reply) {
 static json_t *patch_for(const struct round *round) {
     json_t *patch = json_array();
     bool possible = true;
-    LIST_EACH (call, &round->records->queue, store_call, link) {
+    LIST_EACH (call, &round->records->queue, struct store_call, link) {
         for (size_t i = 0; serves(round, call) && i < call->batch->count; i++) {
             const struct store_record *record = &call->batch->records[i];
             char key[KEY_SIZE];
@@ -289,7 +289,7 @@ static void send_first_request(struct round *round) {
 }
 
 static void start_round(struct kube_records *records, size_t election) {
-    LIST_EACH (running, &records->rounds, round, link) {
+    LIST_EACH (running, &records->rounds, struct round, link) {
         if (running->election == election) {
             return;
         }
@@ -304,7 +304,7 @@ static void start_round(struct kube_records *records, size_t election) {
 
 static void start_rounds(struct timer *timer) {
     struct kube_records *records = timer->context;
-    LIST_EACH (call, &records->queue, store_call, link) {
+    LIST_EACH (call, &records->queue, struct store_call, link) {
         start_round(records, call->request.election);
     }
 }
@@ -336,7 +336,7 @@ void kube_records_close(struct kube_records *records) {
 }
 
 void kube_records_free(struct kube_records *records) {
-    LIST_EACH (round, &records->rounds, round, link) {
+    LIST_EACH (round, &records->rounds, struct round, link) {
         destroy(round);
     }
     free(records);

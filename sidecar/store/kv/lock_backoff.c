@@ -112,7 +112,7 @@ bool kv_backoff_others_are_late(const struct kv_run *run) {
     int64_t now_us = clock_now().real_ns / NS_PER_US;
     int late = 0;
     kv_view_load_sessions(&run->view, &table);
-    LIST_EACH (session, &table.sessions, lock_session, link) {
+    LIST_EACH (session, &table.sessions, struct lock_session, link) {
         int64_t age_ms = (now_us - (int64_t)session->beat) / 1000;
         late += session->id != run->step->session && age_ms > session->lease_ms * 2 / 5 &&
                 age_ms < session->lease_ms * 4 / 5;

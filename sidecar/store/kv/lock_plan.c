@@ -191,12 +191,12 @@ static void write_items(struct work *work) {
     const struct lock_step *step = work->plan->step;
     const char *use;
     json_t *value;
-    LIST_EACH (session, &work->table.sessions, lock_session, link) {
+    LIST_EACH (session, &work->table.sessions, struct lock_session, link) {
         if (session->changed) {
             write_session(work, session);
         }
     }
-    LIST_EACH (entry, &work->table.entries, lock_entry, link) {
+    LIST_EACH (entry, &work->table.entries, struct lock_entry, link) {
         if (entry->changed) {
             write_lock(work, entry);
         }
@@ -251,7 +251,7 @@ static bool may_guess(const struct work *work) {
 /* Whether the step would make a list of waiters too long, unless some of them are stale. */
 static bool needs_sessions(const struct work *work) {
     size_t max = work->plan->layout->waiters_max;
-    LIST_EACH (entry, &work->table.entries, lock_entry, link) {
+    LIST_EACH (entry, &work->table.entries, struct lock_entry, link) {
         size_t waiters = 0;
         for (size_t i = 0; entry->changed && i < entry->user_count; i++) {
             waiters += entry->users[i].slot == LOCK_WAITER;
@@ -273,7 +273,7 @@ static bool only_looks(const struct work *work) {
         step->removal_count > 0 || work->table.changed) {
         return false;
     }
-    LIST_EACH (entry, &work->table.entries, lock_entry, link) {
+    LIST_EACH (entry, &work->table.entries, struct lock_entry, link) {
         if (entry->changed) {
             return false;
         }
@@ -297,7 +297,7 @@ static bool waits_outside(const struct work *work) {
             return false; /* a call that can't wait */
         }
     }
-    LIST_EACH (session, &work->table.sessions, lock_session, link) {
+    LIST_EACH (session, &work->table.sessions, struct lock_session, link) {
         int64_t age_ms = llabs(plan->site.now_us - (int64_t)session->beat) / 1000;
         busy += session->id != step->session && age_ms < session->lease_ms / BUSY_PART;
     }

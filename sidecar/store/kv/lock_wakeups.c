@@ -70,7 +70,7 @@ static void on_message(struct kv_watch *watch, struct kv_view *view) {
         report(wakeups, nullptr);
     }
     kv_view_load_locks(view, SIZE_MAX, &table);
-    LIST_EACH (entry, &table.entries, lock_entry, link) {
+    LIST_EACH (entry, &table.entries, struct lock_entry, link) {
         json_t *value = kv_item(&view->items, ITEM_LOCK, entry->name);
         if (lock_entry_is_turn_of(entry, wakeups->session)) {
             kv_items_put(&ours, ITEM_LOCK, entry->name, json_incref(value));

@@ -211,7 +211,7 @@ void kv_records_start(struct kv *kv, struct store_call *call) {
 }
 
 void kv_records_finish(struct kv *kv) {
-    LIST_EACH (exchange, &kv->batches, exchange, link) {
+    LIST_EACH (exchange, &kv->batches, struct exchange, link) {
         destroy(exchange);
     }
 }

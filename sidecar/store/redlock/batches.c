@@ -227,14 +227,14 @@ static void advance(struct ballot *ballot) {
 /* All work is done here, where no node is using a part any more. */
 static void on_timer(struct timer *timer) {
     struct redlock_batches *batches = timer->context;
-    LIST_EACH (ballot, &batches->ballots, ballot, link) {
+    LIST_EACH (ballot, &batches->ballots, struct ballot, link) {
         advance(ballot);
         if (batches->handles->closing) {
             return;
         }
     }
     int64_t at_ns = NEVER_NS;
-    LIST_EACH (ballot, &batches->ballots, ballot, link) {
+    LIST_EACH (ballot, &batches->ballots, struct ballot, link) {
         at_ns = ballot->decide_ns < at_ns ? ballot->decide_ns : at_ns;
     }
     timer_start(timer, at_ns);
@@ -260,7 +260,7 @@ static void on_replied(struct store_batch *batch, const struct store_event *even
 
 static size_t backlog(const struct redlock_batches *batches, size_t node) {
     size_t count = 0;
-    LIST_EACH (ballot, &batches->ballots, ballot, link) {
+    LIST_EACH (ballot, &batches->ballots, struct ballot, link) {
         enum part_state state = ballot->parts[node].state;
         bool waits = state == PART_ASKED || state == PART_REPAIRING;
         count += waits && ballot->call == nullptr ? 1 : 0;
@@ -310,7 +310,7 @@ void redlock_batches_close(struct redlock_batches *batches) {
 }
 
 void redlock_batches_finish(struct redlock_batches *batches) {
-    LIST_EACH (ballot, &batches->ballots, ballot, link) {
+    LIST_EACH (ballot, &batches->ballots, struct ballot, link) {
         destroy(ballot);
     }
 }

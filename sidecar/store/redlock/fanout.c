@@ -272,7 +272,7 @@ void fanout_end(struct fanout_task *task, struct store_event *event) {
 
 static struct fanout_task *next_task(const struct fanout *fanout) {
     struct fanout_task *next = nullptr;
-    LIST_EACH (task, &fanout->tasks, fanout_task, link) {
+    LIST_EACH (task, &fanout->tasks, struct fanout_task, link) {
         if (next == nullptr || task->due_ns < next->due_ns) {
             next = task;
         }
@@ -294,11 +294,11 @@ void fanout_tick(struct fanout *fanout, int64_t now_ns) {
 }
 
 void fanout_finish(struct fanout *fanout) {
-    LIST_EACH (task, &fanout->tasks, fanout_task, link) {
+    LIST_EACH (task, &fanout->tasks, struct fanout_task, link) {
         fanout_begin_round(task);
         free(task);
     }
-    LIST_EACH (request, &fanout->in_flight, fanout_request, link) {
+    LIST_EACH (request, &fanout->in_flight, struct fanout_request, link) {
         free_request(request);
     }
 }

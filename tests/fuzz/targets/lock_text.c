@@ -66,7 +66,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         check_session(&single);
     }
     if (lock_sessions_parse(&table, input)) {
-        LIST_EACH (session, &table.sessions, lock_session, link) {
+        LIST_EACH (session, &table.sessions, struct lock_session, link) {
             check_session(session);
         }
     }
@@ -76,7 +76,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     lock_entries_parse(&table, input);
     struct lock_entry *whole = lock_table_add_entry(&table, "whole");
     (void)lock_entry_parse(whole, input.text, size);
-    LIST_EACH (entry, &table.entries, lock_entry, link) {
+    LIST_EACH (entry, &table.entries, struct lock_entry, link) {
         check_entry(entry);
     }
     take_all(&table, whole);

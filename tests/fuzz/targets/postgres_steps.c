@@ -55,10 +55,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         require(poll.held == 0 && look.result.epoch == 77);
     }
     (void)pg_named_read_items(&table, result);
-    LIST_EACH (session, &table.sessions, lock_session, link) {
+    LIST_EACH (session, &table.sessions, struct lock_session, link) {
         require(session->id != 0 && session->lease_ms <= LOCK_LEASE_MAX_MS);
     }
-    LIST_EACH (entry, &table.entries, lock_entry, link) {
+    LIST_EACH (entry, &table.entries, struct lock_entry, link) {
         require(lock_name_is_valid(entry->name, strlen(entry->name)));
     }
     lock_table_finish(&table);

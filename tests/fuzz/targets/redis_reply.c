@@ -81,10 +81,10 @@ static void check_locks(const redisReply *answer) {
         require(changes[1].result <= LOCK_DAMAGED && changes[1].other_slots <= LOCK_SLOTS_MAX);
         const struct lock_table *table = &shared.tables[step->listing];
         require(table->session_count <= LOCK_SESSIONS_MAX);
-        LIST_EACH (session, &table->sessions, lock_session, link) {
+        LIST_EACH (session, &table->sessions, struct lock_session, link) {
             require(session->id != 0 && session->lease_ms <= LOCK_LEASE_MAX_MS);
         }
-        LIST_EACH (entry, &table->entries, lock_entry, link) {
+        LIST_EACH (entry, &table->entries, struct lock_entry, link) {
             require(lock_name_is_valid(entry->name, strlen(entry->name)));
         }
     }

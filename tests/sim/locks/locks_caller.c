@@ -101,7 +101,7 @@ static void on_break(struct world *, const struct message *message) {
     }
     struct host *host = stuck->host;
     TRACE("%s is broken on S%d", lock_names[stuck->name], host->index);
-    LIST_EACH (caller, &world.callers, caller, link) {
+    LIST_EACH (caller, &world.callers, struct caller, link) {
         if (caller->host == host && caller->name == stuck->name && caller->attached &&
             caller->granted && caller->call.state == CALL_HELD && caller->broken_ns == 0) {
             caller->broken_ns = host->session.safety.lease.boot_deadline_ns;
@@ -112,7 +112,7 @@ static void on_break(struct world *, const struct message *message) {
 }
 
 void callers_offer_faults(const struct host *host) {
-    LIST_EACH (caller, &world.callers, caller, link) {
+    LIST_EACH (caller, &world.callers, struct caller, link) {
         if (caller->host != host || !caller->attached) {
             continue;
         }
@@ -134,7 +134,7 @@ static void extend(struct caller *caller) {
 }
 
 void callers_extend(const struct host *host) {
-    LIST_EACH (caller, &world.callers, caller, link) {
+    LIST_EACH (caller, &world.callers, struct caller, link) {
         if (caller->host != host || !caller->attached) {
             continue;
         }
@@ -204,7 +204,7 @@ void caller_told(struct caller *caller) {
 }
 
 void callers_detach(const struct host *host) {
-    LIST_EACH (caller, &world.callers, caller, link) {
+    LIST_EACH (caller, &world.callers, struct caller, link) {
         if (caller->host == host && (caller->attached || caller->released_in != 0)) {
             queues_remove(&caller->host->session.queues, &caller->call, 0);
             caller->attached = false;

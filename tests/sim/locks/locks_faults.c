@@ -29,7 +29,7 @@ static void pause_sidecar(struct host *host) {
 
 /* A caller that has seen its deadline pass stays stopped. */
 static void look_at_clocks(void) {
-    LIST_EACH (caller, &world.callers, caller, link) {
+    LIST_EACH (caller, &world.callers, struct caller, link) {
         caller_trusts(caller);
     }
 }

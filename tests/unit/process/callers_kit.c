@@ -31,7 +31,7 @@ static struct caller *caller_at(int fd) {
     if (getpeername(fd, (struct sockaddr *)&address, &size) != 0) {
         return nullptr;
     }
-    LIST_EACH (caller, &callers, caller, link) {
+    LIST_EACH (caller, &callers, struct caller, link) {
         if (caller->address_size == size && memcmp(&caller->address, &address, size) == 0) {
             return caller;
         }
@@ -163,7 +163,7 @@ void caller_start(struct caller *caller, struct node *node, const char *request)
         getsockname(caller->fd, (struct sockaddr *)&caller->address, &caller->address_size) != 0) {
         die("cannot connect to %s", node->identity);
     }
-    const struct caller *last = LIST_ITEM(callers.last, caller, link);
+    const struct caller *last = LIST_ITEM(callers.last, struct caller, link);
     caller->number = last != nullptr ? last->number + 1 : 1;
     caller->present = true;
     list_append(&callers, &caller->link);

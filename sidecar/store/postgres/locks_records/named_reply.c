@@ -125,7 +125,7 @@ bool pg_named_read_look(struct lock_step *step, const PGresult *items, int64_t n
         lock_table_step(&table, step, &site);
         suffices = step->result.verdict == LOCK_STEP_DONE;
     }
-    LIST_EACH (entry, &table.entries, lock_entry, link) {
+    LIST_EACH (entry, &table.entries, struct lock_entry, link) {
         suffices &= !entry->changed;
     }
     lock_table_finish(&table);

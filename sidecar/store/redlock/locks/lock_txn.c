@@ -117,7 +117,7 @@ static bool is_clear(const struct vote *vote, unsigned voting) {
     if (!is_majority(vote, voting)) {
         return false;
     }
-    LIST_EACH (claim, &vote->replication->claims.unsettled, claim, link) {
+    LIST_EACH (claim, &vote->replication->claims.unsettled, struct claim, link) {
         if (claim->asked == nullptr) {
             continue;
         }
@@ -171,7 +171,7 @@ static bool may_redraw(const struct vote *vote, const struct claim *claim, unsig
 static enum repeat apply_votes(struct vote *vote, const struct lock_quorum *quorum,
                                bool again_anyway) {
     enum repeat repeat = REPEAT_NONE;
-    LIST_EACH (claim, &vote->replication->claims.unsettled, claim, link) {
+    LIST_EACH (claim, &vote->replication->claims.unsettled, struct claim, link) {
         if (claim->asked == nullptr) {
             continue;
         }
@@ -387,7 +387,7 @@ static bool needs_slow_nodes(const struct vote *vote, unsigned voting) {
             return true;
         }
     }
-    LIST_EACH (claim, &vote->replication->claims.unsettled, claim, link) {
+    LIST_EACH (claim, &vote->replication->claims.unsettled, struct claim, link) {
         if (claim->asked == nullptr) {
             continue;
         }
@@ -403,7 +403,7 @@ static bool needs_slow_nodes(const struct vote *vote, unsigned voting) {
 }
 
 static bool has_undecided_claim(const struct vote *vote) {
-    LIST_EACH (claim, &vote->replication->claims.unsettled, claim, link) {
+    LIST_EACH (claim, &vote->replication->claims.unsettled, struct claim, link) {
         if (claim->asked != nullptr) {
             return true;
         }

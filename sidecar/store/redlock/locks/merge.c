@@ -19,7 +19,7 @@ static const struct lock_table *table_of(const struct fanout_task *task, size_t 
 void merge_sessions(struct lock_table *table, const struct fanout_task *task, unsigned nodes) {
     table->merged = true;
     FANOUT_EACH (node, nodes) {
-        LIST_EACH (session, &table_of(task, node)->sessions, lock_session, link) {
+        LIST_EACH (session, &table_of(task, node)->sessions, struct lock_session, link) {
             struct lock_session *merged = lock_table_session(table, session->id);
             if (merged == nullptr) {
                 merged = lock_table_add_session(table, session->id);
@@ -78,7 +78,7 @@ static void merge_entries(struct lock_table *table, const struct fanout_task *ta
     size_t count = 0;
     FANOUT_EACH (node, nodes) {
         table->partial |= table_of(task, node)->partial;
-        LIST_EACH (entry, &table_of(task, node)->entries, lock_entry, link) {
+        LIST_EACH (entry, &table_of(task, node)->entries, struct lock_entry, link) {
             if (count < LOCK_LIST_MAX && lock_table_entry(table, entry->name) == nullptr) {
                 struct lock_entry *merged = lock_table_add_entry(table, entry->name);
                 merge_entry(merged, task, nodes);

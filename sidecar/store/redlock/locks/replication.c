@@ -145,7 +145,7 @@ static void observe(void *observer, const struct fanout_request *request) {
     if (step->survey) {
         voter->strangers_ns = request->locks.has_strangers ? now_ns + CLOSED_NS : 0;
         voter->session_sum = 0;
-        LIST_EACH (session, &request->locks.table.sessions, lock_session, link) {
+        LIST_EACH (session, &request->locks.table.sessions, struct lock_session, link) {
             voter->session_sum += session->id;
         }
     }
@@ -206,7 +206,7 @@ static uint64_t *copy_suspects(const struct lock_step *step) {
 }
 
 static void draw_tickets(struct replication *replication) {
-    LIST_EACH (claim, &replication->claims.unsettled, claim, link) {
+    LIST_EACH (claim, &replication->claims.unsettled, struct claim, link) {
         if (claim->wish.ticket == 0) {
             claim->wish.ticket = replication->floor + 1;
         }
@@ -345,7 +345,7 @@ void replication_decide(struct replication *replication, struct claim *claim,
 }
 
 void replication_hold_back(struct replication *replication, enum replication_round round) {
-    LIST_EACH (claim, &replication->claims.unsettled, claim, link) {
+    LIST_EACH (claim, &replication->claims.unsettled, struct claim, link) {
         if (claim->asked != nullptr) {
             claim->muted = fanout_all(replication->fanout);
             replication_decide(replication, claim, LOCK_HELD_BACK);

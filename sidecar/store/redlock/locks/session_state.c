@@ -41,7 +41,7 @@ void session_state_fill(const struct session_state *claims, struct fanout_reques
     size_t count = 0;
     size_t bytes = 0;
     for (size_t i = 0; i < list_count; i++) {
-        LIST_EACH (claim, lists[i], claim, link) {
+        LIST_EACH (claim, lists[i], struct claim, link) {
             count++;
             bytes += strlen(claim->wish.name) + 1;
         }
@@ -50,7 +50,7 @@ void session_state_fill(const struct session_state *claims, struct fanout_reques
     request->names = memory_grow(nullptr, bytes, 1);
     char *name = request->names;
     for (size_t i = 0; i < list_count; i++) {
-        LIST_EACH (claim, lists[i], claim, link) {
+        LIST_EACH (claim, lists[i], struct claim, link) {
             struct lock_change *change = &step->changes[step->change_count++];
             *change = claim->wish;
             change->name = name;
@@ -74,7 +74,7 @@ static void free_claim(struct session_state *claims, struct claim *claim) {
 
 void session_state_sent(struct session_state *claims) {
     size_t index = 0;
-    LIST_EACH (claim, &claims->unsettled, claim, link) {
+    LIST_EACH (claim, &claims->unsettled, struct claim, link) {
         claim->index = index++;
         if (claim->asked != nullptr) {
             continue; /* the next round has to tell the outcome */
