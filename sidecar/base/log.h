@@ -10,7 +10,7 @@
  * Each line is a single write(2). A line that cannot be written at once is dropped and counted, so
  * that a full pipe never blocks the loop. Loop thread only.
  */
-enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
+enum log_level : int { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 
 struct log_field {
     const char *name;

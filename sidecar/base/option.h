@@ -64,7 +64,7 @@ option_parse option_parse_text;   /* char *, on the heap: any text */
 option_parse option_parse_time;   /* int64_t, from min to max */
 option_parse option_parse_count;  /* unsigned, from min to max */
 option_parse option_parse_switch; /* bool: the index in choices */
-option_parse option_parse_choice; /* int: the index in choices */
+option_parse option_parse_choice; /* an enum of type int: the index in choices */
 option_print option_print_text, option_print_time, option_print_count, option_print_switch,
     option_print_choice;
 option_print option_print_secret; /* only whether there is one */
