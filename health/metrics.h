@@ -7,6 +7,8 @@
 
 #include <stddef.h>
 
+/* Formats the reply to /metrics. */
+
 /* All metrics in the Prometheus text format 0.0.4. Evaluates the views without recording any
  * validity, because nobody acts on a metric. To be freed with free(). */
 char *metrics_text(const struct board *board, const struct counters *counters,

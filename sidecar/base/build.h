@@ -1,6 +1,8 @@
 #ifndef GAVEL_BASE_BUILD_H
 #define GAVEL_BASE_BUILD_H
 
+/* Describes this build: its version, revision and compiler. */
+
 /* Static strings that describe the build. The revision is "unknown" if the sources were not in a
  * git checkout and none was configured. */
 const char *build_version(void);

@@ -5,6 +5,8 @@
 
 #include <sys/types.h>
 
+/* Reads the clocks, and formats times. */
+
 /* Reads CLOCK_BOOTTIME first, then CLOCK_REALTIME. Never uv_now(), which is cached. */
 struct instant clock_now(void);
 

@@ -1,6 +1,8 @@
 #ifndef GAVEL_BASE_CONCEAL_H
 #define GAVEL_BASE_CONCEAL_H
 
+/* Removes a known secret from a text. */
+
 /* Replaces `secret` with "***" wherever `text` contains it, since servers and libraries echo
  * secrets in their errors. Parts of it between URL delimiters are replaced too. A secret or part of
  * under 3 bytes stays, because the text can't grow. `secret` may be NULL or empty. Call this before

@@ -7,6 +7,7 @@
 #include <stdint.h>
 
 /* All counters of the process, as shown by /metrics. Loop thread only. */
+
 enum counter_listener { LISTENER_HTTP, LISTENER_HEALTH, LISTENER_SOCKET, LISTENER_COUNT };
 enum counter_result { RESULT_YES, RESULT_NO, RESULT_UNSURE, RESULT_COUNT };
 /* Reply codes: HTTP statuses, and ok and error on the socket. */

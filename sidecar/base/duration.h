@@ -6,6 +6,7 @@
 
 /* Durations with a unit: "300ms", "10s", "1.5s", "2m", "1h", "1d", or several units in descending
  * order: "1d12h". libc only, reentrant. */
+
 constexpr int DURATION_TEXT_MAX = 32;
 
 /* Parses 0 to 10000 hours into nanoseconds. Returns NULL, or a static error text that continues

@@ -6,6 +6,8 @@
 #include <stddef.h>
 #include <sys/types.h>
 
+/* Reads small files into memory. */
+
 /* The contents of a small file. `bytes` is on the heap and ends in a NUL, which `size` excludes. */
 struct file_content {
     char *bytes;

@@ -4,8 +4,8 @@
 #include <stdarg.h>
 #include <stddef.h>
 
-/* Heap memory, to be released with free(). Without memory, these abort: the lease then expires,
- * which is safe. */
+/* Allocates heap memory, to be released with free(). Without memory, these abort: the lease then
+ * expires, which is safe. */
 void *memory_zeroed(size_t count, size_t size);
 /* `block` may be NULL. New bytes are uninitialised. */
 void *memory_grow(void *block, size_t count, size_t size);

@@ -4,7 +4,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Functions instead of macros, because an argument may read a clock or draw a random number. */
+/* Minimum and maximum. These are functions instead of macros, because an argument may read a clock
+ * or draw a random number. */
 
 static inline int64_t min_i64(int64_t a, int64_t b) {
     return a < b ? a : b;

@@ -9,6 +9,7 @@
  * its own URL has a password, and conceal.h removes a known password from a server's reply.
  * libc only. Re-entrant.
  */
+
 #define SECRET_HIDDEN "(hidden)"
 
 /* Whether it contains "password=", "passwd=" or "pwd=". Stores refuse names that do, so a wider
@@ -36,8 +37,8 @@ const char *secret_quote(const char *text, char *out, size_t size);
 /* For the URL of an application: the length of its start that may be shown. That leaves out a whole
  * query with a secret, and is 0 if the URL may have a login. */
 size_t secret_visible_length(const char *url);
-/* Copies that start, and SECRET_HIDDEN in place of any rest. Returns `out`. */
 constexpr int SECRET_URL_BYTES = 512; /* a longer URL is truncated */
+/* Copies that start, and SECRET_HIDDEN in place of any rest. Returns `out`. */
 const char *secret_show_url(const char *url, char out[SECRET_URL_BYTES]);
 
 #endif

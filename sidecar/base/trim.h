@@ -3,7 +3,7 @@
 
 #include "base/parse.h"
 
-/* For values from options, variables and files. libc only, reentrant. */
+/* Trims values from options, variables and files. libc only, reentrant. */
 
 /* Leaves out what is only around the value: a byte-order mark, blanks, line ends, and one pair of
  * quotes, which `docker run --env-file` keeps. */

@@ -3,10 +3,12 @@
 
 #include <stdint.h>
 
+/* Decides which of an election's store problems are logged. There is one line a second at most, and
+ * a problem that is in the log already backs off to one a minute. Start with a zeroed struct
+ * outage. */
+
 constexpr int OUTAGE_PROBLEMS_MAX = 4;
 
-/* Decides which of an election's store problems are logged. There is one line a second at most, and
- * a problem that is in the log already backs off to one a minute. Start with a zeroed one. */
 struct outage {
     int64_t logged_ns;   /* when the last line was written; 0: never */
     int64_t interval_ns; /* from then until a problem is repeated */

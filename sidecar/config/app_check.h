@@ -3,9 +3,12 @@
 
 #include "base/error.h"
 
+/* Validates the URL of --app-check. */
+
+constexpr int APP_CHECK_PATH_MAX = 400;
+
 /* Returns whether --app-check may request this URL: http:// on localhost, 127.x.x.x or [::1]. If
  * not, `error` is a phrase that follows the value. */
-constexpr int APP_CHECK_PATH_MAX = 400;
 [[nodiscard]] bool app_check_allows(const char *url, struct error *error);
 
 #endif

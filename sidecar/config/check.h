@@ -3,6 +3,8 @@
 
 #include "config/config.h"
 
+/* Checks the configuration as a whole, and collects its errors and warnings. */
+
 /* Sets the defaults that depend on other settings, then checks options against each other and lets
  * the store check its URL. Options that were refused before are skipped. */
 void config_check(struct config *config, char *const *environment, struct config_report *report);
@@ -15,7 +17,7 @@ void config_check(struct config *config, char *const *environment, struct config
 [[gnu::format(printf, 2, 3)]] void report_usage(struct config_report *report, const char *format,
                                                 ...);
 
-/* Later warnings are dropped. */
+/* A report keeps this many warnings, and drops later ones. */
 constexpr int WARNINGS_MAX = 50;
 [[gnu::format(printf, 2, 3)]] void report_warning(struct config_report *report, const char *format,
                                                   ...);

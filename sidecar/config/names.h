@@ -1,7 +1,7 @@
 #ifndef GAVEL_CONFIG_NAMES_H
 #define GAVEL_CONFIG_NAMES_H
 
-/* Valid names. libc only, reentrant. */
+/* Decides which names are valid. libc only, reentrant. */
 
 #define NAME_SHAPE "1 to 100 of A-Z a-z 0-9 . _ -, starting with a letter or digit"
 

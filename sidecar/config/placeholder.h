@@ -3,10 +3,11 @@
 
 #include "base/parse.h"
 
-/* Finds the first placeholder that nobody has replaced, in any common syntax: ${POD_NAME},
- * $HOSTNAME,
- * {{ .Node.Hostname }}, %i, %HOST%, <hostname>, @HOST@ and so on. Length 0: there is none.
- * Reentrant. */
+/* Detects template placeholders that were left in a value. */
+
+/* Finds the first placeholder that nobody has replaced. Length 0: there is none. Reentrant. It
+ * knows the common forms: ${POD_NAME}, $HOSTNAME, {{ .Node.Hostname }}, %i, %HOST%, <hostname>,
+ * @HOST@ and so on. */
 struct span placeholder_find(const char *text);
 
 #endif

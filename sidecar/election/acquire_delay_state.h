@@ -3,6 +3,8 @@
 
 #include "election/reply.h"
 
+/* The state of acquire_delay.c, which decides when a candidate may take a free lock. */
+
 /* What our last look showed, on PostgreSQL. */
 enum last_look {
     LOOK_HELD,    /* the lock is held, or we have not looked */

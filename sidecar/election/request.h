@@ -5,6 +5,8 @@
 
 #include <stddef.h>
 
+/* The requests that an election sends to its store. */
+
 /* What a store can be asked to do. */
 enum store_op {
     OP_NONE,

@@ -3,7 +3,10 @@
 
 #include <stdint.h>
 
-/* In a short time, since one failover may reset a connection twice. */
+/* Decides when a leader that keeps losing its grants leaves the lock to the others. */
+
+/* A candidate is allowed this many losses in a short time, since one failover may reset a
+ * connection twice. */
 constexpr int LOSSES_ALLOWED = 2;
 
 struct election;

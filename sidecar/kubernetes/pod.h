@@ -8,6 +8,7 @@
  * account. KUBERNETES_SERVICE_ACCOUNT_DIR names another folder for those. Functions that read a
  * file block. Any thread may call them.
  */
+
 constexpr int KUBE_NAMESPACE_MAX = 63; /* characters */
 constexpr int KUBE_NAME_MAX = 253;
 

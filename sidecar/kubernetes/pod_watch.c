@@ -25,7 +25,7 @@ constexpr int64_t WATCH_SPREAD_NS = 60 * NS_PER_S;
 /* A watch that lasts this long resets the backoff. */
 constexpr int64_t WATCH_HEALTHY_NS = 10 * NS_PER_S;
 constexpr int64_t OUTAGE_PAUSE_MAX_NS = 10 * NS_PER_S;
-/* The Role may be applied just after the pod. */
+/* The first pause after a refusal is short, because the Role may be applied just after the pod. */
 constexpr int64_t REFUSED_PAUSE_FIRST_NS = 5 * NS_PER_S;
 constexpr int64_t REFUSED_PAUSE_MAX_NS = 300 * NS_PER_S;
 constexpr int QUIET_FAILURES = 6; /* in a row, before an outage is logged */

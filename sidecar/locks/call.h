@@ -4,6 +4,8 @@
 #include "base/list.h"
 #include "store/lock_step.h"
 
+/* One caller's request for a named lock, from its wait to its release. */
+
 constexpr int LOCK_COMMAND_MAX = 64;
 constexpr int LOCK_CALLS_MAX = 10000; /* held or waiting, in one sidecar */
 

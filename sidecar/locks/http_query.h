@@ -3,6 +3,8 @@
 
 #include "store/lock_step.h"
 
+/* Parses the name and the query of a request for /v1/locks. */
+
 constexpr int LOCK_QUERY_ID_MAX = 128; /* bytes */
 constexpr int64_t LOCK_QUERY_TTL_MIN_NS = 100 * NS_PER_MS;
 constexpr int64_t LOCK_QUERY_TIME_MAX_NS = 3600 * NS_PER_S;

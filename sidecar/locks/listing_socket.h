@@ -4,6 +4,8 @@
 #include "locks/listing.h"
 #include "publish/socket_handler.h"
 
+/* The socket command that lists the named locks. */
+
 /* "locks [NAME]". The context of its row is the struct lock_listing. */
 extern const struct socket_handler locks_handler;
 

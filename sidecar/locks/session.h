@@ -13,6 +13,7 @@
  * queues_next_news(). It may be put off until the loop has read all its input, so that more work
  * gathers. But a grant must be reported with a fresh safety_valid_ns().
  */
+
 constexpr int64_t SESSION_IDLE_NS = 60 * NS_PER_S;   /* how long it outlasts its last call */
 constexpr int64_t SESSION_OUTSIDE_NS = 2 * NS_PER_S; /* the longest pause outside */
 constexpr int POLL_NOW = 0;                          /* for session.polled_ns */

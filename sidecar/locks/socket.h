@@ -4,6 +4,8 @@
 #include "locks/locks.h"
 #include "publish/socket_handler.h"
 
+/* The socket commands that take, release and break named locks. */
+
 /* What all connections with locks share. It is the context of lock_handler's row, and zeroed apart
  * from the first two members. */
 struct lock_server {

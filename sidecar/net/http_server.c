@@ -672,7 +672,7 @@ static void on_poll(uv_poll_t *poll, int, int) {
 constexpr int LIMIT_SLACK = 2 * ACCEPT_BATCH; /* shut down, but not yet closed by the library */
 constexpr int LIMIT_MIN = 8;
 constexpr int CLOSE_WITHIN_MS = 1000;
-/* Per request: request line, headers, reply headers. */
+/* Each request has this many bytes for its request line, its headers and those of the reply. */
 constexpr size_t POOL_BYTES = (size_t)16 * 1024;
 
 /* Called when a connection starts, and just before it is closed. */

@@ -12,6 +12,7 @@
  * addresses of both families; both sockets then have the same port. On a host without IPv6, only
  * the IPv4 socket is opened. Names are never resolved.
  */
+
 constexpr int LISTEN_SOCKETS_MAX = 2;
 
 struct listen_socket {

@@ -12,7 +12,8 @@
 constexpr int READ_SIZE = 16384;
 constexpr int PLAINTEXT_SIZE = 4096;
 constexpr int CLOSE_NOTIFY_SIZE = 128;
-/* When to drop a connection whose peer has gone silent. Requests have their own timeouts. */
+/* These limits decide when to drop a connection whose peer has gone silent. Requests have their own
+ * timeouts. */
 constexpr int KEEPALIVE_IDLE_S = 10;
 constexpr int KEEPALIVE_INTERVAL_S = 5;
 constexpr int KEEPALIVE_COUNT = 2;

@@ -6,7 +6,8 @@
 #include <assert.h>
 
 constexpr int64_t TICK_NS = NS_PER_S;
-/* More than the kernel's slack of a timer. */
+/* Our timer leaves a candidate's timer this long to fire first. That is more than the kernel's
+ * slack of a timer. */
 constexpr int64_t TICK_GRACE_NS = 200 * NS_PER_MS;
 constexpr int64_t STEP_TOLERANCE_NS = 50 * NS_PER_MS; /* smaller steps are not reported */
 

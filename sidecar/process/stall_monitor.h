@@ -8,6 +8,9 @@
 
 #include <uv.h>
 
+/* Checks the process itself periodically. It reports stalls of the loop and steps of the wall
+ * clock, and notifies systemd's watchdog. Loop thread only. */
+
 /* All pointers must stay valid. */
 struct stall_monitor_setup {
     uv_loop_t *loop;
@@ -22,8 +25,7 @@ struct stall_monitor_setup {
     void *context;
 };
 
-/* The periodic check of the process itself. It reports stalls of the loop and steps of the wall
- * clock, and notifies systemd's watchdog. All fields are private. Loop thread only. */
+/* All fields are private. */
 struct stall_monitor {
     struct stall_monitor_setup setup;
     struct timer timer;
@@ -35,12 +37,12 @@ struct stall_monitor {
     bool closed;
 };
 
-/* `heartbeat` must outlive the loop. */
+/* `monitor` must outlive the loop. */
 void stall_monitor_init(struct stall_monitor *monitor, const struct stall_monitor_setup *setup);
 void stall_monitor_start(struct stall_monitor *monitor);
-/* A candidate's timer has fired. The heartbeat uses these wakeups, to save its own. */
+/* A candidate's timer has fired. The monitor uses these wakeups, to save its own. */
 void stall_monitor_candidate_woke(struct stall_monitor *monitor, int64_t due_ns, int64_t now_ns);
-/* Call it even if the heartbeat was never started. */
+/* Call it even if the monitor was never started. */
 void stall_monitor_close(struct stall_monitor *monitor);
 
 #endif

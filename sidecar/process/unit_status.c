@@ -10,7 +10,8 @@
 
 constexpr int ELECTIONS_SHOWN = 3;
 constexpr int64_t DELAY_NS = 50 * NS_PER_MS; /* a burst of changes makes one message */
-/* A message may be dropped, and the store's URL may change. */
+/* The line is refreshed this often, because a message may be dropped, and the store's URL may
+ * change. */
 constexpr int64_t REFRESH_NS = 10 * NS_PER_S;
 constexpr int MESSAGE_SIZE = 2048; /* systemd ignores messages of more than 4096 bytes */
 

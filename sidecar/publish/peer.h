@@ -4,6 +4,8 @@
 #include <stddef.h>
 #include <sys/types.h>
 
+/* Names the process at the other end of a Unix socket. */
+
 constexpr int PEER_TEXT_MAX = 64;
 constexpr int PEER_NAME_MAX = 15; /* TASK_COMM_LEN, without the NUL */
 

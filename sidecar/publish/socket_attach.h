@@ -3,6 +3,8 @@
 
 #include "publish/socket_handler.h"
 
+/* The socket command "attach", whose connection stands for the application. */
+
 /* The answer for any connection. Its validity is recorded as the attached application's if the
  * connection belongs to that. */
 struct answer attach_answer(const struct client *client, struct board_entry *entry);

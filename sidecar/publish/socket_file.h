@@ -6,12 +6,13 @@
 #include <sys/types.h>
 #include <sys/un.h>
 
-constexpr size_t SOCKET_PATH_SIZE = sizeof(((struct sockaddr_un *)0)->sun_path); /* with the NUL */
-
 /*
  * A listening Unix socket. A lock on PATH.lock excludes other servers on the same path. The lock
  * file is never removed, because two servers could then each lock a file of their own.
  */
+
+constexpr size_t SOCKET_PATH_SIZE = sizeof(((struct sockaddr_un *)0)->sun_path); /* with the NUL */
+
 struct socket_file {
     char path[SOCKET_PATH_SIZE];
     int listen_fd; /* non-blocking, close-on-exec */

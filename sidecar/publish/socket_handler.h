@@ -11,6 +11,7 @@
  * finds the verb in socket_setup.handlers. The handler either replies at once, or keeps the
  * connection from client_begin() until client_end().
  */
+
 constexpr int LINE_MAX_BYTES = 512; /* of a request, without the newline */
 constexpr int WORDS_MAX = 8;        /* after the verb */
 

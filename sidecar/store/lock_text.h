@@ -12,6 +12,7 @@
  *
  * The parsers need no NUL. The texts that are returned are to be released with free().
  */
+
 constexpr int LOCK_ID_DIGITS = 16;
 
 /* Writes a NUL too. Returns `text`. */

@@ -5,10 +5,12 @@
 #include "base/error.h"
 #include "base/log.h"
 
+/* How a store is doing, for metrics, `gavel status` and the log. */
+
 constexpr int STORE_RISK_SIZE = 256;
 
-/* How a store is doing, for metrics, `gavel status` and the log. The store's caller owns it and
- * zeroes it at the start. The store updates it through the functions below. */
+/* The store's caller owns this and zeroes it at the start. The store updates it through the
+ * functions below. */
 struct store_status {
     bool up;                       /* it answers; a refusal alone does not set this */
     uint64_t reconnects;           /* connections after the first one */
@@ -38,8 +40,8 @@ void store_status_problem(struct store_status *status, size_t about, bool up, co
 struct store_event;
 void store_status_reply(struct store_status *status, size_t about, const struct store_event *event);
 
-/* Counts and logs a new connection. `fields` say where it leads. `version` may be empty. */
 constexpr int STORE_CONNECTED_FIELDS_MAX = 3;
+/* Counts and logs a new connection. `fields` say where it leads. `version` may be empty. */
 void store_status_connected(struct store_status *status, const char *version,
                             const struct log_field *fields, size_t count);
 /* The next connection is the first one to a further server, and so no reconnect. */

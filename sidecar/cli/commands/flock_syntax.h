@@ -1,6 +1,8 @@
 #ifndef GAVEL_CLI_COMMANDS_FLOCK_SYNTAX_H
 #define GAVEL_CLI_COMMANDS_FLOCK_SYNTAX_H
 
+/* Lets `lock` accept the command line of flock(1). */
+
 /*
  * Rewrites a command line of flock(1) for arguments_parse(): splits joined letters, shortens long
  * names, and puts "--" before the command. That starts at the first word after NAME that is neither

@@ -1,6 +1,8 @@
 #ifndef GAVEL_CLI_COMMANDS_JOBS_TABLE_H
 #define GAVEL_CLI_COMMANDS_JOBS_TABLE_H
 
+/* The tables and warnings that `jobs` and `runs` print. */
+
 struct json_t;
 
 /* Print the sidecar's replies to `jobs` and `runs` as tables. */

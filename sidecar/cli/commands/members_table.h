@@ -1,6 +1,8 @@
 #ifndef GAVEL_CLI_COMMANDS_MEMBERS_TABLE_H
 #define GAVEL_CLI_COMMANDS_MEMBERS_TABLE_H
 
+/* The tables that `members` and `history` print. */
+
 struct json_t;
 
 /* Print the sidecar's replies to `members` and `history` as tables. */

@@ -6,7 +6,8 @@
 #include <stdio.h>
 
 constexpr int64_t RETRY_NS = 100 * NS_PER_MS;
-/* Then try again: a hung sidecar may have been replaced. */
+/* An attempt ends after this long. We then try again, because a hung sidecar may have been
+ * replaced. */
 constexpr int64_t ATTEMPT_NS = 2 * NS_PER_S;
 
 struct waiting {

@@ -9,7 +9,7 @@
 #include <string.h>
 
 constexpr int POLL_MS = 2;
-/* After the first failure: the next address or password may work. */
+/* We wait this long after the first failure, because the next address or password may work. */
 constexpr int64_t RETRY_NS = NS_PER_S;
 
 struct finding {

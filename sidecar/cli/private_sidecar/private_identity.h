@@ -3,6 +3,8 @@
 
 #include "config/config.h"
 
+/* Chooses the identity of a private sidecar. */
+
 /* Replaces the default identity with HOST-exec, or HOST-exec2 and so on while that is in use for
  * the same members. It differs from a real sidecar's, and is the same after a restart, so that a
  * pause lasts. The name is taken until this process has ended; its forks don't hold it. */

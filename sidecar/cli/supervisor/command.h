@@ -20,6 +20,7 @@
  * - Soon after SIGQUIT. The same, but the SIGTERM is delayed.
  * The lease's deadline and `max_time_ns` apply throughout.
  */
+
 constexpr int EXIT_STOPPED = 124; /* as timeout(1) */
 constexpr int EXIT_GAVEL = 125;
 

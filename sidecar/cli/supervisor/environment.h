@@ -1,6 +1,8 @@
 #ifndef GAVEL_CLI_SUPERVISOR_ENVIRONMENT_H
 #define GAVEL_CLI_SUPERVISOR_ENVIRONMENT_H
 
+/* Keeps the secrets in gavel's variables from the command. */
+
 /* Removes the GAVEL_ variables with a secret from our environment, and from what /proc shows of it,
  * so that the command cannot read them. All other variables are meant for the command.
  * `url_has_secret` judges GAVEL_STORE. It is NULL in a program without stores, which withholds

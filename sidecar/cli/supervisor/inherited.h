@@ -1,6 +1,8 @@
 #ifndef GAVEL_CLI_SUPERVISOR_INHERITED_H
 #define GAVEL_CLI_SUPERVISOR_INHERITED_H
 
+/* Handles the file descriptors that this program was started with. */
+
 /* Opens /dev/null for missing standard streams. Otherwise the next file opened could become stderr
  * and receive messages. */
 void inherited_open_missing_streams(void);

@@ -8,6 +8,7 @@
  * after 200 ms. Elsewhere cron may mail each line, so only a wait that is not for a holder gets
  * one, after 2 s and once for each cause. Pure: it reads no clock and prints nothing.
  */
+
 constexpr int NOTICE_TEXT_MAX = 600;
 
 enum wait_cause {

@@ -1,6 +1,8 @@
 #ifndef GAVEL_CLI_SUPERVISOR_SIGNALS_H
 #define GAVEL_CLI_SUPERVISOR_SIGNALS_H
 
+/* The signal settings of the subcommands. */
+
 /* Undoes the inherited signal settings that would break a subcommand, or the command it runs. It
  * leaves alone what nohup and a shell's "&" ignore on purpose, and the command inherits that. But a
  * signalfd receives ignored signals too, so SIGINT still ends an `exec &` that waits. */

@@ -43,7 +43,8 @@
 #include <unistd.h>
 
 constexpr int64_t TICK_NS = 200 * NS_PER_MS; /* no signal tells of `fg` */
-/* A pager first restores the screen, and then stops itself. */
+/* A command that may not be suspended is continued again after this long, because a pager first
+ * restores the screen, and then stops itself. */
 constexpr int64_t CONTINUE_AGAIN_NS = NS_PER_S;
 #define SIGNAL_END SIGRTMIN /* for the listener; delivered after all standard signals */
 

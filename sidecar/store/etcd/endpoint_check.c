@@ -7,7 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* What a silent endpoint adds to the start. */
+/* A silent endpoint delays the start by at most this long. */
 constexpr int64_t FIRST_WAIT_MAX_NS = 500 * NS_PER_MS;
 constexpr int64_t LOGIN_PAUSE_NS = 60 * NS_PER_S; /* each login costs etcd a password hash */
 

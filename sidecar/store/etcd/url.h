@@ -4,6 +4,8 @@
 #include "net/origin.h"
 #include "store/store.h"
 
+/* Parses the URLs of etcd. */
+
 constexpr int ETCD_ENDPOINTS_MAX = 9;
 constexpr int ETCD_TEXT_MAX = 255; /* bytes of a user, a password or a prefix */
 

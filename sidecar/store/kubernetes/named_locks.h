@@ -4,6 +4,8 @@
 #include "store/kubernetes/lease.h"
 #include "store/kv/rest.h"
 
+/* Keeps the table of named locks on Kubernetes. */
+
 /* The named locks of a namespace are the annotations of one Lease, so that a Role can name it. */
 #define KUBE_LOCKS_LEASE "gavel-locks"
 

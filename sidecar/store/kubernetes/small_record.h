@@ -13,6 +13,7 @@
  * records that it changes. Advice that only changes existing records starts with such a patch, and
  * needs no read unless it is refused.
  */
+
 #define KUBE_RECORDS_PREFIX "gavel-jobs."
 
 struct kube_records;

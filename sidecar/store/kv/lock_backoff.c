@@ -9,21 +9,22 @@
 #include "net/backoff.h"
 
 constexpr int VALID_PERCENT = 80; /* of the lease is left after a renewal: safety.good_for_ns */
-/* What a write may add to a round trip without a queue. */
+/* Without a queue, a write may add this much to a round trip. */
 constexpr int64_t WRITE_NS = 20 * NS_PER_MS;
-/* How long a queue is remembered, and the longest pause. */
+/* A queue is remembered for this long, which is also the longest pause. */
 constexpr int64_t CONGESTED_NS = 10 * NS_PER_S;
-/* A new session takes any slower request for queued. */
+/* A new session assumes that a request has queued if it took longer than this. */
 constexpr int64_t LONG_WAY_NS = 400 * NS_PER_MS;
 constexpr int FEW_SESSIONS = 4; /* a table with no more than these is never crowded */
-/* In a crowded table; later ones give way only behind a queue. */
+/* In a crowded table, this many tries give way. Later ones do so only behind a queue. */
 constexpr int TRIES_GIVING_WAY = 3;
 constexpr int PAUSE_DOUBLINGS_MAX = 10;
-/* The longest pause outside a table of many sessions ... */
+/* A new session pauses for at most this long outside a table of many sessions. */
 constexpr int64_t OUTSIDE_NS = 2 * NS_PER_S;
-/* ... or this many times our delay in a queue, if that is longer. */
+/* That limit grows to this many times our delay in a queue, if that is longer. */
 constexpr int OUTSIDE_FACTOR = 32;
-/* Returns from outside, so that busy sessions can't starve a new one. */
+/* One in this many returns from outside insists on its write, so that busy sessions can't starve a
+ * new one. */
 constexpr int INSISTS_ONE_IN = 4;
 constexpr int LATE_SESSIONS = 4; /* fewer may just have died, or have lost a race */
 

@@ -3,7 +3,8 @@
 
 #include "store/kv/lock_run.h"
 
-/* Claims on named locks. These send nothing. For locks.c. */
+/* Reservations of named locks: a writer that keeps losing asks the others to wait. A reservation is
+ * stored as a "claim" item, see items.h. These functions send nothing. For locks.c. */
 
 /* Until when other writers go before the planned write; 0: they don't. Our wait for a claim begins
  * when this first sees it. */

@@ -3,6 +3,8 @@
 
 #include "base/error.h"
 
+/* The folder of the local store, the names of its files, and messages about them. */
+
 /* Describes a failed file operation; fits store_event.text. */
 struct problem {
     char text[ERROR_TEXT_SIZE];

@@ -14,7 +14,7 @@
 
 /* --- Lock file: an open-file-description lock on DIR/NS/NAME.lock ----------------------------- */
 
-/* Attempts to lock a file that is replaced between open and lock. */
+/* We try this many times to lock a file that is replaced between open and lock. */
 constexpr int LOCK_ATTEMPTS = 8;
 
 enum lock_file_result { LOCK_FILE_LOCKED, LOCK_FILE_BUSY, LOCK_FILE_ERROR };

@@ -6,16 +6,17 @@
 
 #include <sys/types.h>
 
+/*
+ * A replica's side of one election's lock and record. All functions block, so they run in the
+ * thread pool. A lease must not be used by two threads at once.
+ */
+
 /* Identifies a file. Its path may name another one later. */
 struct lock_file_id {
     dev_t device;
     ino_t inode;
 };
 
-/*
- * A replica's side of one election's lock and record. All functions block, so they run in the
- * thread pool. A lease must not be used by two threads at once.
- */
 struct local_lease {
     const struct directory *directory;
     const struct store_setup *setup;

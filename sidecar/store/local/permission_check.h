@@ -4,6 +4,8 @@
 #include "store/local/directory.h"
 #include "store/records.h"
 
+/* Checks whether this user may use the store's files. */
+
 /* Returns whether this user could use or create the files of one part, see records.h. `text` says
  * why not, or what is missing. Blocks, so it runs in the thread pool. */
 [[nodiscard]] bool permission_check_run(const struct directory *directory, const char *election,

@@ -20,6 +20,7 @@
  *
  * Numbers are decimal without leading zeros. Any other content proves nothing about older leases.
  */
+
 constexpr int RECORD_TEXT_MAX = 512;
 constexpr int64_t RECORD_TTL_MAX_NS = 3600 * NS_PER_S;
 

@@ -11,7 +11,8 @@
  * 64-bit integer. pg_locks shows its upper half as classid, its lower half as objid, and 1 as
  * objsubid. A key of two integers appears as classid and objid, with 2 as objsubid.
  */
-/* "-9223372036854775808" or "-2147483648, -2147483648", with the NUL. */
+
+/* This has room for "-9223372036854775808" or "-2147483648, -2147483648", with the NUL. */
 constexpr int PG_KEY_TEXT_MAX = 32;
 
 struct pg_key {

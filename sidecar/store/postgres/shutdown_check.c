@@ -5,7 +5,7 @@
 #include <string.h>
 
 constexpr int64_t LOGIN_EVERY_NS = 5 * NS_PER_S;
-/* Longer than a cluster manager needs for a failover. */
+/* We try logins for this long, which is more than a cluster manager needs for a failover. */
 constexpr int64_t LOGINS_FOR_NS = 300 * NS_PER_S;
 
 static void on_opened(void *context) {

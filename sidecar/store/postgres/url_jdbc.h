@@ -3,6 +3,8 @@
 
 #include "store/url.h"
 
+/* Translates the parameters of a JDBC URL for libpq. */
+
 /* Whether pgJDBC takes this parameter as a demand for TLS: "ssl=true", or "ssl" without an =. */
 [[nodiscard]] bool pg_jdbc_demands_tls(const struct url_parameter *parameter);
 

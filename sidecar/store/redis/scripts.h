@@ -3,6 +3,8 @@
 
 #include <stddef.h>
 
+/* The Lua scripts of the Redis and Redlock stores. */
+
 /* A script from lua/, compiled into the program. */
 struct redis_script {
     const char *body;

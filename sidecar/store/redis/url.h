@@ -6,6 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+/* Parses and formats Redis URLs. */
+
 constexpr int REDIS_SECRET_MAX = 512; /* bytes of a user name or password */
 constexpr int REDIS_HOST_MAX = 255;
 constexpr int REDIS_MASTER_MAX = 128; /* characters of the master's name in Sentinel */

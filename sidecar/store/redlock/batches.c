@@ -13,8 +13,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* How long a majority that disagrees waits for the other nodes. */
-constexpr int LINGER_SHARE = 10; /* of the timeout */
+/* A majority that disagrees waits for the other nodes for the timeout divided by this. */
+constexpr int LINGER_SHARE = 10;
 constexpr int64_t LINGER_MAX_NS = 200 * NS_PER_MS;
 constexpr int BACKLOG_MAX = 8; /* a node that is this many batches behind the others gets no more */
 

@@ -16,6 +16,7 @@
  * missing record is restored at once, before another node loses its memory too. So readers can
  * still undo a deletion that is in flight.
  */
+
 constexpr int REDLOCK_DIFFERENCES_MAX = 1024;
 
 struct redlock_difference {

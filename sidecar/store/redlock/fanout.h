@@ -13,6 +13,7 @@
  * The owner sends the requests, passes each reply to fanout_reply(), and calls fanout_tick() at
  * fanout_due_ns(). Times are BOOTTIME.
  */
+
 #define FANOUT_SERVER "redlock" /* reply.server of a task */
 
 struct fanout_task;

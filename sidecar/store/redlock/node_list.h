@@ -7,13 +7,16 @@
 #include <stddef.h>
 
 /*
+ * Parses the list of nodes in a Redlock URL:
+ *
  *     redlock:URL,URL,URL
  *
  * Each URL is that of one Redis server (redis://, rediss://, redis+unix:). Write a comma in a
  * password as %2C. A node is named HOST:PORT/DATABASE, without credentials.
  */
+
 constexpr int REDLOCK_NODES_MIN = 3;
-/* Bytes of all names; what the scripts accept is a little more. */
+/* All names together may take this many bytes. The scripts accept a little more. */
 constexpr int REDLOCK_LIST_MAX = 2000;
 
 struct redlock_node_list {

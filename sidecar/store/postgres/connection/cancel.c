@@ -19,7 +19,7 @@
 constexpr int64_t TIMEOUT_NS = 5 * NS_PER_S;
 constexpr int64_t EXIT_TIMEOUT_NS = 500 * NS_PER_MS; /* once the store is closing */
 constexpr int POLL_MS = 10;
-/* To close one by one; a container's limit may be a billion. */
+/* At most this many descriptors are closed one by one. A container's limit may be a billion. */
 constexpr int DESCRIPTORS_MAX = 65536;
 
 struct pg_cancel {

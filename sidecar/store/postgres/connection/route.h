@@ -7,6 +7,8 @@
 #include "store/postgres/url.h"
 #include "store/store.h"
 
+/* Parses a URL with libpq, and finds the addresses of its servers. */
+
 /* Reads no files and resolves no names. */
 [[nodiscard]] bool pg_url_parse(const char *url, struct store_url *parsed, struct error *error);
 /* Whether both valid URLs name the same database, or the same service; and the same host and port.

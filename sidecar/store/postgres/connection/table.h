@@ -4,6 +4,8 @@
 #include "store/postgres/connection/link.h"
 #include "store/postgres/sql/sql.h"
 
+/* Checks that gavel's tables are usable, and decides whether to create a missing one. */
+
 enum pg_table_state {
     PG_TABLE_GOOD,
     PG_TABLE_MISSING, /* but the role may create it, and a missing --pg-schema too */
@@ -33,9 +35,9 @@ struct pg_creation pg_table_creation(const struct pg_reply *reply);
 /* Logs a warning if the reply to pg_sql_create() names publications. That is no reason to refuse,
  * because change capture has such publications too, and accepts new tables. */
 void pg_table_report_published(const struct pg_reply *reply);
+constexpr int PG_CREATIONS_MAX = 2;
 /* Whether the reply to pg_sql_create() shows that we or another sidecar have created the table or
  * its schema. The other one may have wanted another table, so it can take two attempts. */
-constexpr int PG_CREATIONS_MAX = 2;
 [[nodiscard]] bool pg_table_was_created(const struct pg_reply *reply);
 
 #endif

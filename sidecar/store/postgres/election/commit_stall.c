@@ -5,9 +5,10 @@
 #include <string.h>
 
 #define LOCK_NOT_AVAILABLE "55P03"
-/* Other replicas may have their turns before our next attempt. */
+/* A failed commit counts for this many ttls, because other replicas may have their turns before our
+ * next attempt. */
 constexpr int FAILURE_COUNTS_TTLS = 3;
-/* In place of the activity of a backend whose connection we have closed. */
+/* This stands for the activity of a backend whose connection we have closed. */
 constexpr int ABANDONED = -1;
 
 void pg_commit_stall_reset(struct pg_commit_stall *stall) {

@@ -17,7 +17,7 @@
 /* How long a sidecar may hold the lock before its row names it. After that, the holder is reported
  * as foreign. */
 constexpr int64_t MINT_TIME_MAX_NS = 2 * NS_PER_S;
-/* The same for a session with a sidecar's name, which may be far away. */
+/* A session with a sidecar's name gets this many ttls for that, because it may be far away. */
 constexpr int SLOW_MINT_TTLS = 3;
 
 static void name_session(struct store_reply *reply, int pid) {

@@ -33,8 +33,8 @@ const char *redis_stream_timeout_reason(const struct redis_stream *stream);
 
 /* Closes the connection at once and drops unsent commands. */
 void redis_stream_close(struct redis_stream *stream);
-/* The server at the other end, for messages: "HOST:PORT". Empty until it is set. */
 constexpr int REDIS_STREAM_NAME = 264; /* "[HOST]:PORT" */
+/* The server at the other end, for messages: "HOST:PORT". Empty until it is set. */
 void redis_stream_set_name(struct redis_stream *stream, const char *name);
 const char *redis_stream_name(const struct redis_stream *stream);
 

@@ -14,7 +14,8 @@ constexpr int64_t BACKOFF_MAX_NS = 5 * NS_PER_S;
 constexpr int64_t DENIED_PAUSE_NS = 60 * NS_PER_S;
 constexpr int64_t AUTH_PAUSE_NS = 2 * NS_PER_S;
 constexpr int64_t CHECK_EVERY_NS = 10 * NS_PER_S;
-/* Just under the default time between requests, which varies by 0.1 s for a follower. */
+/* A check may be made this much early. That is just under the default time between requests, which
+ * varies by 0.1 s for a follower. */
 constexpr int64_t CHECK_EARLY_NS = 3100 * NS_PER_MS;
 
 bool redis_subscriber_is_settled(const struct redis_subscriber *subscriber) {

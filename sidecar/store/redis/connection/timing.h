@@ -3,10 +3,11 @@
 
 #include <stdint.h>
 
+/* How fast the server has been, and the time limits that follow from it. All connections of a store
+ * share one struct redis_timing. It starts zeroed, except for `useful_ns`. */
+
 constexpr int REDIS_ROUND_TRIPS = 8; /* that are remembered */
 
-/* How fast the server has been, and the time limits that follow from it. All connections of a store
- * share one. Starts zeroed, except for `useful_ns`. */
 struct redis_timing {
     int64_t useful_ns;   /* ttl - margin: no slower server can keep a leader */
     int64_t patience_ns; /* of the latest request for a lock */

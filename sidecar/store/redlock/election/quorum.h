@@ -39,6 +39,7 @@
  * two leaders with five flushes and two stuck restores. To rule that out, a node in doubt could
  * never count again, and a leader would lose its nodes one by one.
  */
+
 #ifndef QUORUM_NODES_MAX /* tests/search needs only three */
 #define QUORUM_NODES_MAX 15
 #endif

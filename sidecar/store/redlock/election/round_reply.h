@@ -3,7 +3,7 @@
 
 #include "store/redlock/election/round.h"
 
-/* For round.c only. */
+/* Builds the reply for the candidate from those of the nodes. For round.c only. */
 
 /* After this fraction of the patience, a majority no longer waits for slow nodes. */
 constexpr int SOFT_DEADLINE_SHARE = 3;

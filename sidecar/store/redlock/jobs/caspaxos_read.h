@@ -4,6 +4,8 @@
 #include "store/redlock/fanout.h"
 #include "store/redlock/jobs/acceptor.h"
 
+/* The read of CASPaxos: decides on a job's record from the nodes' replies. */
+
 /* One record in the replies to a read. It points into those, so it is valid until the next round.
  */
 struct caspaxos_read {

@@ -3,6 +3,8 @@
 
 #include "store/redlock/locks/replication.h"
 
+/* Quorum rules for named locks: decides from the nodes' replies what a round has achieved. */
+
 /* The nodes by their replies to a round. */
 struct lock_quorum {
     unsigned made_it;    /* have done what the round has asked */

@@ -3,6 +3,8 @@
 
 #include "store/redlock/locks/session_state.h"
 
+/* Replicates our session of named locks to each node. */
+
 /* Our session's claims, and what we know of each node. lock_txn.c says which round comes next. */
 struct voter {
     uint64_t epoch;       /* of its table; 0: not known yet */
