@@ -1,7 +1,6 @@
 #include "members/admin/command.h"
 
 #include "base/minmax.h"
-#include "members/registry/sync.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -14,11 +13,11 @@ static void send_reply(const struct group *group, struct command *command,
     group->config.reply(group->config.context, command->request.caller, &reply);
 }
 
-void command_succeed(struct group *group, struct command *command) {
+void command_succeed(const struct group *group, struct command *command) {
     send_reply(group, command, (struct admin_reply){.kind = ADMIN_OK});
 }
 
-void command_fail(struct group *group, struct command *command, const char *code,
+void command_fail(const struct group *group, struct command *command, const char *code,
                   const char *format, ...) {
     char text[REPLY_TEXT_SIZE];
     va_list arguments;
@@ -28,7 +27,7 @@ void command_fail(struct group *group, struct command *command, const char *code
     send_reply(group, command, (struct admin_reply){ADMIN_ERROR, code, text});
 }
 
-void command_report(struct group *group, struct command *command, const char *format, ...) {
+void command_report(const struct group *group, struct command *command, const char *format, ...) {
     char text[REPLY_TEXT_SIZE];
     va_list arguments;
     va_start(arguments, format);
@@ -53,7 +52,7 @@ const struct member_record *command_member(const struct group *group,
     return member != nullptr ? &member->record : nullptr;
 }
 
-void command_fail_absent(struct group *group, struct command *command, const char *cure) {
+void command_fail_absent(const struct group *group, struct command *command, const char *cure) {
     const char *identity = command->request.identity;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
@@ -88,7 +87,7 @@ void command_fail_absent(struct group *group, struct command *command, const cha
                  "%s is not a member; gavelctl members lists them%s", identity, cure);
 }
 
-bool command_check_home(struct group *group, struct command *command) {
+bool command_check_home(const struct group *group, struct command *command) {
     if (!group->config.guest || command_member(group, command) != nullptr) {
         return true;
     }

@@ -3,16 +3,15 @@
 #include "base/memory.h"
 #include "members/admin/pause.h"
 #include "members/admin/transfer.h"
-#include "members/readiness/work.h"
-#include "members/registry/sync.h"
+#include "members/candidacy.h"
 
 #include <stdlib.h>
 
-static void step_leave(struct group *group, struct command *command) {
+static void step_leave(const struct group *group, struct command *command) {
     for (size_t i = 0; i < group->config.election_count; i++) {
         const struct candidacy *candidacy = &group->candidacies[i];
         bool skipped = command->request.no_wait && work_defers_step_down(group, candidacy);
-        if (candidacy->must_release && !skipped) {
+        if (candidacy->step_down.must_release && !skipped) {
             return;
         }
     }
@@ -59,9 +58,9 @@ void commands_start(struct group *group, const struct command_request *request) 
         command_fail(group, command, "too-many", "%d commands are in progress already",
                      COMMANDS_MAX);
     } else {
-        sync_read_for_command(group);
+        sync_read_for_command(&group->sync, group);
         if (request->kind == COMMAND_TRANSFER) {
-            group_look(group, request->election, now_ns);
+            candidacy_look(group, request->election, now_ns);
         }
     }
     if (command->phase == COMMAND_OVER) {
@@ -77,7 +76,8 @@ void commands_cancel(struct group *group, uint64_t caller) {
     }
 }
 
-static void fail_for_store(struct group *group, struct command *command, const char *problem) {
+static void fail_for_store(const struct group *group, struct command *command,
+                           const char *problem) {
     static const char *const texts[] = {
         [COMMAND_READING] = "cannot read the members' records",
         [COMMAND_WRITING] = "the request may or may not be stored",
@@ -109,6 +109,11 @@ void commands_step(struct group *group) {
         if (command->phase != COMMAND_OVER && read) {
             rules_of(command)->step(group, command);
         }
+        if (command->pins) {
+            candidacy_pin(group, command->request.election);
+        } else if (command->look_ns != 0) {
+            candidacy_look(group, command->request.election, command->look_ns);
+        }
         if (command->phase < COMMAND_WAITING && group_due_or_wake(group, command->deadline_ns)) {
             fail_for_store(group, command, "the store does not reply in time");
         }
@@ -121,7 +126,7 @@ void commands_step(struct group *group) {
 void commands_write(struct group *group) {
     LIST_EACH (command, &group->commands, struct command, link) {
         if (rules_of(command)->write != nullptr) {
-            rules_of(command)->write(group, command);
+            rules_of(command)->write(&group->roster, group, command);
         }
     }
 }

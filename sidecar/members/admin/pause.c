@@ -1,8 +1,6 @@
 #include "members/admin/pause.h"
 
 #include "members/placement/rank.h"
-#include "members/readiness/work.h"
-#include "members/registry/sync.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -30,7 +28,7 @@ static bool confirms(const struct group *group, const struct command *command, b
     return true;
 }
 
-static void begin_waiting(struct group *group, struct command *command) {
+static void begin_waiting(const struct group *group, struct command *command) {
     command->phase = COMMAND_WAITING;
     command->deadline_ns = group->now.boot_ns + command_round_ns(group) + command_drain_ns(group);
 }
@@ -65,7 +63,7 @@ static enum cover find_cover(const struct group *group, const struct candidacy *
 }
 
 /* Returns false if it has ended the order, or can't tell yet. */
-static bool check_pause(struct group *group, struct command *command) {
+static bool check_pause(const struct group *group, struct command *command) {
     const struct member_record *target = command_member(group, command);
     if (target == nullptr) {
         command_fail_absent(group, command, ". Add --force to pause it before it starts");
@@ -112,7 +110,7 @@ static bool has_ended(const struct group *group, const struct pause_record *paus
 
 /* Simultaneous pauses all try the first free cell, and only one gets it. The others must then check
  * again, because they may have counted on the member that is now paused. */
-static void step_pause_writing(struct group *group, struct command *command) {
+static void step_pause_writing(const struct group *group, struct command *command) {
     size_t cell = cell_for(group, &command->pause);
     if (cell == CELL_NONE) {
         command_fail(group, command, "too-many",
@@ -132,7 +130,7 @@ static void step_pause_writing(struct group *group, struct command *command) {
     }
 }
 
-static void await_confirmation(struct group *group, struct command *command) {
+static void await_confirmation(const struct group *group, struct command *command) {
     const struct command_request *request = &command->request;
     char work[WORK_TEXT_SIZE];
     bool at_work = command_member(group, command) == &group->self &&
@@ -165,7 +163,7 @@ static void await_confirmation(struct group *group, struct command *command) {
     }
 }
 
-static void step_pause(struct group *group, struct command *command) {
+static void step_pause(const struct group *group, struct command *command) {
     const struct command_request *request = &command->request;
     struct pause_record *pause = &command->pause;
     if (command->phase == COMMAND_READING && command_check_home(group, command) &&
@@ -189,12 +187,13 @@ static void step_pause(struct group *group, struct command *command) {
     }
 }
 
-static void write_pause(struct group *group, struct command *command) {
+static void write_pause(struct roster *roster, const struct group *group,
+                        const struct command *command) {
     size_t cell = command->phase == COMMAND_WRITING ? cell_for(group, &command->pause) : CELL_NONE;
     char text[RECORD_TEXT_SIZE];
     if (cell != CELL_NONE) {
         pause_record_format(&command->pause, text);
-        roster_replace(&group->roster, cell, text);
+        roster_replace(roster, cell, text);
     }
 }
 
@@ -222,7 +221,7 @@ static size_t next_to_delete(const struct group *group, const struct command *co
     return cell;
 }
 
-static void check_resume(struct group *group, struct command *command) {
+static void check_resume(const struct group *group, struct command *command) {
     const char *identity = command->request.identity;
     if (command->request.election != ALL_ELECTIONS && group->config.election_count > 1 &&
         roster_is_paused(&group->roster, identity, "", group->now.real_ns)) {
@@ -236,7 +235,7 @@ static void check_resume(struct group *group, struct command *command) {
     }
 }
 
-static void step_resume(struct group *group, struct command *command) {
+static void step_resume(const struct group *group, struct command *command) {
     if (command->phase == COMMAND_READING && command_check_home(group, command)) {
         check_resume(group, command);
     }
@@ -263,13 +262,14 @@ static void step_resume(struct group *group, struct command *command) {
     }
 }
 
-static void write_resume(struct group *group, struct command *command) {
+static void write_resume(struct roster *roster, const struct group *group,
+                         const struct command *command) {
     if (command->phase != COMMAND_WRITING) {
         return;
     }
     for (size_t cell = next_to_delete(group, command, CELL_PAUSES); cell < CELL_HISTORY;
          cell = next_to_delete(group, command, cell + 1)) {
-        roster_replace(&group->roster, cell, nullptr);
+        roster_replace(roster, cell, nullptr);
     }
 }
 

@@ -2,16 +2,13 @@
 
 #include "base/minmax.h"
 #include "members/placement/rank.h"
-#include "members/placement/step_down.h"
-#include "members/readiness/work.h"
-#include "members/registry/sync.h"
 
 #include <stdio.h>
 #include <string.h>
 
 /* --- Every member ----------------------------------------------------------------------------- */
 
-static struct candidacy *requested_candidacy(const struct group *group) {
+static const struct candidacy *requested_candidacy(const struct group *group) {
     bool ours = group->transfer_election < group->config.election_count;
     return ours ? &group->candidacies[group->transfer_election] : nullptr;
 }
@@ -23,39 +20,37 @@ static bool owes_report(const struct group *group) {
            !cell->transfer.done && strcmp(cell->transfer.target, group->self.identity) == 0;
 }
 
-/* Whether the request asks for what is already so. We may have won the lock before we read it. */
-static bool is_fulfilled(const struct group *group, const struct candidacy *candidacy) {
+bool transfer_is_fulfilled(const struct group *group) {
+    const struct candidacy *candidacy = requested_candidacy(group);
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
-    return cell != nullptr && candidacy->we_hold && !cell->transfer.done &&
+    return cell != nullptr && candidacy != nullptr && candidacy->we_hold && !cell->transfer.done &&
            candidacy->predecessor_token <= cell->transfer.token &&
            group->now.boot_ns < cell->changed_ns + cell->transfer.end_ms * NS_PER_MS &&
            strcmp(cell->transfer.target, group->self.identity) == 0;
 }
 
-void transfer_step(struct group *group) {
-    struct candidacy *candidacy = requested_candidacy(group);
+uint64_t transfer_acknowledge(const struct group *group) {
+    const struct candidacy *candidacy = requested_candidacy(group);
     const struct cell *cell = candidacy != nullptr ? group_transfer(group, candidacy) : nullptr;
-    if (cell != nullptr && group->self.transfer != cell->transfer.id) {
-        group->self.transfer = cell->transfer.id;
-        if (!candidacy->we_hold) {
-            sync_soon(group, true);
-        }
+    if (cell != nullptr && group->self.transfer != cell->transfer.id && !candidacy->we_hold) {
+        sync_soon(group, true);
     }
-    if (candidacy != nullptr && is_fulfilled(group, candidacy)) {
-        candidacy->pinned = true;
-    }
+    return cell != nullptr ? cell->transfer.id : group->self.transfer;
+}
+
+void transfer_plan_report(const struct group *group) {
     if (owes_report(group)) {
         sync_read_by(group, group->roster.read_ns + group_ttl_ns(group) / 50, false);
     }
 }
 
-void transfer_write(struct group *group) {
+void transfer_write(struct roster *roster, const struct group *group) {
     if (owes_report(group)) {
-        struct transfer_record record = group->roster.cells[CELL_TRANSFER]->transfer;
+        struct transfer_record record = roster->cells[CELL_TRANSFER]->transfer;
         char text[RECORD_TEXT_SIZE];
         record.done = true;
         transfer_record_format(&record, text);
-        roster_replace(&group->roster, CELL_TRANSFER, text);
+        roster_replace(roster, CELL_TRANSFER, text);
     }
 }
 
@@ -75,7 +70,7 @@ static bool holder_has_app(const struct group *group, const struct candidacy *ca
 
 /* These return false after they have ended the order. */
 
-static bool check_target(struct group *group, struct command *command,
+static bool check_target(const struct group *group, struct command *command,
                          const struct candidacy *candidacy) {
     const struct member_record *target = command_member(group, command);
     const char *identity = command->request.identity;
@@ -103,13 +98,13 @@ static bool check_target(struct group *group, struct command *command,
     return command->phase != COMMAND_OVER;
 }
 
-static bool check_holder(struct group *group, struct command *command,
+static bool check_holder(const struct group *group, struct command *command,
                          const struct candidacy *candidacy) {
     if (!candidacy->lock_taken) {
         command_fail(group, command, "no-leader", "nobody leads %s; gavelctl status says why",
                      candidacy_name(group, candidacy));
     } else if (candidacy->we_lead && record_hash(command->request.identity) == group->hash) {
-        group->candidacies[command->request.election].pinned = true;
+        command->pins = true;
         command_succeed(group, command);
     } else if (!candidacy->we_hold && roster_find(&group->roster, candidacy->holder) == nullptr &&
                group->roster.other_count + 1 < MEMBERS_MAX) {
@@ -121,7 +116,7 @@ static bool check_holder(struct group *group, struct command *command,
     return command->phase != COMMAND_OVER;
 }
 
-static void prepare(struct group *group, struct command *command,
+static void prepare(const struct group *group, struct command *command,
                     const struct candidacy *candidacy) {
     struct transfer_record *record = &command->transfer;
     int64_t begin_ns = command_round_ns(group);
@@ -155,7 +150,7 @@ const struct cell *transfer_in_progress(const struct group *group) {
     return group->now.boot_ns < cell->changed_ns + span_ms * NS_PER_MS ? cell : nullptr;
 }
 
-static void step_writing(struct group *group, struct command *command) {
+static void step_writing(const struct group *group, struct command *command) {
     const struct cell *stored = group->roster.cells[CELL_TRANSFER];
     const struct cell *open = transfer_in_progress(group);
     bool same = open != nullptr &&
@@ -180,7 +175,7 @@ static void step_writing(struct group *group, struct command *command) {
     }
 }
 
-static void report_progress(struct group *group, struct command *command,
+static void report_progress(const struct group *group, struct command *command,
                             const struct candidacy *candidacy) {
     const struct member *awaited = nullptr;
     for (size_t i = 0; i < group->roster.other_count; i++) {
@@ -208,7 +203,7 @@ static void report_progress(struct group *group, struct command *command,
 }
 
 /* Whether the leader can no longer begin, because the target has never shown that it knows. */
-static bool target_is_silent(struct group *group, const struct command *command) {
+static bool target_is_silent(const struct group *group, const struct command *command) {
     const struct member_record *target = command_member(group, command);
     int64_t begin_ns =
         command->deadline_ns - (command->transfer.end_ms - command->transfer.begin_ms) * NS_PER_MS;
@@ -217,7 +212,7 @@ static bool target_is_silent(struct group *group, const struct command *command)
 }
 
 /* We lead, so we know that the request waits for our application, and when it is too late. */
-static void await_work(struct group *group, struct command *command, const struct cell *cell,
+static void await_work(const struct group *group, struct command *command, const struct cell *cell,
                        const char *work) {
     const struct member_record *target = command_member(group, command);
     bool target_knows = target != nullptr && target->transfer == command->transfer.id;
@@ -232,7 +227,7 @@ static void await_work(struct group *group, struct command *command, const struc
     }
 }
 
-static void step_waiting(struct group *group, struct command *command,
+static void step_waiting(const struct group *group, struct command *command,
                          const struct candidacy *candidacy) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
     const char *target = command->transfer.target;
@@ -244,7 +239,7 @@ static void step_waiting(struct group *group, struct command *command,
         if (target_holds || group_due_or_wake(group, cell->changed_ns + group_ttl_ns(group) / 2)) {
             command_succeed(group, command);
         } else {
-            group_look(group, command->request.election, cell->changed_ns);
+            command->look_ns = cell->changed_ns;
         }
     } else if (candidacy->lock_taken && !target_holds &&
                candidacy->token > command->transfer.token) {
@@ -270,7 +265,7 @@ static void step_waiting(struct group *group, struct command *command,
     }
 }
 
-static void step_command(struct group *group, struct command *command) {
+static void step_command(const struct group *group, struct command *command) {
     const struct candidacy *candidacy = &group->candidacies[command->request.election];
     if (command->phase == COMMAND_READING) {
         /* The request names the holder's token, so that must be fresh too. */
@@ -290,11 +285,12 @@ static void step_command(struct group *group, struct command *command) {
     }
 }
 
-static void write_command(struct group *group, struct command *command) {
+static void write_command(struct roster *roster, const struct group *,
+                          const struct command *command) {
     char text[RECORD_TEXT_SIZE];
     if (command->phase == COMMAND_WRITING) {
         transfer_record_format(&command->transfer, text);
-        roster_replace(&group->roster, CELL_TRANSFER, text);
+        roster_replace(roster, CELL_TRANSFER, text);
     }
 }
 

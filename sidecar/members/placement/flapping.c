@@ -51,45 +51,47 @@ static bool is_fault(enum election_reason reason) {
            reason == REASON_APP_UNHEALTHY;
 }
 
-void flapping_observe(struct group *group, struct candidacy *candidacy) {
+void flapping_observe(struct flapping *flapping, const struct group *group,
+                      const struct candidacy *candidacy) {
     const struct view *view = &candidacy->election->view;
     bool works = view->state != STATE_UNKNOWN && !candidacy->election->settings_refused &&
                  (view->sit_out == SIT_OUT_NONE || view->sit_out == SIT_OUT_APP_STOPPING);
     bool first_app = candidacy->election->app.attached && candidacy->state.app != MEMBER_APP_SEEN;
-    if (!works || !candidacy->works || first_app) {
-        candidacy->works_since_ns = group->now.boot_ns;
+    if (!works || !flapping->works || first_app) {
+        flapping->works_since_ns = group->now.boot_ns;
     }
-    candidacy->works = works;
+    flapping->works = works;
     if (candidacy->we_lead && view->state != STATE_LEADER) {
         /* An outage is no crash loop, so only the first leader whose work fails counts it. */
         bool excused = view->reason == REASON_UNREADY &&
-                       candidacy->left_for == CAUSE_WORK_FAILING &&
+                       candidacy->step_down.left_for == CAUSE_WORK_FAILING &&
                        candidacy->failing_work.inherited;
-        candidacy->lost_by_fault = candidacy->lost_by_fault || (is_fault(view->reason) && !excused);
+        flapping->lost_by_fault = flapping->lost_by_fault || (is_fault(view->reason) && !excused);
         if (group->now.boot_ns - candidacy->leads_since_ns >= FORGIVEN_NS) {
-            candidacy->losses = 0;
+            flapping->losses = 0;
         }
     }
 }
 
 /* gavel exec resigns however its command ends, so the reason for stepping down doesn't show it. */
-void flapping_app_ended(struct candidacy *candidacy, enum app_end end) {
+void flapping_app_ended(struct flapping *flapping, const struct candidacy *candidacy,
+                        enum app_end end) {
     if (end != APP_END_SHUTDOWN && candidacy->led_token != 0 &&
         candidacy->led_token == candidacy->token) {
-        candidacy->lost_by_fault = true;
+        flapping->lost_by_fault = true;
     }
 }
 
 static struct steadiness own_steadiness(const struct group *group,
                                         const struct candidacy *candidacy) {
-    int64_t since_ns = max_i64(candidacy->works_since_ns, group->cause_since_ns);
+    int64_t since_ns = max_i64(candidacy->flapping.works_since_ns, group->cause_since_ns);
     int64_t ms = 0; /* tells the others that we can't work */
-    if (candidacy->works) {
+    if (candidacy->flapping.works) {
         ms = max_i64(1, (group->now.boot_ns - since_ns) / NS_PER_MS);
     }
     return (struct steadiness){.ms = min_i64(ms, STEADY_MAX_MS),
-                               .losses = candidacy->losses,
-                               .led_unready = candidacy->left_unready_ns != 0};
+                               .losses = candidacy->flapping.losses,
+                               .led_unready = candidacy->step_down.left_unready_ns != 0};
 }
 
 /* Lower is worse. */
@@ -102,8 +104,7 @@ static bool is_same(struct steadiness one, struct steadiness other) {
 }
 
 /* The worst elections are listed, so that their faults don't count against the others. */
-void flapping_report(struct group *group) {
-    struct member_record *self = &group->self;
+void flapping_report(struct member_record *self, const struct group *group) {
     struct steady_part worst[STEADY_PARTS_MAX + 1];
     struct steadiness rest = {.ms = STEADY_MAX_MS};
     size_t count = 0;
@@ -147,31 +148,39 @@ struct steadiness flapping_reported(const struct candidacy *candidacy,
     return record->steadiness;
 }
 
-static struct handover *find_handover(const struct candidacy *candidacy, uint64_t member) {
-    for (size_t i = 0; i < candidacy->handover_count; i++) {
-        if (candidacy->handovers[i].member == member) {
-            return &candidacy->handovers[i];
+static struct handover *find_handover(const struct flapping *flapping, uint64_t member) {
+    for (size_t i = 0; i < flapping->handover_count; i++) {
+        if (flapping->handovers[i].member == member) {
+            return &flapping->handovers[i];
         }
     }
     return nullptr;
 }
 
-static void remove_handover(struct candidacy *candidacy, struct handover *handover) {
-    size_t behind = --candidacy->handover_count - (size_t)(handover - candidacy->handovers);
+static void remove_handover(struct flapping *flapping, struct handover *handover) {
+    size_t behind = --flapping->handover_count - (size_t)(handover - flapping->handovers);
     memmove(handover, handover + 1, behind * sizeof *handover);
 }
 
-void flapping_see_change(struct candidacy *candidacy, const struct leader_record *change,
-                         const char *why) {
-    struct handover *handover = find_handover(candidacy, record_hash(change->previous_holder));
-    if (handover != nullptr && change->token >= handover->token) {
-        handover->token = change->token;
-        handover->left_on_purpose = history_meaning(why).planned;
+void flapping_read_history(struct flapping *flapping, const struct group *group,
+                           const struct candidacy *candidacy) {
+    for (size_t i = CELL_HISTORY; flapping->handover_count > 0 && i < CELL_TRANSFER; i++) {
+        const struct cell *cell = roster_valid(&group->roster, i);
+        if (cell == nullptr ||
+            strcmp(cell->leader.election, candidacy_name(group, candidacy)) != 0) {
+            continue;
+        }
+        const struct leader_record *change = &cell->leader;
+        struct handover *handover = find_handover(flapping, record_hash(change->previous_holder));
+        if (handover != nullptr && change->token >= handover->token) {
+            handover->token = change->token;
+            handover->left_on_purpose = history_meaning(history_why(group, change)).planned;
+        }
     }
 }
 
 static unsigned count_restarts(const struct candidacy *candidacy, const struct member *member) {
-    const struct handover *handover = find_handover(candidacy, member->hash);
+    const struct handover *handover = find_handover(&candidacy->flapping, member->hash);
     if (handover == nullptr) {
         return 0;
     }
@@ -196,27 +205,29 @@ bool flapping_has_lasted(const struct group *group, const struct candidacy *cand
     return lasted_ns >> doublings >= delay_ns;
 }
 
-void flapping_hand_over(struct candidacy *candidacy, const struct member *member) {
+void flapping_hand_over(struct flapping *flapping, const struct candidacy *candidacy,
+                        const struct member *member) {
     struct handover next = {member->hash, member->record.id, candidacy->token + 1,
                             count_restarts(candidacy, member), false};
-    struct handover *last = find_handover(candidacy, member->hash);
-    if (last != nullptr || candidacy->handover_count == MEMBERS_MAX) {
-        remove_handover(candidacy, last != nullptr ? last : candidacy->handovers);
+    struct handover *last = find_handover(flapping, member->hash);
+    if (last != nullptr || flapping->handover_count == MEMBERS_MAX) {
+        remove_handover(flapping, last != nullptr ? last : flapping->handovers);
     }
-    candidacy->handovers =
-        memory_grow(candidacy->handovers, candidacy->handover_count + 1, sizeof next);
-    candidacy->handovers[candidacy->handover_count++] = next;
+    flapping->handovers =
+        memory_grow(flapping->handovers, flapping->handover_count + 1, sizeof next);
+    flapping->handovers[flapping->handover_count++] = next;
 }
 
-bool flapping_new_holder(const struct group *group, struct candidacy *candidacy, uint64_t holder) {
-    struct handover *handover = find_handover(candidacy, candidacy->holder);
+bool flapping_new_holder(struct flapping *flapping, const struct group *group,
+                         const struct candidacy *candidacy, uint64_t holder) {
+    struct handover *handover = find_handover(flapping, candidacy->holder);
     if (handover != nullptr && group->now.boot_ns - candidacy->seen_ns >= FORGIVEN_NS) {
-        remove_handover(candidacy, handover);
+        remove_handover(flapping, handover);
     }
-    bool lost = candidacy->lost_by_fault && holder != group->hash && candidacy->losses < LOSSES_MAX;
+    bool lost = flapping->lost_by_fault && holder != group->hash && flapping->losses < LOSSES_MAX;
     if (lost) {
-        candidacy->losses++;
+        flapping->losses++;
     }
-    candidacy->lost_by_fault = false;
+    flapping->lost_by_fault = false;
     return lost;
 }

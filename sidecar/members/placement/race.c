@@ -27,9 +27,7 @@
 #include "members/placement/race.h"
 
 #include "base/minmax.h"
-#include "members/placement/flapping.h"
 #include "members/placement/rank.h"
-#include "members/readiness/work.h"
 
 /* Until a new member's record shows that it is asked. */
 constexpr int64_t FIRST_ASKS_NS = 3 * NS_PER_S;
@@ -43,7 +41,7 @@ static bool is_ready_with_app(const struct member_record *record, struct member_
 
 static bool led_unready(const struct group *group, const struct candidacy *candidacy,
                         const struct member_record *record) {
-    return record == &group->self ? candidacy->left_unready_ns != 0
+    return record == &group->self ? candidacy->step_down.left_unready_ns != 0
                                   : flapping_reported(candidacy, record).led_unready;
 }
 
@@ -59,7 +57,7 @@ static void add_to_field(const struct group *group, const struct candidacy *cand
     field->attached = field->attached || is_ready_with_app(record, state);
     field->untried = field->untried || (record->cause == CAUSE_NONE && state.out == SIT_OUT_NONE &&
                                         !led_unready(group, candidacy, record) &&
-                                        (record->asked || !candidacy->holder_fails));
+                                        (record->asked || !candidacy->failing_work.holder_fails));
 }
 
 /*
@@ -77,7 +75,7 @@ static enum condition condition_in_race(const struct group *group,
                                         struct member_state state, struct field field) {
     bool waits = (field.attached && state.app == MEMBER_APP_NEVER_SEEN) ||
                  (field.untried && led_unready(group, candidacy, record)) ||
-                 (candidacy->holder_fails && !record->asked);
+                 (candidacy->failing_work.holder_fails && !record->asked);
     return record->cause == CAUSE_NONE && waits ? CONDITION_UNREADY
                                                 : rank_condition(group, candidacy, record);
 }
@@ -104,8 +102,9 @@ static unsigned char count_graces(const struct group *group, const struct candid
         }
     }
     const struct member *holder = roster_find(&group->roster, candidacy->holder);
-    field.untried = field.untried && holder != nullptr &&
-                    (candidacy->holder_fails || led_unready(group, candidacy, &holder->record));
+    field.untried =
+        field.untried && holder != nullptr &&
+        (candidacy->failing_work.holder_fails || led_unready(group, candidacy, &holder->record));
     enum condition own = condition_in_race(group, candidacy, &group->self, candidacy->state, field);
     int64_t own_rank = rank_of(candidacy, &group->self, group->hash, own);
     int64_t highest = own_rank;
@@ -140,13 +139,13 @@ static bool target_has_had_its_turn(const struct candidacy *candidacy,
            candidacy->token == transfer->token;
 }
 
-static bool is_alone(const struct group *group, const struct candidacy *candidacy) {
+bool race_is_alone(const struct group *group, const struct candidacy *candidacy) {
     for (size_t i = 0; i < group->known; i++) {
         if (rank_competes(group, candidacy, &group->roster.others[i]->record, nullptr)) {
             return false;
         }
     }
-    return true;
+    return group->current;
 }
 
 /* Whether the member is as likely to get work done as we are. */
@@ -171,7 +170,7 @@ static bool could_replace_us(const struct group *group, const struct candidacy *
 /* A replica that keeps losing its lease normally goes last. It keeps its place if a takeover would
  * cut into announced work, or go to a member that can't work. The records may be wrong, and we may
  * never get to lead again, so both only count for a while after we have led. */
-static bool is_needed(const struct group *group, const struct candidacy *candidacy) {
+bool race_is_needed(const struct group *group, const struct candidacy *candidacy) {
     int64_t now_ns = group->now.boot_ns;
     bool led_recently = candidacy->led_until_ns != 0 &&
                         now_ns - candidacy->led_until_ns < NEEDED_TTLS * group_ttl_ns(group);
@@ -192,19 +191,11 @@ static bool is_needed(const struct group *group, const struct candidacy *candida
     return true;
 }
 
-static unsigned char graces_for(struct group *group, const struct candidacy *candidacy) {
+unsigned char race_graces(const struct group *group, const struct candidacy *candidacy) {
     const struct cell *cell = group_transfer(group, candidacy);
     if (cell == nullptr || target_has_had_its_turn(candidacy, &cell->transfer)) {
         return count_graces(group, candidacy);
     }
     group_wake_at(group, cell->changed_ns + cell->transfer.end_ms * NS_PER_MS);
     return record_hash(cell->transfer.target) == group->hash ? 0 : GRACES_MAX;
-}
-
-void race_advise(struct group *group, struct candidacy *candidacy) {
-    struct election_advice *advice = &candidacy->advice;
-    advice->graces = graces_for(group, candidacy);
-    advice->alone = group->current && is_alone(group, candidacy);
-    advice->working = work_deadline_ns(group, candidacy) > group->now.boot_ns;
-    advice->needed = is_needed(group, candidacy);
 }

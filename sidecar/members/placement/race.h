@@ -3,7 +3,11 @@
 
 #include "members/state.h"
 
-/* Sets the advice on a free lock: `graces`, `alone`, `working` and `needed`. */
-void race_advise(struct group *group, struct candidacy *candidacy);
+/* Who goes first when the lock is free. */
+
+/* These give `graces`, `alone` and `needed` in the advice. */
+unsigned char race_graces(const struct group *group, const struct candidacy *candidacy);
+[[nodiscard]] bool race_is_alone(const struct group *group, const struct candidacy *candidacy);
+[[nodiscard]] bool race_is_needed(const struct group *group, const struct candidacy *candidacy);
 
 #endif

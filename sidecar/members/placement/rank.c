@@ -38,8 +38,8 @@ bool rank_reported_state(const struct group *group, const struct candidacy *cand
         *state = candidacy->state;
         return true;
     }
-    bool takes_part = record->elections == group->self.elections ||
-                      candidacy == &group->candidacies[group->config.home];
+    bool takes_part =
+        record->elections == group->self.elections || candidacy->index == group->config.home;
     *state = record->usual;
     for (size_t i = 0; i < record->part_count; i++) {
         if (record->parts[i].election == (uint32_t)candidacy->hash) {

@@ -86,10 +86,9 @@ static void grant_claims(const struct group *group, const struct sharers *sharer
     free(claims);
 }
 
-/* `anew`: the wait starts again for all elections, not only for those that get another owner. */
-static void assign(struct group *group, const struct sharers *sharers, bool anew) {
+static uint64_t *assign(const struct group *group, const struct sharers *sharers) {
     size_t count = group->config.election_count;
-    uint64_t *elections = memory_zeroed(2 * count, sizeof *elections), *owners = elections + count;
+    uint64_t *owners = memory_zeroed(2 * count, sizeof *owners), *elections = owners + count;
     for (size_t i = 0; i < count; i++) {
         elections[i] = group->candidacies[i].hash;
     }
@@ -99,16 +98,10 @@ static void assign(struct group *group, const struct sharers *sharers, bool anew
     if (sharers->claims != 0) {
         grant_claims(group, sharers, elections, owners);
     }
-    for (size_t i = 0; i < count; i++) {
-        if (anew || group->candidacies[i].assigned != owners[i]) {
-            group->candidacies[i].assigned_ns = group->now.boot_ns;
-        }
-        group->candidacies[i].assigned = owners[i];
-    }
-    free(elections);
+    return owners;
 }
 
-void spread_owners_assign(struct group *group) {
+uint64_t *spread_owners_assign(struct spread_owners *last, const struct group *group) {
     struct sharers sharers = {.count = 0};
     if (group->sync.cell != CELL_NONE && group->known > 0) {
         assert(group->roster.cells[group->sync.cell] != nullptr);
@@ -128,9 +121,7 @@ void spread_owners_assign(struct group *group) {
         digest += sharers.hashes[i];
     }
     uint64_t claims = sharers.claims != 0 ? sharers.claims + (uint64_t)sharers.rank : 0;
-    if (digest != group->sharers || claims != group->claims) {
-        assign(group, &sharers, digest != group->sharers);
-    }
-    group->sharers = digest;
-    group->claims = claims;
+    bool changed = digest != last->sharers || claims != last->claims;
+    *last = (struct spread_owners){digest, claims};
+    return changed ? assign(group, &sharers) : nullptr;
 }

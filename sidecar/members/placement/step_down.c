@@ -7,7 +7,7 @@
  * application is in announced work, all of them wait (work.c).
  *
  *        we                        wait for                     reason       function
- *     1. are paused                nothing                      maintenance  step_down_advise()
+ *     1. are paused                nothing                      maintenance  step_down_is_paused()
  *     2. got resign --leaving      nothing                      leaving      step_down_advise()
  *     3. are asked to transfer     the target to know of it;    transferred  transfer_plan()
  *                                  the others, up to 35 s*
@@ -65,13 +65,8 @@
 #include "members/placement/step_down.h"
 
 #include "base/minmax.h"
-#include "members/placement/flapping.h"
 #include "members/placement/rank.h"
-#include "members/readiness/activity.h"
-#include "members/readiness/cause.h"
 #include "members/readiness/stuck.h"
-#include "members/readiness/work.h"
-#include "members/registry/sync.h"
 
 /* Applications that stall so far apart stall together. */
 constexpr int64_t TOGETHER_NS = 2500 * NS_PER_MS;
@@ -165,7 +160,7 @@ static int64_t tolerance_ns(unsigned steps) {
  * losing the race. A's tolerance then begins to grow for C too. */
 static int64_t unready_due_ns(const struct group *group, const struct candidacy *candidacy,
                               const struct member *member) {
-    unsigned steps = candidacy->unready_steps;
+    unsigned steps = candidacy->step_down.unready_steps;
     if (!flapping_reported(candidacy, &member->record).led_unready) {
         steps = steps > UNTRIED_STEPS ? steps - UNTRIED_STEPS : 0;
     }
@@ -174,8 +169,8 @@ static int64_t unready_due_ns(const struct group *group, const struct candidacy 
     /* Some pods are ready only while they lead. If ours was never ready as a follower, it may need
      * time for that, while our predecessor still looks ready. So we lead for 30 s* before we hand
      * back to it, unless we have already waited 20 s* for it to take the lock (wait_for_work.c). */
-    if (member->hash == candidacy->predecessor && !candidacy->was_ready && !group->readies_alone &&
-        !candidacy->waited_in_vain) {
+    if (member->hash == candidacy->predecessor && !candidacy->step_down.was_ready &&
+        !group->readies_alone && !candidacy->wait_for_work.waited_in_vain) {
         due_ns = max_i64(due_ns, candidacy->leads_since_ns + WARM_UP_TTLS * group_ttl_ns(group));
     }
     return due_ns;
@@ -200,21 +195,22 @@ static bool app_has_failed(const struct group *group, const struct candidacy *ca
            group->port.closed_ns >= candidacy->leads_since_ns + WARMED_UP_NS;
 }
 
-static void forget_unready(struct candidacy *candidacy) {
-    candidacy->left_unready_ns = 0;
-    candidacy->left_for = CAUSE_NONE;
-    candidacy->unready_steps = 0;
+static void forget_unready(struct step_down *own) {
+    own->left_unready_ns = 0;
+    own->left_for = CAUSE_NONE;
+    own->unready_steps = 0;
 }
 
-void step_down_settle(struct group *group, struct candidacy *candidacy) {
+void step_down_settle(struct step_down *own, const struct group *group,
+                      const struct candidacy *candidacy) {
     int64_t ready_ns =
         group->now.boot_ns - max_i64(group->cause_since_ns, candidacy->leads_since_ns);
     bool proven = candidacy->we_lead && group->self.cause == CAUSE_NONE &&
                   ready_ns >= PROVEN_TTLS * group_ttl_ns(group);
-    int64_t ago_ns = group->now.boot_ns - candidacy->left_unready_ns;
-    unsigned steps = candidacy->left_for == CAUSE_WORK_FAILING ? 1 : candidacy->unready_steps;
+    int64_t ago_ns = group->now.boot_ns - own->left_unready_ns;
+    unsigned steps = own->left_for == CAUSE_WORK_FAILING ? 1 : own->unready_steps;
     if (proven || ago_ns >= UNREADY_MEMORY * tolerance_ns(steps)) {
-        forget_unready(candidacy);
+        forget_unready(own);
     }
 }
 
@@ -235,11 +231,11 @@ static struct plan failing_work_plan(const struct group *group, const struct can
     if (!member->record.asked || member->record.asked_briefly) {
         return stay; /* our work may recover, but a dead application would keep the lease */
     }
-    bool both_have_tried = candidacy->left_for == CAUSE_WORK_FAILING &&
+    bool both_have_tried = candidacy->step_down.left_for == CAUSE_WORK_FAILING &&
                            flapping_reported(candidacy, &member->record).led_unready;
     int64_t due_ns = work->since_ns + (both_have_tried ? NEXT_TRY_NS : FIRST_TRY_NS);
     /* At any other moment, a piece may have begun that succeeds and has a backlog to clear. */
-    bool due = work->answering && group->now.boot_ns >= due_ns;
+    bool due = candidacy->answering && group->now.boot_ns >= due_ns;
     struct plan plan = leave_at(due ? 0 : NEVER_NS, REASON_UNREADY);
     plan.warn_ns = max_i64(due_ns, work_deadline_ns(group, candidacy)) - UNREADY_NS;
     return plan;
@@ -267,7 +263,7 @@ static int64_t warning_ns(const struct group *group, const struct candidacy *can
         return NEVER_NS;
     }
     due_ns = max_i64(due_ns, work_deadline_ns(group, candidacy));
-    return max_i64(due_ns, candidacy->next_try_ns) - UNREADY_NS;
+    return max_i64(due_ns, candidacy->step_down.next_try_ns) - UNREADY_NS;
 }
 
 /* A member can stall and recover between two of our reads. Then only its steadiness shows that.
@@ -388,9 +384,9 @@ static struct plan preempt_plan(const struct group *group, const struct candidac
 /* --- The decision ----------------------------------------------------------------------------- */
 
 /* Does what is due, and sets the timer for the rest. Returns whether we step down now. */
-static bool act_on(struct group *group, struct candidacy *candidacy, struct plan plan,
+static bool act_on(struct step_down *own, const struct group *group, struct plan plan,
                    enum election_reason *reason) {
-    candidacy->ends_soon |= group_due_or_wake(group, plan.warn_ns);
+    own->ends_soon |= group_due_or_wake(group, plan.warn_ns);
     if (group_due_or_wake(group, plan.read_ns) && group->roster.exchange == nullptr) {
         sync_read_now(group); /* it risks only a lease that we are about to give up */
     }
@@ -398,13 +394,14 @@ static bool act_on(struct group *group, struct candidacy *candidacy, struct plan
     return group_due_or_wake(group, plan.leave_ns);
 }
 
-static const struct member *find_successor(struct group *group, struct candidacy *candidacy,
+static const struct member *find_successor(struct step_down *own, const struct group *group,
+                                           const struct candidacy *candidacy,
                                            enum election_reason *reason) {
     const struct cell *cell = group_transfer(group, candidacy);
     const struct member *target =
         cell != nullptr ? roster_find(&group->roster, record_hash(cell->transfer.target)) : nullptr;
     if (target != nullptr &&
-        act_on(group, candidacy, transfer_plan(group, candidacy, cell, target), reason)) {
+        act_on(own, group, transfer_plan(group, candidacy, cell, target), reason)) {
         return target;
     }
     for (size_t i = 0; i < group->known; i++) {
@@ -413,101 +410,100 @@ static const struct member *find_successor(struct group *group, struct candidacy
             !rank_competes(group, candidacy, &member->record, nullptr)) {
             continue;
         }
-        if (act_on(group, candidacy, unfit_plan(group, candidacy, member), reason) ||
-            act_on(group, candidacy, share_plan(group, candidacy, member), reason) ||
-            act_on(group, candidacy, preempt_plan(group, candidacy, member), reason)) {
-            return group_due_or_wake(group, candidacy->next_try_ns) ? member : nullptr;
+        if (act_on(own, group, unfit_plan(group, candidacy, member), reason) ||
+            act_on(own, group, share_plan(group, candidacy, member), reason) ||
+            act_on(own, group, preempt_plan(group, candidacy, member), reason)) {
+            return group_due_or_wake(group, own->next_try_ns) ? member : nullptr;
         }
     }
     return nullptr;
 }
 
-static void advise_leader(struct group *group, struct candidacy *candidacy) {
+static const struct member *advise_leader(struct step_down *own, const struct group *group,
+                                          const struct candidacy *candidacy) {
     if (app_has_failed(group, candidacy)) {
-        candidacy->unready_steps = 0;
+        own->unready_steps = 0;
     }
     enum election_reason reason;
-    const struct member *successor = find_successor(group, candidacy, &reason);
+    const struct member *successor = find_successor(own, group, candidacy, &reason);
     if (successor == nullptr || work_defers_step_down(group, candidacy)) {
-        return;
+        return nullptr;
     }
-    candidacy->advice.step_down_token = candidacy->token;
-    candidacy->advice.reason = reason;
-    candidacy->successor = successor->hash;
-    candidacy->gave_way = reason != REASON_TRANSFERRED;
+    own->token = candidacy->token;
+    own->reason = reason;
+    own->successor = successor->hash;
+    own->gave_way = reason != REASON_TRANSFERRED;
     if (reason == REASON_UNREADY) {
-        candidacy->left_unready_ns = group->now.boot_ns;
-        candidacy->left_for = group->self.cause;
+        own->left_unready_ns = group->now.boot_ns;
+        own->left_for = group->self.cause;
     } else if (reason == REASON_PREEMPTED || reason == REASON_REBALANCED) {
-        flapping_hand_over(candidacy, successor);
-        forget_unready(candidacy);
+        forget_unready(own);
+        return successor;
     }
+    return nullptr;
 }
 
-void step_down_advise(struct group *group, struct candidacy *candidacy) {
-    struct election_advice *advice = &candidacy->advice;
-    candidacy->ends_soon = false;
-    candidacy->must_release = candidacy->must_release && candidacy->we_hold;
-    advice->paused = !group->config.guest && !work_defers_step_down(group, candidacy) &&
-                     roster_is_paused(&group->roster, group->self.identity,
-                                      candidacy_name(group, candidacy), group->now.real_ns);
-    if (!candidacy->we_hold || advice->step_down_token == candidacy->token) {
-        return;
+bool step_down_is_paused(const struct group *group, const struct candidacy *candidacy) {
+    return !group->config.guest && !work_defers_step_down(group, candidacy) &&
+           roster_is_paused(&group->roster, group->self.identity, candidacy_name(group, candidacy),
+                            group->now.real_ns);
+}
+
+const struct member *step_down_advise(struct step_down *own, const struct group *group,
+                                      const struct candidacy *candidacy) {
+    own->ends_soon = false;
+    own->must_release = own->must_release && candidacy->we_hold;
+    if (!candidacy->we_hold || own->token == candidacy->token) {
+        return nullptr;
     }
-    if (candidacy->must_release && !work_defers_step_down(group, candidacy)) {
-        advice->step_down_token = candidacy->token;
-        advice->reason = REASON_LEAVING;
-        candidacy->successor = 0;
-    } else if (candidacy->we_lead && !advice->paused) {
-        candidacy->was_ready = candidacy->was_ready || group->self.cause == CAUSE_NONE;
-        advise_leader(group, candidacy);
+    if (own->must_release && !work_defers_step_down(group, candidacy)) {
+        own->token = candidacy->token;
+        own->reason = REASON_LEAVING;
+        own->successor = 0;
+    } else if (candidacy->we_lead && !candidacy->advice.paused) {
+        own->was_ready = own->was_ready || group->self.cause == CAUSE_NONE;
+        return advise_leader(own, group, candidacy);
     }
+    return nullptr;
 }
 
 /* --- Events ----------------------------------------------------------------------------------- */
 
-void step_down_before_new_cause(struct group *group) {
-    for (size_t i = 0; i < group->config.election_count; i++) {
-        step_down_settle(group, &group->candidacies[i]);
-        /* Failed preemptions must not keep a leader that has just turned unfit. */
-        group->candidacies[i].next_try_ns = 0;
-    }
+void step_down_before_new_cause(struct step_down *own, const struct group *group,
+                                const struct candidacy *candidacy) {
+    step_down_settle(own, group, candidacy);
+    own->next_try_ns = 0; /* failed preemptions must not keep a leader that has just turned unfit */
 }
 
-void step_down_everywhere(struct group *group) {
-    for (size_t i = 0; i < group->config.election_count; i++) {
-        group->candidacies[i].must_release = group->candidacies[i].we_hold;
-    }
+void step_down_leave(struct step_down *own, const struct candidacy *candidacy) {
+    own->must_release = candidacy->we_hold;
 }
 
 /* If no better member has taken over, their records are wrong or they cannot reach the lock. We may
  * then lead again. The successor is ignored until its next beat, and we try again after a ttl,
  * doubling each time. */
-void step_down_new_holder(struct group *group, struct candidacy *candidacy, bool acquired) {
-    candidacy->was_ready = candidacy->was_ready && !acquired;
-    if (!candidacy->gave_way) {
-        return;
+bool step_down_new_holder(struct step_down *own, const struct group *group,
+                          const struct candidacy *candidacy, bool acquired) {
+    own->was_ready = own->was_ready && !acquired;
+    if (!own->gave_way) {
+        return false;
     }
-    candidacy->gave_way = false;
+    own->gave_way = false;
     const struct member *holder = roster_find(&group->roster, candidacy->holder);
-    bool counts =
-        candidacy->advice.reason == REASON_UNREADY && candidacy->left_for != CAUSE_WORK_FAILING;
+    bool counts = own->reason == REASON_UNREADY && own->left_for != CAUSE_WORK_FAILING;
     if (counts && holder != nullptr && !flapping_reported(candidacy, &holder->record).led_unready) {
-        candidacy->unready_steps = 1;
-    } else if (counts && candidacy->unready_steps < UNREADY_STEPS_MAX) {
-        candidacy->unready_steps++;
+        own->unready_steps = 1;
+    } else if (counts && own->unready_steps < UNREADY_STEPS_MAX) {
+        own->unready_steps++;
     }
     if (holder != nullptr &&
-        (holder->hash == candidacy->successor || rank_is_above_us(group, candidacy, holder))) {
-        candidacy->refusals = 0;
-        return;
+        (holder->hash == own->successor || rank_is_above_us(group, candidacy, holder))) {
+        own->refusals = 0;
+        return false;
     }
-    for (size_t i = 0; i < group->roster.other_count; i++) {
-        struct member *member = group->roster.others[i];
-        member->declined = member->declined || member->hash == candidacy->successor;
+    own->next_try_ns = group->now.boot_ns + (group_ttl_ns(group) << own->refusals);
+    if (own->refusals < REFUSALS_MAX) {
+        own->refusals++;
     }
-    candidacy->next_try_ns = group->now.boot_ns + (group_ttl_ns(group) << candidacy->refusals);
-    if (candidacy->refusals < REFUSALS_MAX) {
-        candidacy->refusals++;
-    }
+    return true;
 }

@@ -34,10 +34,8 @@
  */
 #include "members/placement/wait_for_work.h"
 
-#include "members/placement/flapping.h"
 #include "members/placement/rank.h"
 #include "members/readiness/stuck.h"
-#include "members/registry/sync.h"
 
 constexpr int AWAY_TTLS = 2;    /* for so long, a free lock is left to a member that is silent */
 constexpr int LASTING_TTLS = 3; /* a grant that never leads is over sooner */
@@ -74,7 +72,7 @@ static bool is_back(const struct candidacy *candidacy, const struct member *memb
 /* Whether the store takes the member's beats, but refuses its requests for the lock. A record from
  * before the vacancy reports this. If the member has beaten since, it should have taken the lock
  * by now. We allow it less than a ttl for that, or its next beat would start this time again. */
-static bool is_refused(struct group *group, const struct candidacy *candidacy,
+static bool is_refused(const struct group *group, const struct candidacy *candidacy,
                        const struct cell *cell) {
     const struct member *member = &cell->member;
     if (cell->changed_ns < vacant_since_ns(candidacy)) {
@@ -108,8 +106,8 @@ static int64_t head_start_ns(const struct group *group, const struct candidacy *
  * share one wait, until a grant has lasted. */
 static bool has_used_up_wait(const struct group *group, const struct candidacy *candidacy) {
     int64_t began_ns = min_i64(vacant_since_ns(candidacy), group->now.boot_ns);
-    return candidacy->deferred_ns != 0 &&
-           began_ns - candidacy->deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
+    return candidacy->wait_for_work.deferred_ns != 0 &&
+           began_ns - candidacy->wait_for_work.deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
 }
 
 /* With a long timeout, our application may simply not have had a reason to ask yet. A no would cost
@@ -120,7 +118,7 @@ static bool app_asks_often(const struct group *group) {
 }
 
 /* A member that is back just in time still needs its turn. */
-static int64_t wait_for_ns(struct group *group, const struct candidacy *candidacy,
+static int64_t wait_for_ns(const struct group *group, const struct candidacy *candidacy,
                            const struct cell *cell) {
     bool cannot_work = app_asks_often(group) || stuck_owes_done(group, candidacy);
     if (!cannot_work || has_used_up_wait(group, candidacy) || is_refused(group, candidacy, cell)) {
@@ -129,7 +127,7 @@ static int64_t wait_for_ns(struct group *group, const struct candidacy *candidac
     return (is_back(candidacy, &cell->member) ? DEFER_TTLS_MAX : AWAY_TTLS) * group_ttl_ns(group);
 }
 
-static int64_t longest_wait_ns(struct group *group, const struct candidacy *candidacy) {
+static int64_t longest_wait_ns(const struct group *group, const struct candidacy *candidacy) {
     int64_t longest_ns = 0;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
@@ -143,25 +141,26 @@ static int64_t longest_wait_ns(struct group *group, const struct candidacy *cand
 
 /* The member may have left on purpose, which our copy of its record doesn't show yet. We read even
  * if the store is busy, because there is no leader whose renewals we could delay. */
-static void keep_reading(struct group *group) {
+static void keep_reading(const struct group *group) {
     int64_t at_ns = group->sync.began_ns + group_ttl_ns(group) / 20;
-    if (group_due_or_wake(group, at_ns) && !group->sync.read_now) {
+    if (group_due_or_wake(group, at_ns) && !group->agenda->read_now) {
         sync_read_now(group);
         group_wake_at(group, group->now.boot_ns);
     }
 }
 
-int64_t wait_for_work_advise(struct group *group, struct candidacy *candidacy) {
+int64_t wait_for_work_advise(struct wait_for_work *wait, const struct group *group,
+                             const struct candidacy *candidacy) {
     int64_t ttl_ns = group_ttl_ns(group);
     const struct cell *transfer = group_transfer(group, candidacy);
     bool chosen = transfer != nullptr && record_hash(transfer->transfer.target) == group->hash;
     bool lasted =
         candidacy->lock_taken && group->now.boot_ns - candidacy->seen_ns >= LASTING_TTLS * ttl_ns;
     if (chosen || lasted) {
-        candidacy->deferred_ns = 0;
+        wait->deferred_ns = 0;
     }
-    int64_t waited_ns = candidacy->leads_since_ns - candidacy->deferred_ns;
-    candidacy->waited_in_vain = candidacy->deferred_ns != 0 && waited_ns >= AWAY_TTLS * ttl_ns;
+    int64_t waited_ns = candidacy->leads_since_ns - wait->deferred_ns;
+    wait->waited_in_vain = wait->deferred_ns != 0 && waited_ns >= AWAY_TTLS * ttl_ns;
     bool competes = candidacy->election != nullptr && candidacy->state.out == SIT_OUT_NONE;
     /* An outage often ends with a refusal. That ends the wait only if we might be able to work. */
     bool idle =
@@ -171,8 +170,8 @@ int64_t wait_for_work_advise(struct group *group, struct candidacy *candidacy) {
     }
     int64_t defer_ns = longest_wait_ns(group, candidacy);
     if (defer_ns > group_grace_ns(group) && vacant_since_ns(candidacy) != NEVER_NS) {
-        if (candidacy->deferred_ns == 0) {
-            candidacy->deferred_ns = vacant_since_ns(candidacy);
+        if (wait->deferred_ns == 0) {
+            wait->deferred_ns = vacant_since_ns(candidacy);
         }
         keep_reading(group);
     }

@@ -35,10 +35,7 @@
 
 #include "base/minmax.h"
 #include "election/poll_loop.h"
-#include "members/readiness/cause.h"
-#include "members/readiness/poll_pattern.h"
-#include "members/readiness/work.h"
-#include "members/registry/sync.h"
+#include "members/state.h"
 
 /* By default two minutes, for applications that ask once a minute. */
 constexpr int WINDOW_TTLS = 12;
@@ -65,7 +62,7 @@ static int64_t window_began_ns(const struct group *group) {
     return max_i64(max_i64(last_ns, activity->stalled_ns), group->started_ns);
 }
 
-static bool asks_all_the_time(const struct activity *activity) {
+bool activity_is_constant(const struct activity *activity) {
     return activity->open || activity->attached_count > 0;
 }
 
@@ -76,27 +73,38 @@ static bool has_enough_asks(const struct group *group) {
         return false;
     }
     /* A holder's application may be working on the one yes that it got. */
-    return asks_all_the_time(activity) || group->held_count > 0 ||
+    return activity_is_constant(activity) || group->held_count > 0 ||
            activity->last_ns - activity->series_began_ns >= SERIES_NS;
 }
 
 /* Whether the series is more than a burst, after which the application would time out again. */
 static bool has_asked_long(const struct group *group) {
     const struct activity *activity = &group->activity;
-    return asks_all_the_time(activity) ||
+    return activity_is_constant(activity) ||
            activity->last_ns - activity->series_began_ns >= group->config.ask_timeout_ns;
 }
 
-static void count_ask(struct group *group) {
-    struct activity *activity = &group->activity;
+bool activity_fills_window(const struct group *group) {
+    return group->activity.last_ns - group->activity.series_began_ns >= window_ns(group);
+}
+
+static bool is_after_gap(const struct group *group) {
+    int64_t last_ns = group->activity.last_ns;
+    return last_ns == 0 || group->now.boot_ns - last_ns >= window_ns(group);
+}
+
+bool activity_bridges_gap(const struct group *group) {
+    return is_after_gap(group) &&
+           (group->self.asked || group->now.boot_ns < loop_due_ns(&group->activity));
+}
+
+static void count_ask(struct activity *activity, const struct group *group) {
     int64_t now_ns = group->now.boot_ns;
-    bool after_gap = activity->last_ns == 0 || now_ns - activity->last_ns >= window_ns(group);
-    bool bridged = group->self.asked || now_ns < loop_due_ns(activity); /* by work, or a sleep */
-    poll_pattern_note_ask(group, after_gap && bridged);
-    if (after_gap && !bridged) {
-        activity->series_began_ns = now_ns;
-    } else if (after_gap) {
+    bool after_gap = is_after_gap(group);
+    if (activity_bridges_gap(group)) {
         activity->bridged_ns = now_ns;
+    } else if (after_gap) {
+        activity->series_began_ns = now_ns;
     }
     activity->max_gap_ns =
         max_i64(activity->max_gap_ns, after_gap ? 0 : now_ns - activity->last_ns);
@@ -104,17 +112,10 @@ static void count_ask(struct group *group) {
     activity->owed = false;
 }
 
-static void check_port(struct group *group) {
-    if (group->activity.last_ns - group->activity.series_began_ns >= window_ns(group)) {
-        cause_expect_open_port(group);
-    }
-}
-
-void activity_note_ask(struct group *group, bool open) {
-    bool first = group->activity.last_ns == 0;
-    group->activity.open = open;
-    count_ask(group);
-    check_port(group);
+void activity_note_ask(struct activity *activity, const struct group *group, bool open) {
+    bool first = activity->last_ns == 0;
+    activity->open = open;
+    count_ask(activity, group);
     bool turns_asked = !group->self.asked && has_enough_asks(group);
     bool turns_long = group->self.asked_briefly && has_asked_long(group);
     if (first || turns_asked || turns_long) {
@@ -122,10 +123,10 @@ void activity_note_ask(struct group *group, bool open) {
     }
 }
 
-void activity_note_loop(struct group *group, bool on_time, int64_t sleep_end_ns) {
-    struct activity *activity = &group->activity;
+void activity_note_loop(struct activity *activity, const struct group *group, bool on_time,
+                        int64_t sleep_end_ns) {
     int64_t other_ns = activity->other_ns;
-    activity_note_ask(group, activity->open);
+    activity_note_ask(activity, group, activity->open);
     activity->sleep_end_ns = sleep_end_ns;
     if (on_time && group->config.ask_timeout_ns > 0) {
         activity->other_ns = other_ns;
@@ -137,8 +138,7 @@ bool activity_goes_by_sleep(const struct group *group) {
     return loop_due_ns(&group->activity) >= window_began_ns(group) + window_ns(group);
 }
 
-void activity_note_attachment(struct group *group, bool attached) {
-    struct activity *activity = &group->activity;
+void activity_note_attachment(struct activity *activity, const struct group *group, bool attached) {
     bool had_any = activity->attached_count > 0;
     assert(attached || had_any);
     if (attached) {
@@ -146,39 +146,34 @@ void activity_note_attachment(struct group *group, bool attached) {
     } else {
         activity->attached_count--;
     }
-    count_ask(group);
+    count_ask(activity, group);
     if (had_any != (activity->attached_count > 0)) {
         group_wake_at(group, group->now.boot_ns);
     }
 }
 
-void activity_owe_ask(struct group *group) {
-    group->activity.owed = true;
+void activity_owe_ask(struct activity *activity) {
+    activity->owed = true;
 }
 
 /* Nobody can ask a frozen sidecar, so the application gets another window. It gets only one, or a
  * sidecar that is always late would never notice a dead application. */
-void activity_notice_stall(struct group *group) {
-    struct activity *activity = &group->activity;
+void activity_notice_stall(struct activity *activity, const struct group *group) {
     int64_t now_ns = group->now.boot_ns;
-    bool past_window = now_ns - group_grace_ns(group) > group->wake_ns &&
+    bool past_window = now_ns - group_grace_ns(group) > group->agenda->wake_ns &&
                        now_ns - activity->last_ns >= window_ns(group);
-    bool past_sleep = now_ns - SLEEP_STALL_NS > group->wake_ns && activity_goes_by_sleep(group) &&
-                      now_ns >= activity->sleep_end_ns;
+    bool past_sleep = now_ns - SLEEP_STALL_NS > group->agenda->wake_ns &&
+                      activity_goes_by_sleep(group) && now_ns >= activity->sleep_end_ns;
     if ((past_window || past_sleep) && group->self.asked &&
         activity->stalled_ns <= activity->last_ns) {
         activity->stalled_ns = now_ns;
     }
 }
 
-void activity_step(struct group *group) {
-    struct activity *activity = &group->activity;
-    struct member_record *self = &group->self;
-    if (asks_all_the_time(activity)) {
-        count_ask(group);
-    }
-    if (activity->open) {
-        check_port(group);
+struct activity_report activity_step(struct activity *activity, const struct group *group) {
+    const struct member_record *self = &group->self;
+    if (activity_is_constant(activity)) {
+        count_ask(activity, group);
     }
     if (activity_goes_by_sleep(group)) {
         (void)group_due_or_wake(group, activity->sleep_end_ns); /* a late step then shows a stall */
@@ -197,8 +192,6 @@ void activity_step(struct group *group) {
     if (turns_asked || turns_long) {
         sync_soon(group, false); /* the others need to know before the next race or step down */
     }
-    self->asked_briefly = asked && !asked_long;
-    self->asked = asked;
-    self->stopped = poll_pattern_has_stopped(group, asked_long);
-    self->quiet = quiet && group->config.election->require_app != APP_RULE_NEVER;
+    quiet = quiet && group->config.election->require_app != APP_RULE_NEVER;
+    return (struct activity_report){asked, asked && !asked_long, quiet};
 }

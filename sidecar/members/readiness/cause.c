@@ -21,24 +21,24 @@
  */
 #include "members/readiness/cause.h"
 
-#include "members/readiness/work.h"
+#include "members/state.h"
 
-void cause_note_port(struct group *group, enum port_state port) {
-    if (port == PORT_CLOSED && !group->port.closed) {
-        group->port.closed_ns = group->now.boot_ns;
+void cause_note_port(struct port_watch *watch, const struct group *group, enum port_state port) {
+    if (port == PORT_CLOSED && !watch->closed) {
+        watch->closed_ns = group->now.boot_ns;
     }
     if (port == PORT_OPEN) {
-        work_note_open_port(group);
-        group->port.seems_wrong = false;
+        watch->seems_wrong = false;
     }
-    group->port.closed = port == PORT_CLOSED;
-    group->port.was_open |= port == PORT_OPEN;
+    watch->closed = port == PORT_CLOSED;
+    watch->was_open |= port == PORT_OPEN;
     group_wake_at(group, group->now.boot_ns);
 }
 
-void cause_expect_open_port(struct group *group) {
-    if (group_misses_port(group) && !group->port.was_open && !group->port.seems_wrong) {
-        group->port.seems_wrong = true;
+void cause_expect_open_port(struct port_watch *watch, const struct group *group) {
+    if (group_misses_port(group) && !watch->was_open && !watch->seems_wrong &&
+        activity_fills_window(group)) {
+        watch->seems_wrong = true;
         group_wake_at(group, group->now.boot_ns);
     }
 }

@@ -1,14 +1,22 @@
 #ifndef GAVEL_MEMBERS_READINESS_CAUSE_H
 #define GAVEL_MEMBERS_READINESS_CAUSE_H
 
-#include "members/state.h"
+#include "members/readiness/port.h"
+#include "members/rule.h"
 
 /* Why this sidecar is not ready. */
 
+/* What we have seen of the port of --follow-port. */
+struct port_watch {
+    bool closed, was_open;
+    bool seems_wrong;  /* it has never been open, although the application keeps asking */
+    int64_t closed_ns; /* when it last closed */
+};
+
 /* The port of --follow-port has changed. Wakes the group. */
-void cause_note_port(struct group *group, enum port_state port);
-/* The application has kept asking for a whole window, so it should listen by now. */
-void cause_expect_open_port(struct group *group);
+void cause_note_port(struct port_watch *watch, const struct group *group, enum port_state port);
+/* Call it after an ask. An application that has asked for a whole window should listen by now. */
+void cause_expect_open_port(struct port_watch *watch, const struct group *group);
 
 /* The first cause that holds; CAUSE_NONE: we are ready. */
 enum member_cause cause_find(const struct group *group);

@@ -12,29 +12,23 @@
  */
 #include "members/readiness/failing.h"
 
-#include "members/placement/flapping.h"
-#include "members/readiness/activity.h"
+#include "members/state.h"
 
-void failing_set(struct group *group, struct candidacy *candidacy, bool failing) {
-    struct failing_work *work = &candidacy->failing_work;
+void failing_set(struct failing_work *work, const struct group *group,
+                 const struct candidacy *candidacy, bool failing) {
     bool fails = failing && candidacy->we_hold;
     if (fails != work->fails) {
-        group->failing_work_count = group->failing_work_count - work->fails + fails;
         work->fails = fails;
         work->since_ns = group->now.boot_ns;
         group_wake_at(group, group->now.boot_ns);
     }
 }
 
-void failing_step(struct group *group, struct candidacy *candidacy) {
-    struct failing_work *work = &candidacy->failing_work;
+void failing_step(struct failing_work *work, const struct group *group,
+                  const struct candidacy *candidacy) {
     const struct member *holder = roster_find(&group->roster, candidacy->holder);
     const struct member *last = roster_find(&group->roster, candidacy->predecessor);
-    failing_set(group, candidacy, work->fails); /* the end of the grant clears it */
     bool left_unready = last != nullptr && flapping_reported(candidacy, &last->record).led_unready;
     work->inherited = candidacy->we_hold && (work->inherited || left_unready);
-    candidacy->holder_fails = holder != nullptr && holder->record.cause == CAUSE_WORK_FAILING;
-    if (candidacy->holder_fails && group->held_count == 0) {
-        activity_owe_ask(group);
-    }
+    work->holder_fails = holder != nullptr && holder->record.cause == CAUSE_WORK_FAILING;
 }

@@ -25,7 +25,7 @@
  */
 #include "members/readiness/poll_pattern.h"
 
-#include "members/readiness/work.h"
+#include "members/state.h"
 
 constexpr int POLLING_TTLS = 3; /* longer than an application waits for the first leader */
 constexpr int RECOVERY_TTLS = 6;
@@ -46,16 +46,15 @@ static bool asks_mostly(const struct group *group) {
     return 2 * group->poll_pattern.total_ns >= group->now.boot_ns - group->started_ns;
 }
 
-static void note_pause(struct group *group, int64_t pause_ns) {
-    struct poll_pattern *poll_pattern = &group->poll_pattern;
-    poll_pattern->series_ns = poll_pattern->following_ns = 0;
-    poll_pattern->last_pause_ns = pause_ns;
-    poll_pattern->longest_pause_ns = max_i64(poll_pattern->longest_pause_ns, pause_ns);
-    if (poll_pattern->pauses < RARE_PAUSES) {
-        poll_pattern->pauses++;
+static void note_pause(struct poll_pattern *pattern, const struct group *group, int64_t pause_ns) {
+    pattern->series_ns = pattern->following_ns = 0;
+    pattern->last_pause_ns = pause_ns;
+    pattern->longest_pause_ns = max_i64(pattern->longest_pause_ns, pause_ns);
+    if (pattern->pauses < RARE_PAUSES) {
+        pattern->pauses++;
     }
     if (pause_ns > RESTART_MAX_NS && !asks_mostly(group)) {
-        poll_pattern->polls = false;
+        pattern->polls = false;
     }
     group_wake_at(group, group->now.boot_ns);
 }
@@ -76,56 +75,53 @@ static bool another_keeps_asking(const struct group *group) {
 /* A scheduled task may poll while it runs, and then be silent until its next due time. But it runs
  * only on the leader, whereas a poller asks on all replicas. */
 static bool series_shows_poller(const struct group *group) {
-    const struct poll_pattern *poll_pattern = &group->poll_pattern;
+    const struct poll_pattern *pattern = &group->poll_pattern;
     int64_t min_ns = max_i64(POLLING_TTLS * group_ttl_ns(group), 2 * gap_max_ns(group));
     /* After a long outage, asks_mostly() stays false for up to as long again. */
-    bool followed_long = poll_pattern->following_ns >= TASK_TTLS * group_ttl_ns(group);
-    if (!(followed_long || asks_mostly(group)) || poll_pattern->series_ns < min_ns) {
+    bool followed_long = pattern->following_ns >= TASK_TTLS * group_ttl_ns(group);
+    if (!(followed_long || asks_mostly(group)) || pattern->series_ns < min_ns) {
         return false;
     }
-    if (poll_pattern->following_ns >= min_ns || another_keeps_asking(group)) {
+    if (pattern->following_ns >= min_ns || another_keeps_asking(group)) {
         return true;
     }
-    return group->roster.other_count == 0 &&
-           poll_pattern->series_ns >= TASK_TTLS * group_ttl_ns(group);
+    return group->roster.other_count == 0 && pattern->series_ns >= TASK_TTLS * group_ttl_ns(group);
 }
 
-static void extend_series(struct group *group, int64_t gap_ns) {
-    struct poll_pattern *poll_pattern = &group->poll_pattern;
+static void extend_series(struct poll_pattern *pattern, const struct group *group, int64_t gap_ns) {
     /* One long piece of announced work doesn't make a poller. */
     int64_t counted_ns = min_i64(gap_ns, gap_max_ns(group));
-    poll_pattern->series_ns += counted_ns;
+    pattern->series_ns += counted_ns;
     if (group->held_count == 0) {
-        poll_pattern->following_ns += counted_ns;
+        pattern->following_ns += counted_ns;
     }
-    poll_pattern->total_ns += gap_ns;
+    pattern->total_ns += gap_ns;
     bool polls = series_shows_poller(group);
-    poll_pattern->polls |= polls;
-    if (polls || poll_pattern->series_ns >= TASK_TTLS * group_ttl_ns(group)) {
-        poll_pattern->pauses = 0;
-        poll_pattern->longest_pause_ns = 0;
+    pattern->polls |= polls;
+    if (polls || pattern->series_ns >= TASK_TTLS * group_ttl_ns(group)) {
+        pattern->pauses = 0;
+        pattern->longest_pause_ns = 0;
     }
 }
 
-void poll_pattern_note_ask(struct group *group, bool bridged) {
+void poll_pattern_note_ask(struct poll_pattern *pattern, const struct group *group) {
     if (group->activity.last_ns == 0) {
         return;
     }
     int64_t gap_ns = group->now.boot_ns - group->activity.last_ns;
-    if (bridged || gap_ns < gap_max_ns(group)) {
-        extend_series(group, gap_ns);
+    if (gap_ns < gap_max_ns(group) || activity_bridges_gap(group)) {
+        extend_series(pattern, group, gap_ns);
     } else {
-        note_pause(group, gap_ns);
+        note_pause(pattern, group, gap_ns);
     }
 }
 
 int64_t poll_pattern_rare_pause_ns(const struct group *group) {
-    const struct poll_pattern *poll_pattern = &group->poll_pattern;
-    if (group->config.ask_timeout_ns == 0 || poll_pattern->polls ||
-        poll_pattern->pauses < RARE_PAUSES) {
+    const struct poll_pattern *pattern = &group->poll_pattern;
+    if (group->config.ask_timeout_ns == 0 || pattern->polls || pattern->pauses < RARE_PAUSES) {
         return 0;
     }
-    return poll_pattern->longest_pause_ns;
+    return pattern->longest_pause_ns;
 }
 
 bool poll_pattern_never_asks(const struct group *group) {
@@ -136,11 +132,12 @@ bool poll_pattern_never_asks(const struct group *group) {
            group->poll_pattern.total_ns < timeout_ns;
 }
 
-bool poll_pattern_has_stopped(struct group *group, bool asked_long) {
-    const struct poll_pattern *poll_pattern = &group->poll_pattern;
+bool poll_pattern_has_stopped(const struct group *group) {
+    bool asked_long = group->self.asked && !group->self.asked_briefly;
+    const struct poll_pattern *pattern = &group->poll_pattern;
     /* The short lives of a crash loop must not restart the alert's timer. */
-    int64_t recovery_ns = min_i64(poll_pattern->last_pause_ns, RECOVERY_TTLS * group_ttl_ns(group));
-    bool recovered = poll_pattern->series_ns >= recovery_ns || group->activity.attached_count > 0 ||
+    int64_t recovery_ns = min_i64(pattern->last_pause_ns, RECOVERY_TTLS * group_ttl_ns(group));
+    bool recovered = pattern->series_ns >= recovery_ns || group->activity.attached_count > 0 ||
                      work_is_in_progress(group);
-    return poll_pattern->polls && (!asked_long || (group->self.stopped && !recovered));
+    return pattern->polls && (!asked_long || (group->self.stopped && !recovered));
 }

@@ -1,7 +1,7 @@
 #ifndef GAVEL_MEMBERS_READINESS_POLL_PATTERN_H
 #define GAVEL_MEMBERS_READINESS_POLL_PATTERN_H
 
-#include "members/state.h"
+#include "members/rule.h"
 
 /*
  * How the application uses its sidecar: it polls, asks only when a task is due, or doesn't ask at
@@ -9,17 +9,27 @@
  * application in a crash loop looks like one that asks rarely.
  */
 
-/* Call it for each ask, before `activity.last_ns` is updated. `bridged`: announced work or an open
- * connection covers the time since the last one. */
-void poll_pattern_note_ask(struct group *group, bool bridged);
+/* The application's asks over the sidecar's whole life, for poll_pattern.c. */
+struct poll_pattern {
+    int64_t series_ns;        /* for how long it has asked since its last pause */
+    int64_t following_ns;     /* the part of that in which we held no lease */
+    int64_t last_pause_ns;    /* the length of that pause */
+    int64_t total_ns;         /* the sum of all such series */
+    unsigned pauses;          /* in a row, with only bursts of asks between them */
+    int64_t longest_pause_ns; /* of those */
+    bool polls;               /* it has shown that it asks all the time when it is healthy */
+};
+
+/* Call it for each ask, before activity.c notes that ask. */
+void poll_pattern_note_ask(struct poll_pattern *pattern, const struct group *group);
 
 /* The longest pause of an application that asks too rarely for --ask-timeout, or else 0. */
 int64_t poll_pattern_rare_pause_ns(const struct group *group);
 /* Whether --ask-timeout has passed, and the application has at most made one burst of asks. */
 [[nodiscard]] bool poll_pattern_never_asks(const struct group *group);
-/* Whether our application used to poll, and has stopped or only just resumed. `asked_long`: it has
- * now kept asking for one --ask-timeout. */
-[[nodiscard]] bool poll_pattern_has_stopped(struct group *group, bool asked_long);
+/* Whether our application used to poll, and has stopped or only just resumed.  Call it once our
+ * record has the results of activity_step(). */
+[[nodiscard]] bool poll_pattern_has_stopped(const struct group *group);
 /* Whether the record shows an application that polls steadily. */
 [[nodiscard]] bool poll_pattern_keeps_asking(const struct member_record *record);
 

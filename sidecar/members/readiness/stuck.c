@@ -1,28 +1,17 @@
 #include "members/readiness/stuck.h"
 
-#include "members/readiness/work.h"
-
 bool stuck_owes_done(const struct group *group, const struct candidacy *candidacy) {
     return candidacy->election != nullptr && candidacy->election->app.unanswered != 0 &&
            group->now.boot_ns >= work_deadline_ns(group, candidacy);
 }
 
 /* A revoke may leave no time at all, so the application gets one grace to answer it. */
-static bool is_stuck(struct group *group, const struct candidacy *candidacy) {
+bool stuck_is_overdue(const struct group *group, const struct candidacy *candidacy) {
     if (candidacy->election == nullptr || candidacy->election->app.unanswered == 0) {
         return false;
     }
     int64_t due_ns = candidacy->election->app.answer_by_ns + group_grace_ns(group);
     return group_due_or_wake(group, max_i64(due_ns, work_deadline_ns(group, candidacy)));
-}
-
-void stuck_step(struct group *group, struct candidacy *candidacy) {
-    bool stuck = is_stuck(group, candidacy);
-    if (stuck != candidacy->stuck) {
-        group->stuck_count = group->stuck_count - candidacy->stuck + stuck;
-        candidacy->stuck = stuck;
-        group_wake_at(group, group->now.boot_ns);
-    }
 }
 
 /* A record doesn't say which election's work is stuck. If we are unready for another cause, a

@@ -30,6 +30,8 @@
  */
 #include "members/readiness/work.h"
 
+#include "members/state.h"
+
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -41,19 +43,17 @@ static int64_t began_ns(const struct work *work) {
     return work->until_ns - work->length_ns;
 }
 
-void work_begin(struct group *group, struct candidacy *candidacy, int64_t length_ns) {
-    struct work *work = &candidacy->work;
+void work_begin(struct work *work, const struct group *group, uint64_t token, int64_t length_ns) {
     assert(work->until_ns == 0);
     work->until_ns = group->now.boot_ns + length_ns;
     work->due_ns = work->until_ns;
     work->length_ns = length_ns;
-    work->token = candidacy->token;
+    work->token = token;
     work->closed_for_ns = 0;
 }
 
 /* After work=0s, the next announcement finds no open piece, which resets the count. */
-void work_end(const struct group *group, struct candidacy *candidacy) {
-    struct work *work = &candidacy->work;
+void work_end(struct work *work, const struct group *group) {
     int64_t doubt_ns = max_i64(group->activity.bridged_ns, group->port.closed_ns);
     if (work->until_ns != 0 && doubt_ns > began_ns(work)) {
         work->unended++;
@@ -90,10 +90,9 @@ static bool app_has_restarted(const struct group *group, const struct work *work
     return back_ns > work->due_ns - work->length_ns && activity->last_ns > work->due_ns;
 }
 
-void work_step(struct group *group, struct candidacy *candidacy) {
-    struct work *work = &candidacy->work;
+void work_step(struct work *work, const struct group *group, const struct candidacy *candidacy) {
     if (work->overran && !candidacy->we_hold && app_has_restarted(group, work)) {
-        work_end(group, candidacy);
+        work_end(work, group);
     }
     if (work->due_ns == 0 || work->overran) {
         return;
@@ -105,7 +104,7 @@ void work_step(struct group *group, struct candidacy *candidacy) {
         work->until_ns = 0;
     }
     if (work->overran && group->config.overran != nullptr) {
-        group->config.overran(group->config.context, (size_t)(candidacy - group->candidacies));
+        group->config.overran(group->config.context, candidacy->index);
     }
 }
 
@@ -128,40 +127,32 @@ int64_t work_deadline_ns(const struct group *group, const struct candidacy *cand
     return work->until_ns;
 }
 
-void work_note_open_port(struct group *group) {
-    if (!app_may_have_crashed(group) || group->now.boot_ns < group->port.closed_ns + UNREADY_NS) {
-        return;
+bool work_note_open_port(struct work *work, const struct group *group) {
+    if (work->until_ns == 0 || !app_may_have_crashed(group) ||
+        group->now.boot_ns < group->port.closed_ns + UNREADY_NS) {
+        return false;
     }
-    for (size_t i = 0; i < group->config.election_count; i++) {
-        struct work *work = &group->candidacies[i].work;
-        if (work->until_ns == 0) {
-            continue;
-        }
-        work->closed_for_ns += group->now.boot_ns - closed_since_ns(group, work);
-        if (!work->lost_port) {
-            work->lost_port = true;
-            group->lost_port_count++;
-        }
-    }
+    bool is_new = !work->lost_port;
+    work->closed_for_ns += group->now.boot_ns - closed_since_ns(group, work);
+    work->lost_port = true;
+    return is_new;
 }
 
-void work_settle(struct group *group, struct candidacy *candidacy) {
-    if (candidacy->work.lost_port && candidacy->work.until_ns == 0) {
-        candidacy->work.lost_port = false;
-        group->lost_port_count--;
-        group_wake_at(group, group->now.boot_ns);
-    }
+bool work_settle(struct work *work) {
+    bool ends = work->lost_port && work->until_ns == 0;
+    work->lost_port = work->lost_port && !ends;
+    return ends;
 }
 
-static bool is_at_work(struct group *group, const struct candidacy *candidacy) {
+static bool is_at_work(const struct group *group, const struct candidacy *candidacy) {
     return !group_due_or_wake(group, work_deadline_ns(group, candidacy));
 }
 
-bool work_defers_step_down(struct group *group, const struct candidacy *candidacy) {
+bool work_defers_step_down(const struct group *group, const struct candidacy *candidacy) {
     return candidacy->we_hold && is_at_work(group, candidacy);
 }
 
-bool work_is_in_progress(struct group *group) {
+bool work_is_in_progress(const struct group *group) {
     for (size_t i = 0; i < group->config.election_count; i++) {
         if (is_at_work(group, &group->candidacies[i])) {
             return true;
@@ -170,7 +161,7 @@ bool work_is_in_progress(struct group *group) {
     return false;
 }
 
-bool work_describe(struct group *group, size_t election, char text[WORK_TEXT_SIZE]) {
+bool work_describe(const struct group *group, size_t election, char text[WORK_TEXT_SIZE]) {
     for (size_t i = 0; i < group->config.election_count; i++) {
         const struct candidacy *candidacy = &group->candidacies[i];
         if ((election == ALL_ELECTIONS || election == i) &&

@@ -34,10 +34,8 @@
 
 #include "base/memory.h"
 #include "base/minmax.h"
-#include "members/placement/flapping.h"
 #include "members/placement/rank.h"
 #include "members/registry/history_read.h"
-#include "members/registry/sync.h"
 
 #include <stdio.h>
 #include <stdlib.h>
@@ -58,7 +56,7 @@ constexpr int64_t WRITE_DELAY_MAX_NS = 100 * NS_PER_MS; /* the handover goes fir
  *     explain_ns            `why` is still open, unless this is NEVER_NS. See settle_why().
  *     history.explain_ns    New entries copy this time until it has passed, and so share one read.
  *     history.planned       A write is due at `write_ns`. Further changes don't postpone it.
- *     candidacy.offered     We have set `ended` to WHY_UNRELIABLE, unless it already had a word. We
+ *     notes.offered         We have set `ended` to WHY_UNRELIABLE, unless it already had a word. We
  *                           withdraw WHY_UNRELIABLE if we are the next to lead.
  */
 struct own_entry {
@@ -72,6 +70,23 @@ struct own_entry {
     unsigned attempts;
 };
 
+/* What we remember of one election for its next entries. */
+struct history_notes {
+    const char *why_left;   /* the word for our last step down; NULL: there was none */
+    uint64_t holder_id;     /* in the record of the last other holder, while it held; 0: not seen */
+    bool holder_id_is_sure; /* `holder_id` was read after we had seen the grant */
+    bool offered;           /* `hands_over` is in the history, and no other holder has followed */
+};
+
+void history_init(struct history *history, size_t election_count) {
+    *history = (struct history){.notes = memory_zeroed(election_count, sizeof *history->notes)};
+}
+
+static struct history_notes *notes_of(const struct history *history,
+                                      const struct candidacy *candidacy) {
+    return &history->notes[candidacy->index];
+}
+
 /* --- Our own changes -------------------------------------------------------------------------- */
 
 /* If no entry is left, this also resets the history's `planned`, `write_ns` and `explain_ns`. */
@@ -80,13 +95,14 @@ static void drop(struct history *history, size_t index) {
     memmove(&history->own[index], &history->own[index + 1],
             (history->count - index) * sizeof *history->own);
     if (history->count == 0) {
-        history_finish(history);
+        free(history->own);
+        *history = (struct history){.notes = history->notes};
     }
 }
 
 void history_finish(struct history *history) {
     free(history->own);
-    *history = (struct history){.count = 0};
+    free(history->notes);
 }
 
 /* With the token 0, it finds a grant that does not lead yet. */
@@ -108,8 +124,8 @@ static void copy_word(char *to, size_t size, const char *text) {
     snprintf(to, size, "%s", fits ? text : "");
 }
 
-static struct own_entry *add_entry(struct group *group, const struct candidacy *candidacy) {
-    struct history *history = &group->history;
+static struct own_entry *add_entry(struct history *history, const struct group *group,
+                                   const struct candidacy *candidacy) {
     if (history->count == HISTORY_MAX) {
         drop(history, 0);
     }
@@ -122,27 +138,31 @@ static struct own_entry *add_entry(struct group *group, const struct candidacy *
     return entry;
 }
 
-void history_see_holder(const struct group *group, struct candidacy *candidacy) {
+void history_see_holder(struct history *history, const struct group *group,
+                        const struct candidacy *candidacy) {
+    struct history_notes *notes = notes_of(history, candidacy);
     const struct member *holder = roster_find(&group->roster, candidacy->holder);
     /* The holder may release and restart before we notice that the lock is free. So a later record
      * with its identity counts only if that process leads. */
-    if (holder != nullptr && (!candidacy->holder_id_is_sure || holder->record.leads)) {
-        candidacy->holder_id = holder->record.id;
-        candidacy->holder_id_is_sure = group->roster.read_ns >= candidacy->seen_ns;
+    if (holder != nullptr && (!notes->holder_id_is_sure || holder->record.leads)) {
+        notes->holder_id = holder->record.id;
+        notes->holder_id_is_sure = group->roster.read_ns >= candidacy->seen_ns;
     }
 }
 
-void history_granted(struct group *group, struct candidacy *candidacy, const char *previous_holder,
+void history_granted(struct history *history, const struct group *group,
+                     const struct candidacy *candidacy, const char *previous_holder,
                      enum lease_end previous_lease) {
+    struct history_notes *notes = notes_of(history, candidacy);
     if (!group_has_records(group)) {
         return;
     }
     bool followed = candidacy->holder != group->hash;
     if (followed || (previous_holder[0] != '\0' && record_hash(previous_holder) != group->hash)) {
-        candidacy->offered = false;
+        notes->offered = false;
     }
-    struct own_entry *entry = find_entry(&group->history, candidacy, 0);
-    entry = entry != nullptr ? entry : add_entry(group, candidacy);
+    struct own_entry *entry = find_entry(history, candidacy, 0);
+    entry = entry != nullptr ? entry : add_entry(history, group, candidacy);
     entry->from_member = roster_find(&group->roster, record_hash(previous_holder)) != nullptr;
     struct leader_record *record = &entry->record;
     copy_word(record->previous_holder, sizeof record->previous_holder, previous_holder);
@@ -171,8 +191,7 @@ bool history_is_unsaved(const struct group *group) {
 
 /* Call it before the entry changes. What happens during the wait shares it, and a stream of grants
  * is written at a slower pace. */
-static void plan_write(struct group *group) {
-    struct history *history = &group->history;
+static void plan_write(struct history *history, const struct group *group) {
     int64_t ttl_ns = group_ttl_ns(group);
     int64_t delay_ns =
         history->count > FEW_CHANGES ? ttl_ns / 8 : min_i64(ttl_ns / 8, WRITE_DELAY_MAX_NS);
@@ -186,15 +205,15 @@ static void plan_write(struct group *group) {
 
 /* The entry of our last grant, to add to it. NULL: newer entries have replaced it in the store, and
  * we don't `restore` it. */
-static struct own_entry *reopen(struct group *group, const struct candidacy *candidacy,
-                                bool restore) {
-    struct own_entry *entry = find_entry(&group->history, candidacy, candidacy->led_token);
+static struct own_entry *reopen(struct history *history, const struct group *group,
+                                const struct candidacy *candidacy, bool restore) {
+    struct own_entry *entry = find_entry(history, candidacy, candidacy->led_token);
     size_t cell =
         history_find_cell(&group->roster, candidacy_name(group, candidacy), candidacy->led_token);
     if (entry != nullptr || (cell == CELL_NONE && !restore)) {
         return entry;
     }
-    entry = add_entry(group, candidacy);
+    entry = add_entry(history, group, candidacy);
     entry->stored = true;
     entry->record.token = candidacy->led_token;
     entry->record.at_ms = max_i64(
@@ -206,9 +225,10 @@ static struct own_entry *reopen(struct group *group, const struct candidacy *can
 }
 
 /* We have offered the lock to the others, but lead again before any of them has taken it. */
-static void withdraw_handover(struct group *group, const struct candidacy *candidacy) {
-    plan_write(group);
-    struct own_entry *entry = reopen(group, candidacy, false);
+static void withdraw_handover(struct history *history, const struct group *group,
+                              const struct candidacy *candidacy) {
+    plan_write(history, group);
+    struct own_entry *entry = reopen(history, group, candidacy, false);
     if (entry != nullptr && strcmp(entry->record.ended, WHY_UNRELIABLE) == 0) {
         entry->record.ended[0] = '\0';
         entry->restores = false;
@@ -216,22 +236,22 @@ static void withdraw_handover(struct group *group, const struct candidacy *candi
     }
 }
 
-void history_leads(struct group *group, struct candidacy *candidacy) {
-    struct history *history = &group->history;
-    if (candidacy->offered) {
-        candidacy->offered = false;
-        withdraw_handover(group, candidacy);
+void history_leads(struct history *history, const struct group *group,
+                   const struct candidacy *candidacy) {
+    struct history_notes *notes = notes_of(history, candidacy);
+    if (notes->offered) {
+        notes->offered = false;
+        withdraw_handover(history, group, candidacy);
     }
     struct own_entry *entry = find_entry(history, candidacy, 0);
-    candidacy->led_token = candidacy->token;
     if (entry == nullptr) {
         return;
     }
-    plan_write(group);
+    plan_write(history, group);
     entry->record.token = candidacy->token;
     entry->record.at_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
     if (candidacy->predecessor == record_hash(entry->record.previous_holder)) {
-        entry->previous_id = candidacy->holder_id;
+        entry->previous_id = notes->holder_id;
     }
     if (candidacy->pinned) {
         history->write_ns = group->now.boot_ns; /* with the report that ends the command */
@@ -255,13 +275,13 @@ static bool led_last(const struct group *group, const struct candidacy *candidac
 
 /* A fault is stored even if newer entries have replaced ours. The first word stays, unless this one
  * `overrides` it. */
-static void set_ended(struct group *group, const struct candidacy *candidacy, const char *word,
-                      bool overrides) {
+static void set_ended(struct history *history, const struct group *group,
+                      const struct candidacy *candidacy, const char *word, bool overrides) {
     if (!group_has_records(group) || !led_last(group, candidacy)) {
         return;
     }
-    plan_write(group);
-    struct own_entry *entry = reopen(group, candidacy, history_meaning(word).fault);
+    plan_write(history, group);
+    struct own_entry *entry = reopen(history, group, candidacy, history_meaning(word).fault);
     if (entry != nullptr && (overrides || entry->record.ended[0] == '\0')) {
         copy_word(entry->record.ended, sizeof entry->record.ended, word);
         entry->restores = history_meaning(word).fault;
@@ -269,9 +289,9 @@ static void set_ended(struct group *group, const struct candidacy *candidacy, co
     }
 }
 
-void history_steps_down(struct group *group, struct candidacy *candidacy,
-                        enum election_reason reason) {
-    candidacy->why_left =
+void history_steps_down(struct history *history, const struct group *group,
+                        const struct candidacy *candidacy, enum election_reason reason) {
+    notes_of(history, candidacy)->why_left =
         reason == REASON_MAINTENANCE ? sit_out_name(SIT_OUT_PAUSED) : election_reason_name(reason);
     if (!candidacy->we_lead) {
         return;
@@ -279,44 +299,49 @@ void history_steps_down(struct group *group, struct candidacy *candidacy,
     bool failure =
         reason == REASON_APP_GONE || reason == REASON_APP_HUNG || reason == REASON_APP_UNHEALTHY;
     if (reason == REASON_DRAINING) {
-        set_ended(group, candidacy, app_end_name(APP_END_SHUTDOWN), false);
+        set_ended(history, group, candidacy, app_end_name(APP_END_SHUTDOWN), false);
     } else if (failure || reason == REASON_RESIGNED) {
-        set_ended(group, candidacy, election_reason_name(reason), false);
+        set_ended(history, group, candidacy, election_reason_name(reason), false);
     } else if (reason == REASON_UNREADY && candidacy->stuck) {
-        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
-    } else if (reason == REASON_UNREADY && candidacy->left_for != CAUSE_NONE) {
+        set_ended(history, group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
+    } else if (reason == REASON_UNREADY && candidacy->step_down.left_for != CAUSE_NONE) {
         /* Our record shows the cause too, but we may recover before the successor reads it. */
-        set_ended(group, candidacy, member_cause_name(candidacy->left_for), false);
+        set_ended(history, group, candidacy, member_cause_name(candidacy->step_down.left_for),
+                  false);
     }
 }
 
-void history_see_successor(struct group *group, struct candidacy *candidacy) {
-    const struct election_advice *advice = &candidacy->advice;
-    bool stepped_down = advice->paused || advice->step_down_token == candidacy->led_token;
+void history_see_successor(struct history *history, const struct group *group,
+                           const struct candidacy *candidacy) {
+    struct history_notes *notes = notes_of(history, candidacy);
+    bool stepped_down =
+        candidacy->advice.paused || candidacy->step_down.token == candidacy->led_token;
     if (candidacy->stuck && !stepped_down) {
         /* We have lost the lease, and stuck work has kept us from taking it back. */
-        set_ended(group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
+        set_ended(history, group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
     }
-    candidacy->holder_id = 0;
-    candidacy->holder_id_is_sure = false;
+    notes->holder_id = 0;
+    notes->holder_id_is_sure = false;
 }
 
-void history_note_unreliable(struct group *group, struct candidacy *candidacy) {
-    candidacy->offered = true;
-    set_ended(group, candidacy, WHY_UNRELIABLE, false);
+void history_note_unreliable(struct history *history, const struct group *group,
+                             const struct candidacy *candidacy) {
+    notes_of(history, candidacy)->offered = true;
+    set_ended(history, group, candidacy, WHY_UNRELIABLE, false);
 }
 
-void history_app_ended(struct group *group, const struct candidacy *candidacy, enum app_end end) {
-    set_ended(group, candidacy, app_end_name(end), true);
+void history_app_ended(struct history *history, const struct group *group,
+                       const struct candidacy *candidacy, enum app_end end) {
+    set_ended(history, group, candidacy, app_end_name(end), true);
 }
 
 /* --- Exchanges -------------------------------------------------------------------------------- */
 
-static bool may_write(struct group *group) {
+static bool may_write(const struct group *group) {
     return group->stopping || group_due_or_wake(group, group->history.write_ns);
 }
 
-void history_step(struct group *group) {
+void history_step(const struct group *group) {
     const struct history *history = &group->history;
     if (group->roster.exchange != nullptr) {
         return; /* it may bring what we need */
@@ -334,7 +359,8 @@ void history_step(struct group *group) {
 static const char *explain(const struct group *group, const struct own_entry *entry) {
     const struct leader_record *change = &entry->record;
     if (strcmp(change->previous_holder, group->self.identity) == 0) {
-        return entry->candidacy->why_left != nullptr ? entry->candidacy->why_left : "shutdown";
+        const char *why_left = notes_of(&group->history, entry->candidacy)->why_left;
+        return why_left != nullptr ? why_left : "shutdown";
     }
     const struct member *member = roster_find(&group->roster, record_hash(change->previous_holder));
     struct member_state state;
@@ -386,9 +412,7 @@ static size_t oldest_cell(const struct roster *roster) {
 
 /* There is no need to read the history first. Any other writer since our last read has replaced the
  * oldest cell too, so our swap fails, and its reply has the current cells for the next attempt. */
-void history_write(struct group *group) {
-    struct history *history = &group->history;
-    struct roster *roster = &group->roster;
+void history_write(struct history *history, struct roster *roster, const struct group *group) {
     uint64_t number = 0;
     if (roster->read_all_ns == 0 || !history_is_unsaved(group) || !may_write(group)) {
         return;
@@ -432,24 +456,12 @@ static void settle_why(const struct group *group, struct own_entry *entry) {
     }
 }
 
-static void report_changes(const struct group *group, struct candidacy *candidacy) {
-    for (size_t i = CELL_HISTORY; candidacy->handover_count > 0 && i < CELL_TRANSFER; i++) {
-        const struct cell *cell = roster_valid(&group->roster, i);
-        if (cell != nullptr &&
-            strcmp(cell->leader.election, candidacy_name(group, candidacy)) == 0) {
-            flapping_see_change(candidacy, &cell->leader, history_why(group, &cell->leader));
-        }
-    }
-}
-
-void history_exchanged(struct group *group) {
-    struct history *history = &group->history;
+void history_exchanged(struct history *history, const struct group *group) {
     for (size_t i = 0; i < group->config.election_count; i++) {
-        struct candidacy *candidacy = &group->candidacies[i];
+        const struct candidacy *candidacy = &group->candidacies[i];
         if (candidacy->lock_taken && !candidacy->we_hold) {
-            history_see_holder(group, candidacy);
+            history_see_holder(history, group, candidacy);
         }
-        report_changes(group, candidacy);
     }
     for (size_t i = history->count; i-- > 0;) {
         struct own_entry *entry = &history->own[i];

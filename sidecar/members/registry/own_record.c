@@ -1,10 +1,8 @@
 #include "members/registry/own_record.h"
 
 #include "base/minmax.h"
-#include "members/placement/flapping.h"
 
-static void add_parts(struct group *group, bool usual) {
-    struct member_record *self = &group->self;
+static void add_parts(struct member_record *self, const struct group *group, bool usual) {
     for (size_t i = 0; i < group->config.election_count && self->part_count < MEMBER_PARTS_MAX;
          i++) {
         const struct candidacy *candidacy = &group->candidacies[i];
@@ -16,20 +14,22 @@ static void add_parts(struct group *group, bool usual) {
     }
 }
 
-void own_record_write(struct group *group, size_t cell, int64_t interval_ns) {
-    struct member_record *self = &group->self;
+struct member_record own_record_write(struct roster *roster, const struct group *group, size_t cell,
+                                      int64_t interval_ns) {
+    struct member_record next = group->self;
     char text[RECORD_TEXT_SIZE];
-    self->beat++;
-    self->beat_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
-    self->interval_ms = interval_ns / NS_PER_MS;
-    self->part_count = 0;
-    add_parts(group, false);
+    next.beat++;
+    next.beat_ms = max_i64(0, group->now.real_ns / NS_PER_MS);
+    next.interval_ms = interval_ns / NS_PER_MS;
+    next.part_count = 0;
+    add_parts(&next, group, false);
     if (group->config.election_count > 1 && group->config.election_count <= MEMBER_PARTS_MAX) {
-        add_parts(group, true); /* for members that have only some of our elections */
+        add_parts(&next, group, true); /* for members that have only some of our elections */
     }
-    flapping_report(group);
-    member_record_format(self, text);
-    roster_replace(&group->roster, cell, text);
+    flapping_report(&next, group);
+    member_record_format(&next, text);
+    roster_replace(roster, cell, text);
+    return next;
 }
 
 /* Gone members, and texts that are nobody's record. */
@@ -44,7 +44,7 @@ static bool is_leftover(const struct group *group, const struct cell *cell, int6
 }
 
 /* Sidecars that start together would all pick the first cell, so conflicts widen the choice. */
-size_t own_record_pick_cell(struct group *group, int64_t interval_ns) {
+size_t own_record_pick_cell(const struct group *group, int64_t interval_ns) {
     size_t vacant[MEMBERS_MAX];
     size_t count = 0;
     size_t choices =
@@ -64,8 +64,8 @@ static bool may_be_awaited(const struct group *group, const struct cell *cell) {
     return unstarted && cell->valid && cell->member.record.asked && !cell->member.long_gone;
 }
 
-void own_record_delete_leftovers(struct group *group, int64_t interval_ns) {
-    struct roster *roster = &group->roster;
+void own_record_delete_leftovers(struct roster *roster, const struct group *group,
+                                 int64_t interval_ns) {
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         if (is_leftover(group, roster->cells[i], interval_ns) &&
             !may_be_awaited(group, roster->cells[i])) {

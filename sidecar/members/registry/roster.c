@@ -55,13 +55,13 @@ void roster_finish(struct roster *roster) {
 
 /* --- Looking up ------------------------------------------------------------------------------- */
 
-struct cell *roster_valid(const struct roster *roster, size_t cell) {
+const struct cell *roster_valid(const struct roster *roster, size_t cell) {
     assert(cell < CELL_COUNT);
     return roster->cells[cell] != nullptr && roster->cells[cell]->valid ? roster->cells[cell]
                                                                         : nullptr;
 }
 
-struct member *roster_find(const struct roster *roster, uint64_t hash) {
+const struct member *roster_find(const struct roster *roster, uint64_t hash) {
     for (size_t i = 0; i < roster->other_count; i++) {
         if (roster->others[i]->hash == hash) {
             return roster->others[i];
@@ -247,8 +247,8 @@ static void compare_namesakes(const struct roster *roster, size_t index) {
 
 static void update_members(struct roster *roster) {
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
-        struct cell *cell = roster_valid(roster, i);
-        if (cell != nullptr) {
+        struct cell *cell = roster->cells[i];
+        if (cell != nullptr && cell->valid) {
             int64_t still_ns = roster->read_ns - cell->changed_ns;
             int64_t interval_ns = cell->member.record.interval_ms * NS_PER_MS;
             cell->member.late = still_ns > interval_ns + interval_ns / 4;
@@ -258,8 +258,8 @@ static void update_members(struct roster *roster) {
     }
     roster->other_count = 0;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
-        struct cell *cell = roster_valid(roster, i);
-        if (cell != nullptr) {
+        struct cell *cell = roster->cells[i];
+        if (cell != nullptr && cell->valid) {
             compare_namesakes(roster, i);
             if (!cell->member.gone && !cell->member.hidden) {
                 roster->others[roster->other_count++] = &cell->member;
@@ -290,6 +290,15 @@ void roster_succeeded(struct roster *roster, int64_t now_ns, int64_t outage_ns) 
     }
     update_members(roster);
     end_exchange(roster);
+}
+
+void roster_note_declined(struct roster *roster, uint64_t hash) {
+    for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
+        if (roster_valid(roster, i) != nullptr &&
+            &roster->cells[i]->member == roster_find(roster, hash)) {
+            roster->cells[i]->member.declined = true;
+        }
+    }
 }
 
 void roster_failed(struct roster *roster) {

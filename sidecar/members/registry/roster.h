@@ -63,8 +63,8 @@ struct cell {
 struct roster {
     uint64_t own_hash; /* of our identity */
     struct cached_record cache[CELL_COUNT];
-    struct cell *cells[CELL_COUNT];     /* NULL: no record */
-    struct member *others[MEMBERS_MAX]; /* those that are neither gone nor hidden */
+    struct cell *cells[CELL_COUNT];           /* NULL: no record */
+    const struct member *others[MEMBERS_MAX]; /* those that are neither gone nor hidden */
     size_t other_count;
     size_t pause_count; /* cells in use */
     /* When the last successful exchange began, and the last one that read all cells; 0: never. */
@@ -86,11 +86,13 @@ void roster_batch(struct roster *roster, struct store_batch *batch);
 /* Takes the results. Members could not beat during `outage_ns`, so that time doesn't count. */
 void roster_succeeded(struct roster *roster, int64_t now_ns, int64_t outage_ns);
 void roster_failed(struct roster *roster);
+/* We have stepped down for this member, but it has not taken over. */
+void roster_note_declined(struct roster *roster, uint64_t hash);
 
 /* The cell if its text is valid, else NULL. */
-struct cell *roster_valid(const struct roster *roster, size_t cell);
+const struct cell *roster_valid(const struct roster *roster, size_t cell);
 /* One of `others`; NULL: none. */
-struct member *roster_find(const struct roster *roster, uint64_t hash);
+const struct member *roster_find(const struct roster *roster, uint64_t hash);
 /* The request for a transfer, unless it has ended or is for a grant before `token`. */
 const struct cell *roster_transfer(const struct roster *roster, uint64_t token, int64_t now_ns);
 /* The cell's pause if it is in force, else NULL. */

@@ -62,10 +62,10 @@ constexpr int DOUBLINGS_MAX = 11;
 /* For each member, when all read a new holder's address. */
 constexpr int64_t READ_APART_NS = 5 * NS_PER_MS;
 
-void sync_init(struct group *group) {
-    group->sync = (struct sync){.cell = CELL_NONE, .extra_beat_ns = NEVER_NS, .read_all = true};
-    group->sync.extra_read_ns = group->now.boot_ns;
-    group->self.interval_ms = sync_interval_ns(group) / NS_PER_MS;
+void sync_init(struct sync *sync, const struct group *group) {
+    *sync = (struct sync){.cell = CELL_NONE};
+    group->agenda->extra_beat_ns = group->agenda->extra_read_ns = NEVER_NS;
+    sync_read_by(group, group->now.boot_ns, true);
 }
 
 /* --- The interval, and a busy store ----------------------------------------------------------- */
@@ -77,6 +77,10 @@ int64_t sync_interval_ns(const struct group *group) {
 
 static int64_t busy_interval_ns(const struct group *group) {
     return BUSY_STRETCH * sync_interval_ns(group);
+}
+
+int64_t sync_current_interval_ns(const struct group *group) {
+    return sync_store_is_busy(group) ? busy_interval_ns(group) : sync_interval_ns(group);
 }
 
 bool sync_store_is_busy(const struct group *group) {
@@ -94,22 +98,22 @@ static int64_t slow_request_ns(const struct group *group) {
     return group_ttl_ns(group) / SLOW_SHARE;
 }
 
-void sync_lock_took(struct group *group, int64_t took_ns) {
+void sync_lock_took(struct sync *sync, const struct group *group, int64_t took_ns) {
     if (took_ns > slow_request_ns(group)) {
-        group->sync.busy_until_ns = group->now.boot_ns + 2 * group_ttl_ns(group);
+        sync->busy_until_ns = group->now.boot_ns + 2 * group_ttl_ns(group);
     }
 }
 
 /* --- Requests for an earlier exchange --------------------------------------------------------- */
 
 /* The members don't all beat at once. The last holder goes first, since others may wait for it. */
-void sync_lock_recovered(struct group *group) {
-    group->sync.refusals = 0; /* they may have been part of the outage */
-    if (group->sync.failures > 0) {
+void sync_lock_recovered(struct sync *sync, const struct group *group) {
+    sync->refusals = 0; /* they may have been part of the outage */
+    if (sync->failures > 0) {
         bool held_last = group->candidacies[group->config.home].holder == group->hash;
         int64_t range_ns = held_last ? group_ttl_ns(group) / 20 : sync_interval_ns(group);
         int64_t at_ns = group->now.boot_ns + group_jitter_ns(group, range_ns);
-        group->sync.retry_ns = min_i64(group->sync.retry_ns, at_ns);
+        sync->retry_ns = min_i64(sync->retry_ns, at_ns);
         group_wake_at(group, at_ns);
     }
 }
@@ -127,8 +131,9 @@ int64_t sync_urgent_delay_ns(const struct group *group) {
     return group_ttl_ns(group) / (urgent_beat_waits(group) ? 3 : 20);
 }
 
-void sync_soon(struct group *group, bool urgent) {
-    struct sync *sync = &group->sync;
+void sync_soon(const struct group *group, bool urgent) {
+    const struct sync *sync = &group->sync;
+    struct agenda *agenda = group->agenda;
     int64_t ttl_ns = group_ttl_ns(group);
     if (sync->cell == CELL_NONE && !sync->has_beat) {
         return; /* our first beat is still to come */
@@ -139,23 +144,24 @@ void sync_soon(struct group *group, bool urgent) {
     } else if (urgent_beat_waits(group)) {
         at_ns += sync_urgent_delay_ns(group);
     }
-    sync->extra_beat_ns = min_i64(sync->extra_beat_ns, max_i64(at_ns, sync->last_ns + ttl_ns / 20));
-    sync->urgent = sync->urgent || urgent;
+    agenda->extra_beat_ns =
+        min_i64(agenda->extra_beat_ns, max_i64(at_ns, sync->last_ns + ttl_ns / 20));
+    agenda->urgent = agenda->urgent || urgent;
     group_wake_at(group, at_ns);
 }
 
-void sync_read_by(struct group *group, int64_t at_ns, bool all) {
-    group->sync.extra_read_ns = min_i64(group->sync.extra_read_ns, at_ns);
-    group->sync.read_all = group->sync.read_all || all;
+void sync_read_by(const struct group *group, int64_t at_ns, bool all) {
+    group->agenda->extra_read_ns = min_i64(group->agenda->extra_read_ns, at_ns);
+    group->agenda->read_all |= all;
 }
 
-void sync_read_for_command(struct group *group) {
-    group->sync.retry_ns = group->now.boot_ns;
+void sync_read_for_command(struct sync *sync, const struct group *group) {
+    sync->retry_ns = group->now.boot_ns;
     sync_read_by(group, group->now.boot_ns, true);
 }
 
-void sync_read_now(struct group *group) {
-    group->sync.read_now = true;
+void sync_read_now(const struct group *group) {
+    group->agenda->read_now = true;
 }
 
 static bool any_address(const struct group *group) {
@@ -167,11 +173,10 @@ static bool any_address(const struct group *group) {
 }
 
 /* The holder may have come back with another address. Many grants in a row share their reads. */
-void sync_read_address_soon(struct group *group) {
+void sync_read_address_soon(struct sync *sync, const struct group *group) {
     if (!any_address(group)) {
         return;
     }
-    struct sync *sync = &group->sync;
     int64_t range_ns =
         sync->full ? group_ttl_ns(group) : (int64_t)(group->roster.other_count + 1) * READ_APART_NS;
     int64_t delay_ns = group_jitter_ns(group, range_ns);
@@ -183,8 +188,8 @@ void sync_read_address_soon(struct group *group) {
     sync_read_by(group, sync->address_ns, false);
 }
 
-void sync_note_handover(struct group *group) {
-    group->sync.handover_ns = group->now.boot_ns;
+void sync_note_handover(struct sync *sync, const struct group *group) {
+    sync->handover_ns = group->now.boot_ns;
 }
 
 /* --- When the next exchange is due ------------------------------------------------------------ */
@@ -206,11 +211,12 @@ static int64_t next_beat_ns(const struct group *group) {
     int64_t announced_ns = group->self.interval_ms * NS_PER_MS;
     if (sync->cell == CELL_NONE) {
         return sync->full ? group->roster.read_ns + FULL_INTERVALS * interval_ns
-                          : when_polite_ns(group, sync->extra_beat_ns, BUSY_STRETCH);
+                          : when_polite_ns(group, group->agenda->extra_beat_ns, BUSY_STRETCH);
     }
     /* Others go by the interval in our record, and doubt us soon after it. */
-    interval_ns *= sync_store_is_busy(group) ? BUSY_STRETCH : 1;
-    return min_i64(sync->extra_beat_ns, sync->last_ns + min_i64(interval_ns, announced_ns));
+    interval_ns = sync_current_interval_ns(group);
+    return min_i64(group->agenda->extra_beat_ns,
+                   sync->last_ns + min_i64(interval_ns, announced_ns));
 }
 
 /* How often we read without a beat; NEVER_NS: not at all. */
@@ -235,7 +241,7 @@ static int64_t handover_end_ns(const struct group *group) {
     const struct sync *sync = &group->sync;
     /* On a busy store, reads are less than a ttl apart only for a transfer or a waiting command,
      * and those must not be delayed. */
-    if (!sync_store_is_busy(group) || sync->urgent || sync->cell == CELL_NONE ||
+    if (!sync_store_is_busy(group) || group->agenda->urgent || sync->cell == CELL_NONE ||
         read_interval_ns(group) < group_ttl_ns(group)) {
         return 0;
     }
@@ -249,11 +255,12 @@ static int64_t handover_end_ns(const struct group *group) {
 
 int64_t sync_next_exchange_ns(const struct group *group) {
     const struct sync *sync = &group->sync;
-    if (sync->read_now && sync->failures == 0) {
+    if (group->agenda->read_now && sync->failures == 0) {
         return group->now.boot_ns;
     }
     int64_t interval_ns = read_interval_ns(group);
-    int64_t due_ns = min_i64(next_beat_ns(group), when_polite_ns(group, sync->extra_read_ns, 1));
+    int64_t due_ns =
+        min_i64(next_beat_ns(group), when_polite_ns(group, group->agenda->extra_read_ns, 1));
     if (interval_ns != NEVER_NS) {
         due_ns = min_i64(due_ns, group->roster.read_ns + interval_ns);
     }
@@ -267,7 +274,7 @@ int64_t sync_timeout_ns(const struct group *group) {
 }
 
 /* CELL_NONE: this exchange has no beat. */
-static size_t cell_for_beat(struct group *group) {
+static size_t cell_for_beat(const struct group *group) {
     if (group->sync.cell == CELL_NONE) {
         bool has_read = group->roster.read_ns != 0;
         return has_read ? own_record_pick_cell(group, busy_interval_ns(group)) : CELL_NONE;
@@ -277,47 +284,42 @@ static size_t cell_for_beat(struct group *group) {
     return due ? group->sync.cell : CELL_NONE;
 }
 
-static void add_beat(struct group *group) {
-    size_t cell = cell_for_beat(group);
-    if (cell == CELL_NONE) {
-        return;
-    }
-    int64_t interval_ns = sync_interval_ns(group) * (sync_store_is_busy(group) ? BUSY_STRETCH : 1);
-    own_record_write(group, cell, interval_ns);
-    group->sync.has_beat = true;
-    group->sync.last_ns = group->now.boot_ns;
-    group->sync.extra_beat_ns = NEVER_NS;
-    group->sync.urgent = false;
-}
-
-void sync_begin_exchange(struct group *group, bool unsaved, struct store_batch *batch) {
-    struct sync *sync = &group->sync;
-    bool all = sync->read_all || ++sync->exchanges % READ_ALL_EVERY == 0;
-    roster_begin(&group->roster, group->now.boot_ns, all && (!group->stopping || unsaved));
+size_t sync_begin_exchange(struct sync *sync, struct roster *roster, const struct group *group,
+                           bool unsaved, struct store_batch *batch) {
+    struct agenda *agenda = group->agenda;
+    size_t cell = CELL_NONE;
+    bool all = agenda->read_all || ++sync->exchanges % READ_ALL_EVERY == 0;
+    roster_begin(roster, group->now.boot_ns, all && (!group->stopping || unsaved));
     sync->began_ns = group->now.boot_ns;
     sync->is_last = group->stopping;
-    sync->has_beat = sync->read_all = sync->read_now = false;
-    sync->extra_read_ns = NEVER_NS;
+    agenda->read_all = agenda->read_now = false;
+    agenda->extra_read_ns = NEVER_NS;
     if (!group->stopping && !group->config.guest) {
-        add_beat(group);
+        cell = cell_for_beat(group);
     } else if (sync->cell != CELL_NONE) {
-        roster_replace(&group->roster, sync->cell, nullptr);
+        roster_replace(roster, sync->cell, nullptr);
+    }
+    sync->has_beat = cell != CELL_NONE;
+    if (sync->has_beat) {
+        sync->last_ns = group->now.boot_ns;
+        agenda->extra_beat_ns = NEVER_NS;
+        agenda->urgent = false;
     }
     batch->election = group->config.home;
     batch->use = read_interval_ns(group) <= group_ttl_ns(group) / 2 ? BATCH_FREQUENT : BATCH_RARE;
     batch->timeout_ns = sync_timeout_ns(group);
     batch->patience_ns = 0;
+    return cell;
 }
 
-void sync_clean_up(struct group *group) {
+void sync_clean_up(struct roster *roster, const struct group *group) {
     if (group->sync.has_beat) {
-        own_record_delete_leftovers(group, busy_interval_ns(group));
+        own_record_delete_leftovers(roster, group, busy_interval_ns(group));
     }
 }
 
 /* Plans the next attempt to join, or to repeat a beat that was not written. */
-static void check_own_record(struct group *group) {
-    struct sync *sync = &group->sync;
+static void check_own_record(struct sync *sync, const struct group *group) {
     bool joins = sync->cell == CELL_NONE;
     sync->cell = own_record_find_cell(group);
     sync->full = sync->cell == CELL_NONE &&
@@ -336,27 +338,28 @@ static void check_own_record(struct group *group) {
     int64_t pause_ns =
         min_i64((group_ttl_ns(group) / 100) << sync->conflicts, sync_interval_ns(group));
     pause_ns = sync->conflicts > 0 ? group_jitter_ns(group, pause_ns) : 0;
-    sync->extra_beat_ns = min_i64(sync->extra_beat_ns, group->now.boot_ns + pause_ns);
+    group->agenda->extra_beat_ns =
+        min_i64(group->agenda->extra_beat_ns, group->now.boot_ns + pause_ns);
 }
 
-void sync_exchange_succeeded(struct group *group) {
-    struct sync *sync = &group->sync;
+void sync_exchange_succeeded(struct sync *sync, struct roster *roster, const struct group *group) {
     int64_t took_ns = group->now.boot_ns - sync->began_ns;
     /* The first exchanges include connecting. */
     sync->slow = sync->cell != CELL_NONE && sync->failures == 0 &&
                  took_ns > group_ttl_ns(group) / SLOW_SHARE;
     if (sync->cell == CELL_NONE) {
-        sync_lock_took(group, took_ns); /* so that a crowd does not join a slow store at once */
+        sync_lock_took(sync, group,
+                       took_ns); /* so that a crowd does not join a slow store at once */
     }
     bool first = group->roster.read_ns == 0;
-    roster_succeeded(&group->roster, group->now.boot_ns,
+    roster_succeeded(roster, group->now.boot_ns,
                      sync->failures > 0 ? group->now.boot_ns - sync->failing_since_ns : 0);
-    sync->read_all = sync->read_all || (group->roster.reshaped && !first);
+    group->agenda->read_all |= (group->roster.reshaped && !first);
     sync->failures = sync->refusals = 0;
     sync->refused = false;
     sync->problem.text[0] = '\0';
     if (!group->config.guest) {
-        check_own_record(group);
+        check_own_record(sync, group);
     }
     /* An unlisted replica may still lead, but the others don't see its condition or priority. */
     if (sync->full) {
@@ -371,9 +374,9 @@ static bool may_lack_rights(const struct group *group) {
     return group->sync.cell == CELL_NONE && group->roster.other_count == 0;
 }
 
-void sync_exchange_failed(struct group *group, bool refused, const char *problem) {
-    struct sync *sync = &group->sync;
-    roster_failed(&group->roster);
+void sync_exchange_failed(struct sync *sync, struct roster *roster, const struct group *group,
+                          bool refused, const char *problem) {
+    roster_failed(roster);
     if (sync->failures == 0) {
         sync->failing_since_ns = group->now.boot_ns;
     }
@@ -390,9 +393,9 @@ void sync_exchange_failed(struct group *group, bool refused, const char *problem
     sync->failures += sync->failures <= DOUBLINGS_MAX;
     sync->refused = refused;
     sync->refusals += refused && sync->refusals < DOUBLINGS_MAX;
-    sync->read_all = true;
+    group->agenda->read_all = true;
     if (sync->has_beat) {
-        sync->extra_beat_ns = group->now.boot_ns;
+        group->agenda->extra_beat_ns = group->now.boot_ns;
     }
     text_copy_printable(sync->problem.text, sizeof sync->problem.text, problem, strlen(problem));
 }

@@ -2,10 +2,8 @@
 
 #include "base/minmax.h"
 #include "members/admin/transfer.h"
-#include "members/placement/flapping.h"
 #include "members/placement/rank.h"
 #include "members/registry/history_read.h"
-#include "members/status/summary.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -63,8 +61,9 @@ static void put_leads(const struct group *group, size_t election, const struct r
             candidacy->holder == row->hash) {
             json_put_text(json, nullptr, group->config.elections[i]);
             any = true;
-            unconfirmed |= candidacy->we_hold ? !candidacy->we_lead
-                                              : candidacy->summary.holder_report != REPORT_LEADS;
+            unconfirmed |= candidacy->we_hold
+                               ? !candidacy->we_lead
+                               : candidacy->summary.shown.holder_report != REPORT_LEADS;
         }
     }
     json_append(json, "]");

@@ -1,7 +1,5 @@
 #include "members/status/split_brain.h"
 
-#include "members/registry/sync.h"
-
 static bool claims_to_lead(const struct group *group, const struct member *member) {
     return member->record.leads && !member->late && !group_doubts(group, member);
 }
@@ -37,17 +35,8 @@ static const struct member *find_as_follower(const struct group *group,
     return reported && leaders > 1 ? other : nullptr;
 }
 
-const char *split_brain_update(struct group *group, const struct candidacy *candidacy) {
-    if (candidacy != &group->candidacies[group->config.home]) {
-        return nullptr;
-    }
+const char *split_brain_find(const struct group *group, const struct candidacy *candidacy) {
     const struct member *other =
         candidacy->we_lead ? find_as_leader(group, candidacy) : find_as_follower(group, candidacy);
-    bool overlaps = candidacy->we_lead && other != nullptr;
-    if (overlaps != group->self.overlaps) {
-        sync_soon(group, false);
-    }
-    group->self.leads = candidacy->we_lead;
-    group->self.overlaps = overlaps;
     return other != nullptr ? other->record.identity : nullptr;
 }

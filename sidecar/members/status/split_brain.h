@@ -10,7 +10,7 @@
  */
 
 /* The identity of a member that leads beside the holder that we know, or NULL. It is valid until
- * the next exchange ends. Also updates `leads` and `overlaps` in our record. */
-const char *split_brain_update(struct group *group, const struct candidacy *candidacy);
+ * the next exchange ends.  */
+const char *split_brain_find(const struct group *group, const struct candidacy *candidacy);
 
 #endif

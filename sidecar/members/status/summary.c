@@ -31,10 +31,7 @@
 #include "members/status/summary.h"
 
 #include "members/placement/rank.h"
-#include "members/readiness/poll_pattern.h"
-#include "members/readiness/work.h"
 #include "members/registry/history_read.h"
-#include "members/registry/sync.h"
 
 #include <string.h>
 
@@ -94,7 +91,7 @@ bool summary_has_dropped_out(const struct group *group, const struct member *mem
  * It has a new token by then, which only our next poll shows. If the record confirmed the old
  * token, the wait would vanish from the list of vacancies. */
 static bool token_may_be_old(const struct group *group, const struct candidacy *candidacy) {
-    return candidacy->summary.holder_report >= REPORT_DOUBTED && !group->config.guest &&
+    return candidacy->summary.shown.holder_report >= REPORT_DOUBTED && !group->config.guest &&
            candidacy->election->last_reply_ns < group->roster.read_ns;
 }
 
@@ -102,15 +99,16 @@ static bool token_may_be_old(const struct group *group, const struct candidacy *
  * one. If the store has lost that entry, a later record of the holder will do.
  *
  * This causes no exchange. The next one, which is due anyway, just reads the history too. */
-static enum holder_report await_report(struct group *group, struct candidacy *candidacy) {
+static enum holder_report await_report(struct summary *summary, const struct group *group,
+                                       const struct candidacy *candidacy) {
     if (!candidacy->lock_taken || candidacy->we_hold ||
-        candidacy->reported_token == candidacy->token) {
+        summary->reported_token == candidacy->token) {
         return REPORT_LEADS;
     }
     if (group->roster.read_ns == 0) {
         return REPORT_AWAITED;
     }
-    bool home = candidacy == &group->candidacies[group->config.home]; /* `leads` is about it */
+    bool home = candidacy->index == group->config.home; /* `leads` is about it */
     const struct member *holder = home ? roster_find(&group->roster, candidacy->holder) : nullptr;
     bool has_later_record =
         holder != nullptr && (group->config.guest || holder->alive_ns >= candidacy->seen_ns);
@@ -119,12 +117,12 @@ static enum holder_report await_report(struct group *group, struct candidacy *ca
     bool overdue = group->roster.read_all_ns >= candidacy->seen_ns + 3 * ttl_ns;
     /* If other elections have filled the history, the entry may never show up. We then assume that
      * the holder leads, but one that follows a leader we knew may first have to wait. */
-    bool knew_leader = candidacy->reported_token != 0 || candidacy->led_token != 0;
+    bool knew_leader = summary->reported_token != 0 || candidacy->led_token != 0;
     bool assumed = (overdue || !knew_leader) &&
                    history_has_forgotten(&group->roster, candidacy_name(group, candidacy));
     bool confirms = has_later_record && holder->record.leads && !token_may_be_old(group, candidacy);
     if (find_change(group, candidacy) != nullptr || confirms || assumed) {
-        candidacy->reported_token = candidacy->token;
+        summary->reported_token = candidacy->token;
         return REPORT_LEADS;
     }
     if (overdue && !has_later_record) {
@@ -193,7 +191,7 @@ bool summary_apps_have_stopped(const struct group *group, const struct candidacy
      * a handover can't begin the finding. But it can end the finding. The former holder may have
      * the only application that has stopped, and the others ignore a member that sits out. */
     struct census census = {.has_timeout = group->config.ask_timeout_ns > 0,
-                            .holder_idle = candidacy->summary.apps_stopped};
+                            .holder_idle = candidacy->summary.shown.apps_stopped};
     if (!group->config.guest) {
         count_member(&census, &group->self, candidacy->we_hold);
     }
@@ -207,7 +205,8 @@ bool summary_apps_have_stopped(const struct group *group, const struct candidacy
     return census.holder_idle && census.any_stopped && !census.any_asked;
 }
 
-void summary_update(struct group *group, struct candidacy *candidacy, const char *other) {
+void summary_update(struct summary *summary, const struct group *group,
+                    const struct candidacy *candidacy, const char *other) {
     const struct leader_record *change = find_change(group, candidacy);
     unsigned standbys =
         !group->config.guest && stands_by(group, candidacy, &group->self, group->hash);
@@ -223,15 +222,15 @@ void summary_update(struct group *group, struct candidacy *candidacy, const char
     bool elsewhere = doubt == HOLDER_UNLISTED && group->known == 0;
     int64_t report_ns = candidacy->lock_taken ? candidacy->seen_ns : group->now.boot_ns;
     bool not_asked = holder_is_quiet(group, candidacy) && has_asked_standby(group, candidacy);
-    candidacy->summary =
+    summary->shown =
         (struct board_summary){.holder_address = holder_address(group, candidacy),
                                .second_leader = other,
                                .work_until_ns = work_deadline_ns(group, candidacy),
-                               .ends_soon = candidacy->ends_soon,
+                               .ends_soon = candidacy->step_down.ends_soon,
                                .work_not_ended = work_is_not_ended(candidacy),
                                .work_overran = candidacy->work.overran,
                                .holder_doubt = doubt,
-                               .holder_report = await_report(group, candidacy),
+                               .holder_report = await_report(summary, group, candidacy),
                                .report_ns = report_ns,
                                .holder_not_asked = not_asked,
                                .apps_stopped = summary_apps_have_stopped(group, candidacy),
