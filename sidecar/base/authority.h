@@ -6,8 +6,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* Parses "HOST:PORT", in URLs and addresses. Callers add their own limits and
- * messages. libc only, re-entrant. */
+/* Parses "HOST:PORT", in URLs and addresses. Callers add their own limits and messages. libc only,
+ * re-entrant. */
 
 constexpr int AUTHORITY_PORT_DIGITS_MAX = 5;
 

@@ -95,7 +95,7 @@ struct counters {
     uint64_t waiters;  /* gauge: HTTP requests waiting for a change */
     uint64_t store_requests[OP_COUNT][RESULT_COUNT];
     struct histogram store_durations[OP_COUNT];
-    double loop_lag_s; /* gauge: maximum between the last two heartbeats */
+    double loop_lag_s; /* gauge: maximum between the stall monitor's last two beats */
     uint64_t loop_stalls;
     uint64_t clock_steps_real;
     struct lock_counters locks;

@@ -6,14 +6,12 @@
  * acquire_delay_end_ns() computes. Before that, its acquires are only "looks", which read the lock
  * and don't take it. A mistake here costs time or moves leadership, but never gives two leaders.
  * Times are for a ttl of 10 s and a margin of 2 s. They scale with these, apart from PostgreSQL's
- * poll every 0.25 s and the 2 s of
- * --valid-for.
+ * poll every 0.25 s and the 2 s of --valid-for.
  *
  * Suppose that A leads, and a short outage frees its lock. If B takes the lock, B can't know that A
  * has stopped, and may have to wait 10 s before it leads. If A takes it back, A may know that
  * nobody has led in between (shortcuts.c). It then waits only for its own answers to expire (2 s,
- * by
- * --valid-for), and for an attached application to stop. That is a "comeback". So the followers
+ * by --valid-for), and for an attached application to stop. That is a "comeback". So the followers
  * leave A some time, the "courtesy".
  *
  * After the courtesy, they go by rank: first by how ready they are, and then by --priority. The
@@ -59,8 +57,8 @@
  *
  *     config->session_lock   means PostgreSQL; grant_takes_notes() is that without efficiency
  *     config->takes_once     means Redis or Redlock
- *     turn.server is known   means Redis or PostgreSQL, unless the server hides its identity
- *     turn.proof_ns != 0     means Redlock
+ *     delay.server is known  means Redis or PostgreSQL, unless the server hides its identity
+ *     delay.proof_ns != 0    means Redlock
  *
  * Judge a change by the map and the stories in tests/sim, which show the time without work.
  */

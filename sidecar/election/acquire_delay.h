@@ -3,7 +3,8 @@
 
 #include "election/election.h"
 
-/* When a candidate may take a free lock. acquire_delay.c has the rules. Times are BOOTTIME. */
+/* Delays an acquire: decides when a candidate may take a free lock, which we call its "turn".
+ * acquire_delay.c has the rules. Times are BOOTTIME. */
 
 /* Whether the last leader may go first, so that others must not take the lock blindly. */
 [[nodiscard]] static inline bool acquire_delay_looks_first(const struct election *election) {

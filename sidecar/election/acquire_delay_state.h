@@ -13,8 +13,7 @@ enum last_look {
     LOOK_LATE,    /* it is free, and its last holder has written a late mark */
 };
 
-/* What decides whose turn it is. Anybody may read it, but only acquire_delay.c changes it;
- * tests/lint/owners.py checks that. */
+/* Anybody may read this, but only acquire_delay.c changes it; tests/lint/owners.py checks that. */
 struct acquire_delay_state {
     int64_t vacant_since_ns; /* the lock may have been free since then; NEVER_NS: it is held */
     int64_t expiry_ns;       /* when the lock should be free; NEVER_NS: only a look can tell */

@@ -5,7 +5,7 @@
 #include "election/reply.h"
 
 /*
- * What a candidate has learned about the last grant. Notes shorten the wait of the next one, and
+ * Shortens the wait of a new grant. For that, a candidate keeps "notes" about the last grant, and
  * shortcuts.c explains why that is safe. All but the own note are for a lock that belongs to a
  * connection. Memory is the caller's; zeroed means that nothing is known. Times are BOOTTIME, and
  * `wait_ns` is W.

@@ -3,8 +3,8 @@
  *
  * Comebacks (acquire_delay.c) have a drawback. If A's connection is bad for good, A would lose the
  * lock and take it back for ever, beside a healthy B. So A counts its "losses": the deadlines that
- * it has missed, and the grants that it has lost with a connection. On PostgreSQL, with a ttl of 10
- * s:
+ * it has missed, and the grants that it has lost with a connection. On PostgreSQL, with a ttl of
+ * 10 s:
  *
  *      0 s  A's connection is reset. A comes back, and leads again at 2 s.
  *     10 s  The same happens again.

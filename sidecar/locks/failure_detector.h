@@ -3,8 +3,9 @@
 
 #include "store/lock_table.h"
 
-/* Finds the sessions whose beat has stood still for their lease, by our own clock, and those that
- * are stale: see safety.c and requests.c. Pure, except that it allocates. Zeroed at the start. */
+/* A failure detector for the other sidecars' sessions. It finds those whose beat has stood still
+ * for their lease, by our own clock, and those that are stale: see safety.c and requests.c. Pure,
+ * except that it allocates. Zeroed at the start. */
 struct watched_session {
     uint64_t id, beat;
     int64_t dead_ns;  /* BOOTTIME from which this beat proves that its lease is over */

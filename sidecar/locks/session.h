@@ -92,8 +92,7 @@ void session_drain(struct session *session, struct instant now);
  * more calls. Returns false if there is nothing to do, or the drain has not succeeded. */
 [[nodiscard]] bool session_linger(struct session *session, struct instant now);
 
-/* --- When steps are due: intervals.c
- * --------------------------------------------------------------- */
+/* --- When steps are due: intervals.c ---------------------------------------------------------- */
 
 /* For session.c. These only read. Times are BOOTTIME; NEVER_NS: not at all. */
 

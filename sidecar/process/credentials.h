@@ -6,10 +6,10 @@
 #include <uv.h>
 
 /*
- * How this sidecar reaches and enters its store: URL, user, password, TLS files. All of them can
- * come from files, which are read again on SIGHUP. Secrets are also read after the store has
- * refused a login, and TLS files when they change. A thread reads them, because a disk can be slow
- * and a system's CA bundle takes long to parse. Loop thread only.
+ * The credentials with which this sidecar reaches its store: URL, user, password, TLS files. All of
+ * them can come from files, which are read again on SIGHUP. Secrets are also read after the store
+ * has refused a login, and TLS files when they change. A thread reads them, because a disk can be
+ * slow and a system's CA bundle takes long to parse. Loop thread only.
  */
 struct credentials;
 

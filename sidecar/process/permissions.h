@@ -5,8 +5,8 @@
 #include "store/store.h"
 
 /*
- * For `gavel status --store`: what could the store's login be used for? Only the private sidecar of
- * a command that runs no program knows the verb.
+ * Checks permissions for `gavel status --store`: what could the store's login be used for? Only the
+ * private sidecar of a command that runs no program knows the verb.
  *
  *     rights elections|jobs|locks [ELECTION]
  *     <- {"usable":BOOL,"detail":TEXT}    why not, or what would have to be created, or ""
@@ -21,7 +21,7 @@ struct permissions {
     struct client *client; /* NULL: it has gone */
 };
 
-/* Its context is a struct rights. */
+/* Its context is a struct permissions. */
 extern const struct socket_handler permissions_handler;
 
 #endif

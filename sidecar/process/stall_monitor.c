@@ -39,8 +39,8 @@ static void check_clock_step(struct stall_monitor *monitor, struct instant now) 
     }
 }
 
-/* A candidate wakes the process every ttl/3 anyway, and the heartbeat runs then. Its own timer is
- * set just after that, so it fires only if the candidates' timers do not, or for the watchdog. */
+/* A candidate wakes the process every ttl/3 anyway, and the monitor runs then. Its own timer is set
+ * just after that, so it fires only if the candidates' timers do not, or for the watchdog. */
 static void arm_timer(struct stall_monitor *monitor, int64_t now_ns) {
     const struct notify *notify = monitor->setup.notify;
     assert(!monitor->closed);

@@ -52,13 +52,13 @@ struct recent_election {
 
 struct board;
 
-/* Call it at each heartbeat. */
+/* Call it at each beat of the stall monitor. */
 void recent_sample(struct board *board, int64_t now_ns);
 /* How often it has happened in the last `minutes`, and up to one more. */
 uint64_t recent_count(const struct board *board, enum recent_kind kind, int minutes);
 /* In how many different minutes of that time it has happened. */
 int recent_count_minutes(const struct board *board, enum recent_kind kind, int minutes);
-/* Whether the loop has been late for several heartbeats. */
+/* Whether the loop has been late for several beats of the stall monitor. */
 [[nodiscard]] bool recent_loop_lags(const struct recent *recent);
 
 /* The election's view is replaced. */

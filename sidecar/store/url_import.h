@@ -5,9 +5,9 @@
 #include "store/url_text.h"
 
 /*
- * What providers show in place of a URL: a client's command line, or settings for a driver. Each
- * store turns its own kinds into a URL, see store_type.import_url. Any part of the text may be a
- * password, so no error quotes it. Re-entrant.
+ * Imports what providers show in place of a URL: a client's command line, or settings for a driver.
+ * Each store turns its own kinds into a URL, see store_type.import_url. Any part of the text may be
+ * a password, so no error quotes it. Re-entrant.
  */
 enum url_import_result {
     IMPORT_FOREIGN, /* not for this store */

@@ -4,8 +4,9 @@
 #include "store/etcd/reply.h"
 #include "store/kv/rest.h"
 
-/* Asks each endpoint of a list for its cluster, until all have answered and agree. If they differ,
- * it also asks which clusters have keys in our namespace. One endpoint alone is never asked. */
+/* Checks that all endpoints of a list belong to one cluster. It asks each for its cluster, until
+ * all have answered and agree. If they differ, it also asks which clusters have keys in our
+ * namespace. One endpoint alone is never asked. */
 struct etcd_endpoint_check;
 
 struct etcd_endpoint_check_setup {

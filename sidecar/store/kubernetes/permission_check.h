@@ -4,7 +4,8 @@
 #include "store/call.h"
 #include "store/kubernetes/lease.h"
 
-/* A trial (see records.h) reads one Lease, and then tries to patch and create it in dry runs. */
+/* A permission check (a "trial" in records.h). It reads one Lease, and then tries to patch and
+ * create it in dry runs. */
 struct kube_permission_check {
     struct leases leases;
     struct store_call *call;

@@ -4,8 +4,8 @@
 #include "store/kv/locks.h"
 
 /*
- * When a step on named locks pauses, renews or gives way, so that many writers share a server.
- * Safety depends on none of this.
+ * Backoff for named locks: when a step pauses, renews or gives way, so that many writers share a
+ * server. Safety depends on none of this.
  *
  * If the table is one object, the server makes a write again whenever another got in before it. So
  * N writes at once cost it N * N / 2, and each may take longer than a lease. Such a table is

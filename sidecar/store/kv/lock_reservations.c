@@ -1,11 +1,12 @@
 /*
- * How a distant writer gets its turn at a busy lock. Safety never depends on any of this.
+ * Reservations, by which a distant writer gets its turn at a busy lock. Safety never depends on any
+ * of this.
  *
  * Suppose that A is far from the server, while near sidecars keep changing a lock. Nearly every
  * write of A arrives after the lock has changed again, so A succeeds only by luck. From its second
- * conflict on, A therefore leaves a "claim" beside the lock, which makes the writes of others fail.
- * They wait until it has gone, or for the pause that it names, but for half a lease at most.
- * Whoever writes the lock deletes the claim.
+ * conflict on, A therefore reserves the lock: it leaves a "claim" beside it, which makes the writes
+ * of others fail. They wait until it has gone, or for the pause that it names, but for half a lease
+ * at most. Whoever writes the lock deletes the claim.
  */
 #include "store/kv/lock_reservations.h"
 

@@ -3,9 +3,9 @@
 
 #include "store/kv/kv.h"
 
-/* Watches the named locks while this sidecar waits for one, and reports its turn. If the watch
- * ends, the next step that has to wait starts it again: at most once a second, and 30 s after a
- * refusal. */
+/* Wakes this sidecar when its turn at a named lock has come. For that it watches the locks while it
+ * waits for one. If the watch ends, the next step that has to wait starts it again: at most once a
+ * second, and 30 s after a refusal. */
 struct kv_wakeups {
     struct kv_watch watch; /* the first member */
     struct kv_locks *locks;
@@ -17,7 +17,7 @@ struct kv_wakeups {
     struct kv_items ours; /* the locks of the last message in which it was our turn */
 };
 
-/* `turns` is zeroed. */
+/* `wakeups` is zeroed. */
 void kv_wakeups_init(struct kv_wakeups *wakeups, struct kv_locks *locks,
                      struct open_handles *handles);
 /* This session waits. Say so again at least once per lease. */

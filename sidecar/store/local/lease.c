@@ -149,8 +149,8 @@ static enum lock_file_state inspect(const struct directory_files *files, const c
     return range.l_type == F_UNLCK ? LOCK_FILE_FREE : LOCK_FILE_HELD;
 }
 
-/* Reads the state of the lock without waking followers. *id is all zero if there
- * is no file. On UNREADABLE, problem is set. */
+/* Reads the state of the lock without waking followers. *id is all zero if there is no file. On
+ * UNREADABLE, problem is set. */
 static enum lock_file_state lock_file_inspect(const struct directory_files *files,
                                               struct lock_file_id *id, struct problem *problem) {
     struct name name = name_of(files->election);
@@ -168,8 +168,8 @@ static enum lock_file_state lock_file_inspect(const struct directory_files *file
     return state;
 }
 
-/* Unlocks and closes the file, which wakes followers. `announce` also touches it,
- * to tell them that the record has the clean mark. */
+/* Unlocks and closes the file, which wakes followers. `announce` also touches it, to tell them that
+ * the record has the clean mark. */
 static void lock_file_unlock(int fd, bool announce) {
     struct flock range = whole_file();
     assert(fd >= 0);

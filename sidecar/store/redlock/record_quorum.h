@@ -4,9 +4,9 @@
 #include "store/records.h"
 
 /*
- * What a small record is when the nodes differ: the state that most of them have after the request.
- * In a tie, a change of an existing record wins, so that its owner always gets on. Next comes any
- * text, because a node without one may have lost its memory. Does no I/O.
+ * Decides by quorum what a small record is when the nodes differ: the state that most of them have
+ * after the request. In a tie, a change of an existing record wins, so that its owner always gets
+ * on. Next comes any text, because a node without one may have lost its memory. Does no I/O.
  */
 struct record_quorum {
     const struct store_record *winner; /* one of the replies */

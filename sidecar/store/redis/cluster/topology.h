@@ -15,13 +15,13 @@
  * the last one. The seed decides only if it answers while all known nodes fail.
  */
 struct redis_topology_setup {
-    struct redis_connector_setup connector; /* the scout sets the callbacks and the resolver */
+    struct redis_connector_setup connector; /* topology.c sets the callbacks and the resolver */
     const struct redis_timing *timing;
     int64_t backoff_max_ns;
     /* Whether a node has problems, so that it is better to ask another one. */
     bool (*is_troubled)(void *context, const struct redis_endpoint *node);
     void (*on_map)(void *context);
-    /* One attempt has failed, and the scout continues. */
+    /* One attempt has failed, and another one follows. */
     void (*on_failed)(void *context, enum redis_connect_failure failure, const char *text);
     /* The result of redis_topology_check_seed(). `problem`: NULL, or the rest of a sentence about
      * the URL. */

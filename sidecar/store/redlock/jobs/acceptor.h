@@ -4,7 +4,8 @@
 #include <stdint.h>
 
 /*
- * One node's copy of a job's record, see caspaxos.c. It is stored as
+ * The state of a CASPaxos acceptor, see caspaxos.c: one node's copy of a job's record, its "cell".
+ * It is stored as
  *
  *     PROMISED ACCEPTED INCARNATION +TEXT
  *

@@ -5,6 +5,7 @@
 
 /* A copy of all that our session holds or waits for. A step names only what changes, but a node
  * that has missed a request or lost its data needs everything. */
+
 struct claim {
     struct lock_change wish; /* the first member; what the nodes are to have */
     struct list_link link;
