@@ -281,8 +281,9 @@ int64_t acquire_delay_end_ns(const struct election *election, int64_t now_ns) {
  *
  * A lost host closes no connection, so the server ends its session only 12 s (ttl + margin) after
  * its last message. If we have seen it send nothing for 10 s by then, there is no courtesy, and we
- * lead as soon as we have the lock (shortcuts.c). For that, we must see its last message within 2
- * s. So we poll at least twice in each margin, except in a crowd or on a slow store (intervals.c).
+ * lead as soon as we have the lock (shortcuts.c). For that, we must see its last message within
+ * 2 s. So we poll at least twice in each margin, except in a crowd or on a slow store
+ * (intervals.c).
  * That means more polls if the margin is below 0.5 s. A poll also asks for the holder's activity,
  * if none has in the last quarter of a margin.
  */

@@ -78,8 +78,7 @@ void queues_return(struct lock_queues *queues);
 /* All owners must have removed their calls. */
 void queues_finish(struct lock_queues *queues);
 
-/* --- The queues in a step: requests.c -----------------------------------------------------------
- */
+/* --- The queues in a step: requests.c --------------------------------------------------------- */
 
 /* Returns the number of changes. When the step has ended, call requests_end(). */
 size_t requests_begin(struct lock_queues *queues, struct lock_change *changes, size_t max);
