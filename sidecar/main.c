@@ -3,7 +3,6 @@
 #include "cli/cli.h"
 #include "cli/private_sidecar/private.h"
 
-#include <stddef.h>
 #include <string.h>
 
 static const struct cli_command own_commands[] = {

@@ -1,7 +1,5 @@
 #include "cli/cli.h"
 
-#include <stddef.h>
-
 int main(int argc, char **argv) {
     return cli_main("gavelctl", "", nullptr, argc, argv);
 }

@@ -4,7 +4,6 @@
  * Debian's paths. The linker sends calls of NAME to __wrap_NAME (see CMakeLists.txt).
  */
 #include <openssl/crypto.h>
-#include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <unistd.h>

@@ -3,7 +3,6 @@
  * the symbols of three of its files as an OpenSSL that was configured without them does. If another
  * version of OpenSSL needs more from these files, the linker reports duplicate symbols.
  */
-#include <stddef.h>
 #include <stdlib.h>
 
 static void *no_method(void) {

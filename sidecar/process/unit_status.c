@@ -6,7 +6,6 @@
 
 #include <assert.h>
 #include <inttypes.h>
-#include <string.h>
 
 constexpr int ELECTIONS_SHOWN = 3;
 constexpr int64_t DELAY_NS = 50 * NS_PER_MS; /* a burst of changes makes one message */

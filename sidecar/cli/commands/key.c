@@ -3,7 +3,6 @@
 #include "config/names.h"
 #include "config/options.h"
 #include "config/spelling.h"
-#include "store/store.h"
 
 #include <assert.h>
 #include <stdio.h>

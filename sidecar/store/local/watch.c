@@ -5,7 +5,6 @@
 #include <assert.h>
 #include <errno.h>
 #include <stddef.h>
-#include <stdint.h>
 #include <string.h>
 #include <sys/inotify.h>
 #include <unistd.h>
