@@ -8,8 +8,11 @@
 #include <string.h>
 
 constexpr int COMMAND_WARNING_MS = 3600000;
-constexpr int LATE_CLAIM_MS = 3600000; /* how long to watch for one beyond its period */
-constexpr int LATE_CLAIMS_MAX = 16;    /* of one job's callers that have gone */
+/* The claim of a caller that has gone may still reach the store. We watch for it until a period and
+ * this much more have passed. */
+constexpr int LATE_CLAIM_MS = 3600000;
+/* For one job, we do that for at most this many callers. */
+constexpr int LATE_CLAIMS_MAX = 16;
 
 /* Every change of phase. A call begins in CALL_WAITING or CALL_FORGETTING. It gets its last reply
  * there, or in CALL_SAVING. */

@@ -3,9 +3,9 @@
 
 #include "jobs/job.h"
 
-/* The callers of one job on this sidecar, and the lines that they get. */
+/* The callers of one job on this sidecar, and the replies that they get. */
 
-/* callers.c has the table of their changes. */
+/* A caller's phases. callers.c has the table of the changes between them. */
 enum phase {
     CALL_WAITING,  /* for a decision */
     CALL_CLAIMING, /* the run is being written to the store */

@@ -5,6 +5,7 @@
 #include "store/store.h"
 
 /* Reads and replaces any number of records in one round trip, with as few batches as possible. */
+
 struct exchange {
     void (*done)(void *context);
     void *context;

@@ -1,10 +1,10 @@
 #ifndef GAVEL_JOBS_FIELDS_H
 #define GAVEL_JOBS_FIELDS_H
 
+#include "base/parse.h"
+
 /* Parses the fields of a stored record, which are separated by spaces. Each function removes one
  * field from *rest, and returns false if that field is missing or out of bounds. */
-
-#include "base/parse.h"
 
 /* The latest time that a field may hold. It is in the year 5138. */
 constexpr int64_t FIELDS_TIME_MAX_MS = 100000000000000;

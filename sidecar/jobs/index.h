@@ -4,8 +4,9 @@
 #include "jobs/fields.h"
 #include "jobs/key.h"
 
-/* The keys of an election's jobs, separated by spaces. They fill several small records, the pages,
- * so that a sidecar that has just started knows the jobs that others have run. */
+/* The index lists the keys of an election's jobs, so that a sidecar that has just started knows the
+ * jobs that others have run. The keys are separated by spaces, and fill several small records, the
+ * pages. */
 
 /* Removes the next key from the rest of a page, and copies it. Returns false at the end. */
 [[nodiscard]] bool job_index_next(struct span *rest, char key[JOB_KEY_MAX + 1]);

@@ -4,10 +4,11 @@
 #include "jobs/job.h"
 
 /*
- * The store's list of an election's jobs, see index.h. It also decides which jobs there is room
- * for. A key is added only to a page with fewer than 8, and pages fill up in order. So the
- * compare-and-swap of each page keeps the limit, however many replicas add keys at once.
+ * Keeps the store's index of an election's jobs up to date; see index.h. It also decides which jobs
+ * there is room for. A key is added only to a page with fewer than 8, and pages fill up in order.
+ * So the compare-and-swap of each page keeps the limit, however many replicas add keys at once.
  */
+
 constexpr int JOBS_MAX = 200;
 constexpr int LISTING_PAGES = 32;
 #define LISTING_PREFIX "jobs." /* of a page's record, followed by its number */

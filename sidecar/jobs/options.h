@@ -1,10 +1,10 @@
 #ifndef GAVEL_JOBS_OPTIONS_H
 #define GAVEL_JOBS_OPTIONS_H
 
+#include <stdint.h>
+
 /* The defaults of a job's options, and which options conflict. The socket, HTTP and the command
  * line share these rules, and each puts its own spelling of an option into its errors. */
-
-#include <stdint.h>
 
 /* The options as a caller has given them. */
 struct job_options {

@@ -42,7 +42,7 @@
  *
  * Each reply goes through (a), then (b) or rule 1, and last (c) or (d). A damaged record changes no
  * belief, and counts as a failed request. If a job is forgotten when its token can't rise any
- * further, the sidecar that does it clears its memory.
+ * further, the sidecar that does it calls recovery_clear().
  *
  * This can't prevent every double run:
  *

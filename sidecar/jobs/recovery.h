@@ -4,8 +4,10 @@
 #include "jobs/history.h"
 #include "jobs/record.h"
 
-/* What this sidecar knows of a job. Anybody may read it, but only recovery.c changes it, and
- * explains the rules. Zero at first. All times are BOOTTIME. */
+/* Which record of a job this sidecar believes, so that it can recover from the store's loss of
+ * data. recovery.c explains the rules. */
+
+/* Anybody may read it, but only recovery.c changes it. Zero at first. All times are BOOTTIME. */
 struct recovery {
     bool known;
     struct job_record newest;     /* the record that we believe; the store may have lost it */

@@ -1,10 +1,10 @@
 #ifndef GAVEL_JOBS_REPLY_H
 #define GAVEL_JOBS_REPLY_H
 
+#include <stdint.h>
+
 /* What the sidecar answers to the caller of a job. socket.c turns a reply into a line, and http.c
  * into a status. */
-
-#include <stdint.h>
 
 /* The text of a reply is cut to this size, so that it fits into a line of the socket. */
 constexpr int JOB_REPLY_TEXT_SIZE = 495;

@@ -12,7 +12,8 @@
 #include <stdio.h>
 #include <string.h>
 
-constexpr int64_t HEAD_START_NS = 2 * NS_PER_S; /* of the other replicas over one that is leaving */
+/* The other replicas get this head start over one that is leaving. */
+constexpr int64_t HEAD_START_NS = 2 * NS_PER_S;
 constexpr int LATE_SKIP_WARNING_MS = 3600000;
 
 /* --- Skipping --------------------------------------------------------------------------------- */

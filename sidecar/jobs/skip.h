@@ -3,9 +3,9 @@
 
 #include "jobs/callers.h"
 
-/* For callers in CALL_WAITING. */
+/* Skips a caller that gets no run, or holds it back. All of them are in CALL_WAITING. */
 
-/* Replies "busy" or "done", and frees the caller. */
+/* Replies JOB_REPLY_BUSY or JOB_REPLY_DONE, and frees the caller. */
 void skip_caller(struct job *job, struct caller *caller, bool busy);
 /* Takes the results of job_decide(). Returns false if the caller may claim or resume its run now.
  * Otherwise it skips the caller, or tells it to wait and sets when the job is due again. */

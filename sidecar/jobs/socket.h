@@ -7,6 +7,7 @@
 
 /* Scheduled jobs on the socket. The context of their rows is the `struct jobs`, or NULL if the
  * sidecar has no election. The socket refuses these verbs then. */
+
 extern const struct socket_handler job_handler, jobs_handler, read_jobs_handler, runs_handler,
     forget_handler;
 

@@ -6,15 +6,17 @@
 
 #include <string.h>
 
-/* Saving a start must not slow it down; a short run is saved once. */
+/* The history gets a run's start only after this long, so that the write doesn't slow the start
+ * down. A shorter run is saved only once. */
 constexpr int START_DELAY_MS = 100;
 
 /* 200 jobs must fit into 190 KiB of a Lease. That is 972 characters each. The names of a job's
  * records, its key in the list, and its own record without the holder take up to 335 of them, or
- * 300 if the key is a hash. Only then is there a spelling, and less room than a record has. */
-/* For the holder in the job's record, the spelling and the history. */
+ * 300 if the key is a hash. Only then is there a spelling, and less room than a record has. The
+ * holder in the job's record, the spelling and the history share this many characters. */
 constexpr int SHARED_ROOM = 670;
-constexpr int RETRIES_ROOM = 19; /* of that, for the record's three words for repeats */
+/* The record's three words for repeats take this many of them. */
+constexpr int RETRIES_ROOM = 19;
 
 static_assert(BOARD_RUNS_MAX == JOB_RUNS_MAX, "all runs are shown");
 static_assert(BOARD_LOST_MAX == JOB_LOST_MAX, "all lost due times are shown");

@@ -1,10 +1,10 @@
 #ifndef GAVEL_PUBLISH_QUERY_H
 #define GAVEL_PUBLISH_QUERY_H
 
+#include "base/parse.h"
+
 /* The parser of HTTP queries, for checks, jobs and locks. Each route describes its parameters in a
  * table. Values are percent-decoded, and keys are not. Re-entrant. */
-
-#include "base/parse.h"
 
 /* No decoded value is longer than this many bytes. */
 constexpr int QUERY_VALUE_MAX = 1024;
