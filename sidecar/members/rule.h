@@ -10,7 +10,7 @@
  * What the header of a rule needs to declare its state and its functions.
  *
  * A rule that keeps state has a struct of its own, in its own header. A function that changes this
- * struct gets it as its first argument, and gets the group and the candidacy as const. If a result
+ * struct gets it as its first argument, and gets the group or the candidacy as const. If a result
  * concerns another rule, the function returns it, and group.c or candidacy.c passes it on.
  */
 struct group;

@@ -1,33 +1,30 @@
 #include "members/admin/command.h"
 
-#include "base/minmax.h"
-
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 
-static void send_reply(const struct group *group, struct command *command,
-                       struct admin_reply reply) {
+static void send_reply(struct command *command, struct admin_reply reply) {
     assert(command->phase != COMMAND_OVER);
     command->phase = reply.kind == ADMIN_WAIT ? command->phase : COMMAND_OVER;
-    group->config.reply(group->config.context, command->request.caller, &reply);
+    command->group->config.reply(command->group->config.context, command->request.caller, &reply);
 }
 
-void command_succeed(const struct group *group, struct command *command) {
-    send_reply(group, command, (struct admin_reply){.kind = ADMIN_OK});
+void command_succeed(struct command *command) {
+    send_reply(command, (struct admin_reply){.kind = ADMIN_OK});
 }
 
-void command_fail(const struct group *group, struct command *command, const char *code,
-                  const char *format, ...) {
+void command_fail(struct command *command, const char *code, const char *format, ...) {
     char text[REPLY_TEXT_SIZE];
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
-    send_reply(group, command, (struct admin_reply){ADMIN_ERROR, code, text});
+    send_reply(command, (struct admin_reply){ADMIN_ERROR, code, text});
 }
 
-void command_report(const struct group *group, struct command *command, const char *format, ...) {
+void command_report(struct command *command, const char *format, ...) {
+    const struct group *group = command->group;
     char text[REPLY_TEXT_SIZE];
     va_list arguments;
     va_start(arguments, format);
@@ -38,32 +35,32 @@ void command_report(const struct group *group, struct command *command, const ch
     }
     if (record_hash(text) != command->said) {
         command->said = record_hash(text);
-        send_reply(group, command, (struct admin_reply){.kind = ADMIN_WAIT, .text = text});
+        send_reply(command, (struct admin_reply){.kind = ADMIN_WAIT, .text = text});
     }
 }
 
-const struct member_record *command_member(const struct group *group,
-                                           const struct command *command) {
+const struct member_record *command_member(const struct command *command) {
     uint64_t hash = record_hash(command->request.identity);
-    const struct member *member = roster_find(&group->roster, hash);
-    if (hash == group->hash) {
-        return &group->self;
+    const struct member *member = roster_find(&command->group->roster, hash);
+    if (hash == command->group->hash) {
+        return &command->group->self;
     }
     return member != nullptr ? &member->record : nullptr;
 }
 
-void command_fail_absent(const struct group *group, struct command *command, const char *cure) {
+void command_fail_absent(struct command *command, const char *cure) {
+    const struct group *group = command->group;
     const char *identity = command->request.identity;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         if (cell != nullptr && strcmp(cell->member.record.identity, identity) == 0) {
-            command_fail(group, command, "member-unavailable", "%s is gone: its beat has stopped%s",
+            command_fail(command, "member-unavailable", "%s is gone: its beat has stopped%s",
                          identity, cure);
             return;
         }
     }
     if (group->roster.other_count + (group->sync.cell != CELL_NONE ? 1 : 0) >= MEMBERS_MAX) {
-        command_fail(group, command, "unknown-member",
+        command_fail(command, "unknown-member",
                      "%s is not a member, but may be running: gavel lists at most %d members%s",
                      identity, MEMBERS_MAX, cure);
         return;
@@ -71,24 +68,24 @@ void command_fail_absent(const struct group *group, struct command *command, con
     for (size_t i = 0; i < group->roster.other_count; i++) {
         const char *other = group->roster.others[i]->record.identity;
         if (strncmp(other, identity, strlen(identity)) == 0) {
-            command_fail(group, command, "unknown-member",
+            command_fail(command, "unknown-member",
                          "%s is not a member; did you mean %s? gavelctl members lists them%s",
                          identity, other, cure);
             return;
         }
     }
     if (group->config.guest && group->roster.other_count == 0) {
-        command_fail(group, command, "unknown-member", "%s is not a member: %s has none. %s%s",
-                     identity, group->config.elections[group->config.home], MEMBERS_ELSEWHERE_TEXT,
-                     cure);
+        command_fail(command, "unknown-member", "%s is not a member: %s has none. %s%s", identity,
+                     group->config.elections[group->config.home], MEMBERS_ELSEWHERE_TEXT, cure);
         return;
     }
-    command_fail(group, command, "unknown-member",
-                 "%s is not a member; gavelctl members lists them%s", identity, cure);
+    command_fail(command, "unknown-member", "%s is not a member; gavelctl members lists them%s",
+                 identity, cure);
 }
 
-bool command_check_home(const struct group *group, struct command *command) {
-    if (!group->config.guest || command_member(group, command) != nullptr) {
+bool command_check_home(struct command *command) {
+    const struct group *group = command->group;
+    if (!group->config.guest || command_member(command) != nullptr) {
         return true;
     }
     uint64_t hash = record_hash(command->request.identity);
@@ -97,15 +94,14 @@ bool command_check_home(const struct group *group, struct command *command) {
         if (candidacy->lock_taken &&
             (candidacy->holder == hash || group->roster.other_count == 0)) {
             command_fail(
-                group, command, "unknown-member",
+                command, "unknown-member",
                 "%s holds %s but has no member record here, so this would have no effect. %s",
-                candidacy->election->view.holder, candidacy_name(group, candidacy),
-                MEMBERS_ELSEWHERE_TEXT);
+                candidacy->election->view.holder, candidacy->name, MEMBERS_ELSEWHERE_TEXT);
             return false;
         }
     }
     if (command->request.force && group->roster.other_count == 0) {
-        command_report(group, command, "%s has no members, so none confirms this. %s",
+        command_report(command, "%s has no members, so none confirms this. %s",
                        group->config.elections[group->config.home], MEMBERS_ELSEWHERE_TEXT);
     }
     return true;

@@ -27,6 +27,7 @@ enum command_phase { COMMAND_READING, COMMAND_WRITING, COMMAND_WAITING, COMMAND_
 
 struct command {
     struct list_link link;
+    const struct group *group;
     struct command_request request;
     enum command_phase phase;
     int64_t started_ns, deadline_ns;
@@ -42,25 +43,23 @@ struct command {
 /* What differs between the kinds. Both are called in every phase but the last; `step` only once the
  * records have been read. `write` adds to the exchange. */
 struct command_rules {
-    void (*step)(const struct group *group, struct command *command);
-    void (*write)(struct roster *roster, const struct group *group, const struct command *command);
+    void (*step)(struct command *command);
+    void (*write)(struct roster *roster, const struct command *command);
 };
 
 /* For the rules. */
-void command_succeed(const struct group *group, struct command *command);
-[[gnu::format(printf, 4, 5)]] void command_fail(const struct group *group, struct command *command,
-                                                const char *code, const char *format, ...);
+void command_succeed(struct command *command);
+[[gnu::format(printf, 3, 4)]] void command_fail(struct command *command, const char *code,
+                                                const char *format, ...);
 /* Sends an ADMIN_WAIT, unless it is the same as the last one. */
-[[gnu::format(printf, 3, 4)]] void command_report(const struct group *group,
-                                                  struct command *command, const char *format, ...);
+[[gnu::format(printf, 2, 3)]] void command_report(struct command *command, const char *format, ...);
 /* The record of the member that the order is about; NULL: there is none, or it is gone. */
-const struct member_record *command_member(const struct group *group,
-                                           const struct command *command);
+const struct member_record *command_member(const struct command *command);
 /* Fails because command_member() is NULL. `cure` may be empty. */
-void command_fail_absent(const struct group *group, struct command *command, const char *cure);
+void command_fail_absent(struct command *command, const char *cure);
 /* Fails the order, and returns false, if a guest has not found its target and the locks show that
  * the replicas keep their records elsewhere, or none. */
-[[nodiscard]] bool command_check_home(const struct group *group, struct command *command);
+[[nodiscard]] bool command_check_home(struct command *command);
 /* How long it may take until every member has read the records, and we have seen its next beat. */
 int64_t command_round_ns(const struct group *group);
 /* How long a leader may need to release the lock. */

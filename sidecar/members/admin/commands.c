@@ -7,19 +7,19 @@
 
 #include <stdlib.h>
 
-static void step_leave(const struct group *group, struct command *command) {
-    for (size_t i = 0; i < group->config.election_count; i++) {
-        const struct candidacy *candidacy = &group->candidacies[i];
-        bool skipped = command->request.no_wait && work_defers_step_down(group, candidacy);
+static void step_leave(struct command *command) {
+    for (size_t i = 0; i < command->group->config.election_count; i++) {
+        const struct candidacy *candidacy = &command->group->candidacies[i];
+        bool skipped = command->request.no_wait && work_defers_step_down(candidacy);
         if (candidacy->step_down.must_release && !skipped) {
             return;
         }
     }
     char work[WORK_TEXT_SIZE];
-    if (command->request.no_wait && work_describe(group, ALL_ELECTIONS, work)) {
-        command_fail(group, command, "at-work", "%s", work);
+    if (command->request.no_wait && work_describe(command->group, ALL_ELECTIONS, work)) {
+        command_fail(command, "at-work", "%s", work);
     } else {
-        command_succeed(group, command);
+        command_succeed(command);
     }
 }
 
@@ -43,7 +43,8 @@ static void remove_command(struct group *group, struct command *command) {
 void commands_start(struct group *group, const struct command_request *request) {
     struct command *command = memory_zeroed(1, sizeof *command);
     int64_t now_ns = group->now.boot_ns;
-    *command = (struct command){.request = *request,
+    *command = (struct command){.group = group,
+                                .request = *request,
                                 .started_ns = now_ns,
                                 .deadline_ns = now_ns + 2 * sync_timeout_ns(group)};
     list_append(&group->commands, &command->link);
@@ -52,11 +53,10 @@ void commands_start(struct group *group, const struct command_request *request) 
     if (request->kind == COMMAND_LEAVE) {
         command->phase = COMMAND_WAITING;
     } else if (!group_has_records(group)) {
-        command_fail(group, command, "members-off",
+        command_fail(command, "members-off",
                      "this needs the members' records, but --members is off");
     } else if (group->command_count > COMMANDS_MAX) {
-        command_fail(group, command, "too-many", "%d commands are in progress already",
-                     COMMANDS_MAX);
+        command_fail(command, "too-many", "%d commands are in progress already", COMMANDS_MAX);
     } else {
         sync_read_for_command(&group->sync, group);
         if (request->kind == COMMAND_TRANSFER) {
@@ -76,15 +76,14 @@ void commands_cancel(struct group *group, uint64_t caller) {
     }
 }
 
-static void fail_for_store(const struct group *group, struct command *command,
-                           const char *problem) {
+static void fail_for_store(struct command *command, const char *problem) {
     static const char *const texts[] = {
         [COMMAND_READING] = "cannot read the members' records",
         [COMMAND_WRITING] = "the request may or may not be stored",
         [COMMAND_WAITING] = "the request was stored, but its outcome is unknown",
     };
     assert(command->phase != COMMAND_OVER);
-    command_fail(group, command, "store-unavailable", "%s: %s", texts[command->phase], problem);
+    command_fail(command, "store-unavailable", "%s: %s", texts[command->phase], problem);
 }
 
 /* A guest's answers would otherwise say that nobody leads. */
@@ -104,10 +103,10 @@ void commands_step(struct group *group) {
                     (group->roster.read_all_ns >= command->started_ns && has_read_locks(group));
         if (command->phase == COMMAND_WAITING && command->request.kind != COMMAND_LEAVE &&
             group->sync.failures > 0 && group_due_or_wake(group, command->deadline_ns)) {
-            fail_for_store(group, command, group->sync.problem.text);
+            fail_for_store(command, group->sync.problem.text);
         }
         if (command->phase != COMMAND_OVER && read) {
-            rules_of(command)->step(group, command);
+            rules_of(command)->step(command);
         }
         if (command->pins) {
             candidacy_pin(group, command->request.election);
@@ -115,7 +114,7 @@ void commands_step(struct group *group) {
             candidacy_look(group, command->request.election, command->look_ns);
         }
         if (command->phase < COMMAND_WAITING && group_due_or_wake(group, command->deadline_ns)) {
-            fail_for_store(group, command, "the store does not reply in time");
+            fail_for_store(command, "the store does not reply in time");
         }
         if (command->phase == COMMAND_OVER) {
             remove_command(group, command);
@@ -126,7 +125,7 @@ void commands_step(struct group *group) {
 void commands_write(struct group *group) {
     LIST_EACH (command, &group->commands, struct command, link) {
         if (rules_of(command)->write != nullptr) {
-            rules_of(command)->write(&group->roster, group, command);
+            rules_of(command)->write(&group->roster, command);
         }
     }
 }
@@ -134,7 +133,7 @@ void commands_write(struct group *group) {
 void commands_exchange_failed(struct group *group) {
     LIST_EACH (command, &group->commands, struct command, link) {
         if (command->phase < COMMAND_WAITING) {
-            fail_for_store(group, command, group->sync.problem.text);
+            fail_for_store(command, group->sync.problem.text);
         }
     }
 }

@@ -1,6 +1,5 @@
 #include "members/admin/transfer.h"
 
-#include "base/minmax.h"
 #include "members/placement/rank.h"
 
 #include <stdio.h>
@@ -31,7 +30,7 @@ bool transfer_is_fulfilled(const struct group *group) {
 
 uint64_t transfer_acknowledge(const struct group *group) {
     const struct candidacy *candidacy = requested_candidacy(group);
-    const struct cell *cell = candidacy != nullptr ? group_transfer(group, candidacy) : nullptr;
+    const struct cell *cell = candidacy != nullptr ? candidacy_transfer(candidacy) : nullptr;
     if (cell != nullptr && group->self.transfer != cell->transfer.id && !candidacy->we_hold) {
         sync_soon(group, true);
     }
@@ -56,78 +55,76 @@ void transfer_write(struct roster *roster, const struct group *group) {
 
 /* --- The order -------------------------------------------------------------------------------- */
 
-static const char *holder_name(const struct group *group, const struct candidacy *candidacy) {
-    return candidacy->we_hold ? group->self.identity : candidacy->election->view.holder;
+static const char *holder_name(const struct candidacy *candidacy) {
+    return candidacy->we_hold ? candidacy->group->self.identity : candidacy->election->view.holder;
 }
 
-static bool holder_has_app(const struct group *group, const struct candidacy *candidacy) {
-    const struct member *holder = roster_find(&group->roster, candidacy->holder);
+static bool holder_has_app(const struct candidacy *candidacy) {
+    const struct member *holder = roster_find(&candidacy->group->roster, candidacy->holder);
     struct member_state state = candidacy->state;
-    bool known = candidacy->we_hold ||
-                 (holder != nullptr && rank_state(group, candidacy, &holder->record, &state));
+    bool known =
+        candidacy->we_hold || (holder != nullptr && rank_state(candidacy, &holder->record, &state));
     return known && state.app == MEMBER_APP_SEEN;
 }
 
 /* These return false after they have ended the order. */
 
-static bool check_target(const struct group *group, struct command *command,
-                         const struct candidacy *candidacy) {
-    const struct member_record *target = command_member(group, command);
+static bool check_target(struct command *command, const struct candidacy *candidacy) {
+    const struct member_record *target = command_member(command);
     const char *identity = command->request.identity;
     struct member_state state;
     if (target == nullptr) {
-        command_fail_absent(group, command, "");
-    } else if (!rank_state(group, candidacy, target, &state)) {
-        command_fail(group, command, "member-unavailable", "%s does not take part in %s", identity,
-                     candidacy_name(group, candidacy));
+        command_fail_absent(command, "");
+    } else if (!rank_state(candidacy, target, &state)) {
+        command_fail(command, "member-unavailable", "%s does not take part in %s", identity,
+                     candidacy->name);
     } else if (state.out != SIT_OUT_NONE) {
-        command_fail(group, command, "member-unavailable", "%s does not compete (%s)", identity,
+        command_fail(command, "member-unavailable", "%s does not compete (%s)", identity,
                      sit_out_name(state.out));
     } else if (member_cause_condition(target->cause) == CONDITION_LEAVING) {
-        command_fail(group, command, "member-unavailable", "%s is leaving (%s)", identity,
+        command_fail(command, "member-unavailable", "%s is leaving (%s)", identity,
                      member_cause_name(target->cause));
-    } else if (state.app == MEMBER_APP_NEVER_SEEN && holder_has_app(group, candidacy)) {
-        command_fail(group, command, "member-unavailable",
+    } else if (state.app == MEMBER_APP_NEVER_SEEN && holder_has_app(candidacy)) {
+        command_fail(command, "member-unavailable",
                      "%s has no application attached, so the work would stop; start one there",
                      identity);
-    } else if (target == &group->self && group->sync.full) {
-        command_fail(group, command, "member-unavailable",
+    } else if (target == &command->group->self && command->group->sync.full) {
+        command_fail(command, "member-unavailable",
                      "%s has no record, because there are %d members already", identity,
                      MEMBERS_MAX);
     }
     return command->phase != COMMAND_OVER;
 }
 
-static bool check_holder(const struct group *group, struct command *command,
-                         const struct candidacy *candidacy) {
+static bool check_holder(struct command *command, const struct candidacy *candidacy) {
+    const struct group *group = command->group;
     if (!candidacy->lock_taken) {
-        command_fail(group, command, "no-leader", "nobody leads %s; gavelctl status says why",
-                     candidacy_name(group, candidacy));
+        command_fail(command, "no-leader", "nobody leads %s; gavelctl status says why",
+                     candidacy->name);
     } else if (candidacy->we_lead && record_hash(command->request.identity) == group->hash) {
         command->pins = true;
-        command_succeed(group, command);
+        command_succeed(command);
     } else if (!candidacy->we_hold && roster_find(&group->roster, candidacy->holder) == nullptr &&
                group->roster.other_count + 1 < MEMBERS_MAX) {
-        command_fail(group, command, "member-unavailable",
+        command_fail(command, "member-unavailable",
                      "%s leads but is not a member, so it would not see the request; it may "
                      "have --members off. Run gavelctl resign there",
-                     holder_name(group, candidacy));
+                     holder_name(candidacy));
     }
     return command->phase != COMMAND_OVER;
 }
 
-static void prepare(const struct group *group, struct command *command,
-                    const struct candidacy *candidacy) {
+static void prepare(struct command *command, const struct candidacy *candidacy) {
     struct transfer_record *record = &command->transfer;
-    int64_t begin_ns = command_round_ns(group);
+    int64_t begin_ns = command_round_ns(command->group);
     int64_t end_ns =
-        begin_ns + command_drain_ns(group) + grant_wait_ns(&candidacy->election->grant);
+        begin_ns + command_drain_ns(command->group) + grant_wait_ns(&candidacy->election->grant);
     *record =
-        (struct transfer_record){.id = group_random(group) | 1,
+        (struct transfer_record){.id = group_random(command->group) | 1,
                                  .token = candidacy->token,
                                  .begin_ms = min_i64(begin_ns / NS_PER_MS, RECORD_SPAN_MAX_MS),
                                  .end_ms = min_i64(end_ns / NS_PER_MS, RECORD_SPAN_MAX_MS)};
-    snprintf(record->election, sizeof record->election, "%s", candidacy_name(group, candidacy));
+    snprintf(record->election, sizeof record->election, "%s", candidacy->name);
     snprintf(record->target, sizeof record->target, "%s", command->request.identity);
     command->phase = COMMAND_WRITING;
 }
@@ -140,7 +137,7 @@ const struct cell *transfer_in_progress(const struct group *group) {
     }
     if (candidacy != nullptr &&
         !(candidacy->lock_taken && candidacy->holder == record_hash(cell->transfer.target)) &&
-        group_transfer(group, candidacy) == nullptr) {
+        candidacy_transfer(candidacy) == nullptr) {
         return nullptr;
     }
     /* Past its first part, it only lasts for a handover that has begun. */
@@ -150,9 +147,9 @@ const struct cell *transfer_in_progress(const struct group *group) {
     return group->now.boot_ns < cell->changed_ns + span_ms * NS_PER_MS ? cell : nullptr;
 }
 
-static void step_writing(const struct group *group, struct command *command) {
-    const struct cell *stored = group->roster.cells[CELL_TRANSFER];
-    const struct cell *open = transfer_in_progress(group);
+static void step_writing(struct command *command) {
+    const struct cell *stored = command->group->roster.cells[CELL_TRANSFER];
+    const struct cell *open = transfer_in_progress(command->group);
     bool same = open != nullptr &&
                 strcmp(open->transfer.election, command->transfer.election) == 0 &&
                 strcmp(open->transfer.target, command->transfer.target) == 0;
@@ -164,71 +161,68 @@ static void step_writing(const struct group *group, struct command *command) {
         command->deadline_ns = stored->changed_ns + stored->transfer.end_ms * NS_PER_MS;
         command->phase = COMMAND_WAITING;
     } else if (open != nullptr) {
-        command_fail(group, command, "transfer-busy",
+        command_fail(command, "transfer-busy",
                      "a transfer of %s to %s is in progress; try again after it",
                      open->transfer.election, open->transfer.target);
     } else if (stored != nullptr && stored->damaged) {
-        command_fail(group, command, "store-unavailable",
+        command_fail(command, "store-unavailable",
                      "the record \"transfer\" was not written by gavel: delete it from the store");
     } else {
-        sync_read_by(group, group->now.boot_ns, false);
+        sync_read_by(command->group, command->group->now.boot_ns, false);
     }
 }
 
-static void report_progress(const struct group *group, struct command *command,
-                            const struct candidacy *candidacy) {
+static void report_progress(struct command *command, const struct candidacy *candidacy) {
     const struct member *awaited = nullptr;
-    for (size_t i = 0; i < group->roster.other_count; i++) {
-        const struct member *member = group->roster.others[i];
-        if (step_down_awaits(group, candidacy, member, &command->transfer) &&
+    for (size_t i = 0; i < command->group->roster.other_count; i++) {
+        const struct member *member = command->group->roster.others[i];
+        if (step_down_awaits(candidacy, member, &command->transfer) &&
             (awaited == nullptr ||
              strcmp(member->record.identity, command->transfer.target) == 0)) {
             awaited = member;
         }
     }
     if (!candidacy->lock_taken) {
-        command_report(group, command,
+        command_report(command,
                        candidacy->store_fails ? "waiting for the store" : "the lease is free");
     } else if (candidacy->holder == record_hash(command->transfer.target)) {
-        command_report(group, command, "%s has the lease, and will confirm that it leads",
+        command_report(command, "%s has the lease, and will confirm that it leads",
                        command->transfer.target);
-    } else if (awaited == nullptr && command_member(group, command) != nullptr) {
-        command_report(group, command, "%s is handing over, after any work that it has announced",
-                       holder_name(group, candidacy));
+    } else if (awaited == nullptr && command_member(command) != nullptr) {
+        command_report(command, "%s is handing over, after any work that it has announced",
+                       holder_name(candidacy));
     } else {
-        command_report(group, command, "%s works on until %s has seen the request",
-                       holder_name(group, candidacy),
+        command_report(command, "%s works on until %s has seen the request", holder_name(candidacy),
                        awaited != nullptr ? awaited->record.identity : command->transfer.target);
     }
 }
 
 /* Whether the leader can no longer begin, because the target has never shown that it knows. */
-static bool target_is_silent(const struct group *group, const struct command *command) {
-    const struct member_record *target = command_member(group, command);
+static bool target_is_silent(const struct command *command) {
+    const struct member_record *target = command_member(command);
     int64_t begin_ns =
         command->deadline_ns - (command->transfer.end_ms - command->transfer.begin_ms) * NS_PER_MS;
     return (target == nullptr || target->transfer != command->transfer.id) &&
-           group->roster.read_ns >= begin_ns;
+           command->group->roster.read_ns >= begin_ns;
 }
 
 /* We lead, so we know that the request waits for our application, and when it is too late. */
-static void await_work(const struct group *group, struct command *command, const struct cell *cell,
-                       const char *work) {
-    const struct member_record *target = command_member(group, command);
+static void await_work(struct command *command, const struct cell *cell, const char *work) {
+    const struct member_record *target = command_member(command);
     bool target_knows = target != nullptr && target->transfer == command->transfer.id;
     if (target_knows &&
-        group_due_or_wake(group, cell->unseen_ns + cell->transfer.begin_ms * NS_PER_MS)) {
-        command_fail(group, command, "transfer-failed",
+        group_due_or_wake(command->group, cell->unseen_ns + cell->transfer.begin_ms * NS_PER_MS)) {
+        command_fail(command, "transfer-failed",
                      "the request has expired, because %s. Try again, or use gavelctl pause, which "
                      "takes effect after work of any length",
                      work);
     } else {
-        command_report(group, command, "%s, and hands over after it", work);
+        command_report(command, "%s, and hands over after it", work);
     }
 }
 
-static void step_waiting(const struct group *group, struct command *command,
-                         const struct candidacy *candidacy) {
+static void step_waiting(struct command *command, const struct candidacy *candidacy) {
+    const struct group *group = command->group;
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
     const char *target = command->transfer.target;
     bool ours = cell != nullptr && cell->transfer.id == command->transfer.id;
@@ -237,56 +231,55 @@ static void step_waiting(const struct group *group, struct command *command,
     if (ours ? cell->transfer.done : target_holds) {
         /* Our own answers should name the new leader before the caller asks for them. */
         if (target_holds || group_due_or_wake(group, cell->changed_ns + group_ttl_ns(group) / 2)) {
-            command_succeed(group, command);
+            command_succeed(command);
         } else {
             command->look_ns = cell->changed_ns;
         }
     } else if (candidacy->lock_taken && !target_holds &&
                candidacy->token > command->transfer.token) {
-        command_fail(group, command, "transfer-failed",
+        command_fail(command, "transfer-failed",
                      "%s did not take over; %s has the lease with a new token. Try again", target,
-                     holder_name(group, candidacy));
+                     holder_name(candidacy));
     } else if (!ours) {
-        command_fail(group, command, "transfer-failed",
+        command_fail(command, "transfer-failed",
                      "the request is no longer in the store; see gavelctl status");
-    } else if (!target_holds && target_is_silent(group, command)) {
-        command_fail(group, command, "transfer-failed",
+    } else if (!target_holds && target_is_silent(command)) {
+        command_fail(command, "transfer-failed",
                      "%s has not seen the request, and may be down; the leader stays", target);
     } else if (!target_holds && work_describe(group, command->request.election, work)) {
-        await_work(group, command, cell, work);
+        await_work(command, cell, work);
     } else if (group_due_or_wake(group, command->deadline_ns)) {
         command_fail(
-            group, command, "transfer-failed",
+            command, "transfer-failed",
             "the request has expired, and %s does not lead yet; see gavelctl status on the "
             "leader, which may have announced work or may still be stopping its application",
             target);
     } else {
-        report_progress(group, command, candidacy);
+        report_progress(command, candidacy);
     }
 }
 
-static void step_command(const struct group *group, struct command *command) {
-    const struct candidacy *candidacy = &group->candidacies[command->request.election];
+static void step_command(struct command *command) {
+    const struct candidacy *candidacy = &command->group->candidacies[command->request.election];
     if (command->phase == COMMAND_READING) {
         /* The request names the holder's token, so that must be fresh too. */
         if (!candidacy->we_hold && candidacy->election->last_reply_ns < command->started_ns) {
             return;
         }
-        if (!check_target(group, command, candidacy) || !check_holder(group, command, candidacy)) {
+        if (!check_target(command, candidacy) || !check_holder(command, candidacy)) {
             return;
         }
-        prepare(group, command, candidacy);
+        prepare(command, candidacy);
     }
     if (command->phase == COMMAND_WRITING) {
-        step_writing(group, command);
+        step_writing(command);
     }
     if (command->phase == COMMAND_WAITING) {
-        step_waiting(group, command, candidacy);
+        step_waiting(command, candidacy);
     }
 }
 
-static void write_command(struct roster *roster, const struct group *,
-                          const struct command *command) {
+static void write_command(struct roster *roster, const struct command *command) {
     char text[RECORD_TEXT_SIZE];
     if (command->phase == COMMAND_WRITING) {
         transfer_record_format(&command->transfer, text);

@@ -27,7 +27,6 @@
 #include "members/placement/flapping.h"
 
 #include "base/memory.h"
-#include "base/minmax.h"
 #include "members/registry/history_read.h"
 
 #include <string.h>
@@ -51,14 +50,13 @@ static bool is_fault(enum election_reason reason) {
            reason == REASON_APP_UNHEALTHY;
 }
 
-void flapping_observe(struct flapping *flapping, const struct group *group,
-                      const struct candidacy *candidacy) {
+void flapping_observe(struct flapping *flapping, const struct candidacy *candidacy) {
     const struct view *view = &candidacy->election->view;
     bool works = view->state != STATE_UNKNOWN && !candidacy->election->settings_refused &&
                  (view->sit_out == SIT_OUT_NONE || view->sit_out == SIT_OUT_APP_STOPPING);
     bool first_app = candidacy->election->app.attached && candidacy->state.app != MEMBER_APP_SEEN;
     if (!works || !flapping->works || first_app) {
-        flapping->works_since_ns = group->now.boot_ns;
+        flapping->works_since_ns = candidacy->group->now.boot_ns;
     }
     flapping->works = works;
     if (candidacy->we_lead && view->state != STATE_LEADER) {
@@ -67,7 +65,7 @@ void flapping_observe(struct flapping *flapping, const struct group *group,
                        candidacy->step_down.left_for == CAUSE_WORK_FAILING &&
                        candidacy->failing_work.inherited;
         flapping->lost_by_fault = flapping->lost_by_fault || (is_fault(view->reason) && !excused);
-        if (group->now.boot_ns - candidacy->leads_since_ns >= FORGIVEN_NS) {
+        if (candidacy->group->now.boot_ns - candidacy->leads_since_ns >= FORGIVEN_NS) {
             flapping->losses = 0;
         }
     }
@@ -82,8 +80,8 @@ void flapping_app_ended(struct flapping *flapping, const struct candidacy *candi
     }
 }
 
-static struct steadiness own_steadiness(const struct group *group,
-                                        const struct candidacy *candidacy) {
+static struct steadiness own_steadiness(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     int64_t since_ns = max_i64(candidacy->flapping.works_since_ns, group->cause_since_ns);
     int64_t ms = 0; /* tells the others that we can't work */
     if (candidacy->flapping.works) {
@@ -116,7 +114,7 @@ void flapping_report(struct member_record *self, const struct group *group) {
         if (count > STEADY_PARTS_MAX) {
             steadiness_merge(&rest, worst[--count].steadiness);
         }
-        struct steady_part part = {(uint32_t)candidacy->hash, own_steadiness(group, candidacy)};
+        struct steady_part part = {(uint32_t)candidacy->hash, own_steadiness(candidacy)};
         size_t at = count++;
         for (; at > 0 && merit(part.steadiness) < merit(worst[at - 1].steadiness); at--) {
             worst[at] = worst[at - 1];
@@ -162,12 +160,11 @@ static void remove_handover(struct flapping *flapping, struct handover *handover
     memmove(handover, handover + 1, behind * sizeof *handover);
 }
 
-void flapping_read_history(struct flapping *flapping, const struct group *group,
-                           const struct candidacy *candidacy) {
+void flapping_read_history(struct flapping *flapping, const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     for (size_t i = CELL_HISTORY; flapping->handover_count > 0 && i < CELL_TRANSFER; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
-        if (cell == nullptr ||
-            strcmp(cell->leader.election, candidacy_name(group, candidacy)) != 0) {
+        if (cell == nullptr || strcmp(cell->leader.election, candidacy->name) != 0) {
             continue;
         }
         const struct leader_record *change = &cell->leader;
@@ -195,12 +192,12 @@ unsigned flapping_doublings(const struct candidacy *candidacy, const struct memb
 }
 
 /* The time since the member's last beat doesn't count, because it may have failed in it. */
-bool flapping_has_lasted(const struct group *group, const struct candidacy *candidacy,
-                         const struct member *member, int64_t delay_ns) {
+bool flapping_has_lasted(const struct candidacy *candidacy, const struct member *member,
+                         int64_t delay_ns) {
     unsigned doublings = flapping_doublings(candidacy, member);
     int64_t lasted_ns = flapping_reported(candidacy, &member->record).ms * NS_PER_MS;
     if (doublings > 0) {
-        delay_ns = max_i64(delay_ns, group_ttl_ns(group));
+        delay_ns = max_i64(delay_ns, group_ttl_ns(candidacy->group));
     }
     return lasted_ns >> doublings >= delay_ns;
 }
@@ -218,8 +215,9 @@ void flapping_hand_over(struct flapping *flapping, const struct candidacy *candi
     flapping->handovers[flapping->handover_count++] = next;
 }
 
-bool flapping_new_holder(struct flapping *flapping, const struct group *group,
-                         const struct candidacy *candidacy, uint64_t holder) {
+bool flapping_new_holder(struct flapping *flapping, const struct candidacy *candidacy,
+                         uint64_t holder) {
+    const struct group *group = candidacy->group;
     struct handover *handover = find_handover(flapping, candidacy->holder);
     if (handover != nullptr && group->now.boot_ns - candidacy->seen_ns >= FORGIVEN_NS) {
         remove_handover(flapping, handover);

@@ -19,11 +19,10 @@ struct flapping {
 };
 
 /* Call it with each step of the election, before the candidacy is updated. */
-void flapping_observe(struct flapping *flapping, const struct group *group,
-                      const struct candidacy *candidacy);
+void flapping_observe(struct flapping *flapping, const struct candidacy *candidacy);
 /* Call it for a new grant, before the candidacy is updated. True: our record has changed. */
-[[nodiscard]] bool flapping_new_holder(struct flapping *flapping, const struct group *group,
-                                       const struct candidacy *candidacy, uint64_t holder);
+[[nodiscard]] bool flapping_new_holder(struct flapping *flapping, const struct candidacy *candidacy,
+                                       uint64_t holder);
 /* The application has ended under our last grant. */
 void flapping_app_ended(struct flapping *flapping, const struct candidacy *candidacy,
                         enum app_end end);
@@ -36,13 +35,12 @@ struct steadiness flapping_reported(const struct candidacy *candidacy,
 /* How often the delay of --preempt and --spread is doubled for this member. */
 unsigned flapping_doublings(const struct candidacy *candidacy, const struct member *member);
 /* Whether the member has worked for the delay, with its doublings. */
-[[nodiscard]] bool flapping_has_lasted(const struct group *group, const struct candidacy *candidacy,
+[[nodiscard]] bool flapping_has_lasted(const struct candidacy *candidacy,
                                        const struct member *member, int64_t delay_ns);
 /* We step down for this member by --preempt or --spread. */
 void flapping_hand_over(struct flapping *flapping, const struct candidacy *candidacy,
                         const struct member *member);
 /* Call it after a successful exchange. It notes which members have left on purpose. */
-void flapping_read_history(struct flapping *flapping, const struct group *group,
-                           const struct candidacy *candidacy);
+void flapping_read_history(struct flapping *flapping, const struct candidacy *candidacy);
 
 #endif

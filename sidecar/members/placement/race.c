@@ -26,7 +26,6 @@
  */
 #include "members/placement/race.h"
 
-#include "base/minmax.h"
 #include "members/placement/rank.h"
 
 /* Until a new member's record shows that it is asked. */
@@ -39,10 +38,9 @@ static bool is_ready_with_app(const struct member_record *record, struct member_
     return record->cause == CAUSE_NONE && state.app == MEMBER_APP_SEEN;
 }
 
-static bool led_unready(const struct group *group, const struct candidacy *candidacy,
-                        const struct member_record *record) {
-    return record == &group->self ? candidacy->step_down.left_unready_ns != 0
-                                  : flapping_reported(candidacy, record).led_unready;
+static bool led_unready(const struct candidacy *candidacy, const struct member_record *record) {
+    return record == &candidacy->group->self ? candidacy->step_down.left_unready_ns != 0
+                                             : flapping_reported(candidacy, record).led_unready;
 }
 
 /* What the ready members in a race have to offer. */
@@ -51,12 +49,11 @@ struct field {
     bool untried;  /* one has not led unready, unlike the last holder */
 };
 
-static void add_to_field(const struct group *group, const struct candidacy *candidacy,
-                         struct field *field, const struct member_record *record,
-                         struct member_state state) {
+static void add_to_field(const struct candidacy *candidacy, struct field *field,
+                         const struct member_record *record, struct member_state state) {
     field->attached = field->attached || is_ready_with_app(record, state);
     field->untried = field->untried || (record->cause == CAUSE_NONE && state.out == SIT_OUT_NONE &&
-                                        !led_unready(group, candidacy, record) &&
+                                        !led_unready(candidacy, record) &&
                                         (record->asked || !candidacy->failing_work.holder_fails));
 }
 
@@ -69,15 +66,14 @@ static void add_to_field(const struct group *group, const struct candidacy *cand
  *    turns, while a healthy one with a lower priority never gets to lead.
  *  - The holder's work fails, and the member's application doesn't even ask.
  */
-static enum condition condition_in_race(const struct group *group,
-                                        const struct candidacy *candidacy,
+static enum condition condition_in_race(const struct candidacy *candidacy,
                                         const struct member_record *record,
                                         struct member_state state, struct field field) {
     bool waits = (field.attached && state.app == MEMBER_APP_NEVER_SEEN) ||
-                 (field.untried && led_unready(group, candidacy, record)) ||
+                 (field.untried && led_unready(candidacy, record)) ||
                  (candidacy->failing_work.holder_fails && !record->asked);
     return record->cause == CAUSE_NONE && waits ? CONDITION_UNREADY
-                                                : rank_condition(group, candidacy, record);
+                                                : rank_condition(candidacy, record);
 }
 
 /* Whether its application may be starting or dead. */
@@ -87,25 +83,26 @@ static bool app_is_in_doubt(const struct member_record *record, struct member_st
 
 /* One for each rank above ours; the last holder doesn't count. So wrong records delay a takeover by
  * GRACES_MAX at most. An unready replica waits one even if it knows nobody, a leaving one all. */
-static unsigned char count_graces(const struct group *group, const struct candidacy *candidacy) {
+static unsigned char count_graces(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     const struct member *rivals[MEMBERS_MAX];
     struct member_state states[MEMBERS_MAX];
     size_t count = 0;
     struct field field = {.attached = false};
-    add_to_field(group, candidacy, &field, &group->self, candidacy->state);
+    add_to_field(candidacy, &field, &group->self, candidacy->state);
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
         if (member->hash != candidacy->holder && !member->declined &&
-            rank_competes(group, candidacy, &member->record, &states[count])) {
-            add_to_field(group, candidacy, &field, &member->record, states[count]);
+            rank_competes(candidacy, &member->record, &states[count])) {
+            add_to_field(candidacy, &field, &member->record, states[count]);
             rivals[count++] = member;
         }
     }
     const struct member *holder = roster_find(&group->roster, candidacy->holder);
     field.untried =
         field.untried && holder != nullptr &&
-        (candidacy->failing_work.holder_fails || led_unready(group, candidacy, &holder->record));
-    enum condition own = condition_in_race(group, candidacy, &group->self, candidacy->state, field);
+        (candidacy->failing_work.holder_fails || led_unready(candidacy, &holder->record));
+    enum condition own = condition_in_race(candidacy, &group->self, candidacy->state, field);
     int64_t own_rank = rank_of(candidacy, &group->self, group->hash, own);
     int64_t highest = own_rank;
     unsigned above = 0;
@@ -113,7 +110,7 @@ static unsigned char count_graces(const struct group *group, const struct candid
     bool asked_equal = false;
     for (size_t i = 0; i < count; i++) {
         enum condition condition =
-            condition_in_race(group, candidacy, &rivals[i]->record, states[i], field);
+            condition_in_race(candidacy, &rivals[i]->record, states[i], field);
         int64_t rank = rank_of(candidacy, &rivals[i]->record, rivals[i]->hash, condition);
         if (rank > own_rank) {
             above += rank != highest; /* exact only up to two, which is all that counts */
@@ -139,63 +136,62 @@ static bool target_has_had_its_turn(const struct candidacy *candidacy,
            candidacy->token == transfer->token;
 }
 
-bool race_is_alone(const struct group *group, const struct candidacy *candidacy) {
-    for (size_t i = 0; i < group->known; i++) {
-        if (rank_competes(group, candidacy, &group->roster.others[i]->record, nullptr)) {
+bool race_is_alone(const struct candidacy *candidacy) {
+    for (size_t i = 0; i < candidacy->group->known; i++) {
+        if (rank_competes(candidacy, &candidacy->group->roster.others[i]->record, nullptr)) {
             return false;
         }
     }
-    return group->current;
+    return candidacy->group->current;
 }
 
 /* Whether the member is as likely to get work done as we are. */
-static bool could_replace_us(const struct group *group, const struct candidacy *candidacy,
-                             const struct member *member) {
+static bool could_replace_us(const struct candidacy *candidacy, const struct member *member) {
     const struct member_record *record = &member->record;
     struct member_state state;
-    if (!rank_competes(group, candidacy, record, &state)) {
+    if (!rank_competes(candidacy, record, &state)) {
         return false;
     }
-    bool is_new = group->roster.read_ns < member->first_seen_ns + FIRST_ASKS_NS;
-    if (group->self.asked && app_is_in_doubt(record, state) && !is_new) {
+    bool is_new = candidacy->group->roster.read_ns < member->first_seen_ns + FIRST_ASKS_NS;
+    if (candidacy->group->self.asked && app_is_in_doubt(record, state) && !is_new) {
         return false;
     }
-    if (!group->readies_alone && record->cause == CAUSE_POD_NOT_READY) {
+    if (!candidacy->group->readies_alone && record->cause == CAUSE_POD_NOT_READY) {
         return true; /* our pods may become ready only by leading */
     }
-    return rank_condition(group, candidacy, record) <=
-           rank_condition(group, candidacy, &group->self);
+    return rank_condition(candidacy, record) <= rank_condition(candidacy, &candidacy->group->self);
 }
 
 /* A replica that keeps losing its lease normally goes last. It keeps its place if a takeover would
  * cut into announced work, or go to a member that can't work. The records may be wrong, and we may
  * never get to lead again, so both only count for a while after we have led. */
-bool race_is_needed(const struct group *group, const struct candidacy *candidacy) {
+bool race_is_needed(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     int64_t now_ns = group->now.boot_ns;
     bool led_recently = candidacy->led_until_ns != 0 &&
                         now_ns - candidacy->led_until_ns < NEEDED_TTLS * group_ttl_ns(group);
     if (!candidacy->we_lead && !led_recently) {
         return false;
     }
-    if (now_ns < work_deadline_ns(group, candidacy)) {
+    if (now_ns < work_deadline_ns(candidacy)) {
         return true;
     }
     if (!group->current || candidacy->holder != group->hash) {
         return false;
     }
     for (size_t i = 0; i < group->known; i++) {
-        if (could_replace_us(group, candidacy, group->roster.others[i])) {
+        if (could_replace_us(candidacy, group->roster.others[i])) {
             return false;
         }
     }
     return true;
 }
 
-unsigned char race_graces(const struct group *group, const struct candidacy *candidacy) {
-    const struct cell *cell = group_transfer(group, candidacy);
+unsigned char race_graces(const struct candidacy *candidacy) {
+    const struct cell *cell = candidacy_transfer(candidacy);
     if (cell == nullptr || target_has_had_its_turn(candidacy, &cell->transfer)) {
-        return count_graces(group, candidacy);
+        return count_graces(candidacy);
     }
-    group_wake_at(group, cell->changed_ns + cell->transfer.end_ms * NS_PER_MS);
-    return record_hash(cell->transfer.target) == group->hash ? 0 : GRACES_MAX;
+    group_wake_at(candidacy->group, cell->changed_ns + cell->transfer.end_ms * NS_PER_MS);
+    return record_hash(cell->transfer.target) == candidacy->group->hash ? 0 : GRACES_MAX;
 }

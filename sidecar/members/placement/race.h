@@ -6,8 +6,8 @@
 /* Who goes first when the lock is free. */
 
 /* These give `graces`, `alone` and `needed` in the advice. */
-unsigned char race_graces(const struct group *group, const struct candidacy *candidacy);
-[[nodiscard]] bool race_is_alone(const struct group *group, const struct candidacy *candidacy);
-[[nodiscard]] bool race_is_needed(const struct group *group, const struct candidacy *candidacy);
+unsigned char race_graces(const struct candidacy *candidacy);
+[[nodiscard]] bool race_is_alone(const struct candidacy *candidacy);
+[[nodiscard]] bool race_is_needed(const struct candidacy *candidacy);
 
 #endif

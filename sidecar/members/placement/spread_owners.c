@@ -74,7 +74,7 @@ static void grant_claims(const struct group *group, const struct sharers *sharer
         const struct member_record *record = sharers->claimants[i];
         for (size_t j = 0; j < group->config.election_count && count < max; j++) {
             struct member_state state;
-            if (rank_reported_state(group, &group->candidacies[j], record, &state) &&
+            if (rank_reported_state(&group->candidacies[j], record, &state) &&
                 state.out == SIT_OUT_NONE) {
                 claims[count++] =
                     (struct spread_claim){j, record_hash(record->identity), sharer_rank(record)};

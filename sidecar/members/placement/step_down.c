@@ -64,7 +64,6 @@
  */
 #include "members/placement/step_down.h"
 
-#include "base/minmax.h"
 #include "members/placement/rank.h"
 #include "members/readiness/stuck.h"
 
@@ -105,26 +104,26 @@ static struct plan leave_at(int64_t at_ns, enum election_reason reason) {
 
 /* --- Rule 3: a transfer ----------------------------------------------------------------------- */
 
-bool step_down_awaits(const struct group *group, const struct candidacy *candidacy,
-                      const struct member *member, const struct transfer_record *transfer) {
+bool step_down_awaits(const struct candidacy *candidacy, const struct member *member,
+                      const struct transfer_record *transfer) {
     return member->hash != candidacy->holder && member->record.transfer != transfer->id &&
-           rank_competes(group, candidacy, &member->record, nullptr);
+           rank_competes(candidacy, &member->record, nullptr);
 }
 
 /* The target must have seen the request, or it may be dead. Others would race with it, so we wait
  * for them until they are gone or the request is about to expire. A late member may be alive:
  * on a busy store, a handover delays its beat. */
-static struct plan transfer_plan(const struct group *group, const struct candidacy *candidacy,
-                                 const struct cell *cell, const struct member *target) {
+static struct plan transfer_plan(const struct candidacy *candidacy, const struct cell *cell,
+                                 const struct member *target) {
     int64_t begin_ns = cell->transfer.begin_ms * NS_PER_MS;
     /* If we could not read for a while, the command may have reported the expiry already. */
-    if (group->now.boot_ns >= cell->unseen_ns + begin_ns || target->late ||
+    if (candidacy->group->now.boot_ns >= cell->unseen_ns + begin_ns || target->late ||
         target->record.transfer != cell->transfer.id ||
-        !rank_competes(group, candidacy, &target->record, nullptr)) {
+        !rank_competes(candidacy, &target->record, nullptr)) {
         return stay;
     }
-    for (size_t i = 0; i < group->known; i++) {
-        if (step_down_awaits(group, candidacy, group->roster.others[i], &cell->transfer)) {
+    for (size_t i = 0; i < candidacy->group->known; i++) {
+        if (step_down_awaits(candidacy, candidacy->group->roster.others[i], &cell->transfer)) {
             return leave_at(cell->unseen_ns + begin_ns - begin_ns / 8, REASON_TRANSFERRED);
         }
     }
@@ -158,8 +157,8 @@ static int64_t tolerance_ns(unsigned steps) {
 /* Suppose that a third member, C, is ready and hasn't led unready. It may do better than A and B,
  * so A still steps down for it after 3 s. But if C hasn't led after A's fourth step down, it keeps
  * losing the race. A's tolerance then begins to grow for C too. */
-static int64_t unready_due_ns(const struct group *group, const struct candidacy *candidacy,
-                              const struct member *member) {
+static int64_t unready_due_ns(const struct candidacy *candidacy, const struct member *member) {
+    const struct group *group = candidacy->group;
     unsigned steps = candidacy->step_down.unready_steps;
     if (!flapping_reported(candidacy, &member->record).led_unready) {
         steps = steps > UNTRIED_STEPS ? steps - UNTRIED_STEPS : 0;
@@ -180,9 +179,9 @@ static int64_t unready_due_ns(const struct group *group, const struct candidacy 
  * only make the next failure cost more. We know that if its work is stuck, or if its port closes
  * after 10 s of leading. We also know it if it has announced work under this grant, and then stops
  * asking or closes its port. */
-static bool app_has_failed(const struct group *group, const struct candidacy *candidacy) {
-    enum member_cause cause = cause_of_app(group);
-    if (cause == CAUSE_NONE || !cause_is_conclusive(group)) {
+static bool app_has_failed(const struct candidacy *candidacy) {
+    enum member_cause cause = cause_of_app(candidacy->group);
+    if (cause == CAUSE_NONE || !cause_is_conclusive(candidacy->group)) {
         return false;
     }
     if (cause == CAUSE_WORK_STUCK) {
@@ -192,7 +191,7 @@ static bool app_has_failed(const struct group *group, const struct candidacy *ca
         return true;
     }
     return cause == CAUSE_PORT_CLOSED &&
-           group->port.closed_ns >= candidacy->leads_since_ns + WARMED_UP_NS;
+           candidacy->group->port.closed_ns >= candidacy->leads_since_ns + WARMED_UP_NS;
 }
 
 static void forget_unready(struct step_down *own) {
@@ -201,8 +200,8 @@ static void forget_unready(struct step_down *own) {
     own->unready_steps = 0;
 }
 
-void step_down_settle(struct step_down *own, const struct group *group,
-                      const struct candidacy *candidacy) {
+void step_down_settle(struct step_down *own, const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     int64_t ready_ns =
         group->now.boot_ns - max_i64(group->cause_since_ns, candidacy->leads_since_ns);
     bool proven = candidacy->we_lead && group->self.cause == CAUSE_NONE &&
@@ -224,7 +223,7 @@ static bool has_beaten_in_our_grant(const struct candidacy *candidacy,
 /* Rule 5. The longer time applies if our last step down was for failing work too, and the member
  * has also stepped down unready. Our step down counts for 13 minutes, or until we have been a ready
  * leader for 100 s*. */
-static struct plan failing_work_plan(const struct group *group, const struct candidacy *candidacy,
+static struct plan failing_work_plan(const struct candidacy *candidacy,
                                      const struct member *member) {
     const struct failing_work *work = &candidacy->failing_work;
     assert(work->fails);
@@ -235,9 +234,9 @@ static struct plan failing_work_plan(const struct group *group, const struct can
                            flapping_reported(candidacy, &member->record).led_unready;
     int64_t due_ns = work->since_ns + (both_have_tried ? NEXT_TRY_NS : FIRST_TRY_NS);
     /* At any other moment, a piece may have begun that succeeds and has a backlog to clear. */
-    bool due = candidacy->answering && group->now.boot_ns >= due_ns;
+    bool due = candidacy->answering && candidacy->group->now.boot_ns >= due_ns;
     struct plan plan = leave_at(due ? 0 : NEVER_NS, REASON_UNREADY);
-    plan.warn_ns = max_i64(due_ns, work_deadline_ns(group, candidacy)) - UNREADY_NS;
+    plan.warn_ns = max_i64(due_ns, work_deadline_ns(candidacy)) - UNREADY_NS;
     return plan;
 }
 
@@ -257,12 +256,11 @@ static int64_t suitable_from_ns(const struct group *group, const struct member *
 
 /* A release must wait until the last reading of the shared page has expired. So for the last 3 s
  * before we step down for a failed application, each reading is valid for only 5 ms. */
-static int64_t warning_ns(const struct group *group, const struct candidacy *candidacy,
-                          int64_t due_ns) {
-    if (cause_of_app(group) == CAUSE_NONE || !cause_is_conclusive(group)) {
+static int64_t warning_ns(const struct candidacy *candidacy, int64_t due_ns) {
+    if (cause_of_app(candidacy->group) == CAUSE_NONE || !cause_is_conclusive(candidacy->group)) {
         return NEVER_NS;
     }
-    due_ns = max_i64(due_ns, work_deadline_ns(group, candidacy));
+    due_ns = max_i64(due_ns, work_deadline_ns(candidacy));
     return max_i64(due_ns, candidacy->step_down.next_try_ns) - UNREADY_NS;
 }
 
@@ -279,12 +277,12 @@ static int64_t ready_since_ns(const struct candidacy *candidacy, const struct me
  * a fresh read must show that it still is. A recent fault in its record adds up to 3 s. A loop that
  * doesn't return from its sleep holds no yes, and the other loops are due within 1 s of it. So we
  * then wait 2 s less. */
-static struct plan failed_app_plan(const struct group *group, const struct candidacy *candidacy,
-                                   const struct member *member) {
+static struct plan failed_app_plan(const struct candidacy *candidacy, const struct member *member) {
+    const struct group *group = candidacy->group;
     if (!cause_is_conclusive(group)) {
         return stay;
     }
-    int64_t due_ns = unready_due_ns(group, candidacy, member);
+    int64_t due_ns = unready_due_ns(candidacy, member);
     /* With a long ttl or a slow store, its record is late to show a stall. */
     due_ns = max_i64(due_ns, group->cause_since_ns + TOGETHER_NS + sync_urgent_delay_ns(group));
     if (group->self.cause == CAUSE_NOT_ASKED && activity_goes_by_sleep(group)) {
@@ -299,29 +297,29 @@ static struct plan failed_app_plan(const struct group *group, const struct candi
     bool fresh = group->roster.read_ns >= due_ns;
     return (struct plan){.reason = REASON_UNREADY,
                          .leave_ns = fresh ? suitable_ns : NEVER_NS,
-                         .warn_ns = max_i64(suitable_ns, warning_ns(group, candidacy, due_ns)),
+                         .warn_ns = max_i64(suitable_ns, warning_ns(candidacy, due_ns)),
                          .read_ns = fresh ? NEVER_NS : due_ns};
 }
 
 /* Rule 7. */
-static struct plan unready_pod_plan(const struct group *group, const struct candidacy *candidacy,
+static struct plan unready_pod_plan(const struct candidacy *candidacy,
                                     const struct member *member) {
-    struct plan plan = leave_at(unready_due_ns(group, candidacy, member), REASON_UNREADY);
-    plan.warn_ns = warning_ns(group, candidacy, plan.leave_ns);
+    struct plan plan = leave_at(unready_due_ns(candidacy, member), REASON_UNREADY);
+    plan.warn_ns = warning_ns(candidacy, plan.leave_ns);
     return plan;
 }
 
 /* Rules 4 to 7. The member must be in a better condition than we are. */
-static struct plan unfit_plan(const struct group *group, const struct candidacy *candidacy,
-                              const struct member *member) {
-    enum condition own = rank_condition(group, candidacy, &group->self);
+static struct plan unfit_plan(const struct candidacy *candidacy, const struct member *member) {
+    const struct group *group = candidacy->group;
+    enum condition own = rank_condition(candidacy, &group->self);
     bool leaving = own == CONDITION_LEAVING;
     /* Our predecessor may be dead. If it has released the lock, its record would show that. */
     bool alive = member->hash != candidacy->predecessor ||
                  has_beaten_in_our_grant(candidacy, member) ||
                  (!leaving && candidacy->after_release &&
                   group->roster.read_ns >= candidacy->leads_since_ns);
-    if (rank_condition(group, candidacy, &member->record) >= own || !alive) {
+    if (rank_condition(candidacy, &member->record) >= own || !alive) {
         return stay;
     }
     if (leaving) {
@@ -331,12 +329,12 @@ static struct plan unfit_plan(const struct group *group, const struct candidacy 
         return leave_at(fresh ? 0 : since_ns + group_grace_ns(group), REASON_LEAVING);
     }
     if (group->self.cause == CAUSE_WORK_FAILING) {
-        return failing_work_plan(group, candidacy, member);
+        return failing_work_plan(candidacy, member);
     }
     if (member_cause_is_from_app(group->self.cause)) {
-        return failed_app_plan(group, candidacy, member);
+        return failed_app_plan(candidacy, member);
     }
-    return unready_pod_plan(group, candidacy, member);
+    return unready_pod_plan(candidacy, member);
 }
 
 /* --- Rules 8 and 9: --spread and --preempt ---------------------------------------------------- */
@@ -347,37 +345,34 @@ static int64_t time_to_be_known_ns(const struct group *group) {
 }
 
 /* Neither rule is urgent, so they need more proof that the member can work. */
-static bool is_proven(const struct group *group, const struct candidacy *candidacy,
-                      const struct member *member) {
-    enum condition own = rank_condition(group, candidacy, &group->self);
+static bool is_proven(const struct candidacy *candidacy, const struct member *member) {
+    enum condition own = rank_condition(candidacy, &candidacy->group->self);
     if (own == CONDITION_LEAVING) {
         return false; /* all that are leaving wait equally long, so we might win again */
     }
     struct member_state state;
-    bool lacks_app = rank_state(group, candidacy, &member->record, &state) &&
+    bool lacks_app = rank_state(candidacy, &member->record, &state) &&
                      candidacy->state.app == MEMBER_APP_SEEN && state.app == MEMBER_APP_NEVER_SEEN;
     /* Both also apply while our work fails, because a dead application never withdraws that. */
-    own = group->self.cause == CAUSE_WORK_FAILING ? CONDITION_READY : own;
+    own = candidacy->group->self.cause == CAUSE_WORK_FAILING ? CONDITION_READY : own;
     return !candidacy->pinned && !lacks_app && has_beaten_in_our_grant(candidacy, member) &&
-           rank_condition(group, candidacy, &member->record) == own;
+           rank_condition(candidacy, &member->record) == own;
 }
 
-static struct plan share_plan(const struct group *group, const struct candidacy *candidacy,
-                              const struct member *member) {
-    int64_t ttl_ns = group_ttl_ns(group);
-    int64_t wait_ns = max_i64(SPREAD_TTLS * ttl_ns, time_to_be_known_ns(group) + ttl_ns);
-    bool applies = group->config.spread && candidacy->assigned == member->hash &&
-                   is_proven(group, candidacy, member) &&
-                   flapping_has_lasted(group, candidacy, member, wait_ns);
+static struct plan share_plan(const struct candidacy *candidacy, const struct member *member) {
+    int64_t ttl_ns = group_ttl_ns(candidacy->group);
+    int64_t wait_ns = max_i64(SPREAD_TTLS * ttl_ns, time_to_be_known_ns(candidacy->group) + ttl_ns);
+    bool applies = candidacy->group->config.spread && candidacy->assigned == member->hash &&
+                   is_proven(candidacy, member) && flapping_has_lasted(candidacy, member, wait_ns);
     return applies ? leave_at(candidacy->assigned_ns + wait_ns, REASON_REBALANCED) : stay;
 }
 
-static struct plan preempt_plan(const struct group *group, const struct candidacy *candidacy,
-                                const struct member *member) {
+static struct plan preempt_plan(const struct candidacy *candidacy, const struct member *member) {
+    const struct group *group = candidacy->group;
     int64_t wait_ns = max_i64(group->config.preempt_ns, time_to_be_known_ns(group));
     bool applies = group->config.preempt && member->record.priority > group->self.priority &&
-                   member->record.cause == CAUSE_NONE && is_proven(group, candidacy, member) &&
-                   flapping_has_lasted(group, candidacy, member, wait_ns);
+                   member->record.cause == CAUSE_NONE && is_proven(candidacy, member) &&
+                   flapping_has_lasted(candidacy, member, wait_ns);
     return applies ? leave_at(member->same_since_ns + wait_ns, REASON_PREEMPTED) : stay;
 }
 
@@ -394,39 +389,38 @@ static bool act_on(struct step_down *own, const struct group *group, struct plan
     return group_due_or_wake(group, plan.leave_ns);
 }
 
-static const struct member *find_successor(struct step_down *own, const struct group *group,
-                                           const struct candidacy *candidacy,
+static const struct member *find_successor(struct step_down *own, const struct candidacy *candidacy,
                                            enum election_reason *reason) {
-    const struct cell *cell = group_transfer(group, candidacy);
+    const struct group *group = candidacy->group;
+    const struct cell *cell = candidacy_transfer(candidacy);
     const struct member *target =
         cell != nullptr ? roster_find(&group->roster, record_hash(cell->transfer.target)) : nullptr;
-    if (target != nullptr &&
-        act_on(own, group, transfer_plan(group, candidacy, cell, target), reason)) {
+    if (target != nullptr && act_on(own, group, transfer_plan(candidacy, cell, target), reason)) {
         return target;
     }
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
-        if (member->late || member->declined || !rank_is_above_us(group, candidacy, member) ||
-            !rank_competes(group, candidacy, &member->record, nullptr)) {
+        if (member->late || member->declined || !rank_is_above_us(candidacy, member) ||
+            !rank_competes(candidacy, &member->record, nullptr)) {
             continue;
         }
-        if (act_on(own, group, unfit_plan(group, candidacy, member), reason) ||
-            act_on(own, group, share_plan(group, candidacy, member), reason) ||
-            act_on(own, group, preempt_plan(group, candidacy, member), reason)) {
+        if (act_on(own, group, unfit_plan(candidacy, member), reason) ||
+            act_on(own, group, share_plan(candidacy, member), reason) ||
+            act_on(own, group, preempt_plan(candidacy, member), reason)) {
             return group_due_or_wake(group, own->next_try_ns) ? member : nullptr;
         }
     }
     return nullptr;
 }
 
-static const struct member *advise_leader(struct step_down *own, const struct group *group,
+static const struct member *advise_leader(struct step_down *own,
                                           const struct candidacy *candidacy) {
-    if (app_has_failed(group, candidacy)) {
+    if (app_has_failed(candidacy)) {
         own->unready_steps = 0;
     }
     enum election_reason reason;
-    const struct member *successor = find_successor(own, group, candidacy, &reason);
-    if (successor == nullptr || work_defers_step_down(group, candidacy)) {
+    const struct member *successor = find_successor(own, candidacy, &reason);
+    if (successor == nullptr || work_defers_step_down(candidacy)) {
         return nullptr;
     }
     own->token = candidacy->token;
@@ -434,8 +428,8 @@ static const struct member *advise_leader(struct step_down *own, const struct gr
     own->successor = successor->hash;
     own->gave_way = reason != REASON_TRANSFERRED;
     if (reason == REASON_UNREADY) {
-        own->left_unready_ns = group->now.boot_ns;
-        own->left_for = group->self.cause;
+        own->left_unready_ns = candidacy->group->now.boot_ns;
+        own->left_for = candidacy->group->self.cause;
     } else if (reason == REASON_PREEMPTED || reason == REASON_REBALANCED) {
         forget_unready(own);
         return successor;
@@ -443,35 +437,33 @@ static const struct member *advise_leader(struct step_down *own, const struct gr
     return nullptr;
 }
 
-bool step_down_is_paused(const struct group *group, const struct candidacy *candidacy) {
-    return !group->config.guest && !work_defers_step_down(group, candidacy) &&
-           roster_is_paused(&group->roster, group->self.identity, candidacy_name(group, candidacy),
-                            group->now.real_ns);
+bool step_down_is_paused(const struct candidacy *candidacy) {
+    return !candidacy->group->config.guest && !work_defers_step_down(candidacy) &&
+           roster_is_paused(&candidacy->group->roster, candidacy->group->self.identity,
+                            candidacy->name, candidacy->group->now.real_ns);
 }
 
-const struct member *step_down_advise(struct step_down *own, const struct group *group,
-                                      const struct candidacy *candidacy) {
+const struct member *step_down_advise(struct step_down *own, const struct candidacy *candidacy) {
     own->ends_soon = false;
     own->must_release = own->must_release && candidacy->we_hold;
     if (!candidacy->we_hold || own->token == candidacy->token) {
         return nullptr;
     }
-    if (own->must_release && !work_defers_step_down(group, candidacy)) {
+    if (own->must_release && !work_defers_step_down(candidacy)) {
         own->token = candidacy->token;
         own->reason = REASON_LEAVING;
         own->successor = 0;
     } else if (candidacy->we_lead && !candidacy->advice.paused) {
-        own->was_ready = own->was_ready || group->self.cause == CAUSE_NONE;
-        return advise_leader(own, group, candidacy);
+        own->was_ready = own->was_ready || candidacy->group->self.cause == CAUSE_NONE;
+        return advise_leader(own, candidacy);
     }
     return nullptr;
 }
 
 /* --- Events ----------------------------------------------------------------------------------- */
 
-void step_down_before_new_cause(struct step_down *own, const struct group *group,
-                                const struct candidacy *candidacy) {
-    step_down_settle(own, group, candidacy);
+void step_down_before_new_cause(struct step_down *own, const struct candidacy *candidacy) {
+    step_down_settle(own, candidacy);
     own->next_try_ns = 0; /* failed preemptions must not keep a leader that has just turned unfit */
 }
 
@@ -482,8 +474,8 @@ void step_down_leave(struct step_down *own, const struct candidacy *candidacy) {
 /* If no better member has taken over, their records are wrong or they cannot reach the lock. We may
  * then lead again. The successor is ignored until its next beat, and we try again after a ttl,
  * doubling each time. */
-bool step_down_new_holder(struct step_down *own, const struct group *group,
-                          const struct candidacy *candidacy, bool acquired) {
+bool step_down_new_holder(struct step_down *own, const struct candidacy *candidacy, bool acquired) {
+    const struct group *group = candidacy->group;
     own->was_ready = own->was_ready && !acquired;
     if (!own->gave_way) {
         return false;
@@ -497,7 +489,7 @@ bool step_down_new_holder(struct step_down *own, const struct group *group,
         own->unready_steps++;
     }
     if (holder != nullptr &&
-        (holder->hash == own->successor || rank_is_above_us(group, candidacy, holder))) {
+        (holder->hash == own->successor || rank_is_above_us(candidacy, holder))) {
         own->refusals = 0;
         return false;
     }

@@ -20,29 +20,24 @@ struct step_down {
 };
 
 /* Rule 1, for election_advice.paused. */
-[[nodiscard]] bool step_down_is_paused(const struct group *group,
-                                       const struct candidacy *candidacy);
+[[nodiscard]] bool step_down_is_paused(const struct candidacy *candidacy);
 /* The other rules, which set `token`, `reason` and `ends_soon`. Call step_down_settle() first, and
  * set `paused` in the advice. Returns the successor if we now step down by --preempt or --spread.
  */
-const struct member *step_down_advise(struct step_down *own, const struct group *group,
-                                      const struct candidacy *candidacy);
+const struct member *step_down_advise(struct step_down *own, const struct candidacy *candidacy);
 /* Forgets our unready steps down once they no longer count. Also call it when we stop leading,
  * while candidacy->we_lead is still set. */
-void step_down_settle(struct step_down *own, const struct group *group,
-                      const struct candidacy *candidacy);
+void step_down_settle(struct step_down *own, const struct candidacy *candidacy);
 /* Call it while our record still has the old cause. */
-void step_down_before_new_cause(struct step_down *own, const struct group *group,
-                                const struct candidacy *candidacy);
+void step_down_before_new_cause(struct step_down *own, const struct candidacy *candidacy);
 /* Call it when candidacy->holder is that of a new grant. `acquired`: we have just got the lock.
  * Returns whether `successor` has failed to take over. */
-[[nodiscard]] bool step_down_new_holder(struct step_down *own, const struct group *group,
-                                        const struct candidacy *candidacy, bool acquired);
+[[nodiscard]] bool step_down_new_holder(struct step_down *own, const struct candidacy *candidacy,
+                                        bool acquired);
 /* gavelctl resign --leaving: we release the lock if we hold it now. */
 void step_down_leave(struct step_down *own, const struct candidacy *candidacy);
 /* Whether the leader still waits for this member to see the request for a transfer. */
-[[nodiscard]] bool step_down_awaits(const struct group *group, const struct candidacy *candidacy,
-                                    const struct member *member,
+[[nodiscard]] bool step_down_awaits(const struct candidacy *candidacy, const struct member *member,
                                     const struct transfer_record *transfer);
 
 #endif

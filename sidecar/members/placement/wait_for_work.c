@@ -72,8 +72,8 @@ static bool is_back(const struct candidacy *candidacy, const struct member *memb
 /* Whether the store takes the member's beats, but refuses its requests for the lock. A record from
  * before the vacancy reports this. If the member has beaten since, it should have taken the lock
  * by now. We allow it less than a ttl for that, or its next beat would start this time again. */
-static bool is_refused(const struct group *group, const struct candidacy *candidacy,
-                       const struct cell *cell) {
+static bool is_refused(const struct candidacy *candidacy, const struct cell *cell) {
+    const struct group *group = candidacy->group;
     const struct member *member = &cell->member;
     if (cell->changed_ns < vacant_since_ns(candidacy)) {
         return flapping_reported(candidacy, &member->record).ms == 0;
@@ -83,19 +83,19 @@ static bool is_refused(const struct group *group, const struct candidacy *candid
 }
 
 /* Unfinished work lowers our rank only once it is overdue, so until then we don't go by ranks. */
-static bool goes_before_us(const struct group *group, const struct candidacy *candidacy,
-                           const struct member *member) {
-    if (stuck_owes_done(group, candidacy)) {
-        return rank_competes(group, candidacy, &member->record, nullptr);
+static bool goes_before_us(const struct candidacy *candidacy, const struct member *member) {
+    if (stuck_owes_done(candidacy)) {
+        return rank_competes(candidacy, &member->record, nullptr);
     }
-    return rank_is_rival(group, candidacy, member);
+    return rank_is_rival(candidacy, member);
 }
 
 /* --- For how long ----------------------------------------------------------------------------- */
 
 /* Enough to lose a race. Our application may be one that asks only when it leads, so a plain
  * handover must stay quick. After an outage, the replicas don't all reconnect at once. */
-static int64_t head_start_ns(const struct group *group, const struct candidacy *candidacy) {
+static int64_t head_start_ns(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     bool failed =
         candidacy->store_failed_ns != 0 &&
         group->now.boot_ns - candidacy->store_failed_ns < OUTAGE_TTLS * group_ttl_ns(group);
@@ -104,7 +104,8 @@ static int64_t head_start_ns(const struct group *group, const struct candidacy *
 
 /* A member may take the lock again and again, and lose it each time before it leads. So vacancies
  * share one wait, until a grant has lasted. */
-static bool has_used_up_wait(const struct group *group, const struct candidacy *candidacy) {
+static bool has_used_up_wait(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     int64_t began_ns = min_i64(vacant_since_ns(candidacy), group->now.boot_ns);
     return candidacy->wait_for_work.deferred_ns != 0 &&
            began_ns - candidacy->wait_for_work.deferred_ns >= AWAY_TTLS * group_ttl_ns(group);
@@ -118,22 +119,22 @@ static bool app_asks_often(const struct group *group) {
 }
 
 /* A member that is back just in time still needs its turn. */
-static int64_t wait_for_ns(const struct group *group, const struct candidacy *candidacy,
-                           const struct cell *cell) {
-    bool cannot_work = app_asks_often(group) || stuck_owes_done(group, candidacy);
-    if (!cannot_work || has_used_up_wait(group, candidacy) || is_refused(group, candidacy, cell)) {
-        return head_start_ns(group, candidacy);
+static int64_t wait_for_ns(const struct candidacy *candidacy, const struct cell *cell) {
+    const struct group *group = candidacy->group;
+    bool cannot_work = app_asks_often(group) || stuck_owes_done(candidacy);
+    if (!cannot_work || has_used_up_wait(candidacy) || is_refused(candidacy, cell)) {
+        return head_start_ns(candidacy);
     }
     return (is_back(candidacy, &cell->member) ? DEFER_TTLS_MAX : AWAY_TTLS) * group_ttl_ns(group);
 }
 
-static int64_t longest_wait_ns(const struct group *group, const struct candidacy *candidacy) {
+static int64_t longest_wait_ns(const struct candidacy *candidacy) {
     int64_t longest_ns = 0;
     for (size_t i = CELL_MEMBERS; i < CELL_PAUSES; i++) {
-        const struct cell *cell = roster_valid(&group->roster, i);
+        const struct cell *cell = roster_valid(&candidacy->group->roster, i);
         if (cell != nullptr && app_was_running(&cell->member) &&
-            goes_before_us(group, candidacy, &cell->member)) {
-            longest_ns = max_i64(longest_ns, wait_for_ns(group, candidacy, cell));
+            goes_before_us(candidacy, &cell->member)) {
+            longest_ns = max_i64(longest_ns, wait_for_ns(candidacy, cell));
         }
     }
     return longest_ns;
@@ -149,10 +150,10 @@ static void keep_reading(const struct group *group) {
     }
 }
 
-int64_t wait_for_work_advise(struct wait_for_work *wait, const struct group *group,
-                             const struct candidacy *candidacy) {
+int64_t wait_for_work_advise(struct wait_for_work *wait, const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     int64_t ttl_ns = group_ttl_ns(group);
-    const struct cell *transfer = group_transfer(group, candidacy);
+    const struct cell *transfer = candidacy_transfer(candidacy);
     bool chosen = transfer != nullptr && record_hash(transfer->transfer.target) == group->hash;
     bool lasted =
         candidacy->lock_taken && group->now.boot_ns - candidacy->seen_ns >= LASTING_TTLS * ttl_ns;
@@ -163,12 +164,11 @@ int64_t wait_for_work_advise(struct wait_for_work *wait, const struct group *gro
     wait->waited_in_vain = wait->deferred_ns != 0 && waited_ns >= AWAY_TTLS * ttl_ns;
     bool competes = candidacy->election != nullptr && candidacy->state.out == SIT_OUT_NONE;
     /* An outage often ends with a refusal. That ends the wait only if we might be able to work. */
-    bool idle =
-        (has_never_asked(group) && !group->sync.refused) || stuck_owes_done(group, candidacy);
+    bool idle = (has_never_asked(group) && !group->sync.refused) || stuck_owes_done(candidacy);
     if (!idle || !competes || candidacy->we_hold || chosen) {
         return 0;
     }
-    int64_t defer_ns = longest_wait_ns(group, candidacy);
+    int64_t defer_ns = longest_wait_ns(candidacy);
     if (defer_ns > group_grace_ns(group) && vacant_since_ns(candidacy) != NEVER_NS) {
         if (wait->deferred_ns == 0) {
             wait->deferred_ns = vacant_since_ns(candidacy);

@@ -11,7 +11,6 @@ struct wait_for_work {
 };
 
 /* Returns election_advice.defer_ns.  */
-int64_t wait_for_work_advise(struct wait_for_work *wait, const struct group *group,
-                             const struct candidacy *candidacy);
+int64_t wait_for_work_advise(struct wait_for_work *wait, const struct candidacy *candidacy);
 
 #endif

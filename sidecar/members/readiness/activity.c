@@ -33,7 +33,6 @@
  */
 #include "members/readiness/activity.h"
 
-#include "base/minmax.h"
 #include "election/poll_loop.h"
 #include "members/state.h"
 

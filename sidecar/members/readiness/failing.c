@@ -14,20 +14,18 @@
 
 #include "members/state.h"
 
-void failing_set(struct failing_work *work, const struct group *group,
-                 const struct candidacy *candidacy, bool failing) {
+void failing_set(struct failing_work *work, const struct candidacy *candidacy, bool failing) {
     bool fails = failing && candidacy->we_hold;
     if (fails != work->fails) {
         work->fails = fails;
-        work->since_ns = group->now.boot_ns;
-        group_wake_at(group, group->now.boot_ns);
+        work->since_ns = candidacy->group->now.boot_ns;
+        group_wake_at(candidacy->group, candidacy->group->now.boot_ns);
     }
 }
 
-void failing_step(struct failing_work *work, const struct group *group,
-                  const struct candidacy *candidacy) {
-    const struct member *holder = roster_find(&group->roster, candidacy->holder);
-    const struct member *last = roster_find(&group->roster, candidacy->predecessor);
+void failing_step(struct failing_work *work, const struct candidacy *candidacy) {
+    const struct member *holder = roster_find(&candidacy->group->roster, candidacy->holder);
+    const struct member *last = roster_find(&candidacy->group->roster, candidacy->predecessor);
     bool left_unready = last != nullptr && flapping_reported(candidacy, &last->record).led_unready;
     work->inherited = candidacy->we_hold && (work->inherited || left_unready);
     work->holder_fails = holder != nullptr && holder->record.cause == CAUSE_WORK_FAILING;

@@ -13,9 +13,7 @@ struct failing_work {
 };
 
 /* Only a leader can fail, because a follower does no work that could prove the opposite. */
-void failing_set(struct failing_work *work, const struct group *group,
-                 const struct candidacy *candidacy, bool failing);
-void failing_step(struct failing_work *work, const struct group *group,
-                  const struct candidacy *candidacy);
+void failing_set(struct failing_work *work, const struct candidacy *candidacy, bool failing);
+void failing_step(struct failing_work *work, const struct candidacy *candidacy);
 
 #endif

@@ -12,13 +12,13 @@
  */
 
 /* Whether revoked work has yet to end, even if it isn't overdue. Announced work doesn't count. */
-[[nodiscard]] bool stuck_owes_done(const struct group *group, const struct candidacy *candidacy);
+[[nodiscard]] bool stuck_owes_done(const struct candidacy *candidacy);
 
 /* Whether that work is overdue. If not yet, the group is stepped then. */
-[[nodiscard]] bool stuck_is_overdue(const struct group *group, const struct candidacy *candidacy);
+[[nodiscard]] bool stuck_is_overdue(const struct candidacy *candidacy);
 
 /* Whether this record's stuck or failing work lowers its rank in this election. */
-[[nodiscard]] bool stuck_counts(const struct group *group, const struct candidacy *candidacy,
+[[nodiscard]] bool stuck_counts(const struct candidacy *candidacy,
                                 const struct member_record *record);
 
 #endif

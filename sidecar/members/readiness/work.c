@@ -90,7 +90,8 @@ static bool app_has_restarted(const struct group *group, const struct work *work
     return back_ns > work->due_ns - work->length_ns && activity->last_ns > work->due_ns;
 }
 
-void work_step(struct work *work, const struct group *group, const struct candidacy *candidacy) {
+void work_step(struct work *work, const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     if (work->overran && !candidacy->we_hold && app_has_restarted(group, work)) {
         work_end(work, group);
     }
@@ -117,12 +118,12 @@ static int64_t closed_since_ns(const struct group *group, const struct work *wor
     return max_i64(group->port.closed_ns, began_ns(work));
 }
 
-int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy) {
+int64_t work_deadline_ns(const struct candidacy *candidacy) {
     const struct work *work = &candidacy->work;
-    if (work->until_ns != 0 && app_may_have_crashed(group)) {
+    if (work->until_ns != 0 && app_may_have_crashed(candidacy->group)) {
         /* An application in a crash loop must not get the whole time again after each restart. */
         int64_t left_ns = SHUTDOWN_NS - work->closed_for_ns;
-        return min_i64(work->until_ns, closed_since_ns(group, work) + left_ns);
+        return min_i64(work->until_ns, closed_since_ns(candidacy->group, work) + left_ns);
     }
     return work->until_ns;
 }
@@ -144,17 +145,17 @@ bool work_settle(struct work *work) {
     return ends;
 }
 
-static bool is_at_work(const struct group *group, const struct candidacy *candidacy) {
-    return !group_due_or_wake(group, work_deadline_ns(group, candidacy));
+static bool is_at_work(const struct candidacy *candidacy) {
+    return !group_due_or_wake(candidacy->group, work_deadline_ns(candidacy));
 }
 
-bool work_defers_step_down(const struct group *group, const struct candidacy *candidacy) {
-    return candidacy->we_hold && is_at_work(group, candidacy);
+bool work_defers_step_down(const struct candidacy *candidacy) {
+    return candidacy->we_hold && is_at_work(candidacy);
 }
 
 bool work_is_in_progress(const struct group *group) {
     for (size_t i = 0; i < group->config.election_count; i++) {
-        if (is_at_work(group, &group->candidacies[i])) {
+        if (is_at_work(&group->candidacies[i])) {
             return true;
         }
     }
@@ -164,8 +165,7 @@ bool work_is_in_progress(const struct group *group) {
 bool work_describe(const struct group *group, size_t election, char text[WORK_TEXT_SIZE]) {
     for (size_t i = 0; i < group->config.election_count; i++) {
         const struct candidacy *candidacy = &group->candidacies[i];
-        if ((election == ALL_ELECTIONS || election == i) &&
-            work_defers_step_down(group, candidacy)) {
+        if ((election == ALL_ELECTIONS || election == i) && work_defers_step_down(candidacy)) {
             int64_t seconds = (candidacy->work.length_ns + NS_PER_S - 1) / NS_PER_S;
             snprintf(text, WORK_TEXT_SIZE, "%s has announced work of up to %" PRId64 " s in %s",
                      group->self.identity, seconds, group->config.elections[i]);

@@ -30,7 +30,7 @@ constexpr int WORK_UNENDED_REPORTED = 3;
 [[nodiscard]] bool work_is_not_ended(const struct candidacy *candidacy);
 
 /* Ends work whose time is over, and work that the election has overtaken. */
-void work_step(struct work *work, const struct group *group, const struct candidacy *candidacy);
+void work_step(struct work *work, const struct candidacy *candidacy);
 
 /* Call this before the port is noted as open. A step down for a closed port waits for the work, and
  * a restarted application must not escape it by listening again. So the replica stays unready until
@@ -41,10 +41,9 @@ void work_step(struct work *work, const struct group *group, const struct candid
 [[nodiscard]] bool work_settle(struct work *work);
 
 /* Until when a step down has to wait, which may be in the past; 0: no work is announced. */
-int64_t work_deadline_ns(const struct group *group, const struct candidacy *candidacy);
+int64_t work_deadline_ns(const struct candidacy *candidacy);
 /* Whether we hold the lock, and have to keep it for now. If so, the group is stepped at the end. */
-[[nodiscard]] bool work_defers_step_down(const struct group *group,
-                                         const struct candidacy *candidacy);
+[[nodiscard]] bool work_defers_step_down(const struct candidacy *candidacy);
 /* Whether the application is at work for any election. */
 [[nodiscard]] bool work_is_in_progress(const struct group *group);
 

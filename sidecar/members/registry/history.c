@@ -33,7 +33,6 @@
 #include "members/registry/history.h"
 
 #include "base/memory.h"
-#include "base/minmax.h"
 #include "members/placement/rank.h"
 #include "members/registry/history_read.h"
 
@@ -124,35 +123,32 @@ static void copy_word(char *to, size_t size, const char *text) {
     snprintf(to, size, "%s", fits ? text : "");
 }
 
-static struct own_entry *add_entry(struct history *history, const struct group *group,
-                                   const struct candidacy *candidacy) {
+static struct own_entry *add_entry(struct history *history, const struct candidacy *candidacy) {
     if (history->count == HISTORY_MAX) {
         drop(history, 0);
     }
     history->own = memory_grow(history->own, history->count + 1, sizeof *history->own);
     struct own_entry *entry = &history->own[history->count++];
     *entry = (struct own_entry){.candidacy = candidacy, .explain_ns = NEVER_NS};
-    copy_word(entry->record.election, sizeof entry->record.election,
-              candidacy_name(group, candidacy));
-    copy_word(entry->record.holder, sizeof entry->record.holder, group->self.identity);
+    copy_word(entry->record.election, sizeof entry->record.election, candidacy->name);
+    copy_word(entry->record.holder, sizeof entry->record.holder, candidacy->group->self.identity);
     return entry;
 }
 
-void history_see_holder(struct history *history, const struct group *group,
-                        const struct candidacy *candidacy) {
+void history_see_holder(struct history *history, const struct candidacy *candidacy) {
     struct history_notes *notes = notes_of(history, candidacy);
-    const struct member *holder = roster_find(&group->roster, candidacy->holder);
+    const struct member *holder = roster_find(&candidacy->group->roster, candidacy->holder);
     /* The holder may release and restart before we notice that the lock is free. So a later record
      * with its identity counts only if that process leads. */
     if (holder != nullptr && (!notes->holder_id_is_sure || holder->record.leads)) {
         notes->holder_id = holder->record.id;
-        notes->holder_id_is_sure = group->roster.read_ns >= candidacy->seen_ns;
+        notes->holder_id_is_sure = candidacy->group->roster.read_ns >= candidacy->seen_ns;
     }
 }
 
-void history_granted(struct history *history, const struct group *group,
-                     const struct candidacy *candidacy, const char *previous_holder,
-                     enum lease_end previous_lease) {
+void history_granted(struct history *history, const struct candidacy *candidacy,
+                     const char *previous_holder, enum lease_end previous_lease) {
+    const struct group *group = candidacy->group;
     struct history_notes *notes = notes_of(history, candidacy);
     if (!group_has_records(group)) {
         return;
@@ -162,7 +158,7 @@ void history_granted(struct history *history, const struct group *group,
         notes->offered = false;
     }
     struct own_entry *entry = find_entry(history, candidacy, 0);
-    entry = entry != nullptr ? entry : add_entry(history, group, candidacy);
+    entry = entry != nullptr ? entry : add_entry(history, candidacy);
     entry->from_member = roster_find(&group->roster, record_hash(previous_holder)) != nullptr;
     struct leader_record *record = &entry->record;
     copy_word(record->previous_holder, sizeof record->previous_holder, previous_holder);
@@ -205,15 +201,15 @@ static void plan_write(struct history *history, const struct group *group) {
 
 /* The entry of our last grant, to add to it. NULL: newer entries have replaced it in the store, and
  * we don't `restore` it. */
-static struct own_entry *reopen(struct history *history, const struct group *group,
-                                const struct candidacy *candidacy, bool restore) {
+static struct own_entry *reopen(struct history *history, const struct candidacy *candidacy,
+                                bool restore) {
+    const struct group *group = candidacy->group;
     struct own_entry *entry = find_entry(history, candidacy, candidacy->led_token);
-    size_t cell =
-        history_find_cell(&group->roster, candidacy_name(group, candidacy), candidacy->led_token);
+    size_t cell = history_find_cell(&group->roster, candidacy->name, candidacy->led_token);
     if (entry != nullptr || (cell == CELL_NONE && !restore)) {
         return entry;
     }
-    entry = add_entry(history, group, candidacy);
+    entry = add_entry(history, candidacy);
     entry->stored = true;
     entry->record.token = candidacy->led_token;
     entry->record.at_ms = max_i64(
@@ -225,10 +221,9 @@ static struct own_entry *reopen(struct history *history, const struct group *gro
 }
 
 /* We have offered the lock to the others, but lead again before any of them has taken it. */
-static void withdraw_handover(struct history *history, const struct group *group,
-                              const struct candidacy *candidacy) {
-    plan_write(history, group);
-    struct own_entry *entry = reopen(history, group, candidacy, false);
+static void withdraw_handover(struct history *history, const struct candidacy *candidacy) {
+    plan_write(history, candidacy->group);
+    struct own_entry *entry = reopen(history, candidacy, false);
     if (entry != nullptr && strcmp(entry->record.ended, WHY_UNRELIABLE) == 0) {
         entry->record.ended[0] = '\0';
         entry->restores = false;
@@ -236,12 +231,12 @@ static void withdraw_handover(struct history *history, const struct group *group
     }
 }
 
-void history_leads(struct history *history, const struct group *group,
-                   const struct candidacy *candidacy) {
+void history_leads(struct history *history, const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     struct history_notes *notes = notes_of(history, candidacy);
     if (notes->offered) {
         notes->offered = false;
-        withdraw_handover(history, group, candidacy);
+        withdraw_handover(history, candidacy);
     }
     struct own_entry *entry = find_entry(history, candidacy, 0);
     if (entry == nullptr) {
@@ -267,7 +262,8 @@ void history_leads(struct history *history, const struct group *group,
 }
 
 /* Whether our last grant that has led is the newest one, apart from a comeback that hasn't. */
-static bool led_last(const struct group *group, const struct candidacy *candidacy) {
+static bool led_last(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     bool comes_back = candidacy->holder == group->hash && candidacy->predecessor == group->hash &&
                       candidacy->predecessor_token == candidacy->led_token;
     return candidacy->led_token != 0 && (candidacy->led_token == candidacy->token || comes_back);
@@ -275,13 +271,13 @@ static bool led_last(const struct group *group, const struct candidacy *candidac
 
 /* A fault is stored even if newer entries have replaced ours. The first word stays, unless this one
  * `overrides` it. */
-static void set_ended(struct history *history, const struct group *group,
-                      const struct candidacy *candidacy, const char *word, bool overrides) {
-    if (!group_has_records(group) || !led_last(group, candidacy)) {
+static void set_ended(struct history *history, const struct candidacy *candidacy, const char *word,
+                      bool overrides) {
+    if (!group_has_records(candidacy->group) || !led_last(candidacy)) {
         return;
     }
-    plan_write(history, group);
-    struct own_entry *entry = reopen(history, group, candidacy, history_meaning(word).fault);
+    plan_write(history, candidacy->group);
+    struct own_entry *entry = reopen(history, candidacy, history_meaning(word).fault);
     if (entry != nullptr && (overrides || entry->record.ended[0] == '\0')) {
         copy_word(entry->record.ended, sizeof entry->record.ended, word);
         entry->restores = history_meaning(word).fault;
@@ -289,8 +285,8 @@ static void set_ended(struct history *history, const struct group *group,
     }
 }
 
-void history_steps_down(struct history *history, const struct group *group,
-                        const struct candidacy *candidacy, enum election_reason reason) {
+void history_steps_down(struct history *history, const struct candidacy *candidacy,
+                        enum election_reason reason) {
     notes_of(history, candidacy)->why_left =
         reason == REASON_MAINTENANCE ? sit_out_name(SIT_OUT_PAUSED) : election_reason_name(reason);
     if (!candidacy->we_lead) {
@@ -299,40 +295,37 @@ void history_steps_down(struct history *history, const struct group *group,
     bool failure =
         reason == REASON_APP_GONE || reason == REASON_APP_HUNG || reason == REASON_APP_UNHEALTHY;
     if (reason == REASON_DRAINING) {
-        set_ended(history, group, candidacy, app_end_name(APP_END_SHUTDOWN), false);
+        set_ended(history, candidacy, app_end_name(APP_END_SHUTDOWN), false);
     } else if (failure || reason == REASON_RESIGNED) {
-        set_ended(history, group, candidacy, election_reason_name(reason), false);
+        set_ended(history, candidacy, election_reason_name(reason), false);
     } else if (reason == REASON_UNREADY && candidacy->stuck) {
-        set_ended(history, group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
+        set_ended(history, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
     } else if (reason == REASON_UNREADY && candidacy->step_down.left_for != CAUSE_NONE) {
         /* Our record shows the cause too, but we may recover before the successor reads it. */
-        set_ended(history, group, candidacy, member_cause_name(candidacy->step_down.left_for),
-                  false);
+        set_ended(history, candidacy, member_cause_name(candidacy->step_down.left_for), false);
     }
 }
 
-void history_see_successor(struct history *history, const struct group *group,
-                           const struct candidacy *candidacy) {
+void history_see_successor(struct history *history, const struct candidacy *candidacy) {
     struct history_notes *notes = notes_of(history, candidacy);
     bool stepped_down =
         candidacy->advice.paused || candidacy->step_down.token == candidacy->led_token;
     if (candidacy->stuck && !stepped_down) {
         /* We have lost the lease, and stuck work has kept us from taking it back. */
-        set_ended(history, group, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
+        set_ended(history, candidacy, member_cause_name(CAUSE_WORK_STUCK), false);
     }
     notes->holder_id = 0;
     notes->holder_id_is_sure = false;
 }
 
-void history_note_unreliable(struct history *history, const struct group *group,
-                             const struct candidacy *candidacy) {
+void history_note_unreliable(struct history *history, const struct candidacy *candidacy) {
     notes_of(history, candidacy)->offered = true;
-    set_ended(history, group, candidacy, WHY_UNRELIABLE, false);
+    set_ended(history, candidacy, WHY_UNRELIABLE, false);
 }
 
-void history_app_ended(struct history *history, const struct group *group,
-                       const struct candidacy *candidacy, enum app_end end) {
-    set_ended(history, group, candidacy, app_end_name(end), true);
+void history_app_ended(struct history *history, const struct candidacy *candidacy,
+                       enum app_end end) {
+    set_ended(history, candidacy, app_end_name(end), true);
 }
 
 /* --- Exchanges -------------------------------------------------------------------------------- */
@@ -365,7 +358,7 @@ static const char *explain(const struct group *group, const struct own_entry *en
     const struct member *member = roster_find(&group->roster, record_hash(change->previous_holder));
     struct member_state state;
     if (member == nullptr || member->replaced ||
-        !rank_state(group, entry->candidacy, &member->record, &state)) {
+        !rank_state(entry->candidacy, &member->record, &state)) {
         /* Its record may have gone before we got the lock, but only members write changes. */
         bool was_member =
             entry->from_member || (change->previous_holder[0] != '\0' &&
@@ -460,7 +453,7 @@ void history_exchanged(struct history *history, const struct group *group) {
     for (size_t i = 0; i < group->config.election_count; i++) {
         const struct candidacy *candidacy = &group->candidacies[i];
         if (candidacy->lock_taken && !candidacy->we_hold) {
-            history_see_holder(history, group, candidacy);
+            history_see_holder(history, candidacy);
         }
     }
     for (size_t i = history->count; i-- > 0;) {

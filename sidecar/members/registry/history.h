@@ -17,27 +17,22 @@ struct history {
 void history_init(struct history *history, size_t election_count);
 
 /* Another sidecar holds the lock. Remembers which process that is. */
-void history_see_holder(struct history *history, const struct group *group,
-                        const struct candidacy *candidacy);
+void history_see_holder(struct history *history, const struct candidacy *candidacy);
 /* We have taken the lock. An empty holder is not known. */
-void history_granted(struct history *history, const struct group *group,
-                     const struct candidacy *candidacy, const char *previous_holder,
-                     enum lease_end previous_lease);
+void history_granted(struct history *history, const struct candidacy *candidacy,
+                     const char *previous_holder, enum lease_end previous_lease);
 /* That grant has begun to lead. Call it before the candidacy has that grant's `led_token`. */
-void history_leads(struct history *history, const struct group *group,
-                   const struct candidacy *candidacy);
+void history_leads(struct history *history, const struct candidacy *candidacy);
 /* Call it in each step of a step down, before candidacy->we_lead is cleared. */
-void history_steps_down(struct history *history, const struct group *group,
-                        const struct candidacy *candidacy, enum election_reason reason);
+void history_steps_down(struct history *history, const struct candidacy *candidacy,
+                        enum election_reason reason);
 /* We have lost our grants too often, and leave the lock to the others. */
-void history_note_unreliable(struct history *history, const struct group *group,
-                             const struct candidacy *candidacy);
+void history_note_unreliable(struct history *history, const struct candidacy *candidacy);
 /* Another sidecar has a new grant. Call it before the candidacy has that grant's token. */
-void history_see_successor(struct history *history, const struct group *group,
-                           const struct candidacy *candidacy);
+void history_see_successor(struct history *history, const struct candidacy *candidacy);
 /* The application has ended under our last grant. This replaces the reason for stepping down. */
-void history_app_ended(struct history *history, const struct group *group,
-                       const struct candidacy *candidacy, enum app_end end);
+void history_app_ended(struct history *history, const struct candidacy *candidacy,
+                       enum app_end end);
 
 /* Asks for the exchanges that it needs. */
 void history_step(const struct group *group);

@@ -1,7 +1,5 @@
 #include "members/registry/history_read.h"
 
-#include "base/minmax.h"
-
 #include <string.h>
 
 size_t history_find_cell(const struct roster *roster, const char *election, uint64_t token) {
@@ -102,15 +100,14 @@ static bool is_unplanned(const struct group *group, const struct leader_record *
            history_find_previous(&group->roster, change) != nullptr;
 }
 
-void history_survey(const struct group *group, const struct candidacy *candidacy,
-                    struct board_survey *survey) {
+void history_survey(const struct candidacy *candidacy, struct board_survey *survey) {
+    const struct group *group = candidacy->group;
     int64_t since_ms = group->now.real_ns / NS_PER_MS - BOARD_FLAPPING_MINUTES * INT64_C(60000);
     survey->leaders = survey->faults = 0;
     survey->unplanned_ms = 0;
     for (size_t i = CELL_HISTORY; i < CELL_TRANSFER; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
-        if (cell == nullptr ||
-            strcmp(cell->leader.election, candidacy_name(group, candidacy)) != 0) {
+        if (cell == nullptr || strcmp(cell->leader.election, candidacy->name) != 0) {
             continue;
         }
         bool recent = cell->leader.at_ms > since_ms;

@@ -36,8 +36,7 @@ const char *history_previous_holder(const struct roster *roster,
 /* Why the leader changed; empty: not known. */
 const char *history_why(const struct group *group, const struct leader_record *change);
 /* Sets `leaders`, `faults` and `unplanned_ms` from this election's stored changes. */
-void history_survey(const struct group *group, const struct candidacy *candidacy,
-                    struct board_survey *survey);
+void history_survey(const struct candidacy *candidacy, struct board_survey *survey);
 
 /* Lists the changes that the store has, newest first. Returns their number. */
 size_t history_list(const struct group *group, const struct leader_record *list[HISTORY_MAX]);

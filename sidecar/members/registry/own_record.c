@@ -1,7 +1,5 @@
 #include "members/registry/own_record.h"
 
-#include "base/minmax.h"
-
 static void add_parts(struct member_record *self, const struct group *group, bool usual) {
     for (size_t i = 0; i < group->config.election_count && self->part_count < MEMBER_PARTS_MAX;
          i++) {

@@ -38,7 +38,6 @@
  */
 #include "members/registry/sync.h"
 
-#include "base/minmax.h"
 #include "base/text.h"
 #include "members/registry/own_record.h"
 
@@ -225,7 +224,7 @@ static int64_t read_interval_ns(const struct group *group) {
     bool busy = sync_store_is_busy(group);
     const struct candidacy *candidacy = &group->candidacies[group->transfer_election];
     bool hands_over = group->transfer_election < group->config.election_count &&
-                      candidacy->we_lead && group_transfer(group, candidacy) != nullptr;
+                      candidacy->we_lead && candidacy_transfer(candidacy) != nullptr;
     if (hands_over || group->command_count > 0) {
         return busy ? ttl_ns / 2 : ttl_ns / 20;
     }

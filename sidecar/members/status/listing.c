@@ -1,6 +1,5 @@
 #include "members/status/listing.h"
 
-#include "base/minmax.h"
 #include "members/admin/transfer.h"
 #include "members/placement/rank.h"
 #include "members/registry/history_read.h"
@@ -40,7 +39,7 @@ static bool find_out(const struct group *group, size_t election, const struct me
     for (size_t i = 0; i < group->config.election_count; i++) {
         struct member_state state;
         if ((election == ALL_ELECTIONS || election == i) &&
-            rank_state(group, &group->candidacies[i], record, &state)) {
+            rank_state(&group->candidacies[i], record, &state)) {
             *out = !found || state.out == SIT_OUT_NONE ? state.out : *out;
             found = true;
             if (*out == SIT_OUT_NONE) {
@@ -73,8 +72,8 @@ static void put_leads(const struct group *group, size_t election, const struct r
 }
 
 /* How often the holder's delay is doubled for this member; 0 if it would not step down anyway. */
-static unsigned find_doublings(const struct group *group, const struct candidacy *candidacy,
-                               const struct row *row) {
+static unsigned find_doublings(const struct candidacy *candidacy, const struct row *row) {
+    const struct group *group = candidacy->group;
     const struct member *other = roster_find(&group->roster, candidacy->holder);
     if (!candidacy->lock_taken || candidacy->holder == row->hash ||
         (!candidacy->we_hold && other == nullptr)) {
@@ -97,8 +96,8 @@ static void put_doublings(const struct group *group, size_t election, const stru
     int64_t max = 0;
     for (size_t i = 0; i < group->config.election_count; i++) {
         if ((election == ALL_ELECTIONS || election == i) &&
-            rank_competes(group, &group->candidacies[i], row->record, nullptr)) {
-            max = max_i64(max, find_doublings(group, &group->candidacies[i], row));
+            rank_competes(&group->candidacies[i], row->record, nullptr)) {
+            max = max_i64(max, find_doublings(&group->candidacies[i], row));
         }
     }
     json_put_number(json, "doublings", max);
@@ -277,13 +276,13 @@ void listing_survey(const struct group *group, size_t election, struct board_sur
     survey->count = 0;
     survey->transfer_to = transfer != nullptr ? transfer->transfer.target : nullptr;
     survey->own_cause = cause_texts[group->self.cause];
-    history_survey(group, candidacy, survey);
+    history_survey(candidacy, survey);
     for (size_t i = CELL_MEMBERS; group->current && i < CELL_PAUSES; i++) {
         const struct cell *cell = roster_valid(&group->roster, i);
         const struct member *member = cell != nullptr ? &cell->member : nullptr;
         struct member_state state;
         if (member != nullptr && !member->hidden &&
-            rank_state(group, candidacy, &member->record, &state) &&
+            rank_state(candidacy, &member->record, &state) &&
             !works_elsewhere(&member->record, state)) {
             survey->members[survey->count++] =
                 (struct board_member){.identity = member->record.identity,

@@ -5,8 +5,8 @@ static bool claims_to_lead(const struct group *group, const struct member *membe
 }
 
 /* One record is no proof, because a predecessor that was frozen may write its last one late. */
-static const struct member *find_as_leader(const struct group *group,
-                                           const struct candidacy *candidacy) {
+static const struct member *find_as_leader(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
         if (claims_to_lead(group, member) && member->led_twice_ns > candidacy->leads_since_ns) {
@@ -16,14 +16,13 @@ static const struct member *find_as_leader(const struct group *group,
     return nullptr;
 }
 
-static const struct member *find_as_follower(const struct group *group,
-                                             const struct candidacy *candidacy) {
+static const struct member *find_as_follower(const struct candidacy *candidacy) {
     const struct member *other = nullptr;
     size_t leaders = 0;
     bool reported = false;
-    for (size_t i = 0; i < group->known; i++) {
-        const struct member *member = group->roster.others[i];
-        if (!claims_to_lead(group, member)) {
+    for (size_t i = 0; i < candidacy->group->known; i++) {
+        const struct member *member = candidacy->group->roster.others[i];
+        if (!claims_to_lead(candidacy->group, member)) {
             continue;
         }
         leaders++;
@@ -35,8 +34,8 @@ static const struct member *find_as_follower(const struct group *group,
     return reported && leaders > 1 ? other : nullptr;
 }
 
-const char *split_brain_find(const struct group *group, const struct candidacy *candidacy) {
+const char *split_brain_find(const struct candidacy *candidacy) {
     const struct member *other =
-        candidacy->we_lead ? find_as_leader(group, candidacy) : find_as_follower(group, candidacy);
+        candidacy->we_lead ? find_as_leader(candidacy) : find_as_follower(candidacy);
     return other != nullptr ? other->record.identity : nullptr;
 }

@@ -11,6 +11,6 @@
 
 /* The identity of a member that leads beside the holder that we know, or NULL. It is valid until
  * the next exchange ends.  */
-const char *split_brain_find(const struct group *group, const struct candidacy *candidacy);
+const char *split_brain_find(const struct candidacy *candidacy);
 
 #endif

@@ -37,7 +37,8 @@
 
 /* The holder may have restarted with another address, so its record counts only if we have read it
  * since we saw the grant. If it has a twin, we can't tell which of the two holds the lock. */
-static const char *holder_address(const struct group *group, const struct candidacy *candidacy) {
+static const char *holder_address(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     if (candidacy->we_hold) {
         return group->config.address;
     }
@@ -52,18 +53,16 @@ static const char *holder_address(const struct group *group, const struct candid
 }
 
 /* A standby is ready, competes in this election, and is not the last holder of the lock. */
-static bool stands_by(const struct group *group, const struct candidacy *candidacy,
-                      const struct member_record *record, uint64_t hash) {
+static bool stands_by(const struct candidacy *candidacy, const struct member_record *record,
+                      uint64_t hash) {
     return candidacy->holder != hash && record->cause == CAUSE_NONE &&
-           rank_competes(group, candidacy, record, nullptr);
+           rank_competes(candidacy, record, nullptr);
 }
 
 /* The history's entry for the newest grant; NULL: none. */
-static const struct leader_record *find_change(const struct group *group,
-                                               const struct candidacy *candidacy) {
-    size_t cell =
-        history_find_cell(&group->roster, candidacy_name(group, candidacy), candidacy->token);
-    return cell != CELL_NONE ? &group->roster.cells[cell]->leader : nullptr;
+static const struct leader_record *find_change(const struct candidacy *candidacy) {
+    size_t cell = history_find_cell(&candidacy->group->roster, candidacy->name, candidacy->token);
+    return cell != CELL_NONE ? &candidacy->group->roster.cells[cell]->leader : nullptr;
 }
 
 /* A leader that has lost its lease is probably dead, unless it has beaten since. Its record shows
@@ -80,7 +79,7 @@ bool summary_has_dropped_out(const struct group *group, const struct member *mem
     for (size_t i = 0; i < group->config.election_count; i++) {
         const struct candidacy *candidacy = &group->candidacies[i];
         if (candidacy->holder != member->hash &&
-            has_dropped_out(candidacy, find_change(group, candidacy), member)) {
+            has_dropped_out(candidacy, find_change(candidacy), member)) {
             return true;
         }
     }
@@ -90,7 +89,8 @@ bool summary_has_dropped_out(const struct group *group, const struct member *mem
 /* Suppose that we doubt a holder that waits, and read its record just after it has begun to lead.
  * It has a new token by then, which only our next poll shows. If the record confirmed the old
  * token, the wait would vanish from the list of vacancies. */
-static bool token_may_be_old(const struct group *group, const struct candidacy *candidacy) {
+static bool token_may_be_old(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     return candidacy->summary.shown.holder_report >= REPORT_DOUBTED && !group->config.guest &&
            candidacy->election->last_reply_ns < group->roster.read_ns;
 }
@@ -99,8 +99,8 @@ static bool token_may_be_old(const struct group *group, const struct candidacy *
  * one. If the store has lost that entry, a later record of the holder will do.
  *
  * This causes no exchange. The next one, which is due anyway, just reads the history too. */
-static enum holder_report await_report(struct summary *summary, const struct group *group,
-                                       const struct candidacy *candidacy) {
+static enum holder_report await_report(struct summary *summary, const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     if (!candidacy->lock_taken || candidacy->we_hold ||
         summary->reported_token == candidacy->token) {
         return REPORT_LEADS;
@@ -118,10 +118,10 @@ static enum holder_report await_report(struct summary *summary, const struct gro
     /* If other elections have filled the history, the entry may never show up. We then assume that
      * the holder leads, but one that follows a leader we knew may first have to wait. */
     bool knew_leader = summary->reported_token != 0 || candidacy->led_token != 0;
-    bool assumed = (overdue || !knew_leader) &&
-                   history_has_forgotten(&group->roster, candidacy_name(group, candidacy));
-    bool confirms = has_later_record && holder->record.leads && !token_may_be_old(group, candidacy);
-    if (find_change(group, candidacy) != nullptr || confirms || assumed) {
+    bool assumed =
+        (overdue || !knew_leader) && history_has_forgotten(&group->roster, candidacy->name);
+    bool confirms = has_later_record && holder->record.leads && !token_may_be_old(candidacy);
+    if (find_change(candidacy) != nullptr || confirms || assumed) {
         summary->reported_token = candidacy->token;
         return REPORT_LEADS;
     }
@@ -134,19 +134,19 @@ static enum holder_report await_report(struct summary *summary, const struct gro
 }
 
 /* A guest has not seen the holder renew, and a lock may stay in the store after its lease. */
-static enum holder_doubt doubt_holder(const struct group *group,
-                                      const struct candidacy *candidacy) {
-    if (!group->config.guest || !candidacy->lock_taken) {
+static enum holder_doubt doubt_holder(const struct candidacy *candidacy) {
+    if (!candidacy->group->config.guest || !candidacy->lock_taken) {
         return HOLDER_NO_DOUBT;
     }
-    const struct member *member = roster_find(&group->roster, candidacy->holder);
+    const struct member *member = roster_find(&candidacy->group->roster, candidacy->holder);
     if (member == nullptr) {
         return HOLDER_UNLISTED;
     }
-    return group_doubts(group, member) ? HOLDER_SILENT : HOLDER_NO_DOUBT;
+    return group_doubts(candidacy->group, member) ? HOLDER_SILENT : HOLDER_NO_DOUBT;
 }
 
-static bool holder_is_quiet(const struct group *group, const struct candidacy *candidacy) {
+static bool holder_is_quiet(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     if (candidacy->we_hold) {
         return group->self.quiet;
     }
@@ -154,16 +154,17 @@ static bool holder_is_quiet(const struct group *group, const struct candidacy *c
     return group->current && candidacy->lock_taken && holder != nullptr && holder->record.quiet;
 }
 
-static bool has_asked_standby(const struct group *group, const struct candidacy *candidacy) {
+static bool has_asked_standby(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
         if (member->record.asked && !member->late && !group_doubts(group, member) &&
-            stands_by(group, candidacy, &member->record, member->hash)) {
+            stands_by(candidacy, &member->record, member->hash)) {
             return true;
         }
     }
     return !group->config.guest && group->self.asked &&
-           stands_by(group, candidacy, &group->self, group->hash);
+           stands_by(candidacy, &group->self, group->hash);
 }
 
 /* What the members' records say about their applications. */
@@ -186,7 +187,8 @@ static void count_member(struct census *census, const struct member_record *reco
     }
 }
 
-bool summary_apps_have_stopped(const struct group *group, const struct candidacy *candidacy) {
+bool summary_apps_have_stopped(const struct candidacy *candidacy) {
+    const struct group *group = candidacy->group;
     /* During a handover, no record is the holder's. `holder_idle` then keeps the last result, so
      * a handover can't begin the finding. But it can end the finding. The former holder may have
      * the only application that has stopped, and the others ignore a member that sits out. */
@@ -197,7 +199,7 @@ bool summary_apps_have_stopped(const struct group *group, const struct candidacy
     }
     for (size_t i = 0; i < group->known && !census.any_asked; i++) {
         const struct member *member = group->roster.others[i];
-        if (rank_competes(group, candidacy, &member->record, nullptr)) {
+        if (rank_competes(candidacy, &member->record, nullptr)) {
             count_member(&census, &member->record,
                          candidacy->lock_taken && member->hash == candidacy->holder);
         }
@@ -205,36 +207,34 @@ bool summary_apps_have_stopped(const struct group *group, const struct candidacy
     return census.holder_idle && census.any_stopped && !census.any_asked;
 }
 
-void summary_update(struct summary *summary, const struct group *group,
-                    const struct candidacy *candidacy, const char *other) {
-    const struct leader_record *change = find_change(group, candidacy);
-    unsigned standbys =
-        !group->config.guest && stands_by(group, candidacy, &group->self, group->hash);
+void summary_update(struct summary *summary, const struct candidacy *candidacy, const char *other) {
+    const struct group *group = candidacy->group;
+    const struct leader_record *change = find_change(candidacy);
+    unsigned standbys = !group->config.guest && stands_by(candidacy, &group->self, group->hash);
     for (size_t i = 0; i < group->known; i++) {
         const struct member *member = group->roster.others[i];
         standbys += !group_doubts(group, member) && !has_dropped_out(candidacy, change, member) &&
-                    stands_by(group, candidacy, &member->record, member->hash);
+                    stands_by(candidacy, &member->record, member->hash);
     }
-    enum holder_doubt doubt = doubt_holder(group, candidacy);
+    enum holder_doubt doubt = doubt_holder(candidacy);
     /* Suppose that a guest finds the lock taken, but no member's record at all. The replicas may
      * keep their records under another election's name (--members). So the number of standbys is
      * unknown, and we must not report that there are none. */
     bool elsewhere = doubt == HOLDER_UNLISTED && group->known == 0;
     int64_t report_ns = candidacy->lock_taken ? candidacy->seen_ns : group->now.boot_ns;
-    bool not_asked = holder_is_quiet(group, candidacy) && has_asked_standby(group, candidacy);
-    summary->shown =
-        (struct board_summary){.holder_address = holder_address(group, candidacy),
-                               .second_leader = other,
-                               .work_until_ns = work_deadline_ns(group, candidacy),
-                               .ends_soon = candidacy->step_down.ends_soon,
-                               .work_not_ended = work_is_not_ended(candidacy),
-                               .work_overran = candidacy->work.overran,
-                               .holder_doubt = doubt,
-                               .holder_report = await_report(summary, group, candidacy),
-                               .report_ns = report_ns,
-                               .holder_not_asked = not_asked,
-                               .apps_stopped = summary_apps_have_stopped(group, candidacy),
-                               .condition = member_cause_condition(group->self.cause),
-                               .counted = group->current && !elsewhere,
-                               .standbys = (uint8_t)standbys};
+    bool not_asked = holder_is_quiet(candidacy) && has_asked_standby(candidacy);
+    summary->shown = (struct board_summary){.holder_address = holder_address(candidacy),
+                                            .second_leader = other,
+                                            .work_until_ns = work_deadline_ns(candidacy),
+                                            .ends_soon = candidacy->step_down.ends_soon,
+                                            .work_not_ended = work_is_not_ended(candidacy),
+                                            .work_overran = candidacy->work.overran,
+                                            .holder_doubt = doubt,
+                                            .holder_report = await_report(summary, candidacy),
+                                            .report_ns = report_ns,
+                                            .holder_not_asked = not_asked,
+                                            .apps_stopped = summary_apps_have_stopped(candidacy),
+                                            .condition = member_cause_condition(group->self.cause),
+                                            .counted = group->current && !elsewhere,
+                                            .standbys = (uint8_t)standbys};
 }
