@@ -7,11 +7,13 @@
 #include "publish/board_members.h"
 
 /*
- * What the header of a rule needs to declare its state and its functions.
+ * Declares what the header of every rule needs.
  *
  * A rule that keeps state has a struct of its own, in its own header. A function that changes this
  * struct gets it as its first argument, and gets the group or the candidacy as const. If a result
- * concerns another rule, the function returns it, and group.c or candidacy.c passes it on.
+ * concerns another rule, the function returns it, and group.c or candidacy.c passes it on. A
+ * function that adds to an exchange also gets the roster, and changes it only through roster.h.
+ * tests/lint/owners.py checks all this.
  */
 struct group;
 struct candidacy;

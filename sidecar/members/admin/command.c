@@ -113,7 +113,7 @@ int64_t command_round_ns(const struct group *group) {
     for (size_t i = 0; i < group->roster.other_count; i++) {
         longest_ns = max_i64(longest_ns, group->roster.others[i]->record.interval_ms * NS_PER_MS);
     }
-    /* A forged record must not make an order last for days. */
+    /* A forged record must not make a command last for days. */
     return GONE_INTERVALS * min_i64(longest_ns, 4 * interval_ns) + group_ttl_ns(group);
 }
 

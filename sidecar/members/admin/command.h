@@ -4,9 +4,9 @@
 #include "members/state.h"
 
 /*
- * An order is an operator's command in progress. It first reads the records, then checks whether it
- * can be done, writes its record, and waits for the effect. Its caller gets any number of "wait"
- * lines, and then "ok" or an error.
+ * An operator's command in progress. It first reads the records, then checks whether it can be
+ * done, writes its record, and waits for the effect. Its caller gets replies on the way; see
+ * `struct admin_reply`.
  */
 constexpr int COMMANDS_MAX = 64;
 constexpr int REPLY_TEXT_SIZE = 480;
@@ -53,11 +53,11 @@ void command_succeed(struct command *command);
                                                 const char *format, ...);
 /* Sends an ADMIN_WAIT, unless it is the same as the last one. */
 [[gnu::format(printf, 2, 3)]] void command_report(struct command *command, const char *format, ...);
-/* The record of the member that the order is about; NULL: there is none, or it is gone. */
+/* The record of the member that the command is about; NULL: there is none, or it is gone. */
 const struct member_record *command_member(const struct command *command);
 /* Fails because command_member() is NULL. `cure` may be empty. */
 void command_fail_absent(struct command *command, const char *cure);
-/* Fails the order, and returns false, if a guest has not found its target and the locks show that
+/* Fails the command, and returns false, if a guest has not found its target and the locks show that
  * the replicas keep their records elsewhere, or none. */
 [[nodiscard]] bool command_check_home(struct command *command);
 /* How long it may take until every member has read the records, and we have seen its next beat. */

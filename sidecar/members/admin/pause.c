@@ -64,7 +64,7 @@ static enum cover find_cover(const struct candidacy *candidacy,
     return cover;
 }
 
-/* Returns false if it has ended the order, or can't tell yet. */
+/* Returns false if it has ended the command, or can't tell yet. */
 static bool check_pause(struct command *command) {
     const struct group *group = command->group;
     const struct member_record *target = command_member(command);
@@ -210,7 +210,7 @@ static bool is_only_election(const struct group *group, const struct pause_recor
            (!group->config.guest || pause->election[0] == '\0');
 }
 
-/* The next cell from `cell` on whose pause the order ends; CELL_HISTORY: none. */
+/* The next cell from `cell` on whose pause the command ends; CELL_HISTORY: none. */
 static size_t next_to_delete(const struct command *command, size_t cell) {
     const struct group *group = command->group;
     for (; cell < CELL_HISTORY; cell++) {

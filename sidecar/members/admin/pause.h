@@ -3,7 +3,7 @@
 
 #include "members/admin/command.h"
 
-/* gavelctl pause and resume. Both wait until the member's own record shows the effect. */
+/* Carries out gavelctl pause and resume. Both wait until the member's record shows the effect. */
 extern const struct command_rules pause_rules, resume_rules;
 
 #endif

@@ -41,7 +41,7 @@ static bool parse_identity(struct client *client, struct span word,
     return false;
 }
 
-/* The connection's state is the entry that the order is about. */
+/* The connection's state is the entry that the command is about. */
 static void begin(struct client *client, struct board_entry *entry,
                   struct command_request *request) {
     struct board *board = client->setup->board;

@@ -53,7 +53,7 @@ void transfer_write(struct roster *roster, const struct group *group) {
     }
 }
 
-/* --- The order -------------------------------------------------------------------------------- */
+/* --- The command ------------------------------------------------------------------------------ */
 
 static const char *holder_name(const struct candidacy *candidacy) {
     return candidacy->we_hold ? candidacy->group->self.identity : candidacy->election->view.holder;
@@ -67,7 +67,7 @@ static bool holder_has_app(const struct candidacy *candidacy) {
     return known && state.app == MEMBER_APP_SEEN;
 }
 
-/* These return false after they have ended the order. */
+/* These return false after they have ended the command. */
 
 static bool check_target(struct command *command, const struct candidacy *candidacy) {
     const struct member_record *target = command_member(command);
@@ -153,7 +153,7 @@ static void step_writing(struct command *command) {
     bool same = open != nullptr &&
                 strcmp(open->transfer.election, command->transfer.election) == 0 &&
                 strcmp(open->transfer.target, command->transfer.target) == 0;
-    /* Joining a forged request must not make this order last for a day. */
+    /* Joining a forged request must not make this command last for a day. */
     same = same && open->transfer.end_ms <= 2 * command->transfer.end_ms;
     if (same ||
         (stored != nullptr && stored->valid && stored->transfer.id == command->transfer.id)) {

@@ -3,8 +3,8 @@
 
 #include "members/admin/command.h"
 
-/* gavelctl transfer. The request is one record, so there is one transfer at a time. step_down.c
- * decides when the leader steps down for it. */
+/* Carries out gavelctl transfer. The request is one record, so there is one transfer at a time.
+ * step_down.c decides when the leader steps down for it. */
 extern const struct command_rules transfer_rules;
 
 /* Returns the id of the last request that we have seen, for our record. A follower beats soon. */

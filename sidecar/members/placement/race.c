@@ -28,9 +28,10 @@
 
 #include "members/placement/rank.h"
 
-/* Until a new member's record shows that it is asked. */
+/* A new member's record may take this long to show that it is asked. */
 constexpr int64_t FIRST_ASKS_NS = 3 * NS_PER_S;
-constexpr int NEEDED_TTLS = 2; /* without leading, after which any member may do better than we */
+/* After this many ttls without leading, any member may do better than we. */
+constexpr int NEEDED_TTLS = 2;
 
 /* An unready member's application doesn't count. If that member won, it would only step down again
  * for a ready one. */

@@ -2,7 +2,7 @@
  * What makes a leader step down, and in which order. Times are for the default ttl of 10 s. Those
  * with a * scale with the ttl.
  *
- * This file doesn't release the lock. It puts our grant's token and a reason into the advice, and
+ * This file doesn't release the lock. It chooses our grant's token and a reason for the advice, and
  * the election then steps down (election/step_advice.c). There are nine rules for that. While the
  * application is in announced work, all of them wait (work.c).
  *
@@ -67,23 +67,26 @@
 #include "members/placement/rank.h"
 #include "members/readiness/stuck.h"
 
-/* Applications that stall so far apart stall together. */
+/* Applications that stall within this time of each other count as stalling together. */
 constexpr int64_t TOGETHER_NS = 2500 * NS_PER_MS;
-/* Of leading; a port that closes later means a crash. */
+/* A port that closes after we have led for this long means a crash. */
 constexpr int64_t WARMED_UP_NS = 10 * NS_PER_S;
 constexpr int64_t UNSTARTED_NS = 15 * NS_PER_S; /* see suitable_from_ns() */
-/* Most failures are short, and the same everywhere. */
+/* Work may fail for this long at first, because most failures are short and the same everywhere. */
 constexpr int64_t FIRST_TRY_NS = 12 * NS_PER_S;
 /* A broken replica may keep the lease for this long. */
 constexpr int64_t NEXT_TRY_NS = 48 * NS_PER_S;
-/* We step down so much sooner for a loop that oversleeps. */
+/* We step down this much sooner for a loop that oversleeps. */
 constexpr int64_t OVERSLEPT_NS = 2 * NS_PER_S;
 constexpr int UNREADY_STEPS_MAX = 8;
-/* In which a member that has not led unready should have taken over. */
+/* A member that has not led unready should have taken over within this many of our steps down. */
 constexpr int UNTRIED_STEPS = 3;
-constexpr int UNREADY_MEMORY = 64; /* times the tolerance: so long, stepping down unready counts */
-constexpr int WARM_UP_TTLS = 3;    /* in which a new leader's predecessor may still look ready */
-constexpr int PROVEN_TTLS = 10;    /* of leading ready, after which UNREADY_NS applies again */
+/* An unready step down counts for this many times the tolerance. */
+constexpr int UNREADY_MEMORY = 64;
+/* A new leader's predecessor may still look ready for this many ttls. */
+constexpr int WARM_UP_TTLS = 3;
+/* Once we have been a ready leader for this many ttls, UNREADY_NS applies again. */
+constexpr int PROVEN_TTLS = 10;
 constexpr int SPREAD_TTLS = 3;
 constexpr int REFUSALS_MAX = 12;
 

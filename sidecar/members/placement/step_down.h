@@ -7,7 +7,7 @@
 
 struct step_down {
     uint64_t token;              /* of the last grant that we have decided to end; 0: none */
-    enum election_reason reason; /* for that decision */
+    enum election_reason reason; /* why we have decided to end the grant `token` */
     uint64_t successor;          /* for whom we last stepped down; 0: for nobody */
     int64_t next_try_ns;         /* we step down for no better member before this */
     int64_t left_unready_ns;     /* when we last stepped down unready; 0: it no longer counts */
@@ -19,11 +19,11 @@ struct step_down {
     unsigned char refusals, unready_steps;
 };
 
-/* Rule 1, for election_advice.paused. */
+/* Whether rule 1 applies. The result is `paused` in the advice. */
 [[nodiscard]] bool step_down_is_paused(const struct candidacy *candidacy);
-/* The other rules, which set `token`, `reason` and `ends_soon`. Call step_down_settle() first, and
- * set `paused` in the advice. Returns the successor if we now step down by --preempt or --spread.
- */
+/* Applies rules 2 to 9, which set `token`, `reason` and `ends_soon`. Call step_down_settle() first,
+ * and set `paused` in the advice. Returns the successor if we now step down by --preempt or
+ * --spread, and otherwise NULL. */
 const struct member *step_down_advise(struct step_down *own, const struct candidacy *candidacy);
 /* Forgets our unready steps down once they no longer count. Also call it when we stop leading,
  * while candidacy->we_lead is still set. */

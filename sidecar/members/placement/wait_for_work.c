@@ -37,9 +37,11 @@
 #include "members/placement/rank.h"
 #include "members/readiness/stuck.h"
 
-constexpr int AWAY_TTLS = 2;    /* for so long, a free lock is left to a member that is silent */
-constexpr int LASTING_TTLS = 3; /* a grant that never leads is over sooner */
-/* For so long after our own failure, others may still be reconnecting. */
+/* A free lock is left to a silent member for this many ttls. */
+constexpr int AWAY_TTLS = 2;
+/* A grant that never leads is over in fewer ttls than this. */
+constexpr int LASTING_TTLS = 3;
+/* For this many ttls after our own failure, others may still be reconnecting. */
 constexpr int OUTAGE_TTLS = 2;
 
 /* An application asks often if its --ask-timeout is within one of these. */

@@ -1,7 +1,7 @@
 /*
- * Whether an application that only polls is running. It has no connection whose end would show its
- * death, so we go by its requests, the "asks". The result is in our record: `asked`,
- * `asked_briefly` and `quiet`. cause.c decides whether that makes us unready.
+ * An idle timeout for an application that only polls. Such an application has no connection that
+ * would close when it dies. So we watch its "asks", the requests that ask who leads. The result is
+ * in our record: `asked`, `asked_briefly` and `quiet`. cause.c decides whether we are then unready.
  *
  * The "window" is --ask-timeout, or else 12 ttl, which is 2 minutes by default. Asks that are less
  * than a window apart form a "series". Suppose that a follower has --ask-timeout 10s:
@@ -36,12 +36,16 @@
 #include "election/poll_loop.h"
 #include "members/state.h"
 
-/* By default two minutes, for applications that ask once a minute. */
+/* Without --ask-timeout, the window is two minutes by default. That suits applications that ask
+ * once a minute. */
 constexpr int WINDOW_TTLS = 12;
-constexpr int64_t SERIES_NS = NS_PER_S; /* a shorter burst of asks may come from a start script */
-/* An owed ask may come so much later than any before it. */
+/* A shorter burst of asks may come from a start script. */
+constexpr int64_t SERIES_NS = NS_PER_S;
+/* An owed ask may come this much later than any before it. */
 constexpr int64_t OWED_NS = 30 * NS_PER_S;
-constexpr int64_t SLEEP_STALL_NS = 500 * NS_PER_MS; /* half of what a loop waits beyond its sleep */
+/* A step that is this late at the end of a loop's sleep shows that we have stalled. It is half of
+ * what a loop waits beyond its sleep. */
+constexpr int64_t SLEEP_STALL_NS = 500 * NS_PER_MS;
 
 static int64_t window_ns(const struct group *group) {
     if (group->config.ask_timeout_ns > 0) {

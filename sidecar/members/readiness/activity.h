@@ -3,18 +3,18 @@
 
 #include "members/rule.h"
 
-/* Whether an application that only polls is running.  */
+/* An idle timeout that shows whether an application that only polls is running. */
 
 /* What we have seen of our application. An ask about any election counts for all. */
 struct activity {
     int64_t series_began_ns, last_ns; /* of the latest series of asks; 0: nobody has ever asked */
     int64_t bridged_ns;    /* the last ask after a gap that only announced work has bridged */
     int64_t stalled_ns;    /* when our own stall last outlasted the time for an ask */
-    int64_t max_gap_ns;    /* between two asks of any series */
+    int64_t max_gap_ns;    /* the longest gap between two asks of any series */
     int64_t sleep_end_ns;  /* as last passed to group_loop_asked() */
     int64_t other_ns;      /* the last ask, apart from those of a loop that is on time */
     bool owed;             /* no ask has come since we saw that a leader's work fails */
-    bool open;             /* a long poll or a watch is */
+    bool open;             /* a long poll or a watch is open */
     size_t attached_count; /* elections with an attached application */
 };
 
@@ -36,6 +36,7 @@ void activity_owe_ask(struct activity *activity);
 
 /* Call it before a step, while the agenda still shows when that step was due. */
 void activity_notice_stall(struct activity *activity, const struct group *group);
+
 /* The new values of these flags in our record. The cause may change with them. */
 struct activity_report {
     bool asked, asked_briefly, quiet;

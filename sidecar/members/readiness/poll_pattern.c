@@ -27,11 +27,14 @@
 
 #include "members/state.h"
 
-constexpr int POLLING_TTLS = 3; /* longer than an application waits for the first leader */
+/* An application waits for the first leader for fewer ttls than this. */
+constexpr int POLLING_TTLS = 3;
 constexpr int RECOVERY_TTLS = 6;
-constexpr int TASK_TTLS = 30;  /* few tasks poll for longer */
-constexpr int RARE_PAUSES = 3; /* in a row */
-/* Twice the longest delay in a crash loop on Kubernetes. */
+/* Few scheduled tasks poll for more ttls than this. */
+constexpr int TASK_TTLS = 30;
+/* This many pauses in a row show that the application asks too rarely. */
+constexpr int RARE_PAUSES = 3;
+/* A longer pause is no restart. This is twice the longest delay in a crash loop on Kubernetes. */
 constexpr int64_t RESTART_MAX_NS = 600 * NS_PER_S;
 
 /* A longer time between two asks is a pause. */

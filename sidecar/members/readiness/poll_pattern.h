@@ -9,14 +9,14 @@
  * application in a crash loop looks like one that asks rarely.
  */
 
-/* The application's asks over the sidecar's whole life, for poll_pattern.c. */
+/* The application's asks over the sidecar's whole life. */
 struct poll_pattern {
     int64_t series_ns;        /* for how long it has asked since its last pause */
-    int64_t following_ns;     /* the part of that in which we held no lease */
-    int64_t last_pause_ns;    /* the length of that pause */
-    int64_t total_ns;         /* the sum of all such series */
-    unsigned pauses;          /* in a row, with only bursts of asks between them */
-    int64_t longest_pause_ns; /* of those */
+    int64_t following_ns;     /* the part of `series_ns` in which we held no lease */
+    int64_t last_pause_ns;    /* the length of the last pause */
+    int64_t total_ns;         /* the sum of all its series */
+    unsigned pauses;          /* pauses in a row, with only bursts of asks between them */
+    int64_t longest_pause_ns; /* the longest of `pauses` */
     bool polls;               /* it has shown that it asks all the time when it is healthy */
 };
 

@@ -3,6 +3,8 @@
 
 #include <stdint.h>
 
+/* Looks at the port of --follow-port. */
+
 enum port_state { PORT_UNKNOWN, PORT_OPEN, PORT_CLOSED };
 
 /* Whether anything in our network namespace listens on this TCP port, on any address. It asks the

@@ -4,6 +4,8 @@
 #include "members/state.h"
 
 /*
+ * Notices revoked work that doesn't end.
+ *
  * A client's `run` starts no new work until the revoked work has ended. So while its `done` is
  * overdue, this replica can't work, even if it leads. It is then unready, with CAUSE_WORK_STUCK.
  *

@@ -7,17 +7,17 @@
 
 /* The last piece of work that the application has announced in one election. */
 struct work {
-    int64_t until_ns; /* 0: it has ended */
+    int64_t until_ns; /* 0: the work has ended */
     int64_t length_ns;
     uint64_t token;        /* of the grant under which it began; 0: there has been none */
     int64_t due_ns;        /* like until_ns, but only work_end() clears it */
     bool overran;          /* due_ns has passed */
     bool lost_port;        /* the port has reopened, but only after a step down had become due */
-    int64_t closed_for_ns; /* the total length of those outages in this piece */
+    int64_t closed_for_ns; /* the total length of such outages of the port in this piece */
     unsigned unended;      /* pieces in a row that may have ended in a crash; see work_end() */
 };
 
-/* The application announces a piece of work. The last one must have ended. */
+/* The application announces a piece of work under this grant. The last one must have ended. */
 void work_begin(struct work *work, const struct group *group, uint64_t token, int64_t length_ns);
 /* The application has sent work=, with any time. If it had been silent for a whole window or its
  * port had closed, it may have crashed and been restarted. Such pieces are counted in `unended`. */

@@ -45,7 +45,7 @@ constexpr int FEW_CHANGES = 4;
 constexpr int64_t WRITE_DELAY_MAX_NS = 100 * NS_PER_MS; /* the handover goes first */
 
 /*
- * The state of an entry, and what the history and the candidacy keep for it:
+ * The state of an entry, and what the history and its notes keep for it:
  *
  *     record.token == 0     We have the lock, but don't lead yet. The entry isn't written.
  *     !stored               It is written until a reply shows it in the store.
@@ -368,8 +368,8 @@ static const char *explain(const struct group *group, const struct own_entry *en
     const struct member_record *record = &member->record;
     if (entry->previous_id != 0 && record->id != entry->previous_id) {
         /* A new process has the same identity, and only a pause outlasts a restart. The old one may
-         * have failed without reporting it, so "shutdown" would hide a crash loop from flapping.c.
-         */
+         * have failed without reporting it, so "shutdown" would hide a crash loop from
+         * flapping.c. */
         return state.out == SIT_OUT_PAUSED ? sit_out_name(SIT_OUT_PAUSED) : "";
     }
     if (record->cause != CAUSE_NONE) {

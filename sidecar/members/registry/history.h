@@ -18,10 +18,10 @@ void history_init(struct history *history, size_t election_count);
 
 /* Another sidecar holds the lock. Remembers which process that is. */
 void history_see_holder(struct history *history, const struct candidacy *candidacy);
-/* We have taken the lock. An empty holder is not known. */
+/* We have taken the lock. An empty `previous_holder` means that it is not known. */
 void history_granted(struct history *history, const struct candidacy *candidacy,
                      const char *previous_holder, enum lease_end previous_lease);
-/* That grant has begun to lead. Call it before the candidacy has that grant's `led_token`. */
+/* Our grant has begun to lead. Call it before the candidacy has that grant's `led_token`. */
 void history_leads(struct history *history, const struct candidacy *candidacy);
 /* Call it in each step of a step down, before candidacy->we_lead is cleared. */
 void history_steps_down(struct history *history, const struct candidacy *candidacy,

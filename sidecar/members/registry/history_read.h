@@ -23,7 +23,8 @@ size_t history_find_cell(const struct roster *roster, const char *election, uint
 /* The change in which the leader before this one began; NULL: the store doesn't have it. */
 const struct leader_record *history_find_previous(const struct roster *roster,
                                                   const struct leader_record *change);
-/* The record keeps the word, so that a newer one passes through. Here, that counts as expired. */
+/* The record keeps the word as text, so that one from a newer release passes through. Such a word
+ * counts as LEASE_EXPIRED here. */
 enum lease_end history_lease_end(const struct leader_record *change);
 /* What the previous holder has reported; empty: nothing. An unknown holder whose lease has expired
  * may have been killed before it wrote its change. */

@@ -5,7 +5,7 @@
 #include "store/records.h"
 
 /*
- * The texts of the members' small records. Each is a line of words that begins with "gavel1".
+ * Formats and parses the members' small records. Each is a line of words that begins with "gavel1".
  * Further words at the end are ignored. The parsers accept any input. "-" is none.
  *
  *     member.0 to 63  ID BEAT BEAT_MS INTERVAL_MS IDENTITY VERSION PRIORITY CAUSE OPTIONS
@@ -71,7 +71,7 @@ struct member_state {
 
 /* How well a member has worked in one election. */
 struct steadiness {
-    int64_t ms;           /* at that beat, it had competed for so long in the same condition */
+    int64_t ms;           /* at its last beat, it had competed for so long in the same condition */
     unsigned char losses; /* how often it has lost the election through a fault */
     bool led_unready;     /* it has recently stepped down because it was unready */
 };
@@ -81,8 +81,8 @@ void steadiness_merge(struct steadiness *steadiness, struct steadiness other);
 struct member_record {
     uint64_t id; /* random, for the life of the process */
     uint64_t beat;
-    int64_t beat_ms;     /* its wall clock at that beat */
-    int64_t interval_ms; /* until the next one */
+    int64_t beat_ms;     /* its wall clock when it wrote this record */
+    int64_t interval_ms; /* until its next beat */
     char identity[IDENTITY_MAX + 1];
     char version[RECORD_WORD_SIZE];
     int priority;
@@ -93,7 +93,7 @@ struct member_record {
     bool stopped;         /* d: its application used to poll, and no longer does */
     bool leads;           /* l: in the election that has the records */
     bool overlaps;        /* o: it has seen another member lead at the same time */
-    uint64_t elections;   /* a digest of their names */
+    uint64_t elections;   /* a digest of its elections' names */
     uint64_t transfer;    /* the id of the request that it has seen; 0: none */
     char address[ADDRESS_MAX + 1];
     struct member_state usual; /* in all its elections but those below */

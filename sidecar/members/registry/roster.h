@@ -35,7 +35,7 @@ struct member {
     int64_t first_seen_ns;
     int64_t record_ns;     /* when we first saw its current record */
     int64_t alive_ns;      /* it has certainly beaten after this; 0: we have not seen it beat */
-    int64_t same_since_ns; /* we have seen no fault since then, and no change of its condition */
+    int64_t same_since_ns; /* we have seen no fault and no change of its condition since this */
     int64_t led_twice_ns;  /* its last two records, both later than this, say that it leads; or 0 */
     bool late;             /* its beat is overdue */
     bool gone;
@@ -51,7 +51,7 @@ struct cell {
     bool damaged;       /* it cannot be replaced, and has no text */
     bool valid;         /* the text was parsed */
     int64_t changed_ns; /* when we first saw this text */
-    int64_t unseen_ns;  /* when the exchange before that one began */
+    int64_t unseen_ns;  /* when the last exchange began that did not show this text */
     union {
         struct member member;
         struct pause_record pause;

@@ -49,16 +49,20 @@
 constexpr int FEW_MEMBERS = 5;
 constexpr int64_t BEAT_APART_NS = 3 * NS_PER_S;
 
-constexpr int FULL_INTERVALS = 4;   /* between two searches for a free cell */
-constexpr int SLOW_SHARE = 20;      /* of the ttl: a request that takes longer is slow */
-constexpr int SLOW_START_SHARE = 4; /* the same for one that may have to connect */
+/* If all cells are taken, we search for a free one again after this many intervals. */
+constexpr int FULL_INTERVALS = 4;
+/* A request is slow if it takes longer than the ttl divided by this. */
+constexpr int SLOW_SHARE = 20;
+/* This replaces SLOW_SHARE for a request that may have to connect. */
+constexpr int SLOW_START_SHARE = 4;
 constexpr int BUSY_STRETCH = 3;
-constexpr int READ_ALL_EVERY = 16; /* exchanges; finds a record behind a long gap */
+/* One in this many exchanges reads all cells, to find a record behind a long gap. */
+constexpr int READ_ALL_EVERY = 16;
 constexpr int64_t TIMEOUT_MIN_NS = 2 * NS_PER_S;
 constexpr int64_t TIMEOUT_MAX_NS = 20 * NS_PER_S;
 constexpr int64_t REFUSED_RETRY_MAX_NS = 600 * NS_PER_S;
 constexpr int DOUBLINGS_MAX = 11;
-/* For each member, when all read a new holder's address. */
+/* When all members read a new holder's address, the reads are spread over this time per member. */
 constexpr int64_t READ_APART_NS = 5 * NS_PER_MS;
 
 void sync_init(struct sync *sync, const struct group *group) {

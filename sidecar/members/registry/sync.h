@@ -3,35 +3,35 @@
 
 #include "members/rule.h"
 
-/* The pace of all exchanges with the store.  */
+/* Decides when we exchange records with the store. */
 
 /* Where our record is, and when the store is asked next; see sync.c. */
 struct sync {
     size_t cell;      /* CELL_NONE: we have no record */
     int64_t last_ns;  /* when the last beat began */
-    int64_t began_ns; /* the same for any exchange */
-    bool has_beat;    /* the last exchange, or the one in flight, has a beat */
-    bool is_last;     /* ... and began after group_stop() */
+    int64_t began_ns; /* when the last exchange began */
+    bool has_beat;    /* the current or last exchange writes our record */
+    bool is_last;     /* the current or last exchange began after group_stop() */
     bool full;        /* there was no cell for us */
     unsigned conflicts, exchanges;
-    int64_t address_ns; /* of the last read that was planned for a new holder's address */
+    int64_t address_ns; /* when the last read of a new holder's address was due */
 
-    unsigned failures; /* in a row */
-    bool refused;      /* the last one is not just an outage */
-    unsigned refusals; /* since the last success, or since the lock last recovered */
+    unsigned failures; /* exchanges that have failed in a row */
+    bool refused;      /* the last failure was not just an outage */
+    unsigned refusals; /* refusals since the last success, or since the lock last recovered */
     int64_t failing_since_ns, retry_ns;
     struct error problem;
 
-    bool slow;             /* the last exchange was */
+    bool slow;             /* the last exchange was slow */
     int64_t handover_ns;   /* when a lock last began to change hands, or did */
-    int64_t busy_until_ns; /* a request for a lock was slow */
+    int64_t busy_until_ns; /* until then, a slow request for a lock makes the store busy */
 };
 
 void sync_init(struct sync *sync, const struct group *group);
 
 /* How often we beat while the store is quick. It grows with the number of members. */
 int64_t sync_interval_ns(const struct group *group);
-/* The same, but longer while the store is busy. Our next record announces this interval. */
+/* How often we beat now, which is less often on a busy store. Our next record announces it. */
 int64_t sync_current_interval_ns(const struct group *group);
 /* Whether requests have been slow lately. Members then leave the store to the locks. */
 [[nodiscard]] bool sync_store_is_busy(const struct group *group);

@@ -103,8 +103,8 @@ static void put_doublings(const struct group *group, size_t election, const stru
     json_put_number(json, "doublings", max);
 }
 
-/* Our own record has the time of our last attempt, so we show the store's copy. 0: there is none.
- */
+/* Our own record has the time of our last attempt, so we show the store's copy. 0: the store
+ * has none. */
 static int64_t last_beat_ms(const struct group *group, const struct member_record *record) {
     if (record != &group->self) {
         return record->beat_ms;

@@ -10,7 +10,7 @@
  */
 
 /* The identity of a member that leads beside the holder that we know, or NULL. It is valid until
- * the next exchange ends.  */
+ * the next exchange ends. Call it only for the election that has the records. */
 const char *split_brain_find(const struct candidacy *candidacy);
 
 #endif

@@ -21,7 +21,8 @@
  *            only a notice, because A's application may be busy with a long piece of work.
  *     300 s  B's application dies too.
  *     420 s  B is `quiet` and `stopped` (poll_pattern.c). No standby is asked any more, which
- * clears `holder_not_asked`. A follower has no work to be busy with, so B sets `apps_stopped`.
+ *            clears `holder_not_asked`. A follower has no work to be busy with, so B sets
+ *            `apps_stopped`.
  *
  * Two things hold for most functions here. Our own record is not among `roster.others`, so it is
  * counted separately. And we may be a "guest", the private sidecar of a command such as
