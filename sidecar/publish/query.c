@@ -8,10 +8,9 @@
 #include <strings.h>
 
 struct query_pair query_cut_pair(struct span *rest) {
-    struct query_pair pair = {.value = span_cut(rest, '&')};
-    pair.has_equals = span_has(pair.value, '=');
-    pair.key = span_cut(&pair.value, '=');
-    return pair;
+    struct span whole = span_cut(rest, '&'), value = whole;
+    struct span key = span_cut(&value, '=');
+    return (struct query_pair){key, value, .has_equals = key.length < whole.length};
 }
 
 /* Python and .NET print booleans with a capital, and R in capitals. PHP and Perl print false as
@@ -60,7 +59,8 @@ struct query_flaws query_parse(const char *query, const struct query_parameter *
         bool known = false;
         for (size_t i = 0; i < count; i++) {
             const struct query_parameter *parameter = &parameters[i];
-            if (!span_is(pair.key, parameter->key)) {
+            /* Every check with a query comes here, and the first letter is quicker to compare. */
+            if (pair.key.text[0] != parameter->key[0] || !span_is(pair.key, parameter->key)) {
                 continue;
             }
             struct query_value *value = &values[i];
