@@ -20,8 +20,8 @@ struct lock_routes {
 };
 
 /* For http_setup.locks; the context is the struct above. */
-void lock_routes_answer(void *context, const char *name, const struct http_server_request *request,
-                        struct http_server_reply *reply);
+void lock_routes_answer(void *context, const char *name, const struct http_request *request,
+                        struct http_reply *reply);
 /* For locks_setup.told_all. */
 void lock_routes_flush(struct lock_routes *routes);
 /* After locks_close(), and before http_close(). Releases nothing that may still be trusted. */

@@ -46,7 +46,7 @@ struct watch {
 struct http_transfer {
     struct list_link link;
     struct http_client *client;
-    struct http_request request; /* only numbers and callbacks are valid */
+    struct http_client_request request; /* only numbers and callbacks are valid */
     CURL *easy;
     struct curl_slist *headers;
     struct curl_slist *addresses;
@@ -332,23 +332,23 @@ static int retry_after_s(const struct http_transfer *transfer) {
 }
 
 static void deliver_reply(struct http_client *client, struct http_transfer *transfer) {
-    struct http_reply reply = {.status = transfer->status,
-                               .error =
-                                   transfer->error.text[0] != '\0' ? transfer->error.text : nullptr,
-                               .body = transfer->body != nullptr ? transfer->body : "",
-                               .size = transfer->size,
-                               .retry_after_s = retry_after_s(transfer),
-                               .untrusted = transfer->result == CURLE_PEER_FAILED_VERIFICATION,
-                               .no_handshake = transfer->result == CURLE_SSL_CONNECT_ERROR,
-                               .dropped = transfer->result == CURLE_GOT_NOTHING,
-                               .not_http = strcmp(transfer->error.text, NOT_HTTP) == 0,
-                               .socket = CURL_SOCKET_BAD};
+    struct http_client_reply reply = {
+        .status = transfer->status,
+        .error = transfer->error.text[0] != '\0' ? transfer->error.text : nullptr,
+        .body = transfer->body != nullptr ? transfer->body : "",
+        .size = transfer->size,
+        .retry_after_s = retry_after_s(transfer),
+        .untrusted = transfer->result == CURLE_PEER_FAILED_VERIFICATION,
+        .no_handshake = transfer->result == CURLE_SSL_CONNECT_ERROR,
+        .dropped = transfer->result == CURLE_GOT_NOTHING,
+        .not_http = strcmp(transfer->error.text, NOT_HTTP) == 0,
+        .socket = CURL_SOCKET_BAD};
     if (reply.error == nullptr) {
         curl_easy_getinfo(transfer->easy, CURLINFO_ACTIVESOCKET, &reply.socket);
     }
     /* Kubernetes checks the certificate of a connection with each request, and never closes it. */
     if (transfer->status == 401 && tls_refused(client->tls)) {
-        http_reply_disconnect(&reply);
+        http_client_disconnect(&reply);
         http_client_retire(client, clock_now().boot_ns);
     }
     detach(client, transfer);
@@ -649,7 +649,7 @@ static bool set_headers(struct http_transfer *transfer, const char *const *heade
     return true;
 }
 
-static bool set_request(struct http_transfer *transfer, const struct http_request *request) {
+static bool set_request(struct http_transfer *transfer, const struct http_client_request *request) {
     CURL *easy = transfer->easy;
     check(curl_easy_setopt(easy, CURLOPT_PRIVATE, transfer));
     check(curl_easy_setopt(easy, CURLOPT_ERRORBUFFER, transfer->details));
@@ -673,7 +673,7 @@ void http_client_retire(struct http_client *client, int64_t before_ns) {
 }
 
 /* libcurl still owns the socket, and finds it dead before the next request. */
-void http_reply_disconnect(const struct http_reply *reply) {
+void http_client_disconnect(const struct http_client_reply *reply) {
     if (reply->socket != CURL_SOCKET_BAD) {
         shutdown(reply->socket, SHUT_RDWR);
     }
@@ -703,7 +703,7 @@ static void begin(struct http_transfer *transfer) {
 }
 
 struct http_transfer *http_client_send(struct http_client *client,
-                                       const struct http_request *request) {
+                                       const struct http_client_request *request) {
     assert(!client->handles.closing);
     assert(request->done != nullptr && request->timeout_ms > 0);
     assert(strcmp(request->method, "HEAD") != 0); /* libcurl would wait for a body */

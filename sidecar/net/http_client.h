@@ -16,7 +16,7 @@ struct http_client;
 struct http_transfer;
 struct tls;
 
-struct http_reply {
+struct http_client_reply {
     int status;        /* 0: no final reply arrived */
     const char *error; /* NULL: the reply is complete. For people, without any header or body */
     const char *body;  /* NUL-terminated; "" for a stream */
@@ -30,7 +30,7 @@ struct http_reply {
 };
 
 /* http_client_send() copies everything. */
-struct http_request {
+struct http_client_request {
     const char *method;         /* any but HEAD */
     const char *url;            /* http:// or https://, without a user or password */
     const char *const *headers; /* each "Name: value", the last one NULL; NULL: none */
@@ -44,7 +44,7 @@ struct http_request {
     /* If not NULL, the body is a stream: gets each piece as it arrives, then `done` is called. */
     void (*chunk)(void *context, int status, const char *bytes, size_t size);
     /* Called once, unless the request is cancelled. The reply is valid only during the call. */
-    void (*done)(void *context, const struct http_reply *reply);
+    void (*done)(void *context, const struct http_client_reply *reply);
     void *context;
 };
 
@@ -62,7 +62,7 @@ struct http_client *http_client_create(uv_loop_t *loop, const struct tls *tls);
  * because libcurl repeats a request if a reused connection closes before the reply.
  */
 struct http_transfer *http_client_send(struct http_client *client,
-                                       const struct http_request *request);
+                                       const struct http_client_request *request);
 /* Not allowed once `done` has been called. */
 void http_client_cancel(struct http_transfer *transfer);
 
@@ -72,7 +72,7 @@ const char *http_client_suspect(struct http_transfer *transfer);
 /* Stops reusing connections that were opened before this BOOTTIME, give or take a second. */
 void http_client_retire(struct http_client *client, int64_t before_ns);
 /* Prevents the reuse of this reply's connection. Call it in `done`, before cancelling anything. */
-void http_reply_disconnect(const struct http_reply *reply);
+void http_client_disconnect(const struct http_client_reply *reply);
 
 /* Cancels all requests. The memory is freed once the loop has closed the handles. */
 void http_client_close(struct http_client *client);

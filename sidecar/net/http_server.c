@@ -23,32 +23,31 @@
 #include <unistd.h>
 
 /* A request and its reply. */
-struct http_server_exchange {
+struct http_exchange {
     struct MHD_Connection *handle;
-    struct http_server_request request;
-    struct http_server_hold *hold; /* not NULL: was held, and `ended` not yet called */
-    size_t body_bytes;             /* discarded so far */
-    bool seen;                     /* on_request() has seen the headers */
-    char
-        target[HTTP_SERVER_TARGET_MAX + 1]; /* last, because all above is zeroed for each request */
+    struct http_request request;
+    struct http_hold *hold;           /* not NULL: was held, and `ended` not yet called */
+    size_t body_bytes;                /* discarded so far */
+    bool seen;                        /* on_request() has seen the headers */
+    char target[HTTP_TARGET_MAX + 1]; /* last, because all above is zeroed for each request */
 };
 
 struct connection {
     struct list_link link;
-    struct list *list;                     /* NULL: shut down, to be closed by the library */
-    uint64_t since_ms;                     /* uv_now() when added to its list */
-    struct http_server_exchange *exchange; /* the current request, or NULL; points to `buffer` */
-    struct http_server_exchange buffer;
+    struct list *list;              /* NULL: shut down, to be closed by the library */
+    uint64_t since_ms;              /* uv_now() when added to its list */
+    struct http_exchange *exchange; /* the current request, or NULL; points to `buffer` */
+    struct http_exchange buffer;
     int fd;
     bool answering; /* between the headers of a request and the end of its reply */
 };
 
 /* The latest reply. Clients often repeat a request before anything has changed. */
 struct cached_reply {
-    struct MHD_Response *response;  /* NULL: none; owns the body */
-    struct http_server_reply reply; /* its source */
-    bool closes;                    /* with "Connection: close" */
-    bool fresh;                     /* from the handler's last call, in this run of the library */
+    struct MHD_Response *response; /* NULL: none; owns the body */
+    struct http_reply reply;       /* its source */
+    bool closes;                   /* with "Connection: close" */
+    bool fresh;                    /* from the handler's last call, in this run of the library */
 };
 
 struct http_server {
@@ -179,7 +178,7 @@ bool http_server_can_hold(const struct http_server *server) {
 }
 
 static void hold_request(struct http_server *server, struct connection *connection,
-                         struct http_server_hold *hold) {
+                         struct http_hold *hold) {
     assert(connection->exchange->hold == nullptr && hold->ended != nullptr);
     hold->exchange = connection->exchange;
     connection->exchange->hold = hold;
@@ -194,7 +193,7 @@ static void resume(struct http_server *server, struct connection *connection) {
     MHD_resume_connection(connection->exchange->handle);
 }
 
-void http_server_resume(struct http_server *server, struct http_server_hold *hold) {
+void http_server_resume(struct http_server *server, struct http_hold *hold) {
     assert(!server->running && hold->exchange != nullptr);
     struct connection *connection =
         MHD_get_connection_info(hold->exchange->handle, MHD_CONNECTION_INFO_SOCKET_CONTEXT)
@@ -272,14 +271,14 @@ static void *on_request_begin(void *cls, const char *uri, struct MHD_Connection 
     struct http_server *server = cls;
     connection_move(server, connection_of(connection), &server->busy);
 
-    struct http_server_exchange *exchange = &connection_of(connection)->buffer;
-    memset(exchange, 0, offsetof(struct http_server_exchange, target));
+    struct http_exchange *exchange = &connection_of(connection)->buffer;
+    memset(exchange, 0, offsetof(struct http_exchange, target));
     exchange->handle = connection;
     connection_of(connection)->exchange = exchange;
-    size_t length = uri != nullptr ? strnlen(uri, HTTP_SERVER_TARGET_MAX + 1) : 0;
-    if (length > HTTP_SERVER_TARGET_MAX) {
+    size_t length = uri != nullptr ? strnlen(uri, HTTP_TARGET_MAX + 1) : 0;
+    if (length > HTTP_TARGET_MAX) {
         exchange->request.too_long = true;
-        length = HTTP_SERVER_TARGET_MAX;
+        length = HTTP_TARGET_MAX;
     }
     memcpy(exchange->target, uri != nullptr ? uri : "", length);
     exchange->target[length] = '\0';
@@ -294,7 +293,7 @@ static void *on_request_begin(void *cls, const char *uri, struct MHD_Connection 
 
 static enum MHD_Result on_header(void *cls, enum MHD_ValueKind, const char *name,
                                  const char *value) {
-    struct http_server_request *request = cls;
+    struct http_request *request = cls;
     if (strcasecmp(name, "Host") == 0) {
         request->host_count++;
         if (request->host == nullptr) {
@@ -306,18 +305,18 @@ static enum MHD_Result on_header(void *cls, enum MHD_ValueKind, const char *name
     return MHD_YES;
 }
 
-static enum http_server_method parse_method(const char *method) {
+static enum http_method parse_method(const char *method) {
     if (strcmp(method, "GET") == 0) {
-        return HTTP_SERVER_GET;
+        return HTTP_GET;
     }
     if (strcmp(method, "HEAD") == 0) {
-        return HTTP_SERVER_HEAD;
+        return HTTP_HEAD;
     }
-    return strcmp(method, "OPTIONS") == 0 ? HTTP_SERVER_OPTIONS : HTTP_SERVER_OTHER;
+    return strcmp(method, "OPTIONS") == 0 ? HTTP_OPTIONS : HTTP_OTHER;
 }
 
 /* Returns NULL if out of memory. Takes ownership of the body. */
-static struct MHD_Response *create_response(const struct http_server_reply *reply, bool closes) {
+static struct MHD_Response *create_response(const struct http_reply *reply, bool closes) {
     struct MHD_Response *response =
         reply->body != nullptr
             ? MHD_create_response_from_buffer(reply->length, reply->body, MHD_RESPMEM_MUST_FREE)
@@ -353,7 +352,7 @@ static bool same_text(const char *a, const char *b) {
 }
 
 /* Ignores the status, which is not part of an MHD_Response. */
-static bool same_reply(const struct http_server_reply *a, const struct http_server_reply *b) {
+static bool same_reply(const struct http_reply *a, const struct http_reply *b) {
     bool same = a->length == b->length && (a->body == nullptr) == (b->body == nullptr) &&
                 (a->body == nullptr || memcmp(a->body, b->body, a->length) == 0) &&
                 same_text(a->content_type, b->content_type) && a->policy == b->policy &&
@@ -374,8 +373,7 @@ static void clear_cache(struct http_server *server) {
 
 /* Reuses the cached response if it is equal, because creating one takes longer than everything
  * else. Returns NULL if out of memory. */
-static struct MHD_Response *response_for(struct http_server *server,
-                                         struct http_server_reply *reply) {
+static struct MHD_Response *response_for(struct http_server *server, struct http_reply *reply) {
     struct cached_reply *cache = &server->cache;
     bool closes = server->setup.idle_ms == 0 || server->closing;
     if (reply->repeat) {
@@ -394,8 +392,8 @@ static struct MHD_Response *response_for(struct http_server *server,
 
 /* Loops and load balancers take any error for a no, so only the log can show their mistake.
  * Browsers ask for paths such as /favicon.ico by themselves. */
-static void log_refusal(struct http_server *server, const struct http_server_request *request,
-                        const struct http_server_reply *reply) {
+static void log_refusal(struct http_server *server, const struct http_request *request,
+                        const struct http_reply *reply) {
     uint64_t suppressed = 0;
     if (reply->refusal.text[0] == '\0' || (request->from_browser && reply->status == 404)) {
         return;
@@ -417,8 +415,8 @@ static unsigned input_age_ms(int fd) {
 }
 
 static enum MHD_Result answer(struct http_server *server, struct MHD_Connection *connection,
-                              struct http_server_request *request) {
-    struct http_server_reply reply = {.status = 0};
+                              struct http_request *request) {
+    struct http_reply reply = {.status = 0};
     if (connection_of(connection)->list == nullptr) {
         return MHD_NO; /* shut down */
     }
@@ -427,7 +425,7 @@ static enum MHD_Result answer(struct http_server *server, struct MHD_Connection 
     MHD_get_connection_values(connection, MHD_HEADER_KIND, on_header, request);
     struct pollfd peer = {.fd = connection_of(connection)->fd, .events = POLLRDHUP};
     request->hung_up = request->hold != nullptr && poll(&peer, 1, 0) > 0;
-    request->age_ms = request->method == HTTP_SERVER_OTHER ? input_age_ms(peer.fd) : 0;
+    request->age_ms = request->method == HTTP_OTHER ? input_age_ms(peer.fd) : 0;
     request->may_repeat =
         server->cache.fresh && server->cache.response != nullptr && !server->closing;
     server->cache.fresh = false;
@@ -453,7 +451,7 @@ static enum MHD_Result answer(struct http_server *server, struct MHD_Connection 
 /* The library has refused any value that is not a number. */
 static bool announces_large_body(struct MHD_Connection *connection) {
     const char *length = MHD_lookup_connection_value(connection, MHD_HEADER_KIND, "Content-Length");
-    return length != nullptr && strtoull(length, nullptr, 10) > HTTP_SERVER_BODY_MAX;
+    return length != nullptr && strtoull(length, nullptr, 10) > HTTP_BODY_MAX;
 }
 
 /* Called once after the headers, then for each part of the body, then once at the end. MHD_NO
@@ -462,8 +460,8 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
                                   const char *method, const char *version, const char *,
                                   size_t *upload_data_size, void **con_cls) {
     (void)url; /* on_request_begin() has a copy that includes the query */
-    struct http_server_exchange *exchange = *con_cls;
-    struct http_server_request *request = &exchange->request;
+    struct http_exchange *exchange = *con_cls;
+    struct http_request *request = &exchange->request;
     request->method_name = method;
     if (!exchange->seen) {
         exchange->seen = true;
@@ -471,7 +469,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
         request->method = parse_method(method);
         request->needs_host = strcmp(version, "HTTP/1.0") != 0;
         const struct http_server *server = cls;
-        bool read_body = request->method != HTTP_SERVER_OTHER || server->setup.any_method;
+        bool read_body = request->method != HTTP_OTHER || server->setup.any_method;
         request->too_large = read_body && announces_large_body(connection);
         return read_body && !request->too_large ? MHD_YES : answer(cls, connection, request);
     }
@@ -480,7 +478,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
         exchange->body_bytes += *upload_data_size;
         *upload_data_size = 0;
         /* Only chunks can get over the limit, and the library allows no reply among them. */
-        return exchange->body_bytes <= HTTP_SERVER_BODY_MAX ? MHD_YES : MHD_NO;
+        return exchange->body_bytes <= HTTP_BODY_MAX ? MHD_YES : MHD_NO;
     }
     return answer(cls, connection, request);
 }
@@ -488,7 +486,7 @@ static enum MHD_Result on_request(void *cls, struct MHD_Connection *connection, 
 static void on_request_end(void *cls, struct MHD_Connection *connection, void **con_cls,
                            enum MHD_RequestTerminationCode) {
     struct http_server *server = cls;
-    struct http_server_exchange *exchange = *con_cls;
+    struct http_exchange *exchange = *con_cls;
     if (exchange != nullptr && exchange->hold != nullptr) {
         exchange->hold->ended(exchange->hold);
     }
@@ -826,10 +824,9 @@ void http_server_close(struct http_server *server, void (*closed)(void *context)
 
 /* ---- For handlers ---- */
 
-void http_server_reply_header(struct http_server_reply *reply, const char *name, const char *format,
-                              ...) {
-    assert(reply->header_count < HTTP_SERVER_HEADERS_MAX);
-    struct http_server_header *header = &reply->headers[reply->header_count++];
+void http_reply_header(struct http_reply *reply, const char *name, const char *format, ...) {
+    assert(reply->header_count < HTTP_HEADERS_MAX);
+    struct http_header *header = &reply->headers[reply->header_count++];
     header->name = name;
     va_list arguments;
     va_start(arguments, format);
@@ -837,8 +834,7 @@ void http_server_reply_header(struct http_server_reply *reply, const char *name,
     va_end(arguments);
 }
 
-void http_server_reply_text(struct http_server_reply *reply, const char *content_type,
-                            const char *text) {
+void http_reply_text(struct http_reply *reply, const char *content_type, const char *text) {
     free(reply->body);
     reply->content_type = content_type;
     reply->body = memory_text(text);

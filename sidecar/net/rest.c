@@ -119,7 +119,7 @@ bool rest_number(const json_t *object, const char *name, uint64_t max, uint64_t 
 }
 
 const char *rest_tls_advice(const struct rest_attempt *attempt) {
-    const struct http_reply *http = attempt->http;
+    const struct http_client_reply *http = attempt->http;
     if (strncmp(attempt->base, "https", 5) != 0) {
         bool wants_tls = http->dropped || strstr(http->body, "to an HTTPS server") != nullptr;
         return wants_tls ? "; if this port uses TLS, write https:// in the URL" : "";
@@ -267,7 +267,7 @@ static void fail_at(struct rest_call *call, int64_t at_ns) {
 
 /* Returns whether the adapter wants the call repeated. */
 static bool inspect(struct rest_call *call, const struct attempt *attempt,
-                    const struct http_reply *http, struct rest_reply *reply) {
+                    const struct http_client_reply *http, struct rest_reply *reply) {
     const struct rest_setup *setup = &call->rest->setup;
     struct rest_attempt ended = {.request = &call->request,
                                  .http = http,
@@ -306,7 +306,7 @@ static bool outlasts_failure(struct rest_call *call, int64_t sent_ns, int64_t no
 }
 
 static void handle_reply(struct rest_call *call, const struct attempt *attempt,
-                         struct http_reply http, int64_t now_ns) {
+                         struct http_client_reply http, int64_t now_ns) {
     struct rest *rest = call->rest;
     const struct attempt *oldest = LIST_ITEM(call->attempts.first, struct attempt, link);
     if (call->unread_size > 0) {
@@ -322,7 +322,7 @@ static void handle_reply(struct rest_call *call, const struct attempt *attempt,
                                .rerouted = oldest != nullptr && oldest->sent_ns < attempt->sent_ns};
     bool repeat = inspect(call, attempt, &http, &reply) && !call->gave_up;
     if (reply.wrong_server) {
-        http_reply_disconnect(&http);
+        http_client_disconnect(&http);
         http_client_retire(rest->http, now_ns);
     } else if (reply.status != 0 && !is_stream(call)) {
         patience_replied(&rest->patience, attempt->sent_ns, now_ns);
@@ -343,7 +343,7 @@ static void handle_reply(struct rest_call *call, const struct attempt *attempt,
     json_decref(json);
 }
 
-static void on_done(void *context, const struct http_reply *http) {
+static void on_done(void *context, const struct http_client_reply *http) {
     struct attempt *attempt = context;
     struct rest_call *call = attempt->call;
     struct rest *rest = attempt->rest;
@@ -364,7 +364,7 @@ static struct rest_reply time_out(struct rest *rest, struct rest_call *call, int
     const struct rest_request *request = &call->request;
     struct attempt *oldest = LIST_ITEM(call->attempts.first, struct attempt, link);
     struct attempt *newest = LIST_ITEM(call->attempts.last, struct attempt, link);
-    struct http_reply http = {.error = http_client_suspect(newest->transfer), .body = ""};
+    struct http_client_reply http = {.error = http_client_suspect(newest->transfer), .body = ""};
     struct rest_reply reply = {.overloaded =
                                    request->patience_ns > 0 &&
                                    patience_ns(&rest->patience, 0, now_ns) > request->patience_ns};
@@ -438,17 +438,18 @@ static void start_attempt(struct rest *rest, struct rest_call *call, int64_t now
                                 .sent_ns = now_ns};
     int64_t timeout_ns =
         is_stream(call) ? request->silence_ns : request->deadline_ns - now_ns + LINGER_NS;
-    struct http_request http = {.method = request->method,
-                                .url = url,
-                                .headers = call->body != nullptr ? headers : headers + 1,
-                                .body = call->body,
-                                .body_size = call->body != nullptr ? strlen(call->body) : 0,
-                                .timeout_ms = (uint64_t)((timeout_ns + NS_PER_MS - 1) / NS_PER_MS),
-                                .reply_max = REPLY_MAX,
-                                .fresh = request->fresh || call->running > 0,
-                                .chunk = is_stream(call) ? on_chunk : nullptr,
-                                .done = on_done,
-                                .context = attempt};
+    struct http_client_request http = {.method = request->method,
+                                       .url = url,
+                                       .headers = call->body != nullptr ? headers : headers + 1,
+                                       .body = call->body,
+                                       .body_size = call->body != nullptr ? strlen(call->body) : 0,
+                                       .timeout_ms =
+                                           (uint64_t)((timeout_ns + NS_PER_MS - 1) / NS_PER_MS),
+                                       .reply_max = REPLY_MAX,
+                                       .fresh = request->fresh || call->running > 0,
+                                       .chunk = is_stream(call) ? on_chunk : nullptr,
+                                       .done = on_done,
+                                       .context = attempt};
     attempt->transfer = http_client_send(rest->http, &http);
     list_append(&call->attempts, &attempt->link);
     rest->in_flight += call->running == 0 && !is_stream(call);

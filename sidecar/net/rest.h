@@ -73,7 +73,7 @@ struct rest_target {
 
 struct rest_attempt {
     const struct rest_request *request;
-    const struct http_reply *http;
+    const struct http_client_reply *http;
     const char *base; /* of the target that it was sent to */
     unsigned number;  /* from 1, in the order in which they end */
     int64_t sent_ns;  /* BOOTTIME */

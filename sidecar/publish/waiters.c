@@ -12,7 +12,7 @@
 constexpr int RESUME_BATCH = 32;
 
 struct waiter {
-    struct http_server_hold hold; /* must be first: on_wait_ended() casts it back */
+    struct http_hold hold; /* must be first: on_wait_ended() casts it back */
     struct waiters *all;
     struct list_link link;
     bool listed; /* still waiting */
@@ -29,7 +29,7 @@ static void remove_waiter(struct waiter *waiter) {
     waiter->listed = false;
 }
 
-static void on_wait_ended(struct http_server_hold *hold) {
+static void on_wait_ended(struct http_hold *hold) {
     struct waiter *waiter = (struct waiter *)hold;
     struct waiters *waiters = waiter->all;
     remove_waiter(waiter);
@@ -91,7 +91,7 @@ void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles 
     board_observe(board, &waiters->observer);
 }
 
-bool waiters_hold(struct waiters *waiters, struct wait wait, struct http_server_reply *reply) {
+bool waiters_hold(struct waiters *waiters, struct wait wait, struct http_reply *reply) {
     assert(wait.length_ns > 0);
     if (!http_server_can_hold(waiters->server)) {
         return false;

@@ -28,7 +28,7 @@ void waiters_init(struct waiters *waiters, uv_loop_t *loop, struct open_handles 
                   struct http_server *server, struct board *board, struct counters *counters);
 /* Holds the request that `reply` is for. Returns false if too many requests are waiting. */
 [[nodiscard]] bool waiters_hold(struct waiters *waiters, struct wait wait,
-                                struct http_server_reply *reply);
+                                struct http_reply *reply);
 /* Call it once the server has closed. */
 void waiters_close(struct waiters *waiters);
 

@@ -135,7 +135,7 @@ static void explain_status(const struct rest_attempt *attempt, const struct etcd
 
 void etcd_reply_explain(const struct rest_attempt *attempt, const struct etcd_login *login,
                         const char *prefix, struct rest_reply *reply) {
-    const struct http_reply *http = attempt->http;
+    const struct http_client_reply *http = attempt->http;
     if (http->error == nullptr) {
         explain_status(attempt, login, prefix, reply);
         return;

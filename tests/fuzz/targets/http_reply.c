@@ -26,7 +26,7 @@ static void on_chunk(void *, int status, const char *bytes, size_t size) {
     require(size > 0 && bytes[size] == '\0');
 }
 
-static void on_done(void *context, const struct http_reply *reply) {
+static void on_done(void *context, const struct http_client_reply *reply) {
     unsigned *left = context;
     require(reply->status == 0 || is_final(reply->status));
     require(reply->status != 0 || reply->error != nullptr);
@@ -46,12 +46,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     fake_http_server_start(&server, &loop, "127.0.0.1");
     struct http_client *client = http_client_create(&loop, nullptr);
     snprintf(url, sizeof url, "http://127.0.0.1:%u/", (unsigned)server.port);
-    struct http_request request = {.method = "GET",
-                                   .url = url,
-                                   .timeout_ms = 1000,
-                                   .reply_max = REPLY_MAX,
-                                   .done = on_done,
-                                   .context = &left};
+    struct http_client_request request = {.method = "GET",
+                                          .url = url,
+                                          .timeout_ms = 1000,
+                                          .reply_max = REPLY_MAX,
+                                          .done = on_done,
+                                          .context = &left};
     http_client_send(client, &request);
     request.status_only = true;
     http_client_send(client, &request);

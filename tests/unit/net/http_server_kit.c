@@ -18,8 +18,7 @@ bool http_server_is_closed(void *context) {
     return ((struct http_server_fixture *)context)->closed;
 }
 
-static void handle(void *context, const struct http_server_request *request,
-                   struct http_server_reply *reply) {
+static void handle(void *context, const struct http_request *request, struct http_reply *reply) {
     struct http_server_fixture *fixture = context;
     fixture->requests++;
     fixture->last = *request;
@@ -32,7 +31,7 @@ static void handle(void *context, const struct http_server_request *request,
         reply->length = BIG_BYTES;
         return;
     }
-    http_server_reply_text(reply, "text/plain", "hello");
+    http_reply_text(reply, "text/plain", "hello");
 }
 
 void http_server_start(struct http_server_fixture *fixture) {

@@ -17,9 +17,9 @@ struct http_server_fixture {
     struct http_server_setup setup;
     unsigned requests;
     bool closed;
-    struct http_server_request last;
-    char last_path[HTTP_SERVER_TARGET_MAX + 1];
-    char last_query[HTTP_SERVER_TARGET_MAX + 1];
+    struct http_request last;
+    char last_path[HTTP_TARGET_MAX + 1];
+    char last_query[HTTP_TARGET_MAX + 1];
 };
 
 /* For cmocka. The setup does not start the server. The teardown closes it if necessary, and checks

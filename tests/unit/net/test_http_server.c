@@ -20,7 +20,7 @@ static void test_request_fields(void **state) {
     client_ask(&fixture->loop, "127.0.0.1", http_server_port(fixture->server),
                "OPTIONS /a%2Fb?c=%20d HTTP/1.1\r\nhost: one\r\n\r\n", &reply);
     assert_int_equal(reply.status, 200);
-    assert_int_equal(fixture->last.method, HTTP_SERVER_OPTIONS);
+    assert_int_equal(fixture->last.method, HTTP_OPTIONS);
     assert_string_equal(fixture->last_path, "/a%2Fb");
     assert_string_equal(fixture->last_query, "c=%20d");
     assert_int_equal(fixture->last.host_count, 1);
@@ -206,17 +206,16 @@ static void test_pipelined_requests(void **state) {
 }
 
 /* Each bit of the path selects one property of the reply. */
-static void reply_by_bits(void *, const struct http_server_request *request,
-                          struct http_server_reply *reply) {
+static void reply_by_bits(void *, const struct http_request *request, struct http_reply *reply) {
     unsigned bits = (unsigned)strtoul(request->path + 1, nullptr, 10);
     reply->status = bits & 1 ? 503 : 200;
-    http_server_reply_header(reply, "Fencing-Token", "%s", bits & 2 ? "17" : "18");
+    http_reply_header(reply, "Fencing-Token", "%s", bits & 2 ? "17" : "18");
     if ((bits & 4) == 0) {
-        http_server_reply_text(reply, bits & 8 ? "text/plain" : "application/json",
-                               bits & 16 ? "hallo" : "hello");
+        http_reply_text(reply, bits & 8 ? "text/plain" : "application/json",
+                        bits & 16 ? "hallo" : "hello");
     }
     if ((bits & 32) != 0) {
-        http_server_reply_header(reply, "Retry-After", "1");
+        http_reply_header(reply, "Retry-After", "1");
     }
 }
 

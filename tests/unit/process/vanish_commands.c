@@ -206,7 +206,7 @@ static const char *path_of(enum http_route route, bool *exists) {
 }
 
 static enum http_route route_of(const char *request) {
-    char target[HTTP_SERVER_TARGET_MAX];
+    char target[HTTP_TARGET_MAX];
     struct http_path path;
     snprintf(target, sizeof target, "%s", strchr(request, ' ') + 1);
     target[strcspn(target, "?")] = '\0';
