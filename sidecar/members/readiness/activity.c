@@ -36,8 +36,8 @@
 #include "election/poll_loop.h"
 #include "members/state.h"
 
-/* Without --ask-timeout, the window is two minutes by default. That suits applications that ask
- * once a minute. */
+/* Without --ask-timeout, the window is this many ttls. With the default ttl that is two minutes,
+ * which suits applications that ask once a minute. */
 constexpr int WINDOW_TTLS = 12;
 /* A shorter burst of asks may come from a start script. */
 constexpr int64_t SERIES_NS = NS_PER_S;

@@ -23,8 +23,8 @@ constexpr int PAUSE_DOUBLINGS_MAX = 10;
 constexpr int64_t OUTSIDE_NS = 2 * NS_PER_S;
 /* That limit grows to this many times our delay in a queue, if that is longer. */
 constexpr int OUTSIDE_FACTOR = 32;
-/* One in this many returns from outside insists on its write, so that busy sessions can't starve a
- * new one. */
+/* A new session that returns from outside insists on its write once in this many times, so that
+ * busy sessions can't starve it. */
 constexpr int INSISTS_ONE_IN = 4;
 constexpr int LATE_SESSIONS = 4; /* fewer may just have died, or have lost a race */
 

@@ -33,13 +33,13 @@
  * A claim's "ticket" is its place among the waiters, and the lowest goes first. We choose it, so
  * that all nodes have the same order. `floor` is our best guess at the nodes' counters.
  *
- *     when                                 the ticket                            function
- *     a step names a claim that waits      stays                                 add_change()
- *     ... or one that doesn't              is 0, and the claim `joins`           add_change()
- *     a round is sent while it is 0        is the floor plus one                 draw_tickets()
- *     the claim wins a slot                is the token, and the claim `joins` replication_record()
- *     it `joins`, and is left to wait      rises to the floor, if that has       correct_ticket()
- *                                          proved to be a bad guess
+ *   when                                 the ticket                            function
+ *   a step names a claim that waits      stays                                 add_change()
+ *   ... or one that doesn't              is 0, and the claim `joins`           add_change()
+ *   a round is sent while it is 0        is the floor plus one                 draw_tickets()
+ *   the claim wins a slot                is the token, and the claim `joins`   replication_record()
+ *   it `joins`, and is left to wait      rises to the floor, if that has       correct_ticket()
+ *                                        proved to be a bad guess
  *
  * session_state_fill() leaves the ticket out for a call that won't wait, unless it has been a
  * waiter.
