@@ -65,10 +65,6 @@ static int64_t window_began_ns(const struct group *group) {
     return max_i64(max_i64(last_ns, activity->stalled_ns), group->started_ns);
 }
 
-bool activity_is_constant(const struct activity *activity) {
-    return activity->open || activity->attached_count > 0;
-}
-
 /* Whether the current series of asks shows a running application. */
 static bool has_enough_asks(const struct group *group) {
     const struct activity *activity = &group->activity;
@@ -104,7 +100,7 @@ bool activity_bridges_gap(const struct group *group) {
 static void count_ask(struct activity *activity, const struct group *group) {
     int64_t now_ns = group->now.boot_ns;
     bool after_gap = is_after_gap(group);
-    if (activity_bridges_gap(group)) {
+    if (after_gap && activity_bridges_gap(group)) {
         activity->bridged_ns = now_ns;
     } else if (after_gap) {
         activity->series_began_ns = now_ns;

@@ -26,7 +26,9 @@ void activity_note_attachment(struct activity *activity, const struct group *gro
 /* The lease may come our way, so the application has less time for its next ask. */
 void activity_owe_ask(struct activity *activity);
 /* Whether an attachment, a long poll or a watch counts as asking all the time. */
-[[nodiscard]] bool activity_is_constant(const struct activity *activity);
+[[nodiscard]] static inline bool activity_is_constant(const struct activity *activity) {
+    return activity->open || activity->attached_count > 0;
+}
 /* Whether the latest series of asks has lasted a whole window. */
 [[nodiscard]] bool activity_fills_window(const struct group *group);
 /* Whether the last ask is a window ago, but announced work or a sleep has bridged that gap. */
