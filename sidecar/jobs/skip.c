@@ -1,6 +1,6 @@
 /*
  * What we report to a caller that gets no run. This file also holds back some calls longer
- * than safety needs: awaits_beat() and acquire_delay_end_ns(). Nothing here can start a run.
+ * than safety needs: awaits_beat() and turn_ns(). Nothing here can start a run.
  */
 #include "jobs/skip.h"
 
@@ -117,7 +117,7 @@ static bool is_leaving(const struct job *job) {
  * the same thread.
  *
  * Returns the time from which the caller may claim the run. */
-static int64_t acquire_delay_end_ns(const struct job *job, const struct caller *caller) {
+static int64_t turn_ns(const struct job *job, const struct caller *caller) {
     int64_t early_ms = caller->call.due_ms - job_now_ms();
     if (early_ms > 0 && early_ms <= JOB_EARLY_MS) {
         return clock_now().boot_ns + early_ms * NS_PER_MS;
@@ -145,10 +145,10 @@ bool skip_or_hold(struct job *job, struct caller *caller, enum job_verdict verdi
     } else if (verdict != JOB_START && verdict != JOB_RESUME) {
         explain_wait(job, caller, verdict);
         job->due_ns = min_i64(job->due_ns, until_ns);
-    } else if (verdict == JOB_START && clock_now().boot_ns < acquire_delay_end_ns(job, caller)) {
+    } else if (verdict == JOB_START && clock_now().boot_ns < turn_ns(job, caller)) {
         /* Callers know both texts as normal waits, so cron sends no mail. */
         callers_tell(job, caller, is_leaving(job) ? JOB_LEAVING_TEXT : JOB_WATCH_TEXT);
-        job->due_ns = min_i64(job->due_ns, acquire_delay_end_ns(job, caller));
+        job->due_ns = min_i64(job->due_ns, turn_ns(job, caller));
     } else {
         return false;
     }

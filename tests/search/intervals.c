@@ -37,9 +37,9 @@ void intervals_override(struct election *election, struct election_event *event)
 }
 
 /* The linker calls this instead of acquire_delay_end_ns(). */
-int64_t __wrap_turn_ns(const struct election *election, int64_t now_ns);
+int64_t __wrap_acquire_delay_end_ns(const struct election *election, int64_t now_ns);
 
-int64_t __wrap_turn_ns(const struct election *election, int64_t) {
+int64_t __wrap_acquire_delay_end_ns(const struct election *election, int64_t) {
     return election->advice.graces > 0 ? LATER_NS : 0;
 }
 
