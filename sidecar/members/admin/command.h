@@ -40,12 +40,13 @@ struct command {
     };
 };
 
-/* What differs between the kinds. Both are called in every phase but the last; `step` only once the
- * records have been read. `write` adds to the exchange. */
+/* What differs between the kinds. `step` is called in every phase but the last, once the records
+ * have been read. `write` adds to the exchange in COMMAND_WRITING. */
 struct command_rules {
     void (*step)(struct command *command);
     void (*write)(struct roster *roster, const struct command *command);
 };
+extern const struct command_rules transfer_rules, pause_rules, resume_rules;
 
 /* For the rules. */
 void command_succeed(struct command *command);

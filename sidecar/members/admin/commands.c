@@ -1,7 +1,6 @@
 #include "members/admin/commands.h"
 
 #include "base/memory.h"
-#include "members/admin/pause.h"
 #include "members/admin/transfer.h"
 #include "members/candidacy.h"
 
@@ -124,7 +123,7 @@ void commands_step(struct group *group) {
 
 void commands_write(struct group *group) {
     LIST_EACH (command, &group->commands, struct command, link) {
-        if (rules_of(command)->write != nullptr) {
+        if (command->phase == COMMAND_WRITING) {
             rules_of(command)->write(&group->roster, command);
         }
     }

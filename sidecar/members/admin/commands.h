@@ -12,6 +12,7 @@ void commands_step(struct group *group);
 void commands_write(struct group *group);
 /* The exchange has failed. That ends each command that has yet to read or to write. */
 void commands_exchange_failed(struct group *group);
+/* The caller gets no more replies. What is in the store stays there. */
 void commands_cancel(struct group *group, uint64_t caller);
 
 #endif

@@ -1,4 +1,5 @@
-#include "members/admin/pause.h"
+/* Carries out gavelctl pause and resume. Both wait until the member's record shows the effect. */
+#include "members/admin/command.h"
 
 #include "members/placement/rank.h"
 
@@ -191,8 +192,7 @@ static void step_pause(struct command *command) {
 }
 
 static void write_pause(struct roster *roster, const struct command *command) {
-    size_t cell =
-        command->phase == COMMAND_WRITING ? cell_for(command->group, &command->pause) : CELL_NONE;
+    size_t cell = cell_for(command->group, &command->pause);
     char text[RECORD_TEXT_SIZE];
     if (cell != CELL_NONE) {
         pause_record_format(&command->pause, text);
@@ -265,9 +265,6 @@ static void step_resume(struct command *command) {
 }
 
 static void write_resume(struct roster *roster, const struct command *command) {
-    if (command->phase != COMMAND_WRITING) {
-        return;
-    }
     for (size_t cell = next_to_delete(command, CELL_PAUSES); cell < CELL_HISTORY;
          cell = next_to_delete(command, cell + 1)) {
         roster_replace(roster, cell, nullptr);

@@ -139,25 +139,22 @@ static void start_leave(struct client *client, const struct span words[WORDS_MAX
     }
 }
 
-#define ORDER_HANDLER(verb_, start_)                                                               \
+#define COMMAND_HANDLER(verb_, start_, ...)                                                        \
     {.verb = (verb_),                                                                              \
      .start_words = (start_),                                                                      \
      .state_size = sizeof(struct board_entry *),                                                   \
      .drain = on_drain,                                                                            \
-     .gone = on_gone}
+     .gone = on_gone,                                                                              \
+     __VA_ARGS__}
 
 const struct socket_handler members_handler = {.verb = "members", .start_words = start_members};
-const struct socket_handler read_members_handler = ORDER_HANDLER("read-members", start_read);
-const struct socket_handler history_handler = ORDER_HANDLER("history", start_read);
-const struct socket_handler transfer_handler = ORDER_HANDLER("transfer", start_transfer);
-const struct socket_handler pause_handler = ORDER_HANDLER("pause", start_pause);
-const struct socket_handler resume_handler = ORDER_HANDLER("resume", start_resume);
-const struct socket_handler leave_handler = {.verb = "leave",
-                                             .start_words = start_leave,
-                                             .needs_no_election = true,
-                                             .state_size = sizeof(struct board_entry *),
-                                             .drain = on_drain,
-                                             .gone = on_gone};
+const struct socket_handler read_members_handler = COMMAND_HANDLER("read-members", start_read);
+const struct socket_handler history_handler = COMMAND_HANDLER("history", start_read);
+const struct socket_handler transfer_handler = COMMAND_HANDLER("transfer", start_transfer);
+const struct socket_handler pause_handler = COMMAND_HANDLER("pause", start_pause);
+const struct socket_handler resume_handler = COMMAND_HANDLER("resume", start_resume);
+const struct socket_handler leave_handler =
+    COMMAND_HANDLER("leave", start_leave, .needs_no_election = true);
 
 void members_socket_reply(struct socket_server *server, uint64_t caller,
                           const struct admin_reply *reply) {

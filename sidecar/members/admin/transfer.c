@@ -7,20 +7,15 @@
 
 /* --- Every member ----------------------------------------------------------------------------- */
 
-static const struct candidacy *requested_candidacy(const struct group *group) {
-    bool ours = group->transfer_election < group->config.election_count;
-    return ours ? &group->candidacies[group->transfer_election] : nullptr;
-}
-
 static bool owes_report(const struct group *group) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
-    const struct candidacy *candidacy = requested_candidacy(group);
+    const struct candidacy *candidacy = group->to_transfer;
     return cell != nullptr && candidacy != nullptr && candidacy->we_lead && candidacy->pinned &&
            !cell->transfer.done && strcmp(cell->transfer.target, group->self.identity) == 0;
 }
 
 bool transfer_is_fulfilled(const struct group *group) {
-    const struct candidacy *candidacy = requested_candidacy(group);
+    const struct candidacy *candidacy = group->to_transfer;
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
     return cell != nullptr && candidacy != nullptr && candidacy->we_hold && !cell->transfer.done &&
            candidacy->predecessor_token <= cell->transfer.token &&
@@ -29,7 +24,7 @@ bool transfer_is_fulfilled(const struct group *group) {
 }
 
 uint64_t transfer_acknowledge(const struct group *group) {
-    const struct candidacy *candidacy = requested_candidacy(group);
+    const struct candidacy *candidacy = group->to_transfer;
     const struct cell *cell = candidacy != nullptr ? candidacy_transfer(candidacy) : nullptr;
     if (cell != nullptr && group->self.transfer != cell->transfer.id && !candidacy->we_hold) {
         sync_soon(group, true);
@@ -131,7 +126,7 @@ static void prepare(struct command *command, const struct candidacy *candidacy) 
 
 const struct cell *transfer_in_progress(const struct group *group) {
     const struct cell *cell = roster_valid(&group->roster, CELL_TRANSFER);
-    const struct candidacy *candidacy = requested_candidacy(group);
+    const struct candidacy *candidacy = group->to_transfer;
     if (cell == nullptr || cell->transfer.done) {
         return nullptr;
     }
@@ -261,14 +256,10 @@ static void step_waiting(struct command *command, const struct candidacy *candid
 
 static void step_command(struct command *command) {
     const struct candidacy *candidacy = &command->group->candidacies[command->request.election];
-    if (command->phase == COMMAND_READING) {
-        /* The request names the holder's token, so that must be fresh too. */
-        if (!candidacy->we_hold && candidacy->election->last_reply_ns < command->started_ns) {
-            return;
-        }
-        if (!check_target(command, candidacy) || !check_holder(command, candidacy)) {
-            return;
-        }
+    /* The request names the holder's token, so that must be fresh too. */
+    if (command->phase == COMMAND_READING &&
+        (candidacy->we_hold || candidacy->election->last_reply_ns >= command->started_ns) &&
+        check_target(command, candidacy) && check_holder(command, candidacy)) {
         prepare(command, candidacy);
     }
     if (command->phase == COMMAND_WRITING) {
@@ -281,10 +272,8 @@ static void step_command(struct command *command) {
 
 static void write_command(struct roster *roster, const struct command *command) {
     char text[RECORD_TEXT_SIZE];
-    if (command->phase == COMMAND_WRITING) {
-        transfer_record_format(&command->transfer, text);
-        roster_replace(roster, CELL_TRANSFER, text);
-    }
+    transfer_record_format(&command->transfer, text);
+    roster_replace(roster, CELL_TRANSFER, text);
 }
 
 const struct command_rules transfer_rules = {.step = step_command, .write = write_command};

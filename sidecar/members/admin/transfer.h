@@ -5,7 +5,6 @@
 
 /* Carries out gavelctl transfer. The request is one record, so there is one transfer at a time.
  * step_down.c decides when the leader steps down for it. */
-extern const struct command_rules transfer_rules;
 
 /* Returns the id of the last request that we have seen, for our record. A follower beats soon. */
 uint64_t transfer_acknowledge(const struct group *group);

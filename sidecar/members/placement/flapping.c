@@ -223,9 +223,7 @@ bool flapping_new_holder(struct flapping *flapping, const struct candidacy *cand
         remove_handover(flapping, handover);
     }
     bool lost = flapping->lost_by_fault && holder != group->hash && flapping->losses < LOSSES_MAX;
-    if (lost) {
-        flapping->losses++;
-    }
+    flapping->losses += lost;
     flapping->lost_by_fault = false;
     return lost;
 }

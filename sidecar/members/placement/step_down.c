@@ -497,8 +497,6 @@ bool step_down_new_holder(struct step_down *own, const struct candidacy *candida
         return false;
     }
     own->next_try_ns = group->now.boot_ns + (group_ttl_ns(group) << own->refusals);
-    if (own->refusals < REFUSALS_MAX) {
-        own->refusals++;
-    }
+    own->refusals = (unsigned char)min_i64(own->refusals + 1, REFUSALS_MAX);
     return true;
 }

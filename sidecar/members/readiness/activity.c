@@ -48,10 +48,8 @@ constexpr int64_t OWED_NS = 30 * NS_PER_S;
 constexpr int64_t SLEEP_STALL_NS = 500 * NS_PER_MS;
 
 static int64_t window_ns(const struct group *group) {
-    if (group->config.ask_timeout_ns > 0) {
-        return group->config.ask_timeout_ns;
-    }
-    return WINDOW_TTLS * group_ttl_ns(group);
+    int64_t timeout_ns = group->config.ask_timeout_ns;
+    return timeout_ns > 0 ? timeout_ns : WINDOW_TTLS * group_ttl_ns(group);
 }
 
 /* When the loop that sleeps must have asked again; 0: it doesn't sleep. */
@@ -138,15 +136,11 @@ bool activity_goes_by_sleep(const struct group *group) {
 }
 
 void activity_note_attachment(struct activity *activity, const struct group *group, bool attached) {
-    bool had_any = activity->attached_count > 0;
-    assert(attached || had_any);
-    if (attached) {
-        activity->attached_count++;
-    } else {
-        activity->attached_count--;
-    }
+    size_t before = activity->attached_count;
+    assert(attached || before > 0);
+    activity->attached_count = attached ? before + 1 : before - 1;
     count_ask(activity, group);
-    if (had_any != (activity->attached_count > 0)) {
+    if (before == 0 || activity->attached_count == 0) {
         group_wake_at(group, group->now.boot_ns);
     }
 }

@@ -18,7 +18,8 @@ struct activity {
     size_t attached_count; /* elections with an attached application */
 };
 
-/* These three only note the event, and wake the group if activity_step() has something to do. */
+/* These three only note the event, and wake the group if activity_step() has something to do.
+ * Call poll_pattern_note_ask() first, because it needs the time of the previous ask. */
 void activity_note_ask(struct activity *activity, const struct group *group, bool open);
 void activity_note_loop(struct activity *activity, const struct group *group, bool on_time,
                         int64_t sleep_end_ns);

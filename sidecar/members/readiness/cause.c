@@ -27,9 +27,7 @@ void cause_note_port(struct port_watch *watch, const struct group *group, enum p
     if (port == PORT_CLOSED && !watch->closed) {
         watch->closed_ns = group->now.boot_ns;
     }
-    if (port == PORT_OPEN) {
-        watch->seems_wrong = false;
-    }
+    watch->seems_wrong &= port != PORT_OPEN;
     watch->closed = port == PORT_CLOSED;
     watch->was_open |= port == PORT_OPEN;
     group_wake_at(group, group->now.boot_ns);

@@ -39,10 +39,8 @@ constexpr int64_t RESTART_MAX_NS = 600 * NS_PER_S;
 
 /* A longer time between two asks is a pause. */
 static int64_t gap_max_ns(const struct group *group) {
-    if (group->config.ask_timeout_ns > 0) {
-        return group->config.ask_timeout_ns;
-    }
-    return POLLING_TTLS * group_ttl_ns(group);
+    int64_t timeout_ns = group->config.ask_timeout_ns;
+    return timeout_ns > 0 ? timeout_ns : POLLING_TTLS * group_ttl_ns(group);
 }
 
 static bool asks_mostly(const struct group *group) {
@@ -53,9 +51,7 @@ static void note_pause(struct poll_pattern *pattern, const struct group *group, 
     pattern->series_ns = pattern->following_ns = 0;
     pattern->last_pause_ns = pause_ns;
     pattern->longest_pause_ns = max_i64(pattern->longest_pause_ns, pause_ns);
-    if (pattern->pauses < RARE_PAUSES) {
-        pattern->pauses++;
-    }
+    pattern->pauses += pattern->pauses < RARE_PAUSES;
     if (pause_ns > RESTART_MAX_NS && !asks_mostly(group)) {
         pattern->polls = false;
     }

@@ -1,6 +1,5 @@
 #include "members/readiness/port.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>

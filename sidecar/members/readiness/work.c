@@ -55,11 +55,8 @@ void work_begin(struct work *work, const struct group *group, uint64_t token, in
 /* After work=0s, the next announcement finds no open piece, which resets the count. */
 void work_end(struct work *work, const struct group *group) {
     int64_t doubt_ns = max_i64(group->activity.bridged_ns, group->port.closed_ns);
-    if (work->until_ns != 0 && doubt_ns > began_ns(work)) {
-        work->unended++;
-    } else {
-        work->unended = 0;
-    }
+    bool may_have_crashed = work->until_ns != 0 && doubt_ns > began_ns(work);
+    work->unended = may_have_crashed ? work->unended + 1 : 0;
     work->until_ns = 0;
     work->due_ns = 0;
     work->overran = false;

@@ -81,11 +81,6 @@ void history_init(struct history *history, size_t election_count) {
     *history = (struct history){.notes = memory_zeroed(election_count, sizeof *history->notes)};
 }
 
-static struct history_notes *notes_of(const struct history *history,
-                                      const struct candidacy *candidacy) {
-    return &history->notes[candidacy->index];
-}
-
 /* --- Our own changes -------------------------------------------------------------------------- */
 
 /* If no entry is left, this also resets the history's `planned`, `write_ns` and `explain_ns`. */
@@ -136,7 +131,7 @@ static struct own_entry *add_entry(struct history *history, const struct candida
 }
 
 void history_see_holder(struct history *history, const struct candidacy *candidacy) {
-    struct history_notes *notes = notes_of(history, candidacy);
+    struct history_notes *notes = &history->notes[candidacy->index];
     const struct member *holder = roster_find(&candidacy->group->roster, candidacy->holder);
     /* The holder may release and restart before we notice that the lock is free. So a later record
      * with its identity counts only if that process leads. */
@@ -149,7 +144,7 @@ void history_see_holder(struct history *history, const struct candidacy *candida
 void history_granted(struct history *history, const struct candidacy *candidacy,
                      const char *previous_holder, enum lease_end previous_lease) {
     const struct group *group = candidacy->group;
-    struct history_notes *notes = notes_of(history, candidacy);
+    struct history_notes *notes = &history->notes[candidacy->index];
     if (!group_has_records(group)) {
         return;
     }
@@ -233,7 +228,7 @@ static void withdraw_handover(struct history *history, const struct candidacy *c
 
 void history_leads(struct history *history, const struct candidacy *candidacy) {
     const struct group *group = candidacy->group;
-    struct history_notes *notes = notes_of(history, candidacy);
+    struct history_notes *notes = &history->notes[candidacy->index];
     if (notes->offered) {
         notes->offered = false;
         withdraw_handover(history, candidacy);
@@ -287,7 +282,7 @@ static void set_ended(struct history *history, const struct candidacy *candidacy
 
 void history_steps_down(struct history *history, const struct candidacy *candidacy,
                         enum election_reason reason) {
-    notes_of(history, candidacy)->why_left =
+    history->notes[candidacy->index].why_left =
         reason == REASON_MAINTENANCE ? sit_out_name(SIT_OUT_PAUSED) : election_reason_name(reason);
     if (!candidacy->we_lead) {
         return;
@@ -307,7 +302,7 @@ void history_steps_down(struct history *history, const struct candidacy *candida
 }
 
 void history_see_successor(struct history *history, const struct candidacy *candidacy) {
-    struct history_notes *notes = notes_of(history, candidacy);
+    struct history_notes *notes = &history->notes[candidacy->index];
     bool stepped_down =
         candidacy->advice.paused || candidacy->step_down.token == candidacy->led_token;
     if (candidacy->stuck && !stepped_down) {
@@ -319,7 +314,7 @@ void history_see_successor(struct history *history, const struct candidacy *cand
 }
 
 void history_note_unreliable(struct history *history, const struct candidacy *candidacy) {
-    notes_of(history, candidacy)->offered = true;
+    history->notes[candidacy->index].offered = true;
     set_ended(history, candidacy, WHY_UNRELIABLE, false);
 }
 
@@ -352,7 +347,7 @@ void history_step(const struct group *group) {
 static const char *explain(const struct group *group, const struct own_entry *entry) {
     const struct leader_record *change = &entry->record;
     if (strcmp(change->previous_holder, group->self.identity) == 0) {
-        const char *why_left = notes_of(&group->history, entry->candidacy)->why_left;
+        const char *why_left = group->history.notes[entry->candidacy->index].why_left;
         return why_left != nullptr ? why_left : "shutdown";
     }
     const struct member *member = roster_find(&group->roster, record_hash(change->previous_holder));

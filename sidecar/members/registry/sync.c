@@ -226,9 +226,9 @@ static int64_t next_beat_ns(const struct group *group) {
 static int64_t read_interval_ns(const struct group *group) {
     int64_t ttl_ns = group_ttl_ns(group);
     bool busy = sync_store_is_busy(group);
-    const struct candidacy *candidacy = &group->candidacies[group->transfer_election];
-    bool hands_over = group->transfer_election < group->config.election_count &&
-                      candidacy->we_lead && candidacy_transfer(candidacy) != nullptr;
+    const struct candidacy *candidacy = group->to_transfer;
+    bool hands_over =
+        candidacy != nullptr && candidacy->we_lead && candidacy_transfer(candidacy) != nullptr;
     if (hands_over || group->command_count > 0) {
         return busy ? ttl_ns / 2 : ttl_ns / 20;
     }
@@ -351,8 +351,8 @@ void sync_exchange_succeeded(struct sync *sync, struct roster *roster, const str
     sync->slow = sync->cell != CELL_NONE && sync->failures == 0 &&
                  took_ns > group_ttl_ns(group) / SLOW_SHARE;
     if (sync->cell == CELL_NONE) {
-        sync_lock_took(sync, group,
-                       took_ns); /* so that a crowd does not join a slow store at once */
+        /* A crowd must not join a slow store at once. */
+        sync_lock_took(sync, group, took_ns);
     }
     bool first = group->roster.read_ns == 0;
     roster_succeeded(roster, group->now.boot_ns,

@@ -119,11 +119,8 @@ static int64_t last_beat_ms(const struct group *group, const struct member_recor
 static void put_asked(const struct row *row, struct json_writer *json) {
     const struct member_record *record = row->record;
     bool known = record->asked || record->quiet || record->cause == CAUSE_NOT_ASKED;
-    if (known && row->instead == nullptr) {
-        json_put(json, "asked", record->asked ? "true" : "false");
-    } else {
-        json_put(json, "asked", "null");
-    }
+    const char *asked = record->asked ? "true" : "false";
+    json_put(json, "asked", known && row->instead == nullptr ? asked : "null");
 }
 
 static void put_member(const struct group *group, size_t election, const struct row *row,
@@ -199,8 +196,7 @@ static void put_pauses(const struct group *group, size_t election, struct json_w
 }
 
 static void put_transfer(const struct group *group, size_t election, struct json_writer *json) {
-    bool ours = group->transfer_election < group->config.election_count;
-    const struct cell *cell = ours ? transfer_in_progress(group) : nullptr;
+    const struct cell *cell = group->to_transfer != nullptr ? transfer_in_progress(group) : nullptr;
     if (cell == nullptr || !concerns(group, election, cell->transfer.election)) {
         json_put(json, "transfer", "null");
         return;
@@ -272,7 +268,7 @@ void listing_survey(const struct group *group, size_t election, struct board_sur
     static_assert(BOARD_SURVEY_MAX > MEMBERS_MAX + PAUSES_MAX, "all fit, and this replica");
     const struct candidacy *candidacy = &group->candidacies[election];
     const struct cell *transfer =
-        group->transfer_election == election ? transfer_in_progress(group) : nullptr;
+        group->to_transfer == candidacy ? transfer_in_progress(group) : nullptr;
     survey->count = 0;
     survey->transfer_to = transfer != nullptr ? transfer->transfer.target : nullptr;
     survey->own_cause = cause_texts[group->self.cause];
