@@ -61,6 +61,8 @@ def test_an_ordinary_build_refuses_a_rule(statement: str, allowed: bool, tmp_pat
     ("readiness/work.c", RULE, "c->group->agenda->wake_ns = 0", False),
     ("readiness/work.c", RULE, "c->group->roster.cells[0]->member.late = true", False),
     ("readiness/work.c", RULE, "((struct step_down *)&c->step_down)->refusals = 0", False),
+    ("readiness/work.c", RULE, "memset(c->group->agenda, 0, 1)", False),
+    ("readiness/work.c", RULE, "work->overran = c->group->commands.first != nullptr", False),
     ("readiness/work.c", CALLER, "", False),
     ("group.c", CALLER, "candidacy->pinned = true; work_end(&candidacy->work, group)", True),
     ("group.c", CALLER, "candidacy->work.until_ns = 0", False),
