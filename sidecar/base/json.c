@@ -116,6 +116,14 @@ void json_put_number(struct json_writer *json, const char *name, int64_t value) 
     append(json, digits + at, sizeof digits - at);
 }
 
+void json_put_if_known(struct json_writer *json, const char *name, bool known, int64_t value) {
+    if (known) {
+        json_put_number(json, name, value);
+    } else {
+        json_put(json, name, "null");
+    }
+}
+
 void json_put_time(struct json_writer *json, const char *name, int64_t real_ms) {
     char text[CLOCK_TEXT_SIZE];
     json_put_text(json, name, real_ms != 0 ? clock_format(real_ms, text) : nullptr);

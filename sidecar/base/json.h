@@ -30,6 +30,8 @@ void json_put(struct json_writer *json, const char *name, const char *value);
 /* As escaped by base/text.h. NULL becomes null. */
 void json_put_text(struct json_writer *json, const char *name, const char *value);
 void json_put_number(struct json_writer *json, const char *name, int64_t value);
+/* Writes the number if it is known, and otherwise null. */
+void json_put_if_known(struct json_writer *json, const char *name, bool known, int64_t value);
 /* In the format of clock_format(). 0 becomes null. */
 void json_put_time(struct json_writer *json, const char *name, int64_t real_ms);
 

@@ -5,7 +5,6 @@
 
 #include <assert.h>
 #include <openssl/evp.h>
-#include <stdlib.h>
 #include <string.h>
 
 constexpr int HASH_BYTES = JOB_HASH_LENGTH / 2;

@@ -6,7 +6,7 @@
 /* What the sidecar answers to the caller of a job. socket.c turns a reply into a line, and http.c
  * into a status. */
 
-/* The text of a reply is cut to this size, so that it fits into a line of the socket. */
+/* The text of JOB_REPLY_WAIT is cut to this size, so that it fits into a line of the socket. */
 constexpr int JOB_REPLY_TEXT_SIZE = 495;
 
 enum job_reply_kind {

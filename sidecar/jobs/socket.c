@@ -181,7 +181,6 @@ const struct socket_handler job_handler = {
 static void send_list(struct client *client, struct board_entry *entry) {
     struct json_writer json = {.length = 0};
     board_jobs_json(client->setup->board, entry, &json);
-    client_count_ok(client);
     client_send_json(client, &json);
 }
 
@@ -226,7 +225,6 @@ static void start_runs(struct client *client, const struct span words[WORDS_MAX]
 static void send_runs(struct client *client) {
     struct json_writer json = {.length = 0};
     if (board_runs_json(client->setup->board, client->entry, client->state, &json)) {
-        client_count_ok(client);
         client_send_json(client, &json);
     } else {
         client_send_error(client, "unknown-job",

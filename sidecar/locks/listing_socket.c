@@ -15,12 +15,11 @@ static void on_done(struct lock_reader *reader, struct json_writer *json, const 
         client_send_error(client, code, text);
         return;
     }
-    client_count_ok(client);
     client_send_json(client, json);
 }
 
-static void start(struct client *client, const struct span words[WORDS_MAX], size_t) {
-    (void)words; /* a name may contain spaces */
+/* It reads the whole request, because a name may contain spaces. */
+static void start(struct client *client, const struct span[WORDS_MAX], size_t) {
     struct span name = client->request;
     span_cut(&name, ' ');
     if (name.length > 0 && !lock_name_is_valid(name.text, name.length)) {

@@ -213,11 +213,6 @@ static void on_told(struct lock_call *told) {
 
 /* --- Requests --------------------------------------------------------------------------------- */
 
-static bool cut_number(struct span *rest, uint64_t *number) {
-    struct span word = span_cut(rest, ' ');
-    return parse_whole(word.text, word.length, UINT64_MAX, number);
-}
-
 /* A wrong value fails only its own call, because the connection may hold other locks. */
 static const char *check_call(uint64_t slots, struct span name) {
     if (slots < 1 || slots > LOCK_SLOTS_MAX) {
@@ -248,7 +243,7 @@ static bool handle_lock(struct caller *caller, uint64_t id, struct span rest) {
     uint64_t wait_ms = UINT64_MAX;
     uint64_t slots;
     if ((!span_is(wait, "-") && !parse_whole(wait.text, wait.length, UINT64_MAX, &wait_ms)) ||
-        !cut_number(&rest, &slots) || !free_id(caller, id)) {
+        !span_cut_whole(&rest, ' ', UINT64_MAX, &slots) || !free_id(caller, id)) {
         return false;
     }
     const char *problem = check_call(slots, rest);
@@ -299,7 +294,7 @@ static void handle_process(struct caller *caller, uint64_t pid, struct span comm
 static void handle_line(struct client *client, struct span line) {
     struct span verb = span_cut(&line, ' ');
     uint64_t id;
-    bool numbered = cut_number(&line, &id);
+    bool numbered = span_cut_whole(&line, ' ', UINT64_MAX, &id);
     if (numbered && span_is(verb, "unlock") && line.length == 0) {
         handle_unlock(client->state, id);
     } else if (numbered && span_is(verb, "process")) {
@@ -309,8 +304,8 @@ static void handle_line(struct client *client, struct span line) {
     }
 }
 
-static void start(struct client *client, const struct span words[WORDS_MAX], size_t) {
-    (void)words; /* a name may contain spaces */
+/* It reads the whole request, because a name may contain spaces. */
+static void start(struct client *client, const struct span[WORDS_MAX], size_t) {
     /* Waiters pile up behind a holder that hangs, and must leave room for the elections. */
     if (socket_clients_in(client->server, &lock_handler) + client->setup->counters->watchers >=
         client->setup->limits->watchers) {
@@ -347,8 +342,8 @@ static void on_gone(struct client *client) {
     }
 }
 
-static void start_break(struct client *client, const struct span words[WORDS_MAX], size_t) {
-    (void)words; /* a name may contain spaces */
+/* It reads the whole request, because a name may contain spaces. */
+static void start_break(struct client *client, const struct span[WORDS_MAX], size_t) {
     const struct lock_server *server = client->context;
     struct span rest = client->request;
     char name[LOCK_NAME_MAX + 1] = "";

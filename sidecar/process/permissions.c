@@ -10,7 +10,6 @@ static void reply(struct client *client, bool usable, const char *detail) {
     json_put(&json, "usable", usable ? "true" : "false");
     json_put_text(&json, "detail", detail);
     json_append(&json, "}");
-    client_count_ok(client);
     client_send_json(client, &json);
 }
 

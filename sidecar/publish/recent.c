@@ -1,5 +1,6 @@
 #include "publish/recent.h"
 
+#include "base/minmax.h"
 #include "publish/board.h"
 
 #include <assert.h>
@@ -93,9 +94,7 @@ static void observe_lease(struct recent *recent, const struct view *before,
     }
     int64_t lease_ns = after->lease.boot_deadline_ns - now.boot_ns;
     int64_t left_ns = before->lease.boot_deadline_ns - now.boot_ns;
-    if (lease_ns > recent->longest_lease_ns) {
-        recent->longest_lease_ns = lease_ns;
-    }
+    recent->longest_lease_ns = max_i64(recent->longest_lease_ns, lease_ns);
     recent->late_renewals +=
         before->state == STATE_LEADER && left_ns < recent->longest_lease_ns * 2 / 5;
 }

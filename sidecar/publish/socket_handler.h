@@ -94,7 +94,7 @@ void client_program(const struct client *client, char *text, size_t size);
 /* Sends whole lines. The write fails unless client_can_send(). A failed write never calls the
  * handler: further output is dropped, and the loop closes the connection later. */
 void client_send(struct client *client, const char *text, size_t length);
-/* Sends it as a line, and frees its text. */
+/* Counts the request as ok, sends the JSON as a line, and frees its text. */
 void client_send_json(struct client *client, struct json_writer *json);
 /* Counts a request that has succeeded. Errors are counted when they are sent. */
 void client_count_ok(struct client *client);

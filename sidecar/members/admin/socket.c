@@ -67,7 +67,6 @@ static void on_drain(struct client *client) {
 static void send_listing(struct client *client, const struct board_entry *entry, bool history) {
     struct json_writer json = {.length = 0};
     (history ? members_history_json : members_json)(client->context, entry, &json);
-    client_count_ok(client);
     client_send_json(client, &json);
 }
 

@@ -18,11 +18,7 @@ static void put_optional(struct json_writer *json, const char *name, const char 
 }
 
 static void put_age(const struct group *group, int64_t read_ns, struct json_writer *json) {
-    if (read_ns == 0) {
-        json_put(json, "age_ms", "null");
-    } else {
-        json_put_number(json, "age_ms", (group->now.boot_ns - read_ns) / NS_PER_MS);
-    }
+    json_put_if_known(json, "age_ms", read_ns != 0, (group->now.boot_ns - read_ns) / NS_PER_MS);
 }
 
 /* An empty name stands for all elections. */
