@@ -46,7 +46,7 @@ void summary_answered(struct job *job) {
         job->unsaved = true;
     } else if (job->runs.changed && job_history_parse(job->runs.stored, &stored)) {
         if (lost_may_be_outdated(&job->history, &stored)) {
-            job_history_drop_dues(&job->history);
+            job_history_drop_dues(&job->history, &stored);
         }
         job_history_merge(&job->history, &stored);
     }
