@@ -141,7 +141,7 @@ static void play(struct pg_election *election, struct input *input) {
         struct instant now = {.boot_ns = (flags & 128) != 0 ? 2 * NS_PER_S : 1};
         struct pg_lock_part job = {};
         if (locks) {
-            job = pg_request_send_lock(election, now);
+            job = pg_request_send_lock(election, now, 0);
         } else {
             pg_request_send_row(election, now, 0);
         }

@@ -143,7 +143,7 @@ struct pg_decision pg_request_lock_replied(struct pg_election *election,
         election->grant.held = false;
     }
     if (awaits_probe(&election->op)) {
-        return pg_probe_beside_row_replied(election, own);
+        return pg_probe_beside_row_replied(election, own, reply.not_renewed == nullptr);
     }
     if (!awaited) {
         return (struct pg_decision){.next = PG_NEXT_WAIT};

@@ -47,7 +47,8 @@
  *   (poll.h). If nothing has changed, that ends the request. Otherwise the real message follows.
  * - If the second connection has been idle, the pool checks it with SELECT 1 before a message about
  *   the row (pool.c).
- * - On a slow link, a mint or a raise may get a fresh PROBE beside it: needs_new_probe().
+ * - On a slow link, a mint or a raise may get a fresh PROBE beside it: needs_new_probe(). The PROBE
+ *   beside a raise then also commits, so that the lease can count from it.
  * - On a slow link, a renewal can't wait behind another election's message. So send.c adds an
  *   "extra probe" for each other lock that we hold. It can answer a renewal that is queued while
  *   that message is in flight.
@@ -168,8 +169,10 @@ bool pg_request_needs_lease_connection(const struct pg_op *op) {
 }
 
 /* A lease counts from op.sent. That is the time of the request's first message, unless a later one
- * proves all that the lease needs. This function and pg_request_send_row() have those cases. */
-struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct instant now) {
+ * proves all that the lease needs. This function, pg_request_send_row() and
+ * pg_probe_beside_row_replied() have those cases. */
+struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct instant now,
+                                         int64_t round_trip_ns) {
     struct pg_op *op = &election->op;
     struct pg_lock_part part = {.name = &election->name,
                                 .action = PG_PROBE,
@@ -183,13 +186,14 @@ struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct in
         part.commits = part.action == PG_PROBE && pg_probe_commits(election);
         op->stage = PG_STAGE_LOCK_SENT;
     } else {
+        /* This probe may have waited a round trip behind another election's message. A lease that
+         * counted from the raise would then end before the next renewal could get its reply. */
+        part.commits = op->request.raise_token && pg_probe_commits(election) &&
+                       pg_is_slow(election->params, round_trip_ns);
         op->probe = PG_PROBE_SENT;
+        op->probe_sent = now;
     }
-    /* A poll before a try proved nothing. And where renewals only read, a probe is also enough to
-     * start a lease: the row only adds the token. Otherwise it counts from before the commit. */
-    bool probe_is_enough = !election->params->commits && !pg_renewals_need_row(election->params);
-    if (op->sent.boot_ns == 0 || part.action == PG_TRY ||
-        (op->probe == PG_PROBE_SENT && probe_is_enough)) {
+    if (op->sent.boot_ns == 0 || part.action == PG_TRY) { /* a poll before a try proved nothing */
         op->sent = now;
     }
     return part;
@@ -256,14 +260,20 @@ struct pg_decision pg_row_confirmed(struct pg_election *election) {
 }
 
 /* The message for the row checks nonce and token, and may be changing them right now. So only the
- * lock counts here. */
-struct pg_decision pg_probe_beside_row_replied(struct pg_election *election, bool own) {
-    election->op.probe = PG_PROBE_NONE;
+ * lock counts here. If the probe's message is enough for a renewal, the lease counts from it, and
+ * the row only adds the token. Otherwise it counts from before the row's commit. */
+struct pg_decision pg_probe_beside_row_replied(struct pg_election *election, bool own,
+                                               bool renews) {
+    struct pg_op *op = &election->op;
+    op->probe = PG_PROBE_NONE;
     if (!own) {
         return pg_decide_no(election, "the advisory lock is gone");
     }
-    return election->op.stage == PG_STAGE_ROW_DONE ? pg_decide_yes(election)
-                                                   : (struct pg_decision){.next = PG_NEXT_WAIT};
+    if (renews && !pg_renewals_need_row(election->params)) {
+        op->sent = op->probe_sent;
+    }
+    return op->stage == PG_STAGE_ROW_DONE ? pg_decide_yes(election)
+                                          : (struct pg_decision){.next = PG_NEXT_WAIT};
 }
 
 struct pg_decision pg_extra_probe_confirmed(struct pg_election *election, struct instant sent) {

@@ -29,10 +29,11 @@ struct pg_op {
     struct store_call *call;      /* valid unless the stage is PG_STAGE_IDLE */
     struct store_request request; /* a copy, because a reply may arrive after the call has ended */
     struct instant called;
-    struct instant sent;      /* not after any message that its lease relies on was sent */
-    struct instant wrote;     /* not after its mint, raise or touch was sent */
-    struct lock_row replaced; /* by its mint */
-    int64_t deadline_ns;      /* of the call; pg_request_send_row() may move it */
+    struct instant sent;       /* not after any message that its lease relies on was sent */
+    struct instant probe_sent; /* valid while `probe` is PG_PROBE_SENT */
+    struct instant wrote;      /* not after its mint, raise or touch was sent */
+    struct lock_row replaced;  /* by its mint */
+    int64_t deadline_ns;       /* of the call; pg_request_send_row() may move it */
     enum pg_lock_action lock_action;
     enum pg_row_action row_action;
     int64_t row_sent_ns;     /* BOOTTIME */
@@ -103,7 +104,8 @@ struct pg_decision {
 void pg_request_begin(struct pg_election *election);
 [[nodiscard]] bool pg_request_needs_lease_connection(const struct pg_op *op);
 /* These two are called just before the request's message is sent. */
-struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct instant now);
+struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct instant now,
+                                         int64_t round_trip_ns);
 struct pg_row_part pg_request_send_row(struct pg_election *election, struct instant now,
                                        int64_t round_trip_ns);
 /* A new lease connection is up. If it replaces a silent one, no reply will come from that. */

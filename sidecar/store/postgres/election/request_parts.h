@@ -46,9 +46,9 @@ struct pg_decision pg_queue_row(struct pg_op *op, enum pg_row_action action);
 /* Releases the lock before reporting the error: a grant without a token must not keep it. */
 struct pg_decision pg_unlock_and_fail(struct pg_op *op, const char *text);
 /* If a probe runs beside the message for the row, the later of these two says YES. `own`: the probe
- * has found the lock. */
+ * has found the lock. `renews`: its message has committed, or renewals only read. */
 struct pg_decision pg_row_confirmed(struct pg_election *election);
-struct pg_decision pg_probe_beside_row_replied(struct pg_election *election, bool own);
+struct pg_decision pg_probe_beside_row_replied(struct pg_election *election, bool own, bool renews);
 /* Says YES to a renewal that is still queued. The probe left at `sent`. */
 struct pg_decision pg_extra_probe_confirmed(struct pg_election *election, struct instant sent);
 
