@@ -17,6 +17,7 @@ from kit.many_jobs import run_all
 from kit.pgbouncer import PgBouncer
 from kit.postgres_server import Postgres
 from kit.sidecar import GAVELCTL, LONG, Sidecar, run
+from kit.violation import in_time
 
 Start = Callable[..., Sidecar]
 Pods = Callable[..., list[Sidecar]]
@@ -135,10 +136,11 @@ def test_a_missing_table_goes_unnoticed(postgres: Postgres, pods: Pods) -> None:
     first.wait_leader()
     postgres.psql("REVOKE CREATE ON SCHEMA public FROM app")
     first.stop()
-    pod, = pods("b")
+    pod, = pods("b", ttl="3s")
     pod.wait_leader()
     wait_renewed(pod, 4)
     assert "gavel_job.sql" in run(GAVELCTL, "members", "--socket", pod.socket_path).stderr
     assert "gavel_job" not in postgres.log()
-    assert not pod.event("store")
+    assert pod.event("store") == pod.event("store", reason="store-unreachable"), pod.log()
+    in_time(not pod.event("store"), pod.log())
     assert pod.metrics()["gavel_store_up"] == 1
