@@ -47,8 +47,8 @@
  *   (poll.h). If nothing has changed, that ends the request. Otherwise the real message follows.
  * - If the second connection has been idle, the pool checks it with SELECT 1 before a message about
  *   the row (pool.c).
- * - On a slow link, a mint or a raise may get a fresh PROBE beside it: needs_new_probe(). The PROBE
- *   beside a raise then also commits, so that the lease can count from it.
+ * - On a slow link, a mint or a raise may get a fresh PROBE beside it: needs_new_probe(). There, a
+ *   PROBE that leaves after its raise also commits, so that the lease can count from it.
  * - On a slow link, a renewal can't wait behind another election's message. So send.c adds an
  *   "extra probe" for each other lock that we hold. It can answer a renewal that is queued while
  *   that message is in flight.
@@ -187,9 +187,11 @@ struct pg_lock_part pg_request_send_lock(struct pg_election *election, struct in
         op->stage = PG_STAGE_LOCK_SENT;
     } else {
         /* This probe may have waited a round trip behind another election's message. A lease that
-         * counted from the raise would then end before the next renewal could get its reply. */
-        part.commits = op->request.raise_token && pg_probe_commits(election) &&
-                       pg_is_slow(election->params, round_trip_ns);
+         * counted from the raise would then end before the next renewal could get its reply.
+         * But a probe that leaves before the raise is replaced, and its commit would delay the
+         * next. */
+        part.commits = op->request.raise_token && op->stage != PG_STAGE_ROW_QUEUED &&
+                       pg_probe_commits(election) && pg_is_slow(election->params, round_trip_ns);
         op->probe = PG_PROBE_SENT;
         op->probe_sent = now;
     }
