@@ -36,7 +36,7 @@ struct caller {
     char told[JOB_REPLY_TEXT_SIZE]; /* the text of the last JOB_REPLY_WAIT */
 };
 
-/* `call` is NULL for a caller who wants the job to be forgotten. */
+/* `call` is NULL if the caller asks to forget the job. */
 void callers_add(struct job *job, uint64_t id, const struct job_call *call);
 /* NULL if there is none, or it has gone. */
 struct caller *callers_find(const struct job *job, uint64_t id);
