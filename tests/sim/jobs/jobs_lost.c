@@ -77,8 +77,9 @@ static bool is_lost(int64_t due) {
         const struct claim *claim = &world.claims[i];
         const struct made *made = made_of(claim);
         if (claim->start_ns == NEVER_NS) {
-            /* If its host has died, nobody takes it back, and others add it to the history. */
-            has_moved_on |= serves_due(claim) && made->due > due && is_saved(claim);
+            /* If a claim's host has died, the claim stays, and others add it to the history. */
+            has_moved_on |=
+                serves_due(claim) && made->due > due && is_saved(claim) && !claim->voided;
             continue;
         }
         bool is_extra = !serves_due(claim) && !has_moved_on && (has_run || has_begun);
